@@ -35,6 +35,7 @@
 //! | waiting until other nodes have a write | [`Write::replicas`] |
 //! | seeing why a peer is behind | [`Node::status`], [`PeerStatus::lag`] |
 //! | devices that can be stolen | [`Node::invite`], [`Node::revoke`] |
+//! | many such devices, changed without a visit | [`Node::set_group`], [`Node::enroll`] |
 //! | files | [`Node::blobs`], [`Blobs`] |
 //! | programs in other languages | `HttpServer`, or the program `peat-mesh-node` |
 //!
@@ -53,7 +54,9 @@
 
 #[cfg(feature = "http")]
 #[doc(inline)]
-pub use peat_mesh_http::{HttpAccess, HttpListener, HttpServer, Issuers, LogTail, RoleRights, ShownSetting};
+pub use peat_mesh_http::{
+    HttpAccess, HttpListener, HttpServer, Issuers, KeptPort, LogTail, RoleRights, ShownSetting,
+};
 #[cfg(feature = "http")]
 #[doc(hidden)]
 pub use peat_mesh_http::{check_age, check_ttl};

@@ -237,6 +237,14 @@ fn only_the_engine_folder_has_methods_of_the_engine() {
 }
 
 #[test]
+fn one_function_changes_the_fingerprints_of_the_engine() {
+    for (name, code) in code_below(SYNC) {
+        let changes = ["fingerprints.set(", "fingerprints.remove("].iter().any(|call| code.contains(call));
+        assert_eq!(changes, name == "engine/stored", "sync/{name}.rs");
+    }
+}
+
+#[test]
 fn http_and_the_program_use_the_public_api() {
     for (path, text) in all(".rs") {
         let shown = path.display().to_string();
@@ -427,9 +435,9 @@ fn pages_that_code_and_messages_name_exist() {
 }
 
 #[test]
-fn table_of_guide_names_matches_aliases_and_files() {
+fn table_of_other_names_matches_aliases_and_files() {
     let page = fs::read_to_string(root().join("docs/ARCHITECTURE.md")).unwrap();
-    let section = page.split("\n## ").find(|it| it.starts_with("Names of the deployment guide")).unwrap();
+    let section = page.split("\n## ").find(|it| it.starts_with("Other names for the parts")).unwrap();
     let is_type = |name: &&str| name.starts_with(char::is_uppercase);
     let names = section.lines().filter_map(|row| row.strip_prefix("| `")?.split('`').next());
     let names: BTreeSet<&str> = names.filter(is_type).collect();

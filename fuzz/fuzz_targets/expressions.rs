@@ -6,6 +6,6 @@ use peat_mesh_sim::fuzz;
 mod memory;
 
 fuzz_target!(|data: &[u8]| {
-    memory::check(fuzz::parsed_bytes_max(data.len()), || fuzz::parse_expressions(data));
+    memory::check(fuzz::parsed_bytes_max(data), || fuzz::parse_expressions(data));
     fuzz::expressions(data);
 });

@@ -4,4 +4,4 @@ use libfuzzer_sys::fuzz_target;
 
 mod quiet;
 
-fuzz_target!(init: quiet::expected_panics(), |data: &[u8]| peat_mesh_sim::fuzz::peers(data));
+fuzz_target!(init: quiet::expected_panics(), |data: &[u8]| drop(peat_mesh_sim::fuzz::peers(data)));

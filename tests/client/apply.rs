@@ -1,6 +1,7 @@
 //! The command `apply`.
 
 mod by_node;
+mod syntax;
 
 use std::fs;
 use std::path::Path;

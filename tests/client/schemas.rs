@@ -1,5 +1,7 @@
 //! Schemas: each way of writing, what an error shows, and the commands.
 
+mod imports;
+
 use std::fs;
 
 use futures_util::{SinkExt, StreamExt};
@@ -219,4 +221,57 @@ async fn unfit_push_of_rxdb_gets_the_wrong_fields() {
     let answer = timeout(PATIENCE, socket.next()).await.unwrap().unwrap().unwrap().to_string();
     assert!(answer.contains("/to: is required"), "{answer}");
     assert_eq!(shell.node.document("c/1"), None);
+}
+
+#[test]
+fn keys_that_check_nothing_get_a_warning() {
+    let shell = Shell::new();
+    let (schema, warning) =
+        (json!({"requierd": ["to"]}), "these keys are no keywords, so they check nothing: /requierd");
+    for line in ["PUT schemas/a", "GET schemas/a"] {
+        assert_eq!(accepted(&shell.node, line, schema.clone())["warnings"], json!([warning]));
+    }
+    for (words, file) in [
+        ("schema set b f", schema.clone()),
+        ("apply f --prune", json!({"collections": {"c": {"schema": schema}}})),
+    ] {
+        fs::write(shell.folder.path().join("f"), file.to_string()).unwrap();
+        let done = shell.run(words);
+        assert!(
+            done.code == Some(0) && matches!(done.warnings()[..], [line] if line.ends_with(warning)),
+            "{}",
+            done.err
+        );
+    }
+    let (header, repeated) = ("content-type: application/json\r\n", br#"{"title": "a", "title": "b"}"#);
+    let answer = shell.node.http().exchange("PUT", "/api/v1/schemas/d", header, repeated).unwrap().json();
+    assert!(answer["warnings"].to_string().contains("duplicate key"), "{answer}");
+}
+
+#[test]
+fn lenient_schema_outlasts_apply_copy_and_restore_until_it_is_set() {
+    let shell = Shell::new();
+    let schema = json!({"$schema": "http://json-schema.org/draft-07/schema#", "properties": {"a": {"format": "uuid"}}});
+    let status = |shell: &Shell, name: &str| {
+        send(&shell.node, "", &format!("POST documents/{name}"), &json!({"a": "7"})).0
+    };
+    accepted(&shell.node, "PUT schemas/old?lenient=true", schema.clone());
+    accepted(&shell.node, "PUT schemas/new", schema.clone());
+    let write = |value: Value| fs::write(shell.folder.path().join("f"), value.to_string()).unwrap();
+    write(json!({"collections": {"old": {"schema": schema}, "new": {"schema": schema}}}));
+    let applied = shell.run("apply f");
+    assert!(
+        matches!(applied.warnings()[..], [line] if line.contains("old: the schema has its meaning from")),
+        "{}",
+        applied.err
+    );
+    assert_eq!(["old", "new"].map(|name| status(&shell, name)), [201, 422]);
+    shell.run("collection copy old copy --once").well();
+    shell.run("backup b.tar").well();
+    let restored = Shell::new();
+    restored.run(&format!("restore {}/b.tar", shell.folder.path().display())).well();
+    assert_eq!(["old", "copy", "new"].map(|name| status(&restored, name)), [201, 201, 422]);
+    write(schema);
+    shell.run("schema set old f").well();
+    assert_eq!(status(&shell, "old"), 422);
 }

@@ -12,10 +12,12 @@ from playwright.sync_api import expect, sync_playwright
 from admins import expiry, members, proxy, tables
 from erasure import erasure
 from fleet import fleet, large_fleet
+from groups import enrollment, groups, large_group
 from links import lost_phone
+from moves import moves
 from people import people, provider
 from rig import PHONE, Browser, button, link, node, program, sees
-from schemas import prefix, schema
+from schemas import prefix, schema, schema_form
 
 DOCUMENTS = 100_000
 
@@ -116,7 +118,7 @@ def collections(browser):
                     assert listed.first.bounding_box()["height"] >= 44, "too small for a finger"
             page.get_by_label("Find a collection").fill("ZON")
             expect(listed.first).to_contain_text("zones")
-            for view in ["Mesh", "Fleet", "Files", "Conflicts", "Access", "Members", "Node"]:
+            for view in ["Mesh", "Fleet", "Groups", "Files", "Conflicts", "Access", "Members", "Node"]:
                 link(page, view).click()
                 expect(page.get_by_role("heading", level=1)).to_be_in_viewport()
                 browser.check(page, f"{view.lower()}-{kind}")
@@ -178,7 +180,7 @@ def formations(browser):
 
 def main():
     tests = {test.__name__: test for test in (partition, cut, collections, large, formations, lost_phone, people, provider, tables, expiry, members, proxy, fleet, large_fleet)}
-    tests.update(schema=schema, prefix=prefix, erasure=erasure)
+    tests.update(schema=schema, schema_form=schema_form, prefix=prefix, erasure=erasure, moves=moves, groups=groups, enrollment=enrollment, large_group=large_group)
     options = argparse.ArgumentParser()
     options.add_argument("--pictures", type=Path)
     options.add_argument("names", nargs="*", help=f"some of: {', '.join(tests)}")

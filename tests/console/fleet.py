@@ -57,6 +57,24 @@ def fleet(browser):
                 expect(one.locator(".behind, .problem, .notice")).to_have_count(0)
             expect(at_leaf.locator(".link text")).to_contain_text("ms")
             expect(link(at_leaf, "fleet")).to_have_count(0)
+
+            spare = hub.call("POST", "/members/invite", {"name": "truck-7", "own": ["orders"]})["key"]
+            hub.call("POST", "/members/invite", {"name": "truck-7", "own": ["parts"]})
+            link(page, "Fleet").click()
+            page.get_by_role("row", name="✓ connected").get_by_role("link").click()
+            expect(page.get_by_role("heading", name="truck-7")).to_be_visible()
+            expect(page.get_by_role("region", name="Last connections")).to_contain_text("✓ connected")
+            sees(page, "maps, orders/truck-7")
+            browser.check(page, "device")
+            link(page, spare[:10]).click()
+            sees(page, "Another key of this name has connected later")
+            button(page, "Only this key").click()
+            sees(page, "Not locked out: it can still connect with key")
+            link(page, "Members").click()
+            page.get_by_role("row", name="parts/truck-7").get_by_role("button", name="Revoke").click()
+            sees(page, "truck-7 is revoked")
+            expect(page.get_by_role("group", name="Revocation of truck-7").first).to_contain_text("revoked:")
+            assert [one["name"] for one in hub.call("GET", "/fleet")["devices"]] == ["truck-8"]
             browser.close()
 
 

@@ -1,9 +1,10 @@
 """Olga sets a schema, and creates documents for a truck."""
 
+import json
 import re
 
 from playwright.sync_api import expect
-from rig import MARKUP, Browser, button, field, fill, go, link, node, sees
+from rig import MARKUP, Browser, button, field, fill, go, link, node, sees, upload
 
 
 def schema(browser: Browser) -> None:
@@ -29,6 +30,69 @@ def schema(browser: Browser) -> None:
         button(page, "Schema").click()
         button(page, "Delete schema").click()
         expect(field(page, "JSON Schema")).to_have_value("")
+        browser.close()
+
+
+def schema_form(browser: Browser) -> None:
+    """Olga gets a warning. Anna, who is no admin, gets its fields, replaced values, and a preview that knows it."""
+    with node("hub") as hub:
+        page = browser.open(f"{hub.url}/#token={hub.admin}")
+        link(page, "Documents").click()
+        go(page, "documents/orders")
+        button(page, "Schema").click()
+        place = {"type": "object", "required": ["zip"], "properties": {"zip": {"type": "string"}, "note": {}}}
+        fields = {
+            "to": {"type": "string"},
+            "qty": {"type": "integer"},
+            "state": {"enum": ["open", "done"]},
+            "place": place,
+            MARKUP: {},
+        }
+        fill(page, {"JSON Schema": json.dumps({"required": ["to"], "properties": fields, "requierd": []})})
+        button(page, "Save schema").click()
+        sees(page, "no keywords, so they check nothing: /requierd")
+
+        token = hub.call("POST", "/tokens", {"name": "anna", "rights": "read=orders write=orders"})["token"]
+        page = browser.open(f"{hub.url}/#token={token}")
+        link(page, "Documents").click()
+        go(page, "documents/orders")
+        button(page, "New document").click()
+        expect(button(page, f"+ {MARKUP}")).to_be_visible()
+        for title in ("to (required)", "qty", "state", "place"):
+            button(page, f"+ {title}").click()
+        fill(page, {"Id": "1", "to": "Ulm", "qty": "3", "place zip": "01067"})
+        field(page, "Choices for state").select_option(label="done")
+        browser.check(page, "schema-form")
+        button(page, "Create").click()
+        expect(page.locator("h1")).to_have_text("1")
+        assert hub.document("orders/1") == {"to": "Ulm", "qty": 3, "state": "done", "place": {"zip": "01067"}}
+
+        first = hub.call("GET", "/documents/orders/1")
+        hub.call("PUT", "/documents/orders/1", first["document"] | {"to": MARKUP})
+        # This edit is concurrent to the one before.
+        hub.call("PUT", f"/documents/orders/1?based_on={first['version']}", first["document"] | {"qty": 4})
+        hub.call("PUT", "/documents/orders/1", {"to": "Rome", "qty": 5, "place": {"zip": "10115"}})
+        page.get_by_role("tab", name="History").click()
+        replaced = page.locator(".replaced")
+        expect(replaced).to_have_count(6)
+        wanted = [
+            f"to: Ulm → {MARKUP}",
+            "qty: 3 → 4",
+            f"to: {MARKUP} → Rome",
+            "qty: 4 → 5",
+            "place.zip: 01067 → 10115",
+            "state: done → removed",
+        ]
+        assert sorted(replaced.all_inner_texts()) == sorted(wanted), replaced.all_inner_texts()
+        browser.check(page, "replaced")
+
+        go(page, "documents/orders")
+        button(page, "Import").click()
+        upload(page, "Choose a file", "orders.csv", b"id,to,qty\n2,10115,1\n3,80331,many\n")
+        sees(page, "/qty: must be of type integer")
+        button(page, "Import 1 row").click()
+        sees(page, "Imported 1 document.")
+        assert hub.document("orders/2") == {"to": "10115", "qty": 1}
         browser.close()
 
 

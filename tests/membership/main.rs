@@ -7,6 +7,7 @@
 mod blobs;
 mod garbage;
 mod hostile;
+mod leaves;
 mod liars;
 mod members;
 mod raw;

@@ -1,11 +1,15 @@
 //! QUIC endpoints that can send anything, and the honest nodes that they attack.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use iroh::endpoint::{Connection, ConnectionError, RecvStream, SendStream, presets};
 use iroh::{Endpoint, EndpointAddr, RelayMode, SecretKey, TransportAddr};
-use peat_mesh::{FormationSecret, Identity};
-use peat_mesh_core::membership::{EXPORTER_BYTES, EXPORTER_LABEL, OPENING_BYTES, ProofInput, Role};
+use peat_mesh::FormationSecret;
+use peat_mesh_core::membership::{
+    EXPORTER_BYTES, EXPORTER_LABEL, GREETING_HEADER_BYTES, Greeting, Keyring, MemberList, MemberRights,
+    NodeKeys, OPENING_BYTES, ProofInput, Role,
+};
 use peat_mesh_core::wire::{ALPN, Frame, HEADER_BYTES, Hello};
 use peat_mesh_core::{EndpointId, NodeName};
 use peat_mesh_testing::{PATIENCE, Pair, Process, secret_text};
@@ -16,6 +20,13 @@ pub const BROKEN_RULE: u64 = 3;
 pub const NO_MEMBER: u64 = 4;
 /// Time limit for a handshake that fails, with some reserve for a busy machine. Less than the idle timeout.
 pub const HANDSHAKE_PATIENCE: Duration = Duration::from_secs(10);
+
+/// The name of today's protocol.
+const ALPN_TODAY: &[u8] = b"cap/automerge/3";
+/// Today's protocol, and that of version 0.1, which has another handshake.
+pub const ALPNS: [&[u8]; 2] = [ALPN_TODAY, ALPN];
+/// Size of the position that ends today's handshake, in bytes.
+const POSITION_BYTES: usize = 25;
 
 pub fn secret(byte: u8) -> FormationSecret {
     FormationSecret::parse(&secret_text(byte)).unwrap()
@@ -76,12 +87,16 @@ pub fn address(node: &Process) -> EndpointAddr {
 /// A QUIC endpoint with a given key.
 pub struct Raw {
     pub endpoint: Endpoint,
+    /// Empty for a stranger.
+    greeting: Vec<u8>,
+    /// The protocol of [`Raw::prove`] and [`Raw::join`]. A stranger has no record for a greeting, and so speaks that of 0.1.
+    alpn: &'static [u8],
 }
 
 impl Raw {
     async fn bind(key: SecretKey) -> Self {
         // The key exchange of a node. After a request for another one, the refusal of a protocol does not reach the dialer.
-        let mut provider = std::sync::Arc::unwrap_or_clone(iroh_relay::tls::default_provider());
+        let mut provider = Arc::unwrap_or_clone(iroh_relay::tls::default_provider());
         provider.kx_groups = vec![rustls::crypto::ring::kx_group::X25519];
         let builder = Endpoint::builder(presets::Minimal)
             .crypto_provider(provider.into())
@@ -91,7 +106,7 @@ impl Raw {
             .clear_ip_transports()
             .bind_addr("127.0.0.1:0")
             .unwrap();
-        Self { endpoint: builder.bind().await.unwrap() }
+        Self { endpoint: builder.bind().await.unwrap(), greeting: Vec::new(), alpn: ALPN }
     }
 
     /// An endpoint with a random key.
@@ -101,8 +116,30 @@ impl Raw {
 
     /// An endpoint with the key of the member with this name.
     pub async fn member(of: &FormationSecret, who: &str) -> Self {
-        let identity = Identity::new(of.clone(), name(who));
-        Self::bind(SecretKey::from_bytes(&identity.private_key())).await
+        Self::with_keys(&of.to_text(), who).await
+    }
+
+    /// An endpoint with the invitation of a leaf.
+    pub async fn leaf(who: &str, rights: MemberRights) -> Self {
+        let invitation = Keyring::parse(&secret_text(1)).unwrap().invite(
+            &rand::random(),
+            &name(who),
+            rights.leaf(true),
+            Vec::new(),
+        );
+        Self::with_keys(&invitation.unwrap().to_text(), who).await
+    }
+
+    async fn with_keys(lines: &str, who: &str) -> Self {
+        let keyring = Arc::new(Keyring::parse(lines).unwrap());
+        let keys = NodeKeys::new(&keyring, &name(who));
+        let greeting = keys.greeting(&MemberList::new(&keyring)).encode();
+        Self { greeting, alpn: ALPN_TODAY, ..Self::bind(SecretKey::from_bytes(&keys.private_key())).await }
+    }
+
+    /// Selects one of [`ALPNS`].
+    pub fn speaking(self, alpn: &'static [u8]) -> Self {
+        Self { alpn, ..self }
     }
 
     pub fn id(&self) -> EndpointId {
@@ -127,15 +164,22 @@ impl Raw {
         ProofInput::new(with.proof_key(), exporter, self.id(), acceptor)
     }
 
-    /// Connects and proves the secret, but does not send a name yet.
+    /// Connects and proves its membership, but does not send a name yet.
     pub async fn prove(&self, node: &Process) -> Speaker {
-        let connection = self.dial(node).await;
-        let session = self.session(&connection, &secret(1));
+        let connection = self.dial_with(node, self.alpn).await.unwrap();
         let (mut send, mut recv) = connection.open_bi().await.unwrap();
-        send.write_all(&session.opening(Role::Dialer)).await.unwrap();
-        let mut opening = [0; OPENING_BYTES];
-        recv.read_exact(&mut opening).await.unwrap();
-        session.verify(Role::Acceptor, &opening).unwrap();
+        if self.alpn == ALPN {
+            let session = self.session(&connection, &secret(1));
+            send.write_all(&session.opening(Role::Dialer)).await.unwrap();
+            let mut opening = [0; OPENING_BYTES];
+            recv.read_exact(&mut opening).await.unwrap();
+            session.verify(Role::Acceptor, &opening).unwrap();
+        } else {
+            send.write_all(&self.greeting).await.unwrap();
+            let mut header = [0; GREETING_HEADER_BYTES];
+            recv.read_exact(&mut header).await.unwrap();
+            recv.read_exact(&mut vec![0; Greeting::body_bytes(&header).unwrap()]).await.unwrap();
+        }
         Speaker { connection, send, recv }
     }
 
@@ -144,6 +188,12 @@ impl Raw {
         let mut speaker = self.prove(node).await;
         speaker.say(&hello(who)).await;
         assert!(matches!(speaker.hear().await, Frame::Hello(hello) if hello.name == name(&node.name)));
+        if self.alpn != ALPN {
+            // With the position of the node, this end is near.
+            let mut position = [0; POSITION_BYTES];
+            speaker.recv.read_exact(&mut position).await.unwrap();
+            speaker.send.write_all(&position).await.unwrap();
+        }
         speaker
     }
 }

@@ -5,6 +5,7 @@
 
 mod access;
 mod bulk;
+mod child;
 mod clocks;
 #[cfg(target_os = "linux")]
 mod closed_network;
@@ -24,6 +25,7 @@ mod log;
 mod members;
 mod memory;
 mod model;
+mod moves;
 mod network;
 mod open_files;
 mod private;

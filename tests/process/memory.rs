@@ -10,11 +10,9 @@ use tempfile::TempDir;
 const UPGRADE: &str = "connection: upgrade\r\nupgrade: websocket\r\nsec-websocket-version: 13\r\n\
                        sec-websocket-key: dGhlIHNhbXBsZSBub25jZQ==\r\n";
 
-/// Starts a node whose allocator has the settings of the container image.
 fn node() -> (TempDir, Process) {
     let folder = tempfile::tempdir().unwrap();
-    let setup = Setup::node("n", folder.path()).set("MALLOC_ARENA_MAX", "1");
-    let node = setup.set("MALLOC_MMAP_THRESHOLD_", "16384").set("MALLOC_TRIM_THRESHOLD_", "32768").serve();
+    let node = Setup::node("n", folder.path()).serve();
     (folder, node)
 }
 

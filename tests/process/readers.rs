@@ -5,6 +5,8 @@ use serde_json::json;
 
 use crate::latest::{ACKS, check, events, next, send, start};
 
+const RESET_OR_DOCUMENT: [&str; 3] = ["event: reset", r#"data: {"seq"#, r#"data: {"action":"enter"#];
+
 /// Returns the next line that begins with one of these texts.
 fn next_line(stream: &mut Http, starts: &[&str]) -> String {
     loop {
@@ -22,10 +24,7 @@ pub(crate) fn last_id(stream: &mut Http) -> String {
 /// Checks that a stream has `reset` before any document.
 #[track_caller]
 pub(crate) fn check_reset(stream: &mut Http) {
-    assert_eq!(
-        next_line(stream, &["event: reset", r#"data: {"seq"#, r#"data: {"action":"enter"#]),
-        "event: reset"
-    );
+    assert_eq!(next_line(stream, &RESET_OR_DOCUMENT), "event: reset");
 }
 
 pub(crate) const QUERIES: [&str; 3] = ["collection=p", "", "collection=p&snapshot=false"];
@@ -67,7 +66,15 @@ fn new_box_adopts_its_own_documents_once_and_its_readers_begin_again() {
     assert!(check(&depot, "GET documents/p/own", "", 200)["expires_at"].is_string());
     let history = check(&depot, "GET documents/p/own/history", "", 200);
     assert!(history["changes"][0]["at"].as_str().unwrap() <= before.as_str(), "{history}");
-    streams.iter_mut().for_each(check_reset);
+    for stream in &mut streams {
+        // The gap follows the commit with the setting. The document of the depot can be in that commit, but no adopted one.
+        let first = next_line(stream, &RESET_OR_DOCUMENT);
+        if first.ends_with(r#""document":{"by":"depot"}}"#) {
+            check_reset(stream);
+        } else {
+            assert_eq!(first, "event: reset");
+        }
+    }
 
     check(&edge, "DELETE documents/p/own", "", 204);
     edge.stop();

@@ -3,8 +3,9 @@
 use std::fs;
 use std::net::{Ipv4Addr, TcpListener, UdpSocket};
 use std::path::Path;
+use std::process::Command;
 
-use peat_mesh_testing::{Setup, is_root, skip};
+use peat_mesh_testing::{Http, Setup, is_root, skip};
 use serde_json::json;
 
 fn device_id(setup: &Setup) -> String {
@@ -133,4 +134,44 @@ fn udp_port_in_use_is_reported_with_its_variable() {
     assert_eq!(ended.status.code(), Some(1), "{}", ended.all());
     assert!(ended.err.contains(&format!("UDP port {port} ")), "{}", ended.err);
     assert!(ended.err.contains("PEAT_IROH_BIND_PORT"), "{}", ended.err);
+}
+
+#[test]
+#[ignore = "extended: a long run of real processes"]
+fn long_start_answers_clients_with_its_state_and_passes_only_the_probe_that_asks_for_that() {
+    let folder = tempfile::tempdir().unwrap();
+    // The start waits until something writes to this pipe.
+    let members = folder.path().join("members");
+    assert!(Command::new("mkfifo").arg(&members).status().unwrap().success());
+    // No other test binds this address, so the port stays free.
+    let address = TcpListener::bind("127.0.77.1:0")
+        .or_else(|_| TcpListener::bind("127.0.0.1:0"))
+        .unwrap()
+        .local_addr()
+        .unwrap();
+    let setup = Setup::node("slow", folder.path()).set("PEAT_BROKER_BIND", &address.ip().to_string());
+    let node = setup.set("PEAT_BROKER_PORT", &address.port().to_string()).start();
+    node.line_with("Opening redb database");
+    let get = |path: &str| {
+        Http::connect(address).unwrap().exchange("GET", &format!("/api/v1/{path}"), "", b"").unwrap()
+    };
+
+    assert!(get("documents/notes/a").error(503).contains("still starting"));
+    let foreign = Http::connect(address).unwrap().exchange(
+        "POST",
+        "/api/v1/batch",
+        "origin: https://other.example\r\n",
+        b"",
+    );
+    assert_eq!(foreign.unwrap().status, 403);
+    let [patient, plain, ready] = ["health?starting=ok", "health", "ready"].map(get);
+    assert_eq!([patient.status, plain.status, ready.status], [200, 503, 503]);
+    assert_eq!([&plain.json()["status"], &plain.json()["node_id"]], ["starting", "slow"]);
+    assert_eq!(ready.json()["checks"][0]["name"], "store");
+
+    let pipe = fs::File::options().write(true).open(&members).unwrap();
+    fs::remove_file(&members).unwrap();
+    drop(pipe);
+    node.line_with("Broker listening");
+    assert_eq!(get("health?starting=ok").json()["status"], "healthy");
 }

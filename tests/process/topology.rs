@@ -2,11 +2,13 @@
 
 use std::time::{Duration, Instant};
 
-use peat_mesh_testing::{Process, Setup, free_udp_port, skip};
+use peat_mesh_testing::{Process, Setup, free_udp_port};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
 const NAMES: [&str; 3] = ["alpha/alice", "bob", "carol"];
+/// Longest time until a suspended node is reported. It takes about 3 s, and after 12 s its connections time out.
+const DETECTION_MAX: Duration = Duration::from_secs(9);
 
 /// Three nodes that have each other as static peers.
 struct Three {
@@ -129,24 +131,24 @@ fn suspended_node_recovers_on_the_same_connection() {
     let three = Three::new();
     let [alice, bob, carol] = three.serve();
     let lines = [&alice, &bob, &carol].map(Process::lines_count);
-    let frozen = Instant::now();
     carol.freeze();
-    for node in [&alice, &bob] {
-        node.line_with("Partition: carol unreachable");
-    }
-    let silent = alice.get("/api/v1/peers/carol").1;
-    alice.put("c/while", &json!({ "carol": "sleeps" }));
-    carol.signal("CONT");
-    // Connections time out after 12 s. On a slow machine they can be closed, so the last check is skipped.
-    let is_in_time = frozen.elapsed() < Duration::from_secs(9);
-    for node in [&alice, &bob] {
-        node.line_with("Partition healed: carol reachable again");
+    let frozen = Instant::now();
+    let silent = std::thread::scope(|scope| {
+        // Beside the detection, so that a busy disk cannot keep Carol suspended until her connections time out.
+        scope.spawn(|| alice.put("c/while", &json!({ "carol": "sleeps" })));
+        for (node, lines) in [&alice, &bob].into_iter().zip(lines) {
+            node.line_after(lines, |line| line.contains("Partition: carol unreachable"));
+        }
+        let detected = frozen.elapsed();
+        let silent = alice.get("/api/v1/peers/carol").1;
+        carol.signal("CONT");
+        assert!(detected < DETECTION_MAX, "the partition was reported after {detected:?}");
+        silent
+    });
+    for (node, lines) in [&alice, &bob].into_iter().zip(lines) {
+        node.line_after(lines, |line| line.contains("Partition healed: carol reachable again"));
     }
     carol.until_document("c/while", &json!({ "carol": "sleeps" }));
-    if !is_in_time {
-        skip("this machine is too slow to check that no node reconnects");
-        return;
-    }
     assert_eq!((&silent["connected"], silent["silent_secs"].is_u64()), (&json!(true), true), "{silent}");
     for (node, lines) in [&alice, &bob, &carol].into_iter().zip(lines) {
         let all = node.out.all();

@@ -14,6 +14,8 @@ mod copies;
 mod devices;
 mod files;
 mod formation;
+mod functions;
+mod groups;
 mod keys;
 mod latest;
 mod leaves;

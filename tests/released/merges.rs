@@ -37,6 +37,25 @@ fn first_increments_and_items_add_up_on_released_nodes() {
 
 #[test]
 #[ignore = "extended: needs released programs"]
+fn work_at_a_released_node_is_late_work_after_a_move() {
+    for old in RELEASES.into_iter().filter_map(released_program) {
+        let formation = Formation::new(&[None, Some(&old)]);
+        let [new, old] = [0, 1].map(|at| formation.nodes[at].serve());
+        put(&new, "days/1", &json!({"log": []}));
+        let kind = "content-type: application/json\r\n";
+        let moved = new.http().exchange("POST", "/api/v1/documents/days/1/move", kind, br#"{"to":"2"}"#);
+        assert_eq!(moved.unwrap().status, 201);
+        old.until_document("days/2", &json!({"log": []}));
+        old.until_document("days/1", &json!({"log": [], "moved_to": "2"}));
+        patch(&old, &json!([{"op": "add", "path": "/log/-", "value": 1}]));
+        new.until_answer("/api/v1/documents/days/2/conflicts", |all| {
+            all["conflicts"][0]["value"] == json!([1])
+        });
+    }
+}
+
+#[test]
+#[ignore = "extended: needs released programs"]
 fn upgrade_finds_the_files_of_stored_conflicts() {
     let Some(old) = released_program(THIRD) else { return };
     let formation = Formation::new(&[Some(&old), None]);

@@ -144,7 +144,7 @@ struct Found {
 
 impl Scene<'_> {
     async fn measure(self, report: &mut Report) -> Result<String, Failed> {
-        let formation = Formation::as_in_image(self.program)?;
+        let formation = Formation::running(self.program)?;
         let first = formation.start("first", &[]).await?;
         let second = formation.start("second", &[&first]).await?;
         let away = formation.start("away", &[&first]).await?;
@@ -363,7 +363,7 @@ async fn last_version(
     program: Option<&Path>,
     report: &mut Report,
 ) -> Result<String, Failed> {
-    let formation = Formation::as_in_image(program)?;
+    let formation = Formation::running(program)?;
     let first = formation.start("first", &[]).await?;
     let second = formation.start("second", &[&first]).await?;
     warm(&first, WARM_COUNT, 1).await?;
@@ -400,7 +400,7 @@ async fn history(
     program: Option<&Path>,
     report: &mut Report,
 ) -> Result<String, Failed> {
-    let formation = Formation::as_in_image(program)?;
+    let formation = Formation::running(program)?;
     let first = formation.start("first", &[]).await?;
     let second = formation.start("second", &[&first]).await?;
     let away = formation.start("away", &[&first]).await?;

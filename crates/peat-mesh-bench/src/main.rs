@@ -3,6 +3,8 @@
 //! `cargo run --release -p peat-mesh-bench -- SCENARIO [--docs N] [--secs N] [--bytes N] [--json FILE] [--table] [--check]
 //! [--node PROGRAM] [--only TEXT]`
 
+#[path = "../../../src/bin/peat-mesh-node/allocator.rs"]
+mod allocator;
 mod arguments;
 mod bigdoc;
 mod blob;
@@ -42,8 +44,13 @@ use facts::Facts;
 use nodes::Failed;
 use report::{Report, TABLE_HEAD};
 
+fn main() -> ExitCode {
+    allocator::configure();
+    dispatch()
+}
+
 #[tokio::main]
-async fn main() -> ExitCode {
+async fn dispatch() -> ExitCode {
     match std::env::args().nth(1).as_deref() {
         Some(child::ARGUMENT) => return status(child::run().await.map(|()| true)),
         Some(blob::BARE) => return status(blob::bare().await.map(|()| true)),

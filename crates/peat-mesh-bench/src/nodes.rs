@@ -21,21 +21,11 @@ pub(crate) type Failed = Box<dyn std::error::Error + Send + Sync>;
 /// Maximum age of a node's report about its peers, with a margin.
 const VIEW_AGE_MAX: Duration = Duration::from_millis(250);
 
-/// Variables of `deploy/Dockerfile` that change how much memory a node needs.
-const IMAGE_VARIABLES: [(&str, &str); 4] = [
-    ("MALLOC_ARENA_MAX", "1"),
-    ("MALLOC_MMAP_THRESHOLD_", "16384"),
-    ("MALLOC_TRIM_THRESHOLD_", "32768"),
-    ("MALLOC_TOP_PAD_", "16384"),
-];
-
 /// A formation on this machine. Its folder is deleted on drop.
 #[derive(Debug)]
 pub(crate) struct Formation {
     secret: String,
     folder: TempDir,
-    /// More environment variables of the nodes.
-    variables: &'static [(&'static str, &'static str)],
     /// The program that runs the nodes, if it is not the bench itself. These nodes take no orders.
     program: Option<PathBuf>,
 }
@@ -45,14 +35,13 @@ impl Formation {
         Ok(Self {
             secret: FormationSecret::generate().to_text().to_string(),
             folder: tempfile::tempdir()?,
-            variables: &[],
             program: None,
         })
     }
 
-    /// Creates a formation whose nodes manage their memory as in the container image, and run this program, if there is one.
-    pub(crate) fn as_in_image(program: Option<&Path>) -> Result<Self, Failed> {
-        Ok(Self { variables: &IMAGE_VARIABLES, program: program.map(Path::to_owned), ..Self::new()? })
+    /// Creates a formation whose nodes run this program, if there is one.
+    pub(crate) fn running(program: Option<&Path>) -> Result<Self, Failed> {
+        Ok(Self { program: program.map(Path::to_owned), ..Self::new()? })
     }
 
     /// Returns the parent of all data folders.
@@ -91,10 +80,7 @@ impl Formation {
         let begun = Instant::now();
         if let Some(program) = &self.program {
             let mut command = Command::new(program);
-            command
-                .env("PEAT_FORMATION_SECRET", &self.secret)
-                .env("PEAT_DATA_DIR", self.folder(name))
-                .envs(self.variables.iter().copied());
+            command.env("PEAT_FORMATION_SECRET", &self.secret).env("PEAT_DATA_DIR", self.folder(name));
             let (process, http, quic) = program::start(name, &mut command, &peers).await?;
             let (name, token, started) = (name.to_owned(), String::new(), begun.elapsed());
             return Ok(Node { name, http, closed_http: http, token, quic, started, process });
@@ -105,8 +91,7 @@ impl Formation {
             .env(child::SECRET, &self.secret)
             .env(child::NAME, name)
             .env(child::FOLDER, self.folder(name))
-            .env(child::PEERS, peers.join(","))
-            .envs(self.variables.iter().copied());
+            .env(child::PEERS, peers.join(","));
         if let Some(rate) = blob_bytes_per_s {
             command.env(child::BANDWIDTH, rate.to_string());
         }

@@ -41,7 +41,7 @@ pub fn remember_key(store: &dyn Store, node: NodeTag) -> Result<(), StoreError> 
     if store.note(KEYS_NOTE)? == text { Ok(()) } else { store.set_note(KEYS_NOTE, &text) }
 }
 
-fn own_tags(store: &dyn Store, node: NodeTag) -> Result<Vec<NodeTag>, StoreError> {
+pub(crate) fn own_tags(store: &dyn Store, node: NodeTag) -> Result<Vec<NodeTag>, StoreError> {
     let noted: Vec<[u8; 8]> = serde_json::from_str(&store.note(KEYS_NOTE)?).unwrap_or_default();
     let earlier = noted.into_iter().map(NodeTag).filter(|tag| *tag != node);
     Ok([node].into_iter().chain(earlier).take(KEYS_COUNT_MAX).collect())

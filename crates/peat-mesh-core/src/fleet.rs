@@ -4,22 +4,30 @@
 //! that has had the same state *marks* it with its own sequence number. So the leaf has each document of the section that has not
 //! changed at this hub since the mark.
 
+mod causes;
 mod delivery;
 mod draft;
 mod shards;
+mod stranded;
 #[cfg(test)]
 mod tests;
 mod waiting;
 
 use std::sync::Arc;
 
+pub use self::causes::PendingCause;
 pub use self::delivery::{AskedVersion, DeliveryState, DeliveryVerdict};
 pub use self::draft::ReceiptDraft;
 pub use self::shards::ShardedMap;
+pub use self::stranded::{HubConfirmation, stranded_writes};
 pub use self::waiting::WaitingDocuments;
 use crate::id::EndpointId;
 use crate::index::fingerprints::{Section, SectionState};
+use crate::limits;
 use crate::wire::{LeafReport, SectionReceipt};
+
+/// A refusal with the same reason is noted again after this long, in milliseconds. Each one makes the hub store its reports.
+const REFUSAL_EVERY_MS: u64 = 60_000;
 
 /// The newest report of each leaf, and the marks of this hub. A clone is cheap.
 #[derive(Debug, Clone, Default)]
@@ -27,7 +35,18 @@ pub struct KnownFleet {
     leaves: ShardedMap<32, Arc<KnownLeaf>>,
     /// The states that receipts name.
     marks: ShardedMap<12, StateMark>,
+    /// The leaves whose last attempt this hub has refused. They stay here, because another hub may have accepted the leaf.
+    refusals: ShardedMap<32, Arc<RefusedLeaf>>,
     version: u64,
+}
+
+/// Why this hub has refused a leaf.
+#[derive(Debug)]
+pub struct RefusedLeaf {
+    /// When, on the engine's clock.
+    pub at_ms: u64,
+    /// The cause, for people.
+    pub reason: String,
 }
 
 /// A leaf as this hub knows it.
@@ -78,6 +97,30 @@ impl KnownFleet {
         self.leaves.iter().map(|(_, leaf)| &leaf.report)
     }
 
+    /// Returns the last refusal of a leaf, unless this hub has accepted it since.
+    #[must_use]
+    pub fn refusal(&self, key: EndpointId) -> Option<&RefusedLeaf> {
+        self.refusals.get(&key.0).map(Arc::as_ref)
+    }
+
+    /// Records that this hub has refused a leaf for this reason, or has accepted it.
+    pub(crate) fn note_refusal(&mut self, now_ms: u64, key: EndpointId, reason: Option<&String>) {
+        let is_repeated = self
+            .refusal(key)
+            .is_some_and(|last| Some(&last.reason) == reason && now_ms < last.at_ms + REFUSAL_EVERY_MS);
+        match reason {
+            Some(reason) if !is_repeated && self.refusals.count() < limits::LEAF_REPORTS_COUNT_MAX => {
+                self.refusals.insert(key.0, Arc::new(RefusedLeaf { at_ms: now_ms, reason: reason.clone() }));
+                self.version += 1;
+            }
+            None if self.refusal(key).is_some() => {
+                self.refusals.remove(&key.0);
+                self.version += 1;
+            }
+            _ => {}
+        }
+    }
+
     /// Returns the number of reports.
     #[must_use]
     pub fn count(&self) -> usize {
@@ -89,7 +132,7 @@ impl KnownFleet {
         self.marks.iter().filter_map(|(state, mark)| Some((*state, mark.seq?)))
     }
 
-    /// Returns a number that changes with each report and mark.
+    /// Returns a number that changes with each report, mark and refusal.
     #[must_use]
     pub fn version(&self) -> u64 {
         self.version

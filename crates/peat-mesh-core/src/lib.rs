@@ -4,23 +4,24 @@
 //! and carries out the returned effects. So `peat-mesh-sim` runs a whole mesh in one thread from one seed, and
 //! `peat-mesh` runs the same code on QUIC and a disk.
 //!
-//! Two state machines do the work. A [`write::DocumentWriter`] turns write requests into changes and one commit. The
-//! sync engine, [`sync::Engine`], takes [`sync::io::Input`]s and returns [`sync::io::Effect`]s. The caller passes the
+//! Two state machines do the work, and [`open::open`] starts both. A [`write::WriteQueue`] turns write requests into changes and
+//! commits. The sync engine, [`sync::Engine`], takes [`sync::io::Input`]s and returns [`sync::io::Effect`]s. The caller passes the
 //! results of each one to the other, and sends frames to other nodes:
 //!
 //! ```
-//! use peat_mesh_core::sync::Engine;
-//! use peat_mesh_core::index::fingerprints::Fingerprints;
+//! use peat_mesh_core::clock::ClockReading;
+//! use peat_mesh_core::open::{NodeCore, NodeSetup, open};
 //! use peat_mesh_core::sync::io::{Distance, Effect, Input};
 //! use peat_mesh_core::store::{MemoryStore, Store};
 //! use peat_mesh_core::wire::Hello;
-//! use peat_mesh_core::write::{DocumentWriter, WriteOp, WriteRequest};
+//! use peat_mesh_core::write::{WriteOp, WriteRequest};
 //! use peat_mesh_core::{ConnId, DocId, EndpointId, NodeName};
 //!
 //! # fn main() -> Result<(), Box<dyn std::error::Error>> {
 //! let (store, now_ms) = (MemoryStore::default(), 0);
-//! let mut writer = DocumentWriter::new(&store, [1; 16])?; // Use a random actor in production.
-//! let mut engine = Engine::new(EndpointId([1; 32]), Fingerprints::load(&store)?, 42);
+//! let reading = ClockReading { running_ms: 0, wall_ms: 1_800_000_000_000 };
+//! let setup = NodeSetup { reading, ..NodeSetup::new(EndpointId([1; 32]), 42) }; // Use a random seed in production.
+//! let NodeCore { mut engine, mut queue, clock, .. }: NodeCore = open(&store, setup, &mut None)?;
 //!
 //! // A peer has connected and passed the handshake. The engine starts a reconciliation.
 //! let hello = Hello { name: NodeName::new("bob")?, incarnation: 7 };
@@ -29,14 +30,17 @@
 //! });
 //! assert!(effects.iter().any(|effect| matches!(effect, Effect::Send { .. })));
 //!
-//! // A client writes a document. After the commit, the engine sends the change to the peer.
+//! // A client writes a document. The engine gets each result of the writer, and sends the change to the peer.
 //! let object = serde_json::Map::from_iter([("n".to_owned(), 1.into())]);
 //! let doc = DocId::new("notes", "one")?;
-//! let request = WriteRequest::of_client(doc.clone(), WriteOp::Put(object));
-//! let outcomes = writer.run(&store, vec![request], 1_700_000_000_000);
+//! queue.push(WriteRequest::of_client(doc.clone(), WriteOp::Put(object)), ());
+//! let mut inputs: Vec<Input> = Vec::new();
+//! while let Some(report) = queue.step(&store, (&clock, reading), &mut inputs) {
+//!     inputs.extend(report.event.map(Input::from));
+//! }
 //! assert_eq!(store.document(&doc)?.ok_or("document not found")?.json, r#"{"n":1}"#);
-//! let effects = engine.handle(now_ms, Input::Committed(outcomes));
-//! assert!(matches!(effects[..], [Effect::Send { conn: ConnId(1), .. }]));
+//! let mut effects = inputs.into_iter().flat_map(|input| engine.handle(now_ms, input));
+//! assert!(effects.any(|effect| matches!(effect, Effect::Send { conn: ConnId(1), .. })));
 //! # Ok(())
 //! # }
 //! ```
@@ -54,6 +58,8 @@ pub mod gaps;
 pub mod index;
 pub mod latest;
 pub mod membership;
+pub mod moves;
+pub mod open;
 pub mod parts;
 pub mod presence;
 pub mod query;
@@ -62,6 +68,7 @@ pub mod required;
 pub mod retention;
 pub mod schema;
 pub mod scope;
+pub mod settings;
 pub mod shares;
 pub mod store;
 pub mod sync;

@@ -2,29 +2,52 @@
 //!
 //! - `text`, `keyring`: the lines of a secret file, which are secrets (`root`), `invitation`s and revocations.
 //! - `record`, `list`: what a secret has signed about keys, with their `rights`.
+//! - `group`, `group_record`, `succession`, `enrollment`: what lets hubs manage leaves. A leaf asks its `question`, and has `kept` the answer.
 //! - `greeting`: how nodes prove their membership, and name their `capabilities`. `proof`: how nodes without invitations prove it.
 
 mod capabilities;
+mod enrollment;
 mod fields;
 mod greeting;
+mod group;
+mod group_record;
+#[cfg(test)]
+mod group_tests;
 mod invitation;
+mod kept;
 mod keyring;
 mod list;
+mod pending;
 mod proof;
+mod question;
 mod record;
 mod rights;
 mod root;
+mod succession;
 #[cfg(test)]
 mod tests;
 mod text;
 
 pub use capabilities::Capabilities;
+pub use enrollment::{EnrollmentLine, derived_name};
 pub use greeting::{Admission, GREETING_HEADER_BYTES, Greeting, NodeKeys};
+pub use group::{GROUP_HUBS_COUNT_MAX, Group, GroupEdit, GroupError, HubAddress};
+pub use group_record::{
+    ConfirmedHolding, Enrollment, GROUP_RECORD_BYTES_MAX, GroupFact, GroupRecord, LeafHolding, LeafPlace,
+    ListRecord,
+};
 pub use invitation::{FirstPeer, Invitation};
+pub use kept::{KeptMembership, LeafStanding, RestartNeed};
 pub use keyring::{Keyring, SignError};
-pub use list::{ListHash, MemberList};
+pub(crate) use list::{Asker, Enrolling};
+pub use list::{GroupRule, ListHash, MemberList, RecordSource};
+pub use pending::{
+    PENDING_COUNT_MAX, PENDING_PER_ORIGIN_COUNT_MAX, PendingDevice, PendingDevices, PendingReason,
+};
 pub use proof::{EXPORTER_BYTES, EXPORTER_LABEL, OPENING_BYTES, ProofError, ProofInput, Role};
+pub use question::{ANSWER_BYTES_MAX, LeafRefusal, QUESTION_BYTES_MAX};
 pub use record::{MemberKind, MemberRecord};
 pub use rights::MemberRights;
 pub use root::{PublicKeys, RootSecret, SecretId};
+pub use succession::Succession;
 pub use text::SecretError;

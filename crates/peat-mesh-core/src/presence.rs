@@ -96,7 +96,7 @@ pub struct RecordVersion {
 }
 
 impl RecordVersion {
-    /// Returns whether the node has protocol 4. Newer nodes leave the upper half of their incarnation 0.
+    /// Returns whether the node has version 0.1. Newer nodes leave the upper half of their incarnation 0.
     pub(crate) fn is_of_old_node(&self) -> bool {
         self.incarnation >> 32 != 0
     }
@@ -111,7 +111,7 @@ pub struct LinkReport {
     pub is_silent: bool,
     /// Path and quality of the connection.
     pub measure: PathStats,
-    /// Distance and purpose. The default in records of nodes with protocol 4.
+    /// Distance and purpose. The default in records of nodes of version 0.1.
     pub kind: LinkKind,
 }
 

@@ -4,26 +4,34 @@
 //! results of an [`Aggregation`]. The planner reads the conditions that all documents must meet and picks an index for them.
 //! The whole expression is then checked for each candidate, so an index never changes a result.
 //!
-//! An expression from outside costs bounded memory and time: text, nesting and calculations have limits, only a search
-//! allocates memory for a document, and the caller can stop a query at any time.
+//! An expression from outside costs bounded memory and time: text, nesting and calculations have limits, macros and patterns
+//! have a budget for each document, and the caller can stop a query at any time.
 //!
 //! - A missing field, or a value of another type, makes a comparison false. As a condition, it counts as false.
+//! - A document that needs more than the budget does not match, whatever `!` and `||` make of the parts.
 //! - Numbers compare by value. `$counter` is a number, `$text` a text, `$timestamp` a time.
 
 mod aggregate;
 pub(crate) mod datum;
 pub mod definition;
+mod earlier;
+mod evaluation;
 mod everywhere;
 mod expression;
 mod find;
 mod functions;
 pub(crate) mod geo;
+mod group;
+mod instant;
 pub(crate) mod key;
 mod limit;
 mod live;
+mod macros;
+mod notes;
 mod order;
 mod parse;
 mod path;
+mod pattern;
 mod plan;
 mod prospect;
 #[cfg(test)]
@@ -33,11 +41,13 @@ pub(crate) mod words;
 
 use serde_json::{Map, Value};
 
-pub use aggregate::Aggregation;
+pub use aggregate::{Aggregates, Aggregation};
+pub use earlier::{ChangedFields, EarlierFields};
 use expression::{Comparison, Expression, Purpose};
 pub use find::{Explanation, Found, MayContinue, Query, QueryError, Selection};
 use limit::Limit;
 pub use live::{LiveAction, LiveQueries, Moment};
+use notes::Observer;
 pub use order::Order;
 pub use path::FieldPath;
 use path::Needs;
@@ -81,9 +91,20 @@ pub struct Variables<'a> {
     pub now_ms: i64,
 }
 
+impl Variables<'_> {
+    /// A time at which `now()` is not known. Such a filter only shows what holds at all times.
+    pub(crate) const ANY_TIME_MS: i64 = i64::MIN;
+}
+
 /// A condition for documents, such as `doc.country == 'DE' && doc.elevation_ft > 1000`.
 #[derive(Debug, Clone, PartialEq)]
-pub struct Filter(Expression);
+pub struct Filter(Expression, Option<Observer>);
+
+impl From<Expression> for Filter {
+    fn from(expression: Expression) -> Self {
+        Self(expression, None)
+    }
+}
 
 impl Filter {
     /// Parses an expression.
@@ -91,7 +112,7 @@ impl Filter {
     /// # Errors
     /// When the text is no valid expression. The error names the place.
     pub fn parse(text: &str, scope: Variables<'_>) -> Result<Self, ExpressionError> {
-        parse::expression(text, Purpose::Filter, &scope).map(Self)
+        parse::expression(text, Purpose::Filter, &scope).map(Self::from)
     }
 
     /// Parses a rule. It differs from a filter in one point: a value that `scope` lacks makes a comparison false.
@@ -99,7 +120,7 @@ impl Filter {
     /// # Errors
     /// When the text is no valid expression. The error names the place.
     pub fn parse_rule(text: &str, scope: Variables<'_>) -> Result<Self, ExpressionError> {
-        parse::expression(text, Purpose::ReadRule, &scope).map(Self)
+        parse::expression(text, Purpose::ReadRule, &scope).map(Self::from)
     }
 
     /// Returns whether a document matches, given as JSON text; `None` if `may_continue` has returned false. It is called
@@ -115,7 +136,7 @@ impl Filter {
     #[must_use]
     pub fn prefixes(prefixes: &[&str]) -> Self {
         let prefix = Box::new(Expression::Prefix);
-        Self(match prefixes {
+        Self::from(match prefixes {
             [only] => Expression::Compare(prefix, Comparison::Equal, Box::new(Expression::constant(*only))),
             all => Expression::In(prefix, Box::new(Expression::constant(all))),
         })
@@ -124,7 +145,12 @@ impl Filter {
     /// Returns a filter that no document matches.
     #[must_use]
     pub fn nothing() -> Self {
-        Self(Expression::constant(false))
+        Self::from(Expression::constant(false))
+    }
+
+    /// Returns a filter of which nothing is known.
+    pub(crate) fn unknown() -> Self {
+        Self::from(Expression::unknown())
     }
 
     /// Returns whether documents match, if that is the same for all of them.
@@ -142,7 +168,7 @@ impl Filter {
     /// Returns a filter for documents that match this one and another one.
     #[must_use]
     pub fn and(self, other: Self) -> Self {
-        Self(Expression::all(vec![self.0, other.0]))
+        Self::from(Expression::all(vec![self.0, other.0]))
     }
 
     /// Returns whether a document matches.
@@ -155,7 +181,10 @@ impl Filter {
     #[must_use]
     pub fn matches_while(&self, id: &str, document: &Value, may_continue: &dyn Fn() -> bool) -> Option<bool> {
         let limit = Limit::new(may_continue);
-        let matches = self.0.result(id, document, &limit).is_true();
+        let matches = match &self.1 {
+            Some(observer) => observer.matches(&self.0, id, document, &limit),
+            None => self.0.result(id, document, &limit).is_true(),
+        };
         (!limit.is_over()).then_some(matches)
     }
 }
@@ -195,16 +224,34 @@ impl WriteCondition {
     }
 }
 
+/// Returns whether a valid condition of a rule has a function that nodes before version 0.5 do not know.
+pub(crate) fn needs_version_0_5(text: &str, is_for_writes: bool, scope: Variables<'_>) -> bool {
+    let purpose = if is_for_writes { Purpose::WriteRule } else { Purpose::ReadRule };
+    parse::whole(text, purpose, &scope).is_ok_and(|(_, is_needed)| is_needed)
+}
+
 /// Parses a path such as `doc.position.lat`.
 ///
 /// # Errors
 /// When the text is no path.
 pub fn parse_path(text: &str) -> Result<FieldPath, ExpressionError> {
+    parse_key(text).and_then(|path| if path.is_time() { Err(no_field(text)) } else { Ok(path) })
+}
+
+/// Parses what documents can be ordered, grouped and indexed by: a path, or `timestamp(…)` of one.
+///
+/// # Errors
+/// When the text is neither.
+pub fn parse_key(text: &str) -> Result<FieldPath, ExpressionError> {
     let scope = Variables { names: &Map::new(), now_ms: 0 };
     match parse::expression(text, Purpose::Filter, &scope)? {
         Expression::Path(path) => Ok(path),
-        _ => Err(ExpressionError::at(text, 0, format!("expected a field such as doc.name, found {text:?}"))),
+        _ => Err(no_field(text)),
     }
+}
+
+fn no_field(text: &str) -> ExpressionError {
+    ExpressionError::at(text, 0, format!("expected a field such as doc.name, found {text:?}"))
 }
 
 /// Reduces documents to some of their fields.

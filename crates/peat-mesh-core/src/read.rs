@@ -279,14 +279,14 @@ pub fn conflicts(
     store: &dyn Store,
     doc: &DocId,
     count_max: usize,
-) -> Result<Option<Vec<document::Conflict>>, AnswerError> {
+) -> Result<Option<document::FoundConflicts>, AnswerError> {
     let chunks = store.chunks(doc)?;
     if chunks.is_empty() {
         return Ok(None);
     }
     let bytes = document::past_bytes(&chunks);
     store.claim(MemoryClaim::History(bytes))?;
-    Ok(Some(with_memory(bytes, || document::FoundConflicts::read(&chunks, count_max))?.listed))
+    Ok(Some(with_memory(bytes, || document::FoundConflicts::read(&chunks, count_max))?))
 }
 
 /// Adds the documents whose address sorts after `from`, and a request for the rest.
@@ -450,7 +450,7 @@ fn push(
     Ok(())
 }
 
-fn load(chunks: &[Bytes]) -> Result<Document, DocumentError> {
+pub(crate) fn load(chunks: &[Bytes]) -> Result<Document, DocumentError> {
     // Nothing is written to this copy, so the actor is never used.
     Document::load(chunks.iter().map(|chunk| &chunk[..]), &ActorId::from([0; 16]))
 }

@@ -13,15 +13,18 @@ use serde_json::{Map, Value, json};
 
 use crate::Author;
 use crate::access::for_each_setting;
-use crate::document::MarkerKind;
+use crate::document::{MarkerKind, Patch};
 use crate::membership::{Keyring, RootSecret};
+use crate::settings::SettingKind;
 use crate::store::{Action, DocumentChange, Store, StoreError};
-use crate::write::{Condition, WriteOp, WriteOptions, WriteRequest};
+use crate::write::{Condition, WriteError, WriteOp, WriteOptions, WriteOutcome, WriteRequest};
 
 /// The collection with the policies. The id of a document is the name of its collection.
-pub const RETENTION: &str = "_retention";
+pub const RETENTION: &str = SettingKind::Retention.collection();
 /// The note of the store that has the [`RetentionWalk`].
 const NOTE: &str = "retention";
+/// The field with the seal of a later secret has this before the id of that secret.
+const LATER_SEAL: &str = "seal_";
 /// Who has deleted a document, in its history.
 const AUTHOR: &str = "retention";
 /// Entries of the change index that lead to one commit.
@@ -54,7 +57,7 @@ impl RetentionPolicy {
 }
 
 /// A document of [`RETENTION`].
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct StoredRetention {
     /// The two ages.
     pub policy: RetentionPolicy,
@@ -62,13 +65,34 @@ pub struct StoredRetention {
     pub is_forced: bool,
     /// Shows that a holder of the secret has set `purge_after`. A stolen device could otherwise make other nodes purge.
     seal: Option<blake3::Hash>,
+    /// The seals of later secrets. Each has a field of its own, so that it replaces no concurrent change.
+    later_seals: Vec<blake3::Hash>,
 }
 
 impl StoredRetention {
     /// Seals the policy of a collection with the newest secret.
     #[must_use]
     pub fn new(collection: &str, policy: RetentionPolicy, is_forced: bool, keys: &Keyring) -> Self {
-        Self { policy, is_forced, seal: policy.purge_after.map(|age| seal(keys.newest(), collection, age)) }
+        let seal = policy.purge_after.map(|age| seal(keys.newest(), collection, age));
+        Self { policy, is_forced, seal, later_seals: Vec::new() }
+    }
+
+    fn is_sealed_by(&self, secret: &RootSecret, collection: &str) -> bool {
+        let expected = self.policy.purge_after.map(|age| seal(secret, collection, age));
+        self.seal.iter().chain(&self.later_seals).any(|seal| Some(*seal) == expected)
+    }
+
+    /// Returns the change that adds the seal of the newest secret, if only a previous one has sealed the policy. Nodes that are new
+    /// after a change of the secret need it.
+    #[must_use]
+    pub fn new_seal(&self, collection: &str, keys: &Keyring) -> Option<Patch> {
+        let (age, newest) = (self.policy.purge_after?, keys.newest());
+        let is_sealed = keys.secrets().any(|secret| self.is_sealed_by(secret, collection));
+        let field =
+            json!({ format!("{LATER_SEAL}{}", newest.id()): seal(newest, collection, age).to_string() });
+        Patch::merge(field.to_string().as_bytes())
+            .ok()
+            .filter(|_| is_sealed && !self.is_sealed_by(newest, collection))
     }
 
     /// Returns the retention of each collection that has one.
@@ -83,19 +107,22 @@ impl StoredRetention {
             let policy =
                 RetentionPolicy { delete_after: age("delete_after_ms"), purge_after: age("purge_after_ms") };
             let seal = document["seal"].as_str().and_then(|text| text.parse().ok());
+            let fields =
+                document.as_object().into_iter().flatten().filter(|(name, _)| name.starts_with(LATER_SEAL));
+            let later_seals = fields.filter_map(|(_, seal)| seal.as_str()?.parse().ok()).collect();
             all.insert(
                 stored.doc.key().to_owned(),
-                Self { policy, is_forced: document["forced"] == true, seal },
+                Self { policy, is_forced: document["forced"] == true, seal, later_seals },
             );
         })?;
         // Whatever a peer has written, rules and revocations never expire.
-        all.retain(|name, _| !name.starts_with('_'));
+        all.retain(|name, stored| !name.starts_with('_') && stored.policy != RetentionPolicy::default());
         Ok(all)
     }
 
     /// Returns the content of the document.
     #[must_use]
-    pub fn to_document(self) -> Map<String, Value> {
+    pub fn to_document(&self) -> Map<String, Value> {
         Map::from_iter([
             ("delete_after_ms".to_owned(), self.policy.delete_after.map(millis).into()),
             ("purge_after_ms".to_owned(), self.policy.purge_after.map(millis).into()),
@@ -194,10 +221,34 @@ impl RetentionWalk {
         Ok(())
     }
 
+    /// Returns the jobs of all policies that `may_run` allows, in the order in which a node does them. `may_run` also learns whether a
+    /// holder of the secret has set `purge_after`; if not, no purge runs.
+    ///
+    /// # Errors
+    /// When the store fails.
+    pub fn jobs(
+        &mut self,
+        store: &dyn Store,
+        keys: &Keyring,
+        mut may_run: impl FnMut(&RetentionJob, &StoredRetention, bool) -> bool,
+    ) -> Result<Vec<RetentionJob>, StoreError> {
+        let mut jobs = Vec::new();
+        for (name, stored) in StoredRetention::load_all(store)? {
+            let is_sealed = self.is_sealed(&name, &stored, keys);
+            let all = RetentionJob::of(&name, stored.policy);
+            jobs.extend(
+                all.filter(|job| may_run(job, &stored, is_sealed) && (job.after == Action::Put || is_sealed)),
+            );
+        }
+        // On a full disk, the purges make the space that the deletes need.
+        jobs.sort_by_key(|job| job.after == Action::Put);
+        Ok(jobs)
+    }
+
     /// Returns whether a holder of the secret has set the `purge_after` of a collection.
-    pub fn is_sealed(&mut self, collection: &str, stored: &StoredRetention, keys: &Keyring) -> bool {
+    fn is_sealed(&mut self, collection: &str, stored: &StoredRetention, keys: &Keyring) -> bool {
         let Some(age) = stored.policy.purge_after else { return false };
-        if keys.secrets().any(|secret| stored.seal == Some(seal(secret, collection, age))) {
+        if keys.secrets().any(|secret| stored.is_sealed_by(secret, collection)) {
             self.is_unsaved |= self.sealed_ms.insert(collection.to_owned(), millis(age)) != Some(millis(age));
         }
         self.sealed_ms.get(collection) == Some(&millis(age))
@@ -242,11 +293,27 @@ impl RetentionWalk {
         Ok(Some((due.map(|change| job.request(change)).collect(), RetentionProgress { key: job.key(), seq })))
     }
 
-    /// Moves a job past a page.
-    pub fn pass(&mut self, RetentionProgress { key, seq }: RetentionProgress) {
+    /// Moves a job past a page whose writes have had these outcomes. The walk skips a document that has changed meanwhile, or that
+    /// no attempt can write.
+    ///
+    /// # Errors
+    /// Returns the first other failure. The job then stays before the page.
+    pub fn pass(
+        &mut self,
+        RetentionProgress { key, seq }: RetentionProgress,
+        outcomes: &[WriteOutcome],
+    ) -> Result<(), WriteError> {
+        use WriteError::{Damaged, NotFound, Refused, Unexpected};
+        for outcome in outcomes {
+            match &outcome.result {
+                Ok(_) | Err(Unexpected { .. } | NotFound { .. } | Refused { .. } | Damaged { .. }) => {}
+                Err(error) => return Err(error.clone()),
+            }
+        }
         let reached = self.reached.entry(key).or_default();
         *reached = seq.max(*reached);
         self.is_unsaved = true;
+        Ok(())
     }
 
     /// Returns the sequence number up to which all changes have this age.

@@ -4,9 +4,10 @@ use std::fmt;
 use std::sync::Arc;
 
 use crate::panics;
+use crate::settings::SettingKind;
 
 /// The collection with the schemas. The id of a document is the name of its collection.
-pub const SCHEMAS: &str = "_schemas";
+pub const SCHEMAS: &str = SettingKind::Schema.collection();
 
 /// Steps that each check may take. A step is about one read of a value.
 const CHECK_STEPS_MIN: u64 = 1_000_000;

@@ -12,6 +12,7 @@
 mod conformance;
 mod index;
 mod memory;
+mod range;
 
 use std::time::Duration;
 
@@ -20,6 +21,7 @@ use bytes::Bytes;
 pub use conformance::check as check_conformance;
 pub use index::{BuildProgress, BuildStep, IndexChanges, IndexKey, IndexRange, IndexRow, IndexState};
 pub use memory::MemoryStore;
+pub use range::{BatchSize, Direction, IdRange, StoredBatch};
 
 use crate::document::MarkerKind;
 use crate::heads::{ChangeHash, Heads, Version};
@@ -357,16 +359,22 @@ pub trait Store: Send + Sync + std::fmt::Debug {
     ///
     /// [`PAGE_JSON_BYTES_TARGET`]: crate::limits::PAGE_JSON_BYTES_TARGET
     fn list(&self, collection: &str, after: Option<&str>, limit: usize) -> Result<StoredPage, StoreError>;
-    /// Works like [`Store::list`], but the page may end as soon as its JSON reaches `bytes_target`.
-    fn list_within(
+    /// Returns the first live documents in a range of a collection, as seen from one of its ends.
+    fn documents_in(
         &self,
         collection: &str,
-        after: Option<&str>,
+        range: &IdRange,
+        direction: Direction,
+        size: BatchSize,
+    ) -> Result<StoredBatch, StoreError>;
+    /// Works like [`Store::documents_in`], but returns only up to `limit` addresses.
+    fn ids_in(
+        &self,
+        collection: &str,
+        range: &IdRange,
+        direction: Direction,
         limit: usize,
-        _bytes_target: usize,
-    ) -> Result<StoredPage, StoreError> {
-        self.list(collection, after, limit)
-    }
+    ) -> Result<Vec<DocId>, StoreError>;
     /// Announces memory that the reader needs. A view of the store that limits the memory of readers can refuse it.
     fn claim(&self, _claim: MemoryClaim) -> Result<(), StoreError> {
         Ok(())
@@ -446,6 +454,13 @@ pub trait Store: Send + Sync + std::fmt::Debug {
     fn remember(&self, keyspace: &str, checkpoints: &[u8]) -> Result<(), StoreError>;
     /// Returns up to `limit` rows of an index in a range, in their order.
     fn index_rows(&self, index: &str, range: &IndexRange, limit: usize) -> Result<Vec<IndexRow>, StoreError>;
+    /// Returns up to `limit` rows from the end of a range, the last one first.
+    fn index_rows_backward(
+        &self,
+        index: &str,
+        range: &IndexRange,
+        limit: usize,
+    ) -> Result<Vec<IndexRow>, StoreError>;
     /// Returns the state of every index that the store has, ordered by name.
     fn index_states(&self) -> Result<Vec<IndexState>, StoreError>;
     /// Writes one step of building an index, durably, or nothing of it.

@@ -104,7 +104,7 @@ pub struct TakeOrder {
     /// Counts the lists of this process. What peers have confirmed for an earlier one is void.
     pub(crate) number: u64,
     /// Whether other collections are removed although no peer may have them.
-    pub(crate) is_forced: bool,
+    pub is_forced: bool,
     /// The collections of large writes that were accepted before, and are not committed yet.
     pub(crate) unwritten: BTreeSet<String>,
 }

@@ -15,9 +15,11 @@
 //! An unknown kind ends the connection, so a new kind needs one of the [`Capabilities`](crate::membership::Capabilities).
 
 mod decode;
+mod details;
 mod encode;
 mod far;
 mod fleet;
+mod health;
 mod hubs;
 mod outline;
 mod presence;
@@ -32,8 +34,10 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 pub use decode::Decoder;
+pub use details::{LeafDetails, LeafSession, SessionEnd};
 pub use far::{FarFrame, Lane, LanePiece, PartHash, SiteReport};
 pub use fleet::{LeafReport, LeafRun};
+pub use health::{DeviceProblem, LeafHealth, SpaceUse, StrandedWrites};
 pub use hubs::HubFrame;
 pub(crate) use hubs::RUNS_COUNT_MAX;
 pub(crate) use outline::{Outline, pack_write, unpack_write};
@@ -57,6 +61,8 @@ pub const ALPN: &[u8] = b"cap/automerge/1";
 pub const PROTOCOL_VERSION: u8 = 4;
 /// Size of the header of a frame, in bytes.
 pub const HEADER_BYTES: usize = 6;
+/// Largest record in a [`Frame::Members`], in bytes. Only a peer that knows groups gets one that is larger than an invitation.
+pub(crate) const LIST_RECORD_BYTES_MAX: usize = 2048;
 /// Most markers in a [`Frame::Unverified`]. The others are refused with the next version of the document.
 pub(crate) const UNVERIFIED_COUNT_MAX: usize = 1024;
 
@@ -133,7 +139,15 @@ pub enum Frame {
         /// The markers, and the writes of the sender that they name.
         markers: Arc<UnverifiedMarkers>,
     },
+    /// Kind 56, from a leaf to its hub: the hash of its place, its group and the secrets that it knows of. `hash: 16 bytes`
+    Standing([u8; 16]),
+    /// Kind 57, from a hub to a leaf with another standing: asks it for its question. `within: u32 ms`
+    Renew {
+        /// The leaf chooses a random moment in this time, in milliseconds.
+        within_ms: u32,
+    },
     /// Kind 26: what hubs know about leaves. `n: var, n × report`
+    /// Kind 27, if any report has details: `n: var, n × { report, has details: u8, details }`
     Fleet(Vec<LeafReport>),
     /// Kind 26 without reports: requests them.
     FleetWant,
@@ -357,6 +371,8 @@ impl Frame {
             Self::Bridge => "bridge",
             Self::Mirror => "mirror",
             Self::Share(_) => "share",
+            Self::Standing(_) => "standing",
+            Self::Renew { .. } => "renew",
             Self::Unverified { .. } => "unverified",
             Self::Fleet(_) | Self::FleetWant => "fleet",
             Self::MemberHashes(_) => "member-hashes",

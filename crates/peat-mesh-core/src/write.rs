@@ -4,6 +4,8 @@
 //! requests of a batch share the commit, and so its fsync. If the commit fails, every request of the batch fails, and
 //! nothing of the batch stays in memory. A write for which the limit of the store leaves no space fails alone.
 //!
+//! A node writes through its [`WriteQueue`], which decides what shares a commit, and in which order.
+//!
 //! The keys of the [indexes](crate::index) are committed together with each document.
 //!
 //! Each run of the process makes changes under a new actor. So no crash, lost volume or restored backup can lead to two
@@ -34,11 +36,13 @@ mod parsed_tests;
 mod purge;
 #[cfg(test)]
 mod purge_tests;
+mod queue;
 mod removal;
 #[cfg(test)]
 mod repeat_tests;
 mod repeated;
 mod replacing;
+mod report;
 mod request;
 mod rows;
 mod shares;
@@ -50,7 +54,7 @@ mod tests;
 mod timeline;
 mod unverified;
 
-use std::borrow::Borrow;
+use std::borrow::{Borrow, Cow};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -59,23 +63,27 @@ pub use batch::FormCounts;
 use batch::{CommitDraft, DraftResult};
 use cache::Cache;
 pub use choice::choose_history;
-pub(crate) use choice::{CHOICES, chosen_document};
+pub(crate) use choice::chosen_document;
 use deferred::HeldDocuments;
 pub use deferred::{DeferredWrites, PreparedWrites};
-pub use forgeries::{CleanedHistory, remove_forgeries, without_forgeries};
+pub(crate) use forgeries::remove_forgeries;
+pub use forgeries::{CleanedHistory, without_forgeries};
 pub use former_keys::{AuthorityKey, FORMER_KEYS, FormerKeys, KeyStanding};
 pub use judged::Judged;
 pub use parsed::{ParsedDocument, prepare, prepare_put};
 pub use purge::{MarkerAuthority, are_markers, marked_collections, marks};
-pub use replacing::{DROPS, drop_ahead};
+pub use queue::{FramePermit, PeerWrites, QueueRule, SlowId, SlowJob, WriteHost, WriteQueue};
+pub use replacing::drop_ahead;
 pub(crate) use replacing::{drop_id, dropping_leaf};
+use report::CommitDetails;
+pub use report::{CommitReport, Indexed, Upkeep, WriterNews};
 pub use request::{
     Chunks, Committed, Condition, ContentChange, EditBase, JsonSnapshot, Source, WriteError, WriteOp,
-    WriteOptions, WriteOutcome, WriteRequest, early_changes,
+    WriteOptions, WriteOutcome, WriteRequest,
 };
 
 use crate::clock::StoredClock;
-use crate::document::{ActorId, DroppedWrite, Thresholds};
+use crate::document::{ActorId, Thresholds};
 use crate::gaps::Gaps;
 use crate::heads::Heads;
 use crate::id::{DocId, NodeTag};
@@ -83,17 +91,16 @@ use crate::index::Indexes;
 use crate::latest::SETTINGS;
 use crate::limits;
 use crate::membership::MemberRights;
+use crate::query::EarlierFields;
 use crate::query::definition::DEFINITIONS;
-use crate::store::{DocumentChange, IndexChanges, Store, StoreError};
+use crate::store::{DocWrite, DocumentChange, Store, StoreError};
 
 /// Turns write requests into document changes, and commits them. There is one for each store.
 #[derive(Debug)]
 pub struct DocumentWriter {
     actor: ActorId,
     authority: Option<Arc<dyn MarkerAuthority>>,
-    dropped: Vec<(DocId, DroppedWrite)>,
     thresholds: Thresholds,
-    forms: FormCounts,
     indexes: Indexes,
     /// Counts the sets of indexes.
     indexes_number: u64,
@@ -105,11 +112,10 @@ pub struct DocumentWriter {
     last_seq: u64,
     /// The last sequence number before a commit that has failed. The store may have its changes nevertheless.
     failed_after: Option<u64>,
-    indexed: Indexed,
-    contents: Vec<ContentChange>,
+    details: CommitDetails,
+    earlier: Arc<EarlierFields>,
     /// `None` if this writer makes all writes itself.
     held: Option<HeldDocuments>,
-    deferred: Vec<WriteRequest>,
     taken: taken::TakenCollections,
     /// The first document that was written with a very long history.
     outgrown: Option<DocId>,
@@ -118,25 +124,6 @@ pub struct DocumentWriter {
     timeline: timeline::ClockTimeline,
     rights: MemberRights,
     gaps: Arc<Gaps>,
-}
-
-/// What a commit has changed in the indexes.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Indexed {
-    /// Documents with changed keys, in the order of their writes.
-    pub changes: Vec<(DocId, IndexChanges)>,
-    /// Documents that have too many keys for an index since this commit, and the name of the index.
-    pub cut: Vec<(DocId, Arc<str>)>,
-    /// Whether the indexes may have changed in other ways, too.
-    pub is_incomplete: bool,
-}
-
-impl Indexed {
-    /// Returns whether the commit has changed nothing in the indexes.
-    #[must_use]
-    pub fn is_empty(&self) -> bool {
-        self.changes.is_empty() && self.cut.is_empty() && !self.is_incomplete
-    }
 }
 
 impl DocumentWriter {
@@ -160,9 +147,7 @@ impl DocumentWriter {
         Ok(Self {
             actor: ActorId::from(actor),
             authority: None,
-            dropped: Vec::new(),
             thresholds: Thresholds::DEFAULT,
-            forms: FormCounts::default(),
             indexes,
             indexes_number: 0,
             is_redefined: false,
@@ -170,10 +155,9 @@ impl DocumentWriter {
             cache: Cache::new(limits::DOCUMENT_CACHE_BYTES_MAX),
             last_seq: store.last_seq()?.max(gaps.last_seq(None)),
             failed_after: None,
-            indexed: Indexed::default(),
-            contents: Vec::new(),
+            details: CommitDetails::default(),
+            earlier: Arc::default(),
             held: None,
-            deferred: Vec::new(),
             taken: taken::TakenCollections::default(),
             outgrown: None,
             aging: aging::Aging::default(),
@@ -186,25 +170,26 @@ impl DocumentWriter {
 
     /// Limits the memory of loaded documents to this many bytes, instead of [`limits::DOCUMENT_CACHE_BYTES_MAX`].
     #[must_use]
-    pub fn with_cache_bytes(self, bytes_max: usize) -> Self {
+    pub(crate) fn with_cache_bytes(self, bytes_max: usize) -> Self {
         Self { cache: Cache::new(bytes_max), ..self }
     }
 
     /// Sets the sizes at which documents change their form, instead of [`Thresholds::DEFAULT`].
     #[must_use]
-    pub fn with_thresholds(self, thresholds: Thresholds) -> Self {
+    pub(crate) fn with_thresholds(self, thresholds: Thresholds) -> Self {
         Self { thresholds, ..self }
-    }
-
-    /// Returns how many of the committed writes each form has made, once.
-    pub fn take_form_counts(&mut self) -> FormCounts {
-        std::mem::take(&mut self.forms)
     }
 
     /// Sets the rights of this node. They decide how it writes and merges rows that cross in one direction only.
     #[must_use]
-    pub fn with_rights(self, rights: MemberRights) -> Self {
+    pub(crate) fn with_rights(self, rights: MemberRights) -> Self {
         Self { rights, ..self }
+    }
+
+    /// Returns where the writer notes what each commit changes in the fields that rules read.
+    #[must_use]
+    pub fn earlier_fields(&self) -> &Arc<EarlierFields> {
+        &self.earlier
     }
 
     /// Returns what readers of changes must check. Pass it on after the changes of each commit, and before those of the next one.
@@ -227,7 +212,7 @@ impl DocumentWriter {
 
     /// Skips the sequence numbers below this one.
     #[must_use]
-    pub fn with_first_seq(self, first_seq: u64) -> Self {
+    pub(crate) fn with_first_seq(self, first_seq: u64) -> Self {
         Self { last_seq: self.last_seq.max(first_seq.saturating_sub(1)), ..self }
     }
 
@@ -249,28 +234,13 @@ impl DocumentWriter {
         self.cache.bytes()
     }
 
-    /// Returns what the last successful [`run`](Self::run) has changed in the indexes, once.
-    pub fn take_indexed(&mut self) -> Indexed {
-        std::mem::take(&mut self.indexed)
-    }
-
-    /// Returns the content of the documents before and after each change of the last successful [`run`](Self::run), once. The
-    /// changes are in the order of their sequence numbers.
-    pub fn take_contents(&mut self) -> Vec<ContentChange> {
-        std::mem::take(&mut self.contents)
-    }
-
-    /// Returns whether [`take_unreported`](Self::take_unreported) must be called.
-    #[must_use]
-    pub fn has_failed_commit(&self) -> bool {
+    /// Returns whether a commit has failed, and the writer does not know yet whether the store has it.
+    fn has_failed_commit(&self) -> bool {
         self.failed_after.is_some()
     }
 
     /// Returns the changes of failed commits that the store has nevertheless, and the new heads of their documents.
-    ///
-    /// # Errors
-    /// When the store fails. Call this again later.
-    pub fn take_unreported(&mut self, store: &dyn Store) -> Result<Vec<(DocumentChange, Heads)>, StoreError> {
+    fn take_unreported(&mut self, store: &dyn Store) -> Result<Vec<(DocumentChange, Heads)>, StoreError> {
         let Some(after) = self.failed_after else { return Ok(Vec::new()) };
         let mut found = Vec::new();
         for change in store.changes_since(after, usize::MAX)? {
@@ -285,39 +255,53 @@ impl DocumentWriter {
         Ok(found)
     }
 
-    /// Processes all requests in one commit. `now_ms` is the time of the node, in milliseconds since 1970. The next request is
-    /// taken from the iterator after the previous one is done, so that the caller can follow the progress.
+    /// Processes all requests in one commit. `now_ms` is the time of the node, in milliseconds since 1970.
     pub fn run(
         &mut self,
         store: &dyn Store,
         requests: impl IntoIterator<Item = WriteRequest>,
         now_ms: u64,
     ) -> Vec<WriteOutcome> {
-        self.run_if(store, requests, now_ms, |_| true)
+        self.run_with(store, requests.into_iter(), now_ms, |_| {})
     }
 
-    /// Processes all requests in one commit. If `is_atomic`, writes nothing if one of them fails. If one of them takes long, defers
-    /// all of them.
-    pub fn run_group(
+    /// Works like [`run`](Self::run), and shows `committing` the outcomes that the commit will have. Takes each request from the
+    /// iterator after the previous one is done, so that the caller can end the commit early.
+    fn run_with(
         &mut self,
         store: &dyn Store,
-        requests: Vec<WriteRequest>,
+        requests: impl Iterator<Item = impl Borrow<WriteRequest>>,
+        now_ms: u64,
+        committing: impl FnOnce(&[WriteOutcome]),
+    ) -> Vec<WriteOutcome> {
+        let (mut outcomes, changed) = self.draft(store, requests, now_ms, None);
+        if let Some(changed) = changed {
+            committing(&outcomes);
+            self.commit(store, changed, true, &mut outcomes);
+        }
+        self.hold(&outcomes);
+        outcomes
+    }
+
+    /// Works like [`run_with`](Self::run_with), but defers all requests if one of them takes long. If `is_atomic`, writes nothing if one
+    /// of them fails.
+    fn run_group(
+        &mut self,
+        store: &dyn Store,
+        requests: &[WriteRequest],
         now_ms: u64,
         is_atomic: bool,
+        committing: impl FnOnce(&[WriteOutcome]),
     ) -> Vec<WriteOutcome> {
-        let is_deferred = |outcome: &WriteOutcome| matches!(outcome.result, Err(WriteError::Deferred { .. }));
-        let may_commit = |outcomes: &[WriteOutcome]| match is_atomic {
-            true => outcomes.iter().all(|outcome| outcome.result.is_ok()),
-            false => !outcomes.iter().any(is_deferred),
-        };
-        let mut outcomes = self.attempt(store, requests.iter(), now_ms, None, is_atomic, may_commit);
-        if outcomes.iter().any(is_deferred) {
-            for (request, outcome) in requests.into_iter().zip(&mut outcomes) {
-                outcome.result = Err(WriteError::Deferred { doc: request.doc.clone() });
-                self.defer(request);
+        let (mut outcomes, changed) = self.draft(store, requests.iter(), now_ms, Some(is_atomic));
+        if outcomes.iter().any(WriteOutcome::is_deferred) {
+            for outcome in &mut outcomes {
+                outcome.result = Err(WriteError::Deferred { doc: outcome.doc.clone() });
             }
-        } else if is_atomic {
-            fail_group(&mut outcomes);
+            self.hold(&outcomes);
+        } else if let Some(changed) = changed.filter(|_| !is_atomic || !fail_group(&mut outcomes)) {
+            committing(&outcomes);
+            self.commit(store, changed, !is_atomic, &mut outcomes);
         }
         outcomes
     }
@@ -333,8 +317,7 @@ impl DocumentWriter {
     }
 
     /// Returns whether [`build_indexes`](Self::build_indexes) may have work to do.
-    #[must_use]
-    pub fn is_building(&self) -> bool {
+    pub(crate) fn is_building(&self) -> bool {
         self.is_building || self.is_redefined
     }
 
@@ -350,40 +333,26 @@ impl DocumentWriter {
         Ok(())
     }
 
-    /// Processes all requests in one commit, if `may_commit` returns `true` for the outcomes that the commit would have.
-    pub fn run_if(
+    /// Makes the changes of requests without storing them; none if the indexes cannot be read. `is_atomic_group` is `None` for
+    /// requests that are no group.
+    fn draft(
         &mut self,
         store: &dyn Store,
-        requests: impl IntoIterator<Item = WriteRequest>,
+        requests: impl Iterator<Item = impl Borrow<WriteRequest>>,
         now_ms: u64,
-        may_commit: impl FnOnce(&[WriteOutcome]) -> bool,
-    ) -> Vec<WriteOutcome> {
-        let mut deferred = Vec::new();
-        let outcomes =
-            self.attempt(store, requests.into_iter(), now_ms, Some(&mut deferred), false, may_commit);
-        deferred.into_iter().for_each(|request| self.defer(request));
-        outcomes
-    }
-
-    /// Processes requests as [`run_if`](Self::run_if) does. Adds those that take long to `deferred`. That is `None` for a group,
-    /// which is deferred as a whole.
-    fn attempt<R: Borrow<WriteRequest>>(
-        &mut self,
-        store: &dyn Store,
-        requests: impl Iterator<Item = R>,
-        now_ms: u64,
-        mut deferred: Option<&mut Vec<R>>,
-        is_atomic: bool,
-        may_commit: impl FnOnce(&[WriteOutcome]) -> bool,
-    ) -> Vec<WriteOutcome> {
-        (self.indexed, self.contents) = Default::default();
+        is_atomic_group: Option<bool>,
+    ) -> (Vec<WriteOutcome>, Option<DraftResult>) {
+        self.details = CommitDetails::default();
         let outcome = |request: &WriteRequest, result| WriteOutcome {
             doc: request.doc.clone(),
             source: request.source.clone(),
             result,
         };
         if let Err(error) = self.load_definitions(store) {
-            return requests.map(|request| outcome(request.borrow(), Err(error.clone().into()))).collect();
+            return (
+                requests.map(|request| outcome(request.borrow(), Err(error.clone().into()))).collect(),
+                None,
+            );
         }
         let (time, held) = ((now_ms, &self.timeline.clock), self.held.as_ref());
         let mut batch = CommitDraft::new(
@@ -396,8 +365,8 @@ impl DocumentWriter {
             held,
         );
         batch.authority = self.authority.as_deref();
-        batch.is_group = deferred.is_none();
-        batch.taken_bytes = (!is_atomic).then_some(0);
+        batch.is_group = is_atomic_group.is_some();
+        batch.taken_bytes = (is_atomic_group != Some(true)).then_some(0);
         batch.shares = self.shares.draft();
         let count_max = requests.size_hint().1.unwrap_or_default();
         batch.writes.reserve(count_max);
@@ -409,20 +378,13 @@ impl DocumentWriter {
             let run = || batch.run_if_admitted(&mut self.cache, request.borrow());
             let result = allowed.and_then(|()| crate::memory::without_waiting(run));
             let outcome = outcome(request.borrow(), result);
-            if let Err(WriteError::Deferred { .. }) = outcome.result {
+            if outcome.is_deferred() {
                 // Later requests for the document must come after this one.
                 batch.deferred.insert(outcome.doc.clone());
-                if let Some(deferred) = &mut deferred {
-                    deferred.push(request);
-                }
             }
             outcome
         }));
-        let changed = batch.finish();
-        if may_commit(&outcomes) {
-            self.commit(store, changed, !is_atomic, &mut outcomes);
-        }
-        outcomes
+        (outcomes, Some(batch.finish()))
     }
 
     /// Commits the writes that led to these outcomes. `is_admitted`: the store has just confirmed that it has space for them.
@@ -439,7 +401,12 @@ impl DocumentWriter {
         let kept = store.keep_replaced(&replaced.contents);
         let kept = if replaced.contents.iter().all(|stored| stored.doc.is_setting()) { Ok(()) } else { kept };
         self.aging.tombstones.extend(replaced.tombstones);
-        let commit = || purges.announce(store).and_then(|()| store.commit(&writes));
+        let json_before =
+            |at: usize| json_before(store, &writes[..at], &writes[at].doc, &contents[at].before);
+        let commit = || {
+            self.earlier.note(&writes, json_before);
+            purges.announce(store).and_then(|()| store.commit(&writes))
+        };
         let committed = kept.and_then(|()| match (writes.is_empty(), is_admitted) {
             (true, _) => Ok(()),
             (false, true) => commit(),
@@ -447,7 +414,7 @@ impl DocumentWriter {
         });
         self.is_redefined = writes.iter().any(|write| write.doc.collection() == DEFINITIONS);
         // A commit that fails can be on disk. If not, the next merge drops the same writes.
-        self.dropped = purges.dropped;
+        self.details.dropped = purges.dropped;
         if purges.has_given_up {
             // The actor follows from the markers. With fewer of them, it can be one whose changes are gone here, but not at peers.
             self.actor = next_actor(&self.actor);
@@ -459,8 +426,7 @@ impl DocumentWriter {
                     let live = writes.iter().filter(|write| write.json.is_some());
                     self.review_gaps(store, &live.map(|write| &write.doc).collect());
                 }
-                self.contents = contents;
-                self.forms += forms;
+                (self.details.contents, self.details.forms) = (contents, forms);
                 shares.committed();
                 self.outgrown = self.outgrown.take().or(outgrown);
                 for (doc, loaded) in open {
@@ -468,7 +434,7 @@ impl DocumentWriter {
                 }
                 let changed = writes.into_iter().filter(|write| !write.index.is_empty());
                 let changes = changed.map(|write| (write.doc, write.index)).collect();
-                self.indexed = Indexed { changes, cut, is_incomplete: false };
+                self.details.indexed = Indexed { changes, cut, is_incomplete: false };
             }
             Err(error) => {
                 // A commit that failed may still be on disk: continue after the numbers that are there.
@@ -485,6 +451,23 @@ impl DocumentWriter {
             }
         }
     }
+}
+
+/// Returns the content of a document before a write that is not committed yet. `earlier` has the writes before it in its commit.
+fn json_before<'a>(
+    store: &dyn Store,
+    earlier: &'a [DocWrite],
+    doc: &DocId,
+    before: &'a JsonSnapshot,
+) -> Result<Option<Cow<'a, str>>, StoreError> {
+    Ok(match before {
+        JsonSnapshot::Absent => None,
+        JsonSnapshot::Json(json) => Some(Cow::Borrowed(&**json)),
+        JsonSnapshot::Large(_) => match earlier.iter().rfind(|write| write.doc == *doc) {
+            Some(write) => write.json.as_deref().map(Cow::Borrowed),
+            None => store.document(doc)?.map(|stored| Cow::Owned(stored.json)),
+        },
+    })
 }
 
 /// If one write of a group has failed, makes all of them fail. Returns whether that is so.

@@ -26,6 +26,10 @@ pub enum ConflictKind {
     Deleted,
     /// The write has moved a list item, and so has another one. The item is in the list twice.
     Doubled,
+    /// A move of the document. The write was made for its old id.
+    Late,
+    /// The write has moved the document, and so has another one. Two ids have the document.
+    Forked,
 }
 
 impl ConflictKind {
@@ -38,6 +42,8 @@ impl ConflictKind {
             Self::Removed => "removed",
             Self::Deleted => "deleted",
             Self::Doubled => "doubled",
+            Self::Late => "late",
+            Self::Forked => "forked",
         }
     }
 }

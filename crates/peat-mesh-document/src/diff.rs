@@ -5,5 +5,6 @@ pub(crate) mod list;
 pub(crate) mod moves;
 pub(crate) mod op_writer;
 pub(crate) mod rebase;
+pub(crate) mod reference;
 mod text;
 pub(crate) mod walk;

@@ -58,6 +58,7 @@ mod kept;
 pub mod limits;
 mod marker;
 pub mod memory;
+mod move_note;
 pub mod panics;
 mod repeats;
 #[cfg(test)]
@@ -70,12 +71,12 @@ pub use self::conflict::{Conflict, ConflictKind, Resolution};
 pub use self::diff::rebase::{rebase, stored_json};
 pub use self::error::DocumentError;
 pub use self::format::chunks::{chunk_sizes, heads_if_long, past_bytes, takes_long, work_bytes};
-pub use self::format::files::{continues, may_name_files, may_resolve};
+pub use self::format::files::{continues, may_hold_files, may_name_files, may_resolve};
 pub use self::format::headers::{ChunkHeader, chunk_headers};
 pub use self::forms::editable::{
     ChosenHistory, DocumentHost, EditableDocument, Form, FormError, ParsedDocument, Purged,
 };
-pub use self::forms::full::{BranchWrite, Creator, Document, Merged, PastChange};
+pub use self::forms::full::{BranchWrite, Creator, Document, Merged, PastChange, PastWrite};
 pub use self::forms::op_set::{
     Addition, DroppedWrite, FoundConflicts, KnownChanges, OpSet, PurgeRule, follows,
 };
@@ -91,6 +92,7 @@ pub use self::json::value::ValueError;
 pub use self::kept::{BlindWriter, is_kept_actor};
 pub use self::marker::{MarkerId, MarkerKind, Marks, UnverifiedMarkers};
 pub use self::memory::text_work_bytes;
+pub use self::move_note::{MoveNote, MoveStep};
 pub use self::repeats::{IdempotencyKey, Intent, KeyedBody, UsedKey, is_shared_actor};
 
 /// The message of a change that deletes a document. Part of the format: never change it.

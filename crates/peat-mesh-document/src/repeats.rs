@@ -14,7 +14,7 @@
 //! thus never have one actor, even if two releases turn a write into different operations.
 //!
 //! The last change of a write can have a note as its message: `peat:note key=<hex> restored=<version> resolved=<marks> undeletes by=<name>`.
-//! The stamp after the follow-ups of a write has `follows=<change>.<key>` instead of the key. All of this is part of the format.
+//! The writes of a move have [further words](crate::move_note). The stamp after the follow-ups of a write has `follows=<change>.<key>` instead of the key. All of this is part of the format.
 
 use automerge::{ActorId, ChangeHash, ChangeMetadata};
 use data_encoding::HEXLOWER;
@@ -23,7 +23,7 @@ use crate::diff::op_writer::PART;
 use crate::format::chunks::{self, Chunk};
 use crate::heads::Version;
 use crate::limits::{self, SHARED_ACTORS_COUNT_MAX};
-use crate::{Author, TOMBSTONE};
+use crate::{Author, MoveNote, TOMBSTONE};
 
 /// The first word of a note.
 const NOTE: &str = "peat:note";
@@ -138,6 +138,8 @@ pub struct Intent {
     pub first_paths: Vec<Vec<String>>,
     /// The [marks](crate::Resolution::marks) of the conflicts that the write resolves.
     pub resolved: Vec<String>,
+    /// Set if the write is one half of a move.
+    pub moved: Option<MoveNote>,
     /// Whether the client has edited the document without knowing that it is deleted.
     pub undoes_delete: bool,
     /// Whether the write makes a change even if the content stays the same.
@@ -147,7 +149,7 @@ pub struct Intent {
 impl Intent {
     /// Returns whether the write makes a change even if the content stays the same.
     pub(crate) fn needs_change(&self) -> bool {
-        self.key.is_some() || !self.resolved.is_empty() || self.is_stamped
+        self.key.is_some() || !self.resolved.is_empty() || self.moved.is_some() || self.is_stamped
     }
 
     /// Returns the most elements that the write may leave of a document with `present` elements.
@@ -167,7 +169,8 @@ impl Intent {
         let restored = self.restored.as_ref().map(|version| format!(" restored={version}"));
         let resolved = (!self.resolved.is_empty()).then(|| format!(" {RESOLVED}{}", self.resolved.join(".")));
         let undeletes = self.undoes_delete.then(|| format!(" {UNDELETES}"));
-        let words = [key, restored, resolved, undeletes, self.by.as_ref().map(Author::word)];
+        let moved = self.moved.as_ref().map(MoveNote::words);
+        let words = [key, restored, resolved, undeletes, moved, self.by.as_ref().map(Author::word)];
         let words = String::from_iter(words.into_iter().flatten());
         (!words.is_empty()).then(|| format!("{NOTE}{words}"))
     }

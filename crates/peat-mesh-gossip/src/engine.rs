@@ -4,18 +4,16 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 use peat_mesh_core::EndpointId;
-use peat_mesh_core::sync::Engine;
 use peat_mesh_core::sync::gossip::{Gossip, GossipInput, GossipOutput, gossiped_changes, has_rules};
 
 use crate::overlay::{Output, Overlay};
 use crate::settings::GossipSettings;
 
-/// Lets the engine of `me` use gossip in formations with more than `max_peers` nodes.
+/// Returns the [gossip](peat_mesh_core::open::NodeSetup::gossip) of the node `me`, for formations with more than `max_peers` nodes.
 #[must_use]
-pub fn add_gossip(engine: Engine, me: EndpointId, max_peers: usize) -> Engine {
+pub fn gossip_for(me: EndpointId, max_peers: usize) -> (Box<dyn Gossip>, usize) {
     // The engine restarts the overlay with a seed of its own.
-    let overlay = Overlay::new(me, GossipSettings::for_max_peers(max_peers), 0);
-    engine.with_gossip(Box::new(overlay), max_peers)
+    (Box::new(Overlay::new(me, GossipSettings::for_max_peers(max_peers), 0)), max_peers)
 }
 
 impl Gossip for Overlay {

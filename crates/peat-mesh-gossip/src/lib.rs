@@ -19,7 +19,7 @@ mod recent;
 mod settings;
 mod wire;
 
-pub use engine::add_gossip;
+pub use engine::gossip_for;
 pub use overlay::{Output, Overlay};
 pub use settings::GossipSettings;
 pub use wire::{GossipError, Topic};

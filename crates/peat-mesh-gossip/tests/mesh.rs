@@ -6,17 +6,22 @@ use std::collections::{BTreeSet, VecDeque};
 
 use peat_mesh_core::id::NodeTag;
 use peat_mesh_core::limits::{NEW_PEER_DIALS_COUNT_MAX, frame_cost_bytes};
+use peat_mesh_core::open::NodeSetup;
 use peat_mesh_core::store::MemoryStore;
 use peat_mesh_core::sync::io::{Disconnect, Distance, Effect, Input};
-use peat_mesh_core::sync::rig::{Rig, id};
+use peat_mesh_core::sync::rig::{Rig, RigLink, RigMember};
 use peat_mesh_core::wire::{ChangesFrame, Frame, Hello};
-use peat_mesh_core::{ConnId, NodeName};
-use peat_mesh_gossip::{GossipSettings, Overlay, add_gossip, limits};
+use peat_mesh_core::{ConnId, EndpointId, NodeName};
+use peat_mesh_gossip::{GossipSettings, Overlay, gossip_for, limits};
 
 const MAX_PEERS: usize = 16;
 
 fn hello(number: usize) -> Hello {
     Hello { name: NodeName::new(&format!("node-{number}")).unwrap(), incarnation: 1 }
+}
+
+fn id(number: usize) -> EndpointId {
+    RigMember::with_secret(hello(number).name.as_str()).id()
 }
 
 /// Returns the input for a peer that discovery has found.
@@ -29,10 +34,12 @@ fn formation(count: usize, max_peers: usize) -> Rig {
     let mut net = Rig::default();
     for number in 0..count {
         let name = hello(number).name;
-        net.site_with(name.as_str(), MemoryStore::default(), |engine, _| {
-            add_gossip(engine, id(number), max_peers)
+        net.site_with(name.as_str(), MemoryStore::default(), move |setup| NodeSetup {
+            presence: None,
+            gossip: Some(gossip_for(id(number), max_peers)),
+            ..setup
         });
-        (0..number).for_each(|other| net.link(other, number));
+        (0..number).for_each(|other| net.link(other, number, RigLink::Near));
     }
     net
 }

@@ -99,8 +99,11 @@ fn need(method: &Method, path: Option<&str>) -> Need {
         "documents" if route.ends_with("/erase") => Need::Admin,
         "documents" | "query" | "batch" | "export" | "events" => Need::Principal,
         "collections" if method.is_safe() => Need::Principal,
-        "import" => Need::Writer,
-        "fleet" if route == "fleet" && method.is_safe() => Need::Fleet,
+        "schemas" if route.ends_with("/fields") => Need::Principal,
+        "import" | "uploads" => Need::Writer,
+        "fleet" if (route == "fleet" || route.starts_with("fleet/devices/")) && method.is_safe() => {
+            Need::Fleet
+        }
         "edits" | "lookup" => Need::Principal,
         "ws" | "rxdb" => Need::Socket,
         "nodes" | "rights" | "conflicts" | "attachments" | "qr" => Need::Principal,

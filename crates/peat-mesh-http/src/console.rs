@@ -32,7 +32,9 @@ static FILES: &[File] = &files! {
     "erase.js" "fields.js" "files.js" "fleet.js" "hooks.js" "icon.svg" "index.html" "layout.js" "located.js" "login.js" "map.js"
     "members.js" "mesh.js" "node.js" "nodes.js" "parts.js" "preact.js" "risks.js" "search.js" "session.js" "settings.js"
     "sso.js" "style.css" "tables.js" "values.js" "world.json"
-    "prefix.js" "schema.js"
+    "replaced.js"
+    "move.js" "prefix.js" "schema.js" "device.js" "revoke.js"
+    "enrollment.js" "groups.js" "paged.js" "placing.js" "preview.js" "rights.js"
 };
 
 /// Changes with every file, so that browsers never mix two versions.

@@ -7,9 +7,11 @@ use axum::Json;
 use axum::http::{HeaderValue, Method, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use peat_mesh_core::limits;
+use peat_mesh_runtime::for_http::UploadError;
 use peat_mesh_runtime::{
-    AheadError, BlobError, BlobHash, Denial, DocId, ExpressionError, MemberError, NameError, ParseError,
-    PatchError, QueryError, ReadError, RightsError, SignError, StoreError, TokenError, Version, WriteError,
+    AheadError, BlobError, BlobHash, Denial, DocId, ExpressionError, GroupError, MemberError, MoveError,
+    NameError, ParseError, PatchError, QueryError, ReadError, RightsError, SignError, StoreError, TokenError,
+    Version, WriteError,
 };
 use serde::Serialize;
 use utoipa::ToSchema;
@@ -51,6 +53,8 @@ pub(super) enum ApiError {
         "this node knows no leaf {name} that may read the document; /api/v1/fleet of a hub lists all leaves"
     )]
     NoDevice { name: String },
+    #[error("this node knows no leaf with the name or key {id}; /api/v1/fleet of a hub lists all leaves")]
+    NoLeaf { id: String },
     #[error("{0}")]
     ContentType(String),
     #[error("the document is larger than {} bytes of JSON", limits::DOCUMENT_JSON_BYTES_MAX)]
@@ -120,6 +124,9 @@ pub(super) enum ApiError {
     /// The history of a collection cannot change, the clock is not set, or an erasure is refused or has happened.
     #[error(transparent)]
     Lifecycle(WriteError),
+    /// The state of the documents, or their collection, does not allow a move.
+    #[error(transparent)]
+    Unmovable(MoveError),
     #[error("collection {0:?} has no rule")]
     NoRule(String),
     #[error("collection {0:?} has no schema")]
@@ -157,6 +164,12 @@ pub(super) enum ApiError {
     BodyStalled,
     #[error(transparent)]
     Blob(#[from] BlobError),
+    #[error(transparent)]
+    Upload(UploadError),
+    #[error(
+        "this route speaks tus 1.0, and needs the header Tus-Resumable: 1.0.0; POST /api/v1/blobs takes a whole file"
+    )]
+    TusVersion,
     #[error("blob {hash} is not being fetched; POST /api/v1/blobs/{hash}/fetch starts a fetch")]
     NoFetch { hash: BlobHash },
     /// All permits are taken, or another client needs this one.
@@ -172,6 +185,8 @@ pub(super) enum ApiError {
          its log has the cause"
     )]
     AwaitsApply,
+    #[error("this node is still starting; use another node, or retry: {state}")]
+    Starting { state: String },
     #[error("this node is shutting down; use another node, or retry after the restart")]
     Stopping,
 }
@@ -215,7 +230,7 @@ impl ApiError {
             Self::NoExchange(_) | Self::NoRenewal(_) => StatusCode::FORBIDDEN,
             Self::NoProvider(_) => StatusCode::BAD_GATEWAY,
             Self::Rotated { error, .. } => error.status(),
-            Self::RevokedName(_) | Self::Ahead(_) => StatusCode::CONFLICT,
+            Self::RevokedName(_) | Self::Ahead(_) | Self::Unmovable(_) => StatusCode::CONFLICT,
             Self::Denied(Denial::NotTaken { .. } | Denial::OtherPart { .. }) => StatusCode::CONFLICT,
             Self::Denied(Denial::Starting | Denial::UnknownRule { .. } | Denial::AwaitsHistory { .. }) => {
                 StatusCode::SERVICE_UNAVAILABLE
@@ -239,6 +254,7 @@ impl ApiError {
             | Self::NothingToErase { .. }
             | Self::NoPeer { .. }
             | Self::NoDevice { .. }
+            | Self::NoLeaf { .. }
             | Self::NoFetch { .. }
             | Self::NoSchema(_)
             | Self::NoIndex { .. }
@@ -246,7 +262,11 @@ impl ApiError {
             Self::WrongMethod { .. } => StatusCode::METHOD_NOT_ALLOWED,
             Self::NoSuchRange { .. } => StatusCode::RANGE_NOT_SATISFIABLE,
             Self::Member(error) => member_status(error),
-            Self::Blob(error) => blob_status(error),
+            Self::Blob(error) | Self::Upload(UploadError::Blob(error)) => blob_status(error),
+            Self::Upload(UploadError::Unknown) => StatusCode::NOT_FOUND,
+            Self::Upload(UploadError::Offset(_) | UploadError::Superseded) => StatusCode::CONFLICT,
+            Self::Upload(UploadError::TooLong(_)) => StatusCode::PAYLOAD_TOO_LARGE,
+            Self::TusVersion => StatusCode::PRECONDITION_FAILED,
             Self::BodyTooSlow | Self::BodyStalled => StatusCode::REQUEST_TIMEOUT,
             Self::TooLarge | Self::Table(TableError::TooLarge { .. }) => StatusCode::PAYLOAD_TOO_LARGE,
             Self::Table(_) => StatusCode::UNPROCESSABLE_ENTITY,
@@ -254,9 +274,11 @@ impl ApiError {
             Self::NotAWebSocket(_) => StatusCode::UPGRADE_REQUIRED,
             Self::Corrupt(_) => StatusCode::INTERNAL_SERVER_ERROR,
             Self::Store(error) if error.is_full() => StatusCode::INSUFFICIENT_STORAGE,
-            Self::Store(_) | Self::Busy { .. } | Self::AwaitsApply | Self::Stopping => {
-                StatusCode::SERVICE_UNAVAILABLE
-            }
+            Self::Store(_)
+            | Self::Busy { .. }
+            | Self::AwaitsApply
+            | Self::Starting { .. }
+            | Self::Stopping => StatusCode::SERVICE_UNAVAILABLE,
         }
     }
 }
@@ -268,8 +290,18 @@ fn member_status(error: &MemberError) -> StatusCode {
         MemberError::Sign(SignError::NoSecret | SignError::HasSecret(_)) | MemberError::Unlisted { .. } => {
             StatusCode::CONFLICT
         }
-        MemberError::Sign(_) | MemberError::Selection | MemberError::Untrusted(_) => StatusCode::BAD_REQUEST,
-        MemberError::Unknown(_) => StatusCode::NOT_FOUND,
+        MemberError::Group(GroupError::NoSecret)
+        | MemberError::Unconfirmed { .. }
+        | MemberError::NeedsForce(_)
+        | MemberError::Refused(_) => StatusCode::CONFLICT,
+        MemberError::Unknown(_) | MemberError::NoMatch(_) | MemberError::Group(GroupError::Unknown(_)) => {
+            StatusCode::NOT_FOUND
+        }
+        MemberError::Sign(_)
+        | MemberError::Group(_)
+        | MemberError::Selection
+        | MemberError::Untrusted(_)
+        | MemberError::Damaged => StatusCode::BAD_REQUEST,
         MemberError::NotStored(_) => StatusCode::INSUFFICIENT_STORAGE,
         MemberError::Stopped => StatusCode::SERVICE_UNAVAILABLE,
         _ => StatusCode::INTERNAL_SERVER_ERROR,
@@ -368,6 +400,8 @@ impl From<WriteError> for ApiError {
             | WriteError::Behind { .. }
             | WriteError::NoSecret
             | WriteError::OlderNodes { .. }
+            | WriteError::RuleTooNew { .. }
+            | WriteError::SchemaTooNew { .. }
             | WriteError::NoRetention(_) => Self::Lifecycle(error),
             WriteError::ReadOnly(doc) => Self::Settings(doc.collection().to_owned()),
             WriteError::Refused { .. }
@@ -443,6 +477,7 @@ impl IntoResponse for ApiError {
         match self {
             Self::Busy { .. }
             | Self::AwaitsApply
+            | Self::Starting { .. }
             | Self::Denied(Denial::Starting | Denial::UnknownRule { .. } | Denial::AwaitsHistory { .. }) => {
                 headers.insert(header::RETRY_AFTER, HeaderValue::from(RETRY_AFTER_SECS));
             }

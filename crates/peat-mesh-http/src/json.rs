@@ -24,7 +24,7 @@ use utoipa::ToSchema;
 pub(super) use self::blobs::{
     Blob, BlobInfo, BlobProvider, BlobRetention, BlobStatus, Blobs, Fetch, Progress,
 };
-pub(super) use self::delivery::Delivery;
+pub(super) use self::delivery::{Delivery, StrandedCollection};
 pub(super) use self::described::{Found, IndexDefinition, PatchStep, StoredDocument};
 pub(super) use self::live::LiveChange;
 pub(super) use self::peers::{Peer, Peers};
@@ -38,10 +38,10 @@ pub(super) use self::topology::{FormationEvent, Topology};
 
 #[derive(Debug, Serialize, ToSchema)]
 pub(super) struct Health<'a> {
-    /// `healthy` or `unhealthy`.
+    /// `healthy`, `starting` or `unhealthy`.
     pub(super) status: &'static str,
     pub(super) node_id: &'a str,
-    /// Why the node needs a restart.
+    /// Why the node needs a restart, or how far its start is.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) reason: Option<String>,
 }
@@ -55,6 +55,14 @@ pub(super) struct Ready<'a> {
     /// Why the node reaches none of its relays. It is ready all the same.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) relay_problem: Option<String>,
+}
+
+impl<'a> Ready<'a> {
+    /// Returns the readiness of a node that still opens its store.
+    pub(super) fn starting(node_id: &'a str, detail: String) -> Self {
+        let store = Check { name: peat_mesh_runtime::CheckName::Store.as_str(), ok: false, detail };
+        Self { ready: false, node_id, checks: vec![store], relay_problem: None }
+    }
 }
 
 /// A check of the readiness.
@@ -166,7 +174,7 @@ pub(super) fn document(
 /// How a query was answered.
 #[derive(Debug, Serialize, ToSchema)]
 pub(super) struct Explanation {
-    /// The index that was used. Null if all documents were read.
+    /// The index that was used; several names are joined by a comma and a space. Null if no index was used.
     index: Option<String>,
     documents_read: u64,
 }
@@ -188,6 +196,8 @@ pub(super) struct PageHead<'a> {
     pub(super) next: Option<&'a str>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) explain: Option<Explanation>,
+    #[serde(skip_serializing_if = "<[_]>::is_empty")]
+    pub(super) notes: &'a [String],
 }
 
 /// Returns the head with `"documents":[{"id","version","document"}]` at its end.

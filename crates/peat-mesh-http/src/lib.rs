@@ -34,5 +34,5 @@ mod violations;
 pub use self::auth::{HttpAccess, Issuers, RoleRights};
 #[doc(hidden)]
 pub use self::request::deadlines::{check_age, check_ttl};
-pub use self::server::{HttpListener, HttpServer};
+pub use self::server::{HttpListener, HttpServer, KeptPort};
 pub use self::state::about::{LogTail, ShownSetting};

@@ -74,6 +74,23 @@ pub(super) struct CollectionInPath(
     pub(super) String,
 );
 
+/// The group that a path names.
+#[derive(Debug, IntoParams)]
+#[into_params(names("group"), parameter_in = Path)]
+pub(super) struct GroupInPath(
+    /// The name of the group, of `a-z A-Z 0-9 - _ .`
+    #[param(pattern = r"^[a-zA-Z0-9_-][a-zA-Z0-9_.-]*$", example = "trucks")]
+    pub(super) String,
+);
+
+impl<S: Send + Sync> FromRequestParts<S> for GroupInPath {
+    type Rejection = ApiError;
+
+    async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, ApiError> {
+        path(parts, state).await.map(Self)
+    }
+}
+
 impl<S: Send + Sync> FromRequestParts<S> for CollectionInPath {
     type Rejection = ApiError;
 
@@ -88,7 +105,7 @@ impl<S: Send + Sync> FromRequestParts<S> for CollectionInPath {
 #[derive(Debug, IntoParams)]
 #[into_params(names("id"), parameter_in = Path)]
 pub(super) struct NodeKey(
-    /// The name or endpoint id of a peer. A slash in the name can be sent as it is, or as `%2F`.
+    /// The name or endpoint id of the node. A slash in the name can be sent as it is, or as `%2F`.
     #[param(example = "peat-mesh-1")]
     pub(super) String,
 );

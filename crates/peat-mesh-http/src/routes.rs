@@ -10,21 +10,26 @@ mod collections;
 mod compact;
 mod conflicts;
 mod delivery;
+mod device;
 mod documents;
 mod edits;
+mod enrollment;
 mod erase;
 mod events;
 mod exchange;
 mod fetches;
 mod fleet;
 mod former_keys;
+mod groups;
 mod history;
 mod indexes;
 mod live;
 mod login;
 mod lookup;
+mod member_records;
 mod members;
 mod metrics;
+mod moves;
 mod nodes;
 mod openapi;
 mod qr;
@@ -37,6 +42,7 @@ mod status;
 mod take;
 mod timeline;
 mod tokens;
+mod uploads;
 mod websocket;
 
 use utoipa::OpenApi;
@@ -57,6 +63,7 @@ pub(crate) fn all() -> OpenApiRouter<AppState> {
         .routes(routes!(status::topology))
         .routes(routes!(nodes::list))
         .routes(routes!(fleet::list))
+        .routes(routes!(device::read))
         .routes(routes!(fleet::drop_ahead))
         .routes(routes!(timeline::list))
         .routes(routes!(status::network))
@@ -66,6 +73,7 @@ pub(crate) fn all() -> OpenApiRouter<AppState> {
         .routes(routes!(documents::collections))
         .routes(routes!(collections::list))
         .routes(routes!(collections::read, collections::write, erase::collection))
+        .routes(routes!(moves::document))
         .routes(routes!(erase::document))
         .routes(routes!(retention::list))
         .routes(routes!(retention::read, retention::write, retention::delete))
@@ -93,6 +101,8 @@ pub(crate) fn all() -> OpenApiRouter<AppState> {
         .routes(routes!(blobs::list, blobs::add))
         .routes(routes!(blobs::read, blobs::head, blobs::delete))
         .routes(routes!(blobs::status))
+        .routes(routes!(uploads::options, uploads::create))
+        .routes(routes!(uploads::read, uploads::head, uploads::append, uploads::delete, uploads::overridden))
         .routes(routes!(attachments::list))
         .routes(routes!(fetches::start, fetches::cancel))
         .routes(routes!(fetches::progress))
@@ -112,6 +122,14 @@ pub(crate) fn all() -> OpenApiRouter<AppState> {
         .routes(routes!(members::invite))
         .routes(routes!(members::revoke))
         .routes(routes!(members::repair))
+        .routes(routes!(member_records::list, member_records::restore))
+        .routes(routes!(member_records::retirement))
+        .routes(routes!(groups::list))
+        .routes(routes!(groups::read, groups::write))
+        .routes(routes!(groups::add))
+        .routes(routes!(enrollment::create))
+        .routes(routes!(enrollment::pending))
+        .routes(routes!(enrollment::approve))
         .routes(routes!(former_keys::list))
         .routes(routes!(former_keys::adopt))
         .routes(routes!(former_keys::remove))
@@ -123,6 +141,7 @@ pub(crate) fn all() -> OpenApiRouter<AppState> {
         .routes(routes!(schemas::list))
         .routes(routes!(schemas::read, schemas::write, schemas::delete))
         .routes(routes!(schemas::violations))
+        .routes(routes!(schemas::fields))
         .routes(routes!(metrics::metrics))
         .routes(routes!(openapi::document))
         .routes(routes!(openapi::page))

@@ -13,20 +13,23 @@ pub(crate) mod http2;
 mod pem;
 pub(crate) mod router;
 pub(crate) mod socket;
+mod starting;
 pub(crate) mod tls;
 
 use std::io;
 use std::net::SocketAddr;
+use std::os::fd::AsFd as _;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use peat_mesh_runtime::{HttpError, Node};
+use peat_mesh_runtime::{HttpError, Node, StartupProgress};
 use rustls::ServerConfig;
 use tokio::net::{TcpListener, TcpSocket};
 use tokio::sync::{oneshot, watch};
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
+use tokio_util::task::AbortOnDropHandle;
 
 use super::auth::HttpAccess;
 use crate::auth::guard::{Sites, check_host, check_origin};
@@ -76,9 +79,24 @@ impl HttpServer {
     /// When the port cannot be bound.
     pub fn bind(address: impl Into<SocketAddr>) -> Result<HttpListener, HttpError> {
         let address = address.into();
-        let bound = listen(address).map_err(|cause| HttpError::Bind { address, cause })?;
+        Self::listening(address, listen(address))
+    }
+
+    /// Works like [`HttpServer::bind`] with a [kept port](HttpListener::keep_port), for the next node of this process.
+    ///
+    /// # Errors
+    /// When the process has no file descriptor left.
+    pub fn reopen(port: &KeptPort) -> Result<HttpListener, HttpError> {
+        let listener = port.socket.try_clone().and_then(TcpListener::from_std);
+        Self::listening(port.address, listener.map(|listener| (port.address, listener)))
+    }
+
+    fn listening(
+        address: SocketAddr,
+        bound: io::Result<(SocketAddr, TcpListener)>,
+    ) -> Result<HttpListener, HttpError> {
         let access = HttpAccess::default_for(address.ip());
-        let (address, listener) = bound;
+        let (address, listener) = bound.map_err(|cause| HttpError::Bind { address, cause })?;
         Ok(HttpListener {
             address,
             listener,
@@ -138,7 +156,23 @@ impl HttpServer {
     }
 }
 
+/// Keeps the port of a server open while no node serves it. Clients that connect meanwhile wait.
+#[derive(Debug)]
+pub struct KeptPort {
+    socket: std::net::TcpListener,
+    address: SocketAddr,
+}
+
 impl HttpListener {
+    /// Keeps the port open until the result is dropped, so that a [renewed](Node::renewed) leaf can restart without refusing a client.
+    ///
+    /// # Errors
+    /// When the process has no file descriptor left.
+    pub fn keep_port(&self) -> Result<KeptPort, HttpError> {
+        let (socket, address) = (self.listener.as_fd().try_clone_to_owned(), self.address);
+        Ok(KeptPort { socket: socket.map_err(|cause| HttpError::Bind { address, cause })?.into(), address })
+    }
+
     /// Sets names by which clients reach the server, in addition to IP addresses, `localhost` and the node's own name.
     /// `*.example.org` allows all names below example.org. Requests for other names are refused, because web pages of other
     /// sites could send them.
@@ -199,6 +233,24 @@ impl HttpListener {
     #[must_use]
     pub fn address(&self) -> SocketAddr {
         self.address
+    }
+
+    /// Waits for the `start` of a node, which reports to `progress`. Clients wait, too, but after 5 s they get 503 with the progress.
+    /// `/api/v1/health?starting=ok` gets 200 then, so that a supervisor does not end a long start.
+    ///
+    /// A start blocks its thread, so call this outside of a spawned task, for example in `main`.
+    pub async fn answer_until<T>(&self, progress: &StartupProgress, start: impl Future<Output = T>) -> T {
+        // Without a descriptor, clients only wait.
+        let Ok(listener) = self.listener.as_fd().try_clone_to_owned() else { return start.await };
+        let tls = self.certificate.as_ref().map(|certificate| Arc::clone(&certificate.watch().borrow()));
+        let started = CancellationToken::new();
+        let answers =
+            starting::answer(listener.into(), tls, self.sites.clone(), progress.clone(), started.clone());
+        let answers = AbortOnDropHandle::new(tokio::spawn(answers));
+        let result = start.await;
+        started.cancel();
+        report(answers.await);
+        result
     }
 
     /// Starts to accept requests.

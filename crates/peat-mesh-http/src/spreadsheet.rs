@@ -2,9 +2,9 @@
 //!
 //! 1. `delimited` (CSV), `workbook` (Excel) or `objects` (JSON, GeoJSON) fills a `grid` of cells. `mongo` converts Extended JSON,
 //!    and `couch` takes out the deleted documents of CouchDB.
-//! 2. `layout` finds the header and the rows with data, which end above the `footer`.
+//! 2. `layout` finds the header and the rows with data, which are between the `preamble` and the `footer`.
 //! 3. `columns` gives each column one type, with `numbers` and `dates`. A column stays text unless all its cells fit.
-//!    `collisions` finds different cells that get the same value.
+//!    `collisions` finds different cells that get the same value. `fitting` corrects the types that break a schema.
 //! 4. `rows` makes the documents.
 //!
 //! `export` writes CSV, and `marks` keeps its texts from becoming formulas or numbers. Nothing here does I/O.
@@ -15,6 +15,7 @@ mod couch;
 mod dates;
 mod delimited;
 mod export;
+mod fitting;
 mod footer;
 mod grid;
 mod layout;
@@ -22,6 +23,7 @@ mod marks;
 mod mongo;
 mod numbers;
 mod objects;
+mod preamble;
 mod rows;
 #[cfg(test)]
 mod tests;
@@ -32,7 +34,9 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 
 use encoding_rs::{Encoding, WINDOWS_1252};
+use peat_mesh_runtime::checks::CompiledSchema;
 use peat_mesh_runtime::decode_text;
+use serde_json::Value;
 
 pub(super) use self::columns::ColumnType;
 use self::columns::TableColumn;
@@ -90,6 +94,8 @@ pub(super) struct TableChoices {
     pub(super) sheet: Option<String>,
     /// The line with the names of the columns; 0 if there is none.
     pub(super) header: Option<u32>,
+    /// The first line with data.
+    pub(super) start: Option<u32>,
     /// The first line below the data; 0 if there is none.
     pub(super) footer: Option<u32>,
     pub(super) delimiter: Option<u8>,
@@ -141,11 +147,19 @@ pub(super) struct ImportTable {
     columns: Vec<TableColumn>,
     /// The column with the ids; `None` for [`CONTENT_IDS`].
     id: Option<usize>,
+    /// Whether a column `id` also stays a field.
+    keeps_id: bool,
+    /// The columns whose empty cells give a field, each with its value.
+    blanks: Vec<(usize, Value)>,
     tombstones: CouchTombstones,
 }
 
 impl ImportTable {
-    pub(super) fn read(file: &[u8], choices: &TableChoices) -> Result<Self, TableError> {
+    pub(super) fn read(
+        file: &[u8],
+        choices: &TableChoices,
+        schema: Option<&CompiledSchema>,
+    ) -> Result<Self, TableError> {
         let (mut facts, mut grid, mut names) = (TableFacts::default(), Grid::new(), None);
         let mut tombstones = CouchTombstones::default();
         if file.starts_with(b"PK\x03\x04") {
@@ -169,10 +183,16 @@ impl ImportTable {
             Some(name) => Some(position(&names, name, "column")?),
             None => rows::ID_NAMES.iter().find_map(|name| position(&names, name, "column").ok()),
         };
-        let columns = columns::decide(&grid, rows.clone(), names, id, choices, &mut facts)?;
-        facts.notes.extend(collisions::notes(&grid, &rows, &columns));
+        let (columns, blanks, mut fitted) = Default::default();
+        let mut table = Self { facts, grid, rows, columns, id, keeps_id: false, blanks, tombstones };
+        if let Some(schema) = schema {
+            table.supply_required(schema, &names, export::can_have_written(file, &names));
+            fitted = table.fitted_types(schema, &names, choices)?;
+        }
+        let Self { facts, grid, rows, columns, tombstones, .. } = &mut table;
+        *columns = columns::decide(grid, rows.clone(), names, id, choices, &fitted, facts)?;
+        facts.notes.extend(collisions::notes(grid, rows, columns));
         facts.notes.extend(tombstones.decide(choices));
-        let mut table = Self { facts, grid, rows, columns, id, tombstones };
         let note = table.note_about_ids(choices);
         table.facts.notes.extend(note);
         Ok(table)

@@ -65,7 +65,7 @@ impl AppState {
     pub(crate) fn new(node: Node, sites: &Sites, access: HttpAccess) -> Self {
         let shared = RouteResources {
             auth: Arc::new(Auth::new(access, &node)),
-            hosts: Hosts::new(node.name(), sites),
+            hosts: Hosts::new(node.name().as_str(), sites),
             timeline: Timeline::start(&node),
             about: About::default(),
             files: None,

@@ -9,6 +9,7 @@
 //! This file joins the parts, and `open` opens their folder after its `recovery`. Each part uses only those below it:
 //!
 //! - `erasure`: removes the blobs of erased documents.
+//! - `uploads`: joins the requests of a resumable upload.
 //! - `health`: notices when the store fails.
 //! - `claiming`: finds the blobs that are fetched without a policy.
 //! - `safety`: gets the blobs of replicas, hands blobs over to them, delivers those of a leaf, and names those at risk.
@@ -16,13 +17,12 @@
 //! - `copies`: waits until enough nodes have the blobs of a write.
 //! - `serve`, `read`: send a blob to a peer, and to a client.
 //! - `fetch`: gets blobs from peers, and repairs corrupt ones.
-//! - `deliveries`, `offers`: what hubs have said about the blobs of a leaf, and the messages for that.
+//! - `leaves`: what hubs have said about the blobs of a leaf, the messages for that, and the space of each leaf at a hub.
 //! - `find`, `providers`: ask peers whether they have a blob, and connect to them.
 //! - `claims`: the missing blobs that devices have brought, or that this node has lost.
 //! - `hidden`: the erased blobs that wait for their removal.
 //! - `holders`: which other nodes are known to have which blobs.
 //! - `stored`: the blobs on this node.
-//! - `shares`: the space that the blobs of each leaf take at a hub.
 //! - `files`: the formats on disk and on the wire. Uses iroh-blobs.
 //! - `throttle`, `quota`, `chunks`: limits for the transfer rate and for the disk space, and sets of BLAKE3 chunks.
 //! - `api`: the public API.
@@ -32,7 +32,6 @@ mod chunks;
 mod claiming;
 mod claims;
 mod copies;
-mod deliveries;
 pub(crate) mod erasure;
 mod fetch;
 mod files;
@@ -41,7 +40,7 @@ mod gc;
 mod health;
 mod hidden;
 mod holders;
-mod offers;
+mod leaves;
 mod open;
 mod providers;
 mod quota;
@@ -49,9 +48,9 @@ mod read;
 mod recovery;
 mod safety;
 mod serve;
-mod shares;
 mod stored;
 mod throttle;
+pub(crate) mod uploads;
 
 use std::collections::BTreeSet;
 use std::io;
@@ -65,6 +64,7 @@ use iroh::endpoint::Connection;
 use peat_mesh_core::NodeName;
 use peat_mesh_core::membership::{MemberList, MemberRights};
 use peat_mesh_core::sync::PeerView;
+use peat_mesh_core::wire::SpaceUse;
 use peat_mesh_core::write::Indexed;
 use tokio::sync::{mpsc, watch};
 use tokio::task::{JoinHandle, JoinSet};
@@ -88,15 +88,16 @@ use self::api::{
     Retention,
 };
 use self::claiming::Claimant;
-use self::deliveries::{Deliveries, OFFERED};
 use self::fetch::{BlobFetch, Fetcher, Jobs};
 use self::gc::delete::Sweeper;
 use self::gc::references::References;
 use self::hidden::HiddenBlobs;
+use self::leaves::deliveries::{Deliveries, OFFERED};
 use self::serve::ServedBlobs;
 use self::stored::corruption::RepairOrders;
 use self::stored::{PINNED, StoredBlobs, UNREFERENCED};
 use self::throttle::Throttle;
+use self::uploads::{FoundPart, UploadJob, Uploads};
 use crate::config::LeafShare;
 use crate::config::{BlobLimits, ReplicaSettings};
 
@@ -113,6 +114,7 @@ pub struct OpenedBlobs {
     repairs: RepairOrders,
     health: watch::Sender<BlobHealth>,
     limits: BlobLimits,
+    parts: Vec<FoundPart>,
 }
 
 impl OpenedBlobs {
@@ -152,7 +154,7 @@ impl OpenedBlobs {
         providers: Arc<dyn Providers>,
         connections: mpsc::Receiver<Connection>,
     ) -> (BlobStore, BlobTasks) {
-        let Self { stored, references, repairs, health, limits } = self;
+        let Self { stored, references, repairs, health, limits, parts } = self;
         let throttle = || Throttle::new(limits.bytes_per_second_max);
         let (jobs, fetches) = Jobs::new();
         let claims = Arc::clone(&references.claims);
@@ -165,9 +167,17 @@ impl OpenedBlobs {
             Arc::clone(&sweeper),
             throttle(),
         ));
-        let blobs = BlobStore { stored, fetcher, served, references, sweeper, hidden };
+        let (uploads, upload_jobs) = Uploads::new(Arc::clone(&stored), hidden.clone(), parts);
+        let blobs = BlobStore { stored, fetcher, served, references, sweeper, hidden, uploads };
         let cancel = CancellationToken::new();
-        let task = tokio::spawn(blobs.clone().run(connections, fetches, repairs, health, cancel.clone()));
+        let task = tokio::spawn(blobs.clone().run(
+            connections,
+            fetches,
+            repairs,
+            upload_jobs,
+            health,
+            cancel.clone(),
+        ));
         (blobs.clone(), BlobTasks { blobs, task, cancel: cancel.drop_guard() })
     }
 
@@ -208,6 +218,7 @@ pub struct BlobStore {
     references: Arc<References>,
     sweeper: Arc<Sweeper>,
     hidden: HiddenBlobs,
+    pub(crate) uploads: Arc<Uploads>,
 }
 
 impl BlobStore {
@@ -255,6 +266,16 @@ impl BlobStore {
         self.stored.shares.over.subscribe()
     }
 
+    /// Returns what the blobs of a leaf use of its share.
+    pub(crate) fn share_use(&self, leaf: &NodeName) -> SpaceUse {
+        SpaceUse::new(self.stored.shares.used_bytes(leaf), self.stored.shares.bytes_max())
+    }
+
+    /// Returns the size of a blob that is complete on this node, in bytes.
+    pub(crate) fn whole_size(&self, hash: BlobHash) -> Option<u64> {
+        self.stored.space.whole_size(hash)
+    }
+
     fn claimant(&self) -> Claimant {
         Claimant { stored: Arc::clone(&self.stored), references: Arc::clone(&self.references) }
     }
@@ -282,12 +303,13 @@ impl BlobStore {
         GarbageCollector::start(Arc::clone(&self.sweeper), Arc::clone(&self.fetcher), missing, waiting)
     }
 
-    /// Runs the tasks of the blob store until `cancel`: serving peers, fetches, repairs, and removing leftover files.
+    /// Runs the tasks of the blob store until `cancel`: serving peers, fetches, repairs, uploads, and removing leftover files.
     async fn run(
         self,
         mut connections: mpsc::Receiver<Connection>,
         mut fetches: mpsc::Receiver<Arc<BlobFetch>>,
         mut repairs: RepairOrders,
+        upload_jobs: mpsc::Receiver<UploadJob>,
         health: watch::Sender<BlobHealth>,
         cancel: CancellationToken,
     ) {
@@ -295,6 +317,7 @@ impl BlobStore {
         let fetcher = Arc::clone(&self.fetcher);
         tasks.spawn(async move { fetcher.resume().await });
         tasks.spawn(self.claimant().run());
+        tasks.spawn(Arc::clone(&self.uploads).run(upload_jobs));
         tasks.spawn(health::watch(Arc::clone(&self.stored), Arc::clone(&self.references), health));
         loop {
             tokio::select! {

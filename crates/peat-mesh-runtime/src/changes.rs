@@ -2,12 +2,17 @@
 //!
 //! This file has the stream of all changes, and `live` the one of a query. Both are a `stream`, which reads the past and then the
 //! present. `node::lives` knows positions, and `gaps` of the core decides whether a reader can continue there.
-//! New changes come from `node::publisher`, for queries through `node::hub`.
+//! New changes come from `node::publisher`, for queries through `node::dispatcher`.
 
+mod departures;
+mod late_work;
 mod live;
+mod matching;
+mod result;
 mod stream;
 #[cfg(test)]
 mod tests;
+mod window;
 
 use std::future::IntoFuture;
 use std::sync::Arc;

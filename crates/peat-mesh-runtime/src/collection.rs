@@ -14,11 +14,12 @@ pub(crate) mod erase;
 mod indexes;
 mod list;
 mod lookup;
+mod moves;
 mod past;
 mod retention;
 mod rows;
 mod rules;
-mod schema;
+pub(crate) mod schema;
 mod settings;
 mod write;
 
@@ -28,6 +29,7 @@ use std::ops::Deref;
 use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
+use peat_mesh_core::access::Guard;
 use peat_mesh_core::document::parse_object;
 use peat_mesh_core::id::{NameError, check_collection};
 use peat_mesh_core::latest::History;
@@ -46,8 +48,9 @@ pub use self::complete::CollectionGap;
 pub use self::conflicts::{ConflictKind, FieldConflict};
 pub use self::indexes::IndexInfo;
 pub use self::list::{Aggregate, Aggregated, Filter, List, Page};
-pub(crate) use self::list::{both, hide};
+pub(crate) use self::list::{PAGE_DOCUMENTS_DEFAULT, both, hide};
 pub use self::lookup::{ErasureTrace, LookedUp};
+pub use self::moves::Move;
 pub use self::past::HistoryEntry;
 pub use self::rules::Verdict;
 pub use self::schema::{UnfitDocument, UnfitPage};
@@ -211,15 +214,25 @@ impl<T> Collection<T> {
     fn write(&self, id: &str, op: Result<WriteOp, WriteError>) -> Write {
         let request = || {
             let doc = DocId::new(&self.name, id)?;
-            // Nodes read the settings that they share from these collections.
-            if self.name.starts_with('_') {
-                return Err(WriteError::ReadOnly(doc));
-            }
-            let guard = self.node.writable(&self.name)?;
-            self.node.check_writable_id(&doc)?;
+            let guard = self.check_write(&doc)?;
             Ok((doc, op?, guard))
         };
         Write::new(self.node.clone(), request())
+    }
+
+    /// Checks the rights for a write. Returns what the writer must check.
+    fn check_write(&self, doc: &DocId) -> Result<Option<Guard>, WriteError> {
+        // Nodes read the settings that they share from these collections.
+        if self.name.starts_with('_') {
+            return Err(WriteError::ReadOnly(doc.clone()));
+        }
+        let guard = self.node.writable(&self.name)?;
+        self.node.check_writable_id(doc)?;
+        Ok(guard)
+    }
+
+    fn untyped(&self) -> Collection {
+        Collection { node: self.node.clone(), name: self.name.clone(), documents: PhantomData }
     }
 
     /// Returns which nodes have the current version of a document; `None` if the document never existed. Waits until all

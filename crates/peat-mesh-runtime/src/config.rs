@@ -65,6 +65,8 @@ pub struct Config {
     pub store_bytes_max: Option<u64>,
     /// The limit for the data folder while it has a copy of the store.
     pub compaction_bytes_max: Option<u64>,
+    /// How long expired, purged and evicted content waits for a compaction.
+    pub compaction_interval: Duration,
     /// The share of each leaf in the store. `None`: the default.
     pub leaf_store_bytes_max: Option<u64>,
     /// The share of each leaf in the space for blobs. `None`: the default.

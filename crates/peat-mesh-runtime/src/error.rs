@@ -29,6 +29,9 @@ pub enum Error {
     /// A write failed.
     #[error(transparent)]
     Write(#[from] WriteError),
+    /// A move failed.
+    #[error(transparent)]
+    Move(#[from] MoveError),
     /// The node is not in sync.
     #[error(transparent)]
     Sync(#[from] SyncError),
@@ -212,6 +215,30 @@ pub enum WriteError {
         /// All such nodes that this one knows.
         nodes: Vec<NodeName>,
     },
+    /// The rule has a function that these nodes do not know. Nothing was written.
+    #[error(
+        "nodes before version 0.5 do not know a function of this rule, and would deny everything in collection {collection:?} to \
+         all but admins: {}; upgrade them, or use force",
+        first_names(nodes)
+    )]
+    RuleTooNew {
+        /// The collection.
+        collection: String,
+        /// All such nodes that this one knows.
+        nodes: Vec<NodeName>,
+    },
+    /// The schema has a pattern that these nodes do not know. Nothing was written.
+    #[error(
+        "nodes before version 0.5 do not know patterns with a lookaround, and would ignore the whole schema of collection \
+         {collection:?}: {}; upgrade them, or use force",
+        first_names(nodes)
+    )]
+    SchemaTooNew {
+        /// The collection.
+        collection: String,
+        /// All such nodes that this one knows.
+        nodes: Vec<NodeName>,
+    },
     /// Only collections with history have a retention.
     #[error("collection {0:?} keeps no history, so it has no retention; set a ttl instead")]
     NoRetention(String),
@@ -308,6 +335,32 @@ pub enum WriteError {
     Stopped,
 }
 
+/// Why a document was not moved.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum MoveError {
+    /// Another document has the new id.
+    #[error("document {0} exists, and the moved one has not come from there; choose another id")]
+    Exists(DocId),
+    /// The document has the field `moved_to`.
+    #[error("document {0} has moved already; move the document that its field moved_to names")]
+    Moved(DocId),
+    /// Only a history can show which work has arrived after a move.
+    #[error(
+        "collection {0:?} keeps no history, so late work would be lost; write the new document, and delete the old one"
+    )]
+    NoHistory(String),
+    /// Others have changed one of the two documents during each attempt.
+    #[error("document {0} or its new id changes too often at the moment; try again")]
+    Busy(DocId),
+    /// One of the documents cannot be read.
+    #[error(transparent)]
+    Read(#[from] ReadError),
+    /// One of the two writes has failed. Nothing was written, unless the error says so.
+    #[error(transparent)]
+    Write(#[from] WriteError),
+}
+
 fn listed(violations: &[SchemaViolation]) -> String {
     const LISTED_COUNT_MAX: usize = 5;
     let mut texts: Vec<_> = violations.iter().take(LISTED_COUNT_MAX).map(ToString::to_string).collect();
@@ -318,9 +371,10 @@ fn listed(violations: &[SchemaViolation]) -> String {
 /// Most nodes that a message names.
 const NAMED_COUNT_MAX: usize = 10;
 
-fn first_names(nodes: &[NodeName]) -> String {
-    let names = Vec::from_iter(nodes.iter().take(NAMED_COUNT_MAX).map(NodeName::as_str)).join(", ");
-    match nodes.len().saturating_sub(NAMED_COUNT_MAX) {
+pub(crate) fn first_names<'a>(nodes: impl IntoIterator<Item = &'a NodeName>) -> String {
+    let mut nodes = nodes.into_iter().map(NodeName::as_str);
+    let names = Vec::from_iter(nodes.by_ref().take(NAMED_COUNT_MAX)).join(", ");
+    match nodes.count() {
         0 => names,
         more => format!("{names} and {more} more"),
     }

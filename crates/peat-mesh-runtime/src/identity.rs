@@ -3,11 +3,14 @@
 //! The same secret and name give the same key on every machine, so a node keeps its identity without storing it. A person who
 //! has the secret can derive every such key. So devices that can be stolen get invitations (see `docs/internals/adr/0018-members.md`).
 
+pub(crate) mod kept;
+
 use std::fmt;
 use std::str::FromStr;
 use std::sync::Arc;
 
 use data_encoding::{HEXLOWER, HEXLOWER_PERMISSIVE};
+use ed25519_dalek::VerifyingKey;
 use peat_mesh_core::access::BLOCKED;
 use peat_mesh_core::membership::{
     FirstPeer, Invitation, Keyring, MemberRights, NodeKeys, SecretError, SignError,
@@ -38,7 +41,8 @@ pub(crate) fn can_be_blocked(name: &str) -> bool {
 pub struct FormationSecret(Arc<Keyring>, Arc<[String]>);
 
 impl FormationSecret {
-    /// Parses a secret in base64, invitations (`peat1:…`), older secrets (`previous:…`) and revocations (`revoked:…`, and
+    /// Parses a secret in base64, invitations (`peat1:…`), an enrollment line (`peat-enroll1:…`), older secrets
+    /// (`previous:…`), retired secrets (`retired:…`) and revocations (`revoked:…`, and
     /// `revoked:token:NAME` on a line of its own). Ignores quotes, comments, and line breaks in the middle.
     ///
     /// # Errors
@@ -103,6 +107,7 @@ impl FormationSecret {
     pub fn invited_names(&self) -> Vec<NodeName> {
         let mut names: Vec<_> =
             self.0.invitations().map(|(invitation, _)| invitation.record().name().clone()).collect();
+        names.retain(|_| !self.is_enrollment());
         names.sort();
         names.dedup();
         names
@@ -112,7 +117,7 @@ impl FormationSecret {
     #[must_use]
     pub fn name_mismatch(&self, name: &NodeName) -> Option<String> {
         let invited: Vec<String> = self.invited_names().iter().map(ToString::to_string).collect();
-        (!self.0.fits(name))
+        (!self.0.fits(name) && !self.is_enrollment())
             .then(|| format!("the invitation is for {}, but this node is {name}", invited.join(", ")))
     }
 
@@ -120,7 +125,8 @@ impl FormationSecret {
     #[doc(hidden)]
     #[must_use]
     pub fn limits(&self, name: &NodeName) -> bool {
-        self.0.fits(name) && Identity::new(self.clone(), name.clone()).keys.rights().are_limited()
+        self.is_enrollment()
+            || self.0.fits(name) && Identity::new(self.clone(), name.clone()).keys.rights().are_limited()
     }
 
     /// Returns the peers in the invitations of a node, as [`NodeBuilder::peers`](crate::NodeBuilder::peers) takes them.
@@ -177,7 +183,11 @@ impl FormationSecret {
     /// that invitation.
     #[must_use]
     pub fn token_key(&self) -> TokenKey {
-        let own = self.0.invitations().map(|(_, root)| root.token_key().verifying_key());
+        self.token_key_accepting([])
+    }
+
+    fn token_key_accepting(&self, others: impl IntoIterator<Item = VerifyingKey>) -> TokenKey {
+        let own = self.0.invitations().map(|(_, root)| root.token_key().verifying_key()).chain(others);
         TokenKey::new(self.0.newest().token_key(), self.0.trusted().iter().map(|keys| keys.token).chain(own))
     }
 

@@ -32,11 +32,12 @@ mod transport;
 pub use peat_mesh_core::access::{Denial, Patterns, Principal, Rights, RightsError, RuleError};
 pub use peat_mesh_core::clock::TimeSource;
 pub use peat_mesh_core::document::{ParseError, PatchError};
-pub use peat_mesh_core::fleet::DeliveryState;
+pub use peat_mesh_core::fleet::{DeliveryState, PendingCause};
 pub use peat_mesh_core::id::{NameError, NodeTag};
 pub use peat_mesh_core::latest::{CollectionSettings, History};
 pub use peat_mesh_core::membership::{
-    Invitation, MemberKind, MemberRecord, MemberRights, SecretError, SecretId, SignError,
+    GroupError, Invitation, MemberKind, MemberRecord, MemberRights, PendingReason, SecretError, SecretId,
+    SignError,
 };
 pub use peat_mesh_core::presence::{
     Label, LinkState, LinkView, NodeState, NodeView, PathKind, PathStats, Topology,
@@ -50,7 +51,7 @@ pub use peat_mesh_core::store::{Action, DocumentChange, Origin, SavedDocument, S
 pub use peat_mesh_core::sync::io::{Distance, Event, PeerRef};
 pub use peat_mesh_core::sync::{LinkLoad, PeerState, Quarantined, ReplicaState, Violation};
 pub use peat_mesh_core::take::{Eviction, Take, TakeError};
-pub use peat_mesh_core::wire::LeafWarning;
+pub use peat_mesh_core::wire::{DeviceProblem, LeafWarning, SpaceUse, StrandedWrites};
 pub use peat_mesh_core::{DocId, EndpointId, NodeName, Version, VersionError};
 pub use peat_mesh_schema::SchemaError;
 
@@ -69,21 +70,23 @@ pub use crate::collection::erase::{Erase, OlderNodes};
 pub use crate::collection::{
     Adoption, Aggregate, Aggregated, AllowedWrites, Attachment, Batch, Collection, CollectionGap,
     CollectionInfo, ConflictKind, Document, FieldConflict, Filter, HistoryEntry, IndexInfo, List, LookedUp,
-    Page, Patch, Receipt, UnfitDocument, UnfitPage, Verdict, Write,
+    Move, Page, Patch, Receipt, UnfitDocument, UnfitPage, Verdict, Write,
 };
 #[cfg(feature = "kubernetes")]
 pub use crate::config::KubernetesOptions;
 #[cfg(feature = "http")]
 pub use crate::error::HttpError;
-pub use crate::error::{Error, ReadError, SyncError, WriteError};
+pub use crate::error::{Error, MoveError, ReadError, SyncError, WriteError};
 pub use crate::files::text::{TextError, decode_text};
 pub use crate::identity::{FormationSecret, Identity, RelayKeys, RelayKeysError};
 pub use crate::node::compaction::{Compaction, CompactionPhase, CompactionStatus};
 pub use crate::node::erasures::{DroppedWriteInfo, DroppedWrites};
 pub use crate::node::take::TakeStatus;
 pub use crate::node::{
-    ClockStatus, EarlierRevocation, LeafStatus, MemberError, MemberInfo, MemberSelection, Node, Revocation,
-    TokenRecord,
+    AffectedEnrollment, ChosenDevice, ClockStatus, DeviceChoice, DeviceConnection, DeviceStatus,
+    EarlierRevocation, EnrollmentInfo, GroupChange, GroupDevice, GroupInfo, GroupPreview, GroupSettings,
+    LeafState, LeafStatus, MemberError, MemberInfo, MemberSelection, NewEnrollment, Node, PendingLeaf,
+    Placement, RestoredMembers, Revocation, RevokeOptions, SecretRetirement, TokenRecord,
 };
 #[cfg(feature = "relay")]
 pub use crate::relay::{Relay, RelayError, RelaySettings};
@@ -92,7 +95,7 @@ pub use crate::status::lag::{Lag, NextDial};
 pub use crate::status::{
     CheckName, Path, PeerDetails, PeerStatus, ReadinessCheck, Reconciliation, Replicas, Status, SyncStatus,
 };
-pub use crate::store::OpenError;
+pub use crate::store::{OpenError, StartupProgress};
 pub use crate::tokens::{Token, TokenError, TokenKey};
 pub use crate::transport::{BindError, RelayProxy};
 
@@ -115,6 +118,9 @@ pub fn is_caught_panic() -> bool {
 /// The parsers and limits with which the program checks settings and backups. They change without notice.
 #[doc(hidden)]
 pub mod checks {
+    pub use crate::collection::schema::SchemaChoices;
+    pub use crate::node::enrollment_name;
+    pub use crate::node::schemas::is_strict_schema;
     pub use peat_mesh_core::access::Rule;
     pub use peat_mesh_core::document::Marks;
     pub use peat_mesh_core::duration::parse as parse_duration;
@@ -122,16 +128,19 @@ pub mod checks {
     pub use peat_mesh_core::index::conflict_files::find as conflict_files;
     pub use peat_mesh_core::limits::INDEXES_COUNT_MAX;
     pub use peat_mesh_core::query::definition::Definition;
-    pub use peat_mesh_schema::CompiledSchema;
+    pub use peat_mesh_core::settings::SettingKind;
+    pub use peat_mesh_schema::{CompiledSchema, SchemaField, SchemaReview, repeated_key};
 }
 
 /// Parts for `peat-mesh-http`. Like all hidden methods, they change without notice.
 #[cfg(feature = "http")]
 #[doc(hidden)]
 pub mod for_http {
+    pub use crate::blobs::uploads::{UploadError, UploadStatus, Uploads};
     pub use crate::collection::ErasureTrace;
     pub use crate::collection::backup::MarkerCheck;
     pub use crate::node::budget::UnsentAnswer;
+    pub use crate::node::schemas::ActiveSchema;
     pub use crate::status::lag::count;
     pub use crate::transport::log_limit::Flood;
     pub use peat_mesh_core::write::{AuthorityKey, KeyStanding};

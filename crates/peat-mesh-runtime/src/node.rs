@@ -9,10 +9,12 @@ mod clients;
 mod clock;
 pub(crate) mod compaction;
 mod delivery;
+mod device;
 pub(crate) mod dispatcher;
 pub(crate) mod erasures;
 mod fleet;
 mod former_keys;
+mod groups;
 mod hubs;
 pub(crate) mod lives;
 mod lost_settings;
@@ -43,20 +45,27 @@ use peat_mesh_core::store::{Store, StoreError};
 use peat_mesh_core::sync::io::Event;
 use peat_mesh_core::sync::{PeerView, Quarantined, Violations};
 use peat_mesh_core::take::Eviction;
-use peat_mesh_core::write::{self, Committed, WriteOp, WriteOutcome, WriteRequest};
+use peat_mesh_core::wire::{LeafHealth, SpaceUse};
+use peat_mesh_core::write::{self, Committed, WriteOp, WriteOutcome, WriteQueue, WriteRequest};
 use peat_mesh_core::{ConnId, DocId, EndpointId, NodeName};
 use tokio::sync::{broadcast, mpsc, oneshot, watch};
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
-pub(crate) use apply::{APPLIED, ApplyGate};
+pub(crate) use apply::ApplyGate;
 pub use blocking::EarlierRevocation;
 pub use clock::ClockStatus;
 pub(crate) use clock::NodeClock;
-pub use fleet::LeafStatus;
+pub use device::{DeviceConnection, DeviceStatus};
 pub(crate) use fleet::{FleetView, invited_leaves};
+pub use fleet::{LeafState, LeafStatus};
+pub use groups::{
+    AffectedEnrollment, ChosenDevice, DeviceChoice, EnrollmentInfo, GroupChange, GroupDevice, GroupInfo,
+    GroupPreview, GroupSettings, NewEnrollment, PendingLeaf, Placement, RestoredMembers, RevokeOptions,
+    SecretRetirement, enrollment_name,
+};
+pub(crate) use members::{LeafNews, MemberHandle, StoredMembers};
 pub use members::{MemberError, MemberInfo, MemberSelection, Revocation};
-pub(crate) use members::{MemberHandle, StoredMembers};
 pub(crate) use running::Running;
 pub(crate) use sync::{EngineQuery, EngineReply};
 pub use tokens::TokenRecord;
@@ -68,6 +77,7 @@ use self::publisher::Publisher;
 use self::reads::{AnswerAccount, ReadMemory};
 pub(crate) use crate::access::KnownRules;
 use crate::blobs::api::Blobs;
+use crate::blobs::uploads::Uploads;
 use crate::blobs::{BlobSafety, BlobStore};
 use crate::error::{ReadError, WriteError};
 use crate::status::{Path, PeerDetails, PeerStatus, ReadinessCheck, Status};
@@ -154,6 +164,8 @@ pub(crate) struct Shared {
     pub(crate) events: broadcast::Sender<Event>,
     pub(crate) peers: watch::Receiver<Arc<Vec<PeerView>>>,
     pub(crate) fleet: watch::Receiver<FleetView>,
+    /// `None` unless this node is a leaf that has measured itself.
+    pub(crate) health: watch::Receiver<Option<Arc<LeafHealth>>>,
     pub(crate) topology: watch::Receiver<Arc<Topology>>,
     pub(crate) faults: watch::Receiver<Arc<Violations>>,
     pub(crate) diagnostics: Arc<dyn Diagnostics>,
@@ -176,6 +188,9 @@ impl Shared {
     }
 }
 
+/// The writer of a node, with the channels on which clients wait for their writes.
+pub(crate) type NodeQueue = WriteQueue<oneshot::Sender<WriteOutcome>, oneshot::Sender<Vec<WriteOutcome>>>;
+
 /// A command for the writer thread.
 #[derive(Debug)]
 pub(crate) enum WriterCommand {
@@ -189,6 +204,8 @@ pub(crate) enum WriterCommand {
     Take(take::TakeCommand),
     /// Do a step of a compaction between two commits.
     Step(compaction::WriterStep),
+    /// Send what a leaf uses of its share of the store; `None` until that is counted.
+    Share(NodeName, oneshot::Sender<Option<SpaceUse>>),
     /// Finish all accepted writes and end.
     Stop,
 }
@@ -276,6 +293,13 @@ impl Node {
     #[must_use]
     pub fn blobs(&self) -> &dyn Blobs {
         &*self.shared.blobs
+    }
+
+    /// Returns the resumable uploads; `None` in tests of a node without a runtime.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn uploads(&self) -> Option<&Arc<Uploads>> {
+        self.shared.blob_store.as_ref().map(|blobs| &blobs.uploads)
     }
 
     /// Returns the state of this node and of its peers.
@@ -429,36 +453,14 @@ impl Node {
         Ok(outcome.result?)
     }
 
-    /// Writes several documents in one commit.
+    /// Writes several documents in one commit. On a full disk, deletes that are not atomic get several.
     pub(crate) async fn write_group(
         &self,
         requests: Vec<WriteRequest>,
         is_atomic: bool,
     ) -> Result<Vec<WriteOutcome>, WriteError> {
         requests.iter().try_for_each(|request| self.check_writable_id(&request.doc))?;
-        if is_atomic {
-            return self.commit_group(requests, true).await;
-        }
-        let mut requests = self.prepare(requests);
-        let mut outcomes = Vec::new();
-        // Deletes must fit into the reserve of a full disk.
-        let are_essential = requests.iter().all(WriteRequest::is_essential);
-        while are_essential
-            && let Ok(count_max) = self.shared.store().map(|store| store.commit_count_max())
-            && requests.len() > count_max
-        {
-            let rest = requests.split_off(count_max);
-            outcomes.extend(self.commit_group(std::mem::replace(&mut requests, rest), false).await?);
-        }
-        outcomes.extend(self.commit_group(requests, false).await?);
-        Ok(outcomes)
-    }
-
-    async fn commit_group(
-        &self,
-        requests: Vec<WriteRequest>,
-        is_atomic: bool,
-    ) -> Result<Vec<WriteOutcome>, WriteError> {
+        let requests = if is_atomic { requests } else { self.prepare(requests) };
         let (reply, outcomes) = oneshot::channel();
         self.order(WriterCommand::WriteGroup { requests, is_atomic, reply }).await?;
         outcomes.await.map_err(|_| WriteError::Stopped)

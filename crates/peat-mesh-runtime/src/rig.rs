@@ -1,4 +1,4 @@
-//! A node without a network: a store in memory, the real document writer, and two peers that do not exist.
+//! A node without a network: a store in memory, the real writer, and two peers that do not exist.
 
 #![allow(
     clippy::unwrap_used,
@@ -13,25 +13,27 @@ use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, RwLock};
 use std::time::{Duration, Instant};
 
+use peat_mesh_core::clock::ClockReading;
 use peat_mesh_core::document::{ActorId, Document};
-use peat_mesh_core::index::fingerprints::Fingerprints;
+use peat_mesh_core::open::{NodeCore, NodeSetup, open};
 use peat_mesh_core::presence::{Label, LinkReport, LocalNode, NodeRecord, PathKind, PathStats};
-use peat_mesh_core::store::{DocumentChange, MemoryStore, Origin, Store};
+use peat_mesh_core::store::MemoryStore;
 use peat_mesh_core::sync::Engine;
 use peat_mesh_core::sync::io::{DialError, Distance, Effect, Event, Input, WaitFor};
 use peat_mesh_core::wire::{Frame, HEADER_BYTES, Hello};
-use peat_mesh_core::write::{Committed, DocumentWriter, Source, WriteOp, WriteOutcome, WriteRequest};
+use peat_mesh_core::write::{Source, WriteOp, WriteRequest};
 use peat_mesh_core::{ConnId, DocId, EndpointId, NodeName};
 use serde_json::{Map, Value};
+use tokio::runtime::Handle;
 use tokio::sync::{broadcast, mpsc, oneshot, watch};
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
 pub use self::blobs::Staged;
-use crate::node::dispatcher::CommittedChange;
 use crate::node::lives::Lives;
 use crate::node::publisher::Publisher;
 use crate::node::{Diagnostics, EngineQuery, EngineReply, KnownRules, Shared, WriterCommand};
+use crate::runtime::writer::{WriterChannels, WriterEvent, WriterThread};
 use crate::{Blobs, CheckName, FormationSecret, Node, Path, PeerDetails, ReadinessCheck, Receipt};
 
 /// How long a test waits for an event that must happen.
@@ -113,9 +115,9 @@ impl Diagnostics for Fixed {
     }
 }
 
-/// Returns an engine with two peers. `alpha/peat-mesh-1` is connected and has reported the node `beta/lost`. `UNNAMED` is
+/// Returns the core of a node with two peers. `alpha/peat-mesh-1` is connected and has reported the node `beta/lost`. `UNNAMED` is
 /// not connected, and its name is unknown.
-fn engine() -> Engine {
+fn core<C, G>(store: &MemoryStore, reading: ClockReading) -> NodeCore<C, G> {
     let label = |text| Label::new(text).unwrap();
     let me = LocalNode {
         name: NodeName::new("peat-mesh-0").unwrap(),
@@ -125,7 +127,11 @@ fn engine() -> Engine {
         incarnation: 2,
         started_ms: 0,
     };
-    let mut engine = Engine::new(EndpointId([1; 32]), Fingerprints::default(), 7).announcing(me);
+    let authority = Some(secret().keyring().clone() as Arc<_>);
+    let setup =
+        NodeSetup { reading, presence: Some(me), authority, ..NodeSetup::new(EndpointId([1; 32]), 7) };
+    let mut core = open(store, setup, &mut None).unwrap();
+    let engine = &mut core.engine;
     let name = NodeName::new("alpha/peat-mesh-1").unwrap();
     engine.handle(
         0,
@@ -162,7 +168,7 @@ fn engine() -> Engine {
     let records =
         vec![record(CONNECTED, "alpha/peat-mesh-1", vec![link]), record(LOST, "beta/lost", Vec::new())];
     engine.handle(700, Input::Received { conn: ConnId(7), frame: Frame::Presence(records) });
-    engine
+    core
 }
 
 impl Rig {
@@ -172,21 +178,40 @@ impl Rig {
 
     /// Creates a node. `agrees`: whether the connected peer confirms everything. If not, it never answers.
     pub fn with_peer(ready: bool, agrees: bool) -> Self {
+        Self::with_clock(ready, agrees, None)
+    }
+
+    /// Creates a node whose clock stands still. A version depends on the second of its write, so only such nodes make equal ones.
+    pub fn stopped_at(wall_ms: u64) -> Self {
+        Self::with_clock(true, false, Some(ClockReading { running_ms: 0, wall_ms }))
+    }
+
+    fn with_clock(ready: bool, agrees: bool, stopped_at: Option<ClockReading>) -> Self {
         let store = MemoryStore::new();
-        let (writes, requests) = mpsc::channel(16);
-        let changes = Arc::new(Publisher::new(&store, BROADCAST_CHANGES));
         let (events, stopping) = (broadcast::channel(4).0, CancellationToken::new());
         let blobs: Arc<Staged> = Arc::default();
-        let clock = crate::node::NodeClock::default();
-        clock.state.send_replace(engine().load_clock(&store, true, clock.reading()).unwrap());
+        let mut clock = crate::node::NodeClock::default();
+        clock.stopped_at = stopped_at;
+        let clock = Arc::new(clock);
+        let NodeCore { engine, queue, clock: state, .. } = core(&store, clock.reading());
+        clock.state.send_replace(state);
+        let changes = Arc::new(Publisher::new(&store, queue.writer(), BROADCAST_CHANGES));
+        let (writer, WriterChannels { writes, committed, .. }) = WriterThread::new(
+            queue,
+            Arc::new(store.clone()),
+            Arc::clone(&clock),
+            Arc::clone(&changes),
+            Handle::current(),
+        );
         let shared = Shared {
+            health: watch::channel(None).1,
             name: NodeName::new("peat-mesh-0").unwrap(),
             endpoint: EndpointId([1; 32]),
             device_id: "00112233445566778899aabbccddeeff".to_owned(),
             token_key: secret().token_key(),
             members: crate::node::MemberHandle::without_runtime(secret()),
             started: Instant::now(),
-            clock: Arc::new(clock),
+            clock,
             store: RwLock::new(Some(Arc::new(store.clone()))),
             lives: Lives::new(7),
             names: Default::default(),
@@ -195,31 +220,29 @@ impl Rig {
             blob_safety: None,
             compaction: crate::node::compaction::CompactionHandle::new(watch::channel(false).1),
             commands: writes.clone(),
-            changes: changes.clone(),
+            changes,
             live: Arc::default(),
             turns: Default::default(),
             retention: Default::default(),
             has_met_hub: Default::default(),
             reads: Arc::default(),
             events: events.clone(),
-            peers: watch::channel(Arc::new(engine().peers())).1,
+            peers: watch::channel(Arc::new(engine.peers())).1,
             fleet: watch::channel(Default::default()).1,
-            topology: watch::channel(Arc::new(engine().topology())).1,
-            faults: watch::channel(Arc::new(engine().faults())).1,
+            topology: watch::channel(Arc::new(engine.topology())).1,
+            faults: watch::channel(Arc::new(engine.faults())).1,
             diagnostics: Arc::new(Fixed { ready }),
             known_rules: KnownRules::new(true),
             apply: Arc::default(),
             stopping: stopping.clone(),
             servers: Mutex::default(),
         };
-        let mut mesh = Mesh { engine: engine(), started: shared.started, agrees, asked: 0 };
+        let mut mesh = Mesh { engine, started: shared.started, agrees, asked: 0 };
         if agrees {
             // Answers the probe that the engine sent when the connection was made.
             mesh.feed(Input::Received { conn: ConnId(7), frame: Frame::InStep { round: 1 } });
         }
-        let documents =
-            DocumentWriter::new(&store, [2; 16]).unwrap().with_marker_authority(secret().keyring().clone());
-        let writer = tokio::spawn(write(documents, store.clone(), requests, changes, mesh));
+        let writer = tokio::spawn(async { _ = tokio::join!(write(writer), mesh.run(committed)) });
         let node = Node::new(Arc::new(shared), None);
         Self { node, store, blobs, events, stopping, writes, writer }
     }
@@ -274,56 +297,14 @@ pub async fn within<T>(future: impl Future<Output = T>) -> T {
     tokio::time::timeout(TIMEOUT, future).await.expect("the event did not happen in time")
 }
 
-/// Answers the client of a write.
-type AnswerClient = Box<dyn FnOnce(Vec<WriteOutcome>) + Send>;
-
-/// Replaces the writer thread of a node.
-async fn write(
-    mut writer: DocumentWriter,
-    store: MemoryStore,
-    mut commands: mpsc::Receiver<WriterCommand>,
-    changes: Arc<Publisher>,
-    mut mesh: Mesh,
-) {
-    while let Some(command) = commands.recv().await {
-        let store: &dyn Store = &store;
-        let (outcomes, reply): (_, AnswerClient) = match command {
-            WriterCommand::Write { request, reply } => {
-                let answer = |mut outcomes: Vec<WriteOutcome>| _ = reply.send(outcomes.remove(0));
-                (writer.run(store, [request], 0), Box::new(answer))
-            }
-            WriterCommand::WriteGroup { requests, is_atomic, reply } => {
-                let outcomes = writer.run_group(store, requests, 0, is_atomic);
-                (outcomes, Box::new(|outcomes| _ = reply.send(outcomes)))
-            }
-            WriterCommand::Query(query) => {
-                mesh.answer(query).await;
-                continue;
-            }
-            WriterCommand::Take(_) | WriterCommand::Step(_) => continue,
-            WriterCommand::Stop => return,
-        };
-        let (mut contents, mut committed) = (writer.take_contents().into_iter(), Vec::new());
-        while writer.build_indexes(store).unwrap() {}
-        for outcome in &outcomes {
-            let origin = match &outcome.source {
-                Source::Client => Origin::Local,
-                Source::Peer { name, .. } => Origin::Peer(name.clone()),
-            };
-            if let Ok(Committed { seq: Some(seq), action, heads, new, .. }) = &outcome.result {
-                let (doc, version) = (outcome.doc.clone(), heads.version());
-                let change = DocumentChange { seq: *seq, doc, action: *action, origin, version };
-                committed.push(CommittedChange {
-                    change,
-                    by: peat_mesh_core::Author::of_newest(new),
-                    content: contents.next().unwrap(),
-                });
-            }
-        }
-        changes.publish(store, committed);
-        changes.set_gaps(writer.gaps());
-        mesh.feed(Input::Committed(outcomes.clone()));
-        reply(outcomes);
+/// Runs the writer of a node without a thread of its own. A paused clock would jump while such a thread works, but it waits for a
+/// blocking task.
+async fn write(mut writer: WriterThread) {
+    loop {
+        writer.wait().await;
+        let turned = tokio::task::spawn_blocking(move || writer.turn().then_some(writer)).await;
+        let Ok(Some(running)) = turned else { return };
+        writer = running;
     }
 }
 
@@ -336,6 +317,17 @@ struct Mesh {
 }
 
 impl Mesh {
+    async fn run(mut self, mut events: mpsc::Receiver<WriterEvent>) {
+        while let Some(event) = events.recv().await {
+            match event {
+                WriterEvent::Writing(changes) => self.feed(Input::Writing(changes)),
+                WriterEvent::News(news) => self.feed(news.into()),
+                WriterEvent::Asked(query) => self.answer(query).await,
+                WriterEvent::Taken(reply) => _ = reply.send(Ok(())),
+            }
+        }
+    }
+
     fn feed(&mut self, input: Input) {
         let now_ms = 1_000 + self.started.elapsed().as_millis() as u64;
         let mut inputs = vec![input];

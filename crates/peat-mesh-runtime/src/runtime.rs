@@ -4,7 +4,7 @@
 //! ```text
 //! discovery ──┐                             ┌── store
 //!             ├─▶ driver (owns the engine) ─┤
-//! transport ──┘          ▲                  └── writer (owns the document writer)
+//! transport ──┘          ▲                  └── writer (owns the write queue)
 //!                        └── committed ─────────┘
 //! ```
 //!
@@ -15,11 +15,11 @@ mod builder;
 mod clock_log;
 mod compaction;
 mod driver;
-mod essential;
 mod evictions;
 mod fleet;
 mod fleet_files;
 mod folder;
+mod health;
 mod member_file;
 mod memory_limit;
 mod network;
@@ -30,13 +30,14 @@ mod presence;
 mod probes;
 mod providers;
 mod receipts;
+mod renewing;
 mod slow_writes;
 mod sources;
 mod start;
 mod stop;
 mod waits;
 mod watchdog;
-mod writer;
+pub(crate) mod writer;
 
 use peat_mesh_core::store::StoreError;
 
@@ -69,6 +70,12 @@ pub enum StartError {
     /// The member list cannot be read. Without it, the node would accept revoked keys.
     #[error("the file `members` in the data folder cannot be read: {0}")]
     Members(#[source] std::io::Error),
+    /// A leaf cannot read or store its key and its group.
+    #[error(
+        "the file `membership` in the data folder cannot be used: {0}. It has the key of this device: restore it, or delete it to \
+         enroll as a new device"
+    )]
+    Membership(#[source] std::io::Error),
     /// The sockets cannot be bound.
     #[error(transparent)]
     Bind(#[from] BindError),

@@ -20,6 +20,7 @@
 //! - `reserve`: space for deletes and settings on a full disk. `refusals`: the commits that did not fit. `space`: the file system.
 //! - `durable`: what is certainly on the disk after a failed sync.
 //! - `checked_file`: notices pages that have changed on the disk.
+//! - `one_pass`: halves the reads after a crash. `progress`: how far a start is.
 
 /// Passes the lock methods of a [`::redb::StorageBackend`] on to the backend below it.
 macro_rules! locks_of {
@@ -69,9 +70,12 @@ mod index;
 mod log;
 mod logged;
 mod migrations;
+mod one_pass;
 mod open;
 mod opened;
+mod progress;
 mod purged_blobs;
+mod ranges;
 mod redb;
 mod refusals;
 mod remains;
@@ -85,4 +89,6 @@ mod tally;
 mod view;
 
 pub use self::error::OpenError;
+pub use self::progress::StartupProgress;
 pub use self::redb::RedbStore;
+pub(crate) use self::space::disk_use;

@@ -1,7 +1,8 @@
 //! QUIC connections to peers, made with iroh.
 //!
 //! In: calls to dial, send and close. Out: [`TransportEvent`]s. A connection is reported only after the peer has proved
-//! that it belongs to the formation. From an unauthenticated peer, only that proof is read: about 2 KiB at most.
+//! that it belongs to the formation. From an unauthenticated peer, only that proof is read, about 2 KiB, or the question of
+//! a leaf, 8 KiB at most.
 
 mod absence;
 mod accept;
@@ -22,6 +23,7 @@ pub(crate) mod log_limit;
 mod moves;
 mod peer;
 mod protocols;
+mod question;
 mod relays;
 mod renewal;
 mod resolver;
@@ -51,6 +53,7 @@ pub use connections::Connections;
 pub use distance::{Locality, PEER_BYTES_PER_SECOND_MIN};
 pub use endpoint::BindError;
 pub use protocols::{Protocol, ProtocolDialer};
+pub use question::HubAsker;
 use relays::RelayClient;
 #[cfg(all(test, feature = "relay"))]
 pub(crate) use relays::trust as trust_in_relays;
@@ -141,6 +144,7 @@ struct TransportState {
     live: Connections,
     strangers: strangers::Strangers,
     protocols: protocols::Protocols,
+    questions: question::OpenQuestions,
     relays: Arc<RelayClient>,
     locality: Locality,
     absences: absence::Absences,
@@ -197,6 +201,7 @@ impl Transport {
             live: Connections::default(),
             strangers: strangers::Strangers::default(),
             protocols: protocols::Protocols::new(settings.protocols),
+            questions: question::OpenQuestions::default(),
             relays: Arc::new(client),
             locality: settings.locality,
             absences,
@@ -258,6 +263,17 @@ impl Transport {
             self.shared.live.clone(),
             Arc::clone(&self.shared.relays),
         )
+    }
+
+    /// Returns what lets this leaf ask its hubs.
+    #[must_use]
+    pub fn asker(&self) -> HubAsker {
+        HubAsker(Arc::clone(&self.shared))
+    }
+
+    /// Answers the question of a leaf.
+    pub fn answer(&self, id: u64, answer: Vec<u8>) {
+        self.shared.questions.answer(id, answer);
     }
 
     /// Returns the distance that a connection to a peer would probably have.

@@ -2,29 +2,34 @@
 //!
 //! The library `jsonschema` decides what fits, but has no such limits. So `shape` refuses a schema that could do much work without
 //! reading the document, and `meter` counts each read. `findings` turns the errors of the library into wrong fields.
+//! `patterns` and `lookaround` count the work of regular expressions. `mistakes`, `review` and `keys` tell an admin what is wrong with a
+//! schema, and `fields` lists what it names.
 //!
 //! This is a crate of its own, so that the library's generic code is not compiled again with each change of the node.
 
+mod fields;
 mod findings;
+mod keys;
+mod lookaround;
 mod meter;
+mod mistakes;
+mod patterns;
+mod review;
 mod shape;
 #[cfg(test)]
 mod tests;
 
 use std::{fmt, thread};
 
-use jsonschema::{PatternOptions, Validator};
-use serde_json::Value;
+use jsonschema::Validator;
+use serde_json::{Value, json};
 
+pub use crate::fields::SchemaField;
 pub use crate::findings::WrongField;
+pub use crate::keys::repeated_key;
 use crate::meter::{MeteredJson, MeteredValue, ReadPrices};
+pub use crate::review::SchemaReview;
 
-/// Largest schema as compact JSON, in bytes.
-const SCHEMA_BYTES_MAX: usize = 64 * 1024;
-/// Most memory for the compiled patterns of a schema, in bytes. Each gets an equal share.
-const PATTERNS_BYTES_MAX: usize = 32 * 1024 * 1024;
-/// Most memory for the cache of one pattern, in bytes.
-const PATTERN_CACHE_BYTES_MAX: usize = 1024 * 1024;
 /// The stack for compiling, in bytes. The library recurses through several references, each with a nested schema.
 const COMPILER_STACK_BYTES: usize = 64 * 1024 * 1024;
 /// Bytes of JSON whose parsing counts as one step.
@@ -39,6 +44,8 @@ pub struct SchemaError(String);
 pub struct CompiledSchema {
     validator: Validator<MeteredJson>,
     prices: ReadPrices,
+    is_lenient: bool,
+    fields: Vec<SchemaField>,
 }
 
 impl fmt::Debug for CompiledSchema {
@@ -53,36 +60,40 @@ impl CompiledSchema {
     /// # Errors
     /// When the schema is not valid, refers to another file, or exceeds a limit.
     pub fn new(schema: &Value) -> Result<Self, SchemaError> {
+        Self::on_large_stack(schema, false)
+    }
+
+    /// Compiles a schema with its meaning from version 0.4. [`SchemaReview::LENIENT`] has the differences.
+    ///
+    /// # Errors
+    /// As for [`new`](Self::new).
+    pub fn lenient(schema: &Value) -> Result<Self, SchemaError> {
+        Self::on_large_stack(schema, true)
+    }
+
+    fn on_large_stack(schema: &Value, is_lenient: bool) -> Result<Self, SchemaError> {
         let compiled = thread::scope(|scope| {
             let builder = thread::Builder::new().stack_size(COMPILER_STACK_BYTES);
-            let compiler = builder.spawn_scoped(scope, || Self::compile(schema));
+            let compiler = builder.spawn_scoped(scope, || Self::compile(schema, is_lenient));
             let compiler = compiler.map_err(|error| format!("no thread can compile it: {error}"))?;
             compiler.join().unwrap_or_else(|_| Err("its compiler has panicked".to_owned()))
         });
         compiled.map_err(SchemaError)
     }
 
-    fn compile(schema: &Value) -> Result<Self, String> {
-        // Unknown keywords are ignored, so the response of a GET would be a schema that allows everything.
-        if !schema.is_object() || schema.get("schema").is_some() {
-            return Err(r#"expected the schema itself, as in {"required":["name"]}"#.to_owned());
+    fn compile(schema: &Value, is_lenient: bool) -> Result<Self, String> {
+        let outline = shape::survey(schema)?;
+        let describe = |error| mistakes::describe(schema, &error);
+        // This format would compile the text of a client.
+        let mut options =
+            patterns::metered_options(schema, outline.patterns_count).with_format("regex", |_: &str| true);
+        for name in review::newer_formats(schema, &outline.schemas).filter(|_| !is_lenient) {
+            let newest = patterns::options(0).build(&json!({ "format": name })).map_err(describe)?;
+            options = options
+                .with_format(name, move |text: &str| newest.is_valid(MeteredValue::root(&Value::from(text))));
         }
-        let bytes = schema.to_string().len();
-        if bytes > SCHEMA_BYTES_MAX {
-            return Err(format!("it has {bytes} bytes, but at most {SCHEMA_BYTES_MAX} are possible"));
-        }
-        let (prices, patterns_count) = shape::survey(schema)?;
-        let patterns = PatternOptions::regex()
-            .size_limit(PATTERNS_BYTES_MAX / patterns_count.max(1))
-            .dfa_size_limit(PATTERN_CACHE_BYTES_MAX);
-        let options = jsonschema::options_for::<MeteredJson>()
-            .offline()
-            .with_pattern_options(patterns)
-            .should_validate_formats(true)
-            // This format would compile the text of a client.
-            .with_format("regex", |_: &str| true);
-        let validator = options.build(schema).map_err(|error| findings::mistake(&error))?;
-        Ok(Self { validator, prices })
+        let validator = options.build(schema).map_err(describe)?;
+        Ok(Self { validator, prices: outline.prices, is_lenient, fields: fields::list(schema) })
     }
 
     /// Returns the first wrong fields of `after` that `before` does not have, sorted by path. Both are JSON texts.
@@ -96,8 +107,19 @@ impl CompiledSchema {
                 return Some(Vec::new());
             }
             let before = if let Some(json) = before { Some(parse(json)?) } else { None };
-            Some(findings::added(&self.validator, before.as_ref(), &after))
+            Some(findings::added(&self.validator, before.as_ref(), &after, self.is_lenient))
         })
+    }
+
+    /// Returns all wrong fields of a JSON text, in any order, and within a union those of the closest alternative. `steps` and
+    /// `None` are as for [`check`](Self::check).
+    pub fn all_wrong_fields(&self, json: &str, steps: &mut u64) -> Option<Vec<WrongField>> {
+        meter::run(self.prices, steps, || Some(findings::all(&self.validator, &parse(json)?)))
+    }
+
+    /// Returns the fields that the schema names, sorted by name.
+    pub fn fields(&self) -> &[SchemaField] {
+        &self.fields
     }
 }
 

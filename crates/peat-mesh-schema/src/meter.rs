@@ -28,8 +28,6 @@ const BYTES_PER_STEP: usize = 16;
 pub(crate) struct ReadPrices {
     /// Further steps for each field or item.
     pub(crate) value_steps: usize,
-    /// Further comparisons for each byte of a string.
-    pub(crate) string_passes: usize,
     /// Further comparisons for each byte of a property name.
     pub(crate) name_passes: usize,
     /// The memory of an error without its path, in bytes.
@@ -71,13 +69,19 @@ fn require(is_within_limit: bool) -> bool {
     STEPS.get().is_some()
 }
 
-/// Counts memory for errors. Returns whether the check may continue.
+/// Checks the stack before a recursion. Returns whether the check may continue.
+pub(crate) fn descend() -> bool {
+    require(STACK_START.get().is_none_or(|start| start.abs_diff(stack_address()) <= STACK_BYTES_MAX))
+}
+
+/// Counts memory for errors and matches. Returns whether the check may continue.
 pub(crate) fn allocate(bytes: usize) -> bool {
     ERRORS_BYTES.set(ERRORS_BYTES.get().saturating_add(bytes));
     require(ERRORS_BYTES.get() <= ERRORS_BYTES_MAX) && spend(bytes / BYTES_PER_STEP)
 }
 
-fn spend_on_text(text: &str, further_passes: usize) -> bool {
+/// Counts the comparisons of a text. Returns whether the check may continue.
+pub(crate) fn spend_on_text(text: &str, further_passes: usize) -> bool {
     spend(1 + (text.len() + 1).saturating_mul(further_passes.saturating_add(1)) / BYTES_PER_STEP)
 }
 
@@ -116,11 +120,8 @@ impl<T> MeteredPart<T> {
     }
 
     fn child<'a>(&self, part: &'a Value, name_bytes: usize) -> Option<MeteredValue<'a>> {
-        let has_stack =
-            STACK_START.get().is_none_or(|start| start.abs_diff(stack_address()) <= STACK_BYTES_MAX);
         let path_bytes = self.path_bytes + 1 + name_bytes;
-        (require(has_stack) && spend(1 + PRICES.get().value_steps))
-            .then_some(MeteredPart { part, path_bytes })
+        (descend() && spend(1 + PRICES.get().value_steps)).then_some(MeteredPart { part, path_bytes })
     }
 
     fn read(&self) -> T
@@ -163,7 +164,7 @@ impl<'a> Node<'a, MeteredJson> for MeteredValue<'a> {
 
     fn as_string(&self) -> Option<Cow<'a, str>> {
         let text = self.read().as_str()?;
-        Some(Cow::Borrowed(if spend_on_text(text, PRICES.get().string_passes) { text } else { "" }))
+        Some(Cow::Borrowed(if spend_on_text(text, 0) { text } else { "" }))
     }
 
     fn as_number(&self) -> Option<&'a Number> {

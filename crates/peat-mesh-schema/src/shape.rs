@@ -7,11 +7,14 @@ use std::collections::{BTreeSet, HashMap};
 use std::ptr;
 
 use percent_encoding::percent_decode_str;
-use regex_syntax::hir::{Hir, HirKind};
 use serde_json::Value;
 
+use crate::findings::{pointer_step, shortened};
 use crate::meter::ReadPrices;
+use crate::patterns::ParsedPattern;
 
+/// Largest schema as compact JSON, in bytes.
+const SCHEMA_BYTES_MAX: usize = 64 * 1024;
 /// Deepest nesting of objects and lists in a schema, in levels.
 const DEPTH_LEVELS_MAX: usize = 64;
 /// Longest chain of schemas for one value, in levels.
@@ -20,8 +23,6 @@ const CHAIN_LEVELS_MAX: usize = 16;
 const CONDITIONS_COUNT_MAX: usize = 2_000;
 /// Most different patterns of a schema.
 const PATTERNS_COUNT_MAX: usize = 64;
-/// Largest pattern with its repetitions written out, in characters.
-const PATTERN_STATES_COUNT_MAX: usize = 10_000;
 /// Conditions that take one step if they do not read their value.
 const CONDITIONS_PER_STEP: usize = 16;
 /// The memory of an error without its texts, in bytes (estimated).
@@ -49,24 +50,46 @@ const FOR_PARTS: [&str; 10] = [
 const WITH_NAMES: [&str; 5] =
     ["properties", "patternProperties", "dependentSchemas", "dependencies", "dependentRequired"];
 
-/// Returns the prices of reads under a schema and the number of its patterns, or the limit that it exceeds.
-pub(crate) fn survey(root: &Value) -> Result<(ReadPrices, usize), String> {
+/// What the survey has found in a schema that is within the limits.
+pub(crate) struct SchemaOutline<'a> {
+    pub(crate) prices: ReadPrices,
+    pub(crate) patterns_count: usize,
+    pub(crate) has_lookaround: bool,
+    /// The root, and all that it can apply to a part of a document.
+    pub(crate) schemas: Vec<&'a Value>,
+}
+
+/// Returns the outline of a schema, or the place where it exceeds a limit.
+pub(crate) fn survey(root: &Value) -> Result<SchemaOutline<'_>, String> {
+    // Unknown keywords are ignored, so the response of a GET would be a schema that allows everything.
+    if !root.is_object() || root.get("schema").is_some() {
+        return Err(r#"expected the schema itself, as in {"required":["name"]}"#.to_owned());
+    }
+    let bytes = root.to_string().len();
+    if bytes > SCHEMA_BYTES_MAX {
+        return Err(format!(
+            "it has {bytes} bytes, but at most {SCHEMA_BYTES_MAX} are possible; leave out descriptions, or share parts with $ref"
+        ));
+    }
     let is_draft_4 = root["$schema"].as_str().is_some_and(|uri| uri.contains("draft-04"));
     let mut survey = SchemaSurvey {
         root,
         id_keyword: if is_draft_4 { "id" } else { "$id" },
-        has_inner_base: false,
+        inner_base: None,
         waiting: vec![root],
         known: HashMap::new(),
         patterns: BTreeSet::new(),
         prices: ReadPrices::default(),
+        has_lookaround: false,
+        schemas: Vec::new(),
     };
     survey.scan(root, 0, 0)?;
     while let Some(schema) = survey.waiting.pop() {
         let steps = survey.expand(schema, 0)?.conditions_count / CONDITIONS_PER_STEP;
         survey.prices.value_steps = survey.prices.value_steps.max(steps);
     }
-    Ok((survey.prices, survey.patterns.len()))
+    let SchemaSurvey { prices, patterns, has_lookaround, schemas, .. } = survey;
+    Ok(SchemaOutline { prices, patterns_count: patterns.len(), has_lookaround, schemas })
 }
 
 /// What a schema applies to one value.
@@ -79,23 +102,29 @@ struct SchemaExpansion {
 struct SchemaSurvey<'a> {
     root: &'a Value,
     id_keyword: &'static str,
-    /// Whether a reference could be relative to something else than the root.
-    has_inner_base: bool,
+    /// The value of a keyword through which a reference could be relative to something else than the root.
+    inner_base: Option<&'a Value>,
     waiting: Vec<&'a Value>,
     known: HashMap<*const Value, SchemaExpansion>,
     patterns: BTreeSet<&'a str>,
     prices: ReadPrices,
+    has_lookaround: bool,
+    schemas: Vec<&'a Value>,
 }
 
 impl<'a> SchemaSurvey<'a> {
     /// Visits all of the JSON, because a reference can make a schema of any part.
-    fn scan(&mut self, value: &Value, level: usize, path_bytes: usize) -> Result<(), String> {
+    fn scan(&mut self, value: &'a Value, level: usize, path_bytes: usize) -> Result<(), String> {
         if level > DEPTH_LEVELS_MAX {
-            return Err(format!("it has more than {DEPTH_LEVELS_MAX} levels"));
+            return self.refuse(
+                value,
+                &format!("the schema has more than {DEPTH_LEVELS_MAX} levels; move parts to $defs"),
+            );
         }
         self.note_copy(path_bytes + value.as_str().map_or(0, str::len));
-        self.has_inner_base |=
-            level > 0 && (value[self.id_keyword].is_string() || value["$schema"].is_string());
+        let base =
+            [&value[self.id_keyword], &value["$schema"]].into_iter().find(|it| level > 0 && it.is_string());
+        self.inner_base = self.inner_base.or(base);
         match value {
             Value::Array(items) => items.iter().try_for_each(|item| self.scan(item, level + 1, path_bytes)),
             Value::Object(members) => {
@@ -103,6 +132,11 @@ impl<'a> SchemaSurvey<'a> {
             }
             _ => Ok(()),
         }
+    }
+
+    fn refuse<T>(&self, part: &Value, cause: &str) -> Result<T, String> {
+        let place = place(self.root, part);
+        Err(if place.is_empty() { cause.to_owned() } else { format!("{place}: {cause}") })
     }
 
     /// Notes that an error can copy this much of the schema.
@@ -113,8 +147,9 @@ impl<'a> SchemaSurvey<'a> {
     fn expand(&mut self, schema: &'a Value, level: usize) -> Result<SchemaExpansion, String> {
         let known = self.known.get(&ptr::from_ref(schema)).copied();
         if level + known.map_or(1, |known| known.levels) > CHAIN_LEVELS_MAX {
-            return Err(format!(
-                "the references and subschemas for one value form a cycle, or a chain of more than {CHAIN_LEVELS_MAX}"
+            return self.refuse(schema, &format!(
+                "the references and subschemas for one value form a cycle, or a chain of more than {CHAIN_LEVELS_MAX}; \
+                 a schema can refer to itself only for a field or an item"
             ));
         }
         if let Some(known) = known {
@@ -130,13 +165,15 @@ impl<'a> SchemaSurvey<'a> {
             own.levels = own.levels.max(inner.levels + 1);
         }
         if own.conditions_count > CONDITIONS_COUNT_MAX {
-            return Err(format!(
-                "with its references expanded, it has more than {CONDITIONS_COUNT_MAX} conditions for one value"
+            return self.refuse(schema, &format!(
+                "with its references expanded, it has more than {CONDITIONS_COUNT_MAX} conditions for one value; \
+                 use enum for constants, or fewer alternatives"
             ));
         }
         self.note_patterns(schema)?;
         self.waiting.extend(FOR_PARTS.into_iter().flat_map(|keyword| entries(schema, keyword)));
         self.known.insert(ptr::from_ref(schema), own);
+        self.schemas.push(schema);
         Ok(own)
     }
 
@@ -153,67 +190,95 @@ impl<'a> SchemaSurvey<'a> {
 
     /// Returns the schema to which this one refers.
     fn target(&self, schema: &Value) -> Result<Option<&'a Value>, String> {
-        if schema.get("$dynamicRef").or(schema.get("$recursiveRef")).is_some() {
-            return Err("$dynamicRef and $recursiveRef are not supported; use $ref".to_owned());
+        if let Some(dynamic) = schema.get("$dynamicRef").or(schema.get("$recursiveRef")) {
+            return self.refuse(dynamic, "$dynamicRef and $recursiveRef are not supported; use $ref");
         }
         let Some(reference) = schema["$ref"].as_str() else { return Ok(None) };
-        if self.has_inner_base {
-            return Err(format!("with $ref, only the root can have {} or $schema", self.id_keyword));
+        let id = self.id_keyword;
+        let Some(target) = referenced(self.root, schema) else {
+            // TypeBox refers to a recursive type by its id.
+            let remedy = match find(self.root, &|part| part[id] == reference) {
+                Some(path) => format!("write \"#{}\", and remove the {id} there", shortened(&path)),
+                None => {
+                    "copy what it means into $defs, and write a path such as \"#/$defs/address\"".to_owned()
+                }
+            };
+            let cause = format!(
+                "{:?} is no path in this schema, and nothing is fetched; {remedy}",
+                shortened(reference)
+            );
+            return self.refuse(&schema["$ref"], &cause);
+        };
+        match self.inner_base {
+            Some(base) => self
+                .refuse(base, &format!("with $ref, only the root can have {id} or $schema; remove this one")),
+            None => Ok(Some(target)),
         }
-        let pointer =
-            reference.strip_prefix('#').map(|pointer| percent_decode_str(pointer).decode_utf8_lossy());
-        pointer.and_then(|pointer| self.root.pointer(&pointer)).map(Some).ok_or_else(|| {
-            format!("$ref {reference:?} is no path in this schema, such as \"#/$defs/address\"; nothing is fetched")
-        })
     }
 
     fn note_patterns(&mut self, schema: &'a Value) -> Result<(), String> {
         if let Some(pattern) = schema["pattern"].as_str() {
-            self.prices.string_passes = self.passes(pattern)?.max(self.prices.string_passes);
+            self.has_lookaround |= self.parse(pattern, &schema["pattern"])?.has_lookaround;
         }
         let mut passes = 0_usize;
-        for (pattern, _) in schema["patternProperties"].as_object().into_iter().flatten() {
-            passes = passes.saturating_add(self.passes(pattern)?);
+        for (pattern, part) in schema["patternProperties"].as_object().into_iter().flatten() {
+            let parsed = self.parse(pattern, part)?;
+            // The library matches these itself.
+            if parsed.has_lookaround {
+                return self.refuse(
+                    part,
+                    "this pattern cannot have a lookaround; check the names with propertyNames",
+                );
+            }
+            passes = passes.saturating_add(parsed.states_count);
         }
         self.prices.name_passes = self.prices.name_passes.max(passes);
         Ok(())
     }
 
-    /// Returns how often a pattern can compare one byte.
-    fn passes(&mut self, pattern: &'a str) -> Result<usize, String> {
+    /// `part` is the place for a message.
+    fn parse(&mut self, pattern: &'a str, part: &Value) -> Result<ParsedPattern, String> {
         self.patterns.insert(pattern);
         if self.patterns.len() > PATTERNS_COUNT_MAX {
-            return Err(format!("it has more than {PATTERNS_COUNT_MAX} different patterns"));
+            let cause = format!(
+                "the schema has more than {PATTERNS_COUNT_MAX} different patterns; replace some by format or enum"
+            );
+            return self.refuse(part, &cause);
         }
-        let translated = jsonschema_regex::to_standard_regex(pattern).ok();
-        match translated.and_then(|text| regex_syntax::parse(&text).ok()).as_ref().map(states_count) {
-            Some(count @ ..=PATTERN_STATES_COUNT_MAX) => Ok(count),
-            Some(_) => {
-                Err(format!("the pattern {pattern:?} is too large; use maxLength instead of repetitions"))
-            }
-            None => Err(format!(
-                "the pattern {pattern:?} is no regular expression, or has a lookaround or a backreference"
-            )),
+        ParsedPattern::new(pattern).or_else(|cause| self.refuse(part, cause))
+    }
+}
+
+/// Returns the part of the root to which the `$ref` of a schema leads.
+pub(crate) fn referenced<'a>(root: &'a Value, schema: &Value) -> Option<&'a Value> {
+    root.pointer(&percent_decode_str(schema["$ref"].as_str()?.strip_prefix('#')?).decode_utf8_lossy())
+}
+
+/// Returns the JSON Pointer to a part of the root, for a message.
+pub(crate) fn place(root: &Value, part: &Value) -> String {
+    shortened(&find(root, &|other| ptr::eq(other, part)).unwrap_or_default())
+}
+
+/// Returns the JSON Pointer to the first wanted value.
+fn find(value: &Value, is_wanted: &dyn Fn(&Value) -> bool) -> Option<String> {
+    match value {
+        _ if is_wanted(value) => Some(String::new()),
+        Value::Array(items) => items
+            .iter()
+            .enumerate()
+            .find_map(|(index, item)| Some(format!("/{index}{}", find(item, is_wanted)?))),
+        Value::Object(members) => {
+            members.iter().find_map(|(name, it)| find(it, is_wanted).map(|rest| pointer_step(name) + &rest))
         }
+        _ => None,
     }
 }
 
 /// Returns the schemas, or the lists of names, of a keyword.
-fn entries<'a>(schema: &'a Value, keyword: &str) -> Vec<&'a Value> {
+pub(crate) fn entries<'a>(schema: &'a Value, keyword: &str) -> Vec<&'a Value> {
     match schema.get(keyword) {
         Some(Value::Object(named)) if WITH_NAMES.contains(&keyword) => named.values().collect(),
         Some(Value::Array(listed)) => listed.iter().collect(),
         single => single.into_iter().collect(),
-    }
-}
-
-/// Returns the size of a pattern with its repetitions written out. A match can be in all these states at once.
-fn states_count(pattern: &Hir) -> usize {
-    match pattern.kind() {
-        HirKind::Literal(literal) => literal.0.len(),
-        HirKind::Repetition(repeated) => {
-            states_count(&repeated.sub).saturating_mul(repeated.max.unwrap_or(repeated.min).max(1) as usize)
-        }
-        other => other.subs().iter().map(states_count).fold(0, usize::saturating_add).max(1),
     }
 }

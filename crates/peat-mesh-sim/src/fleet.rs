@@ -1,9 +1,11 @@
 //! A world with hubs that have the secret, and invited devices behind NAT.
 
+mod groups;
+
 use std::collections::BTreeMap;
 
 use peat_mesh_core::NodeName;
-use peat_mesh_core::membership::{Keyring, MemberRecord, MemberRights};
+use peat_mesh_core::membership::{FirstPeer, Keyring, MemberRecord, MemberRights};
 use peat_mesh_core::sync::PeerView;
 
 use crate::site::Site;
@@ -18,19 +20,21 @@ pub struct FleetWorld {
     pub hubs: Vec<Site>,
     /// The invited nodes.
     pub devices: Vec<Site>,
+    /// The secret that signs invitations.
     secret: Keyring,
+    first_peers: Vec<FirstPeer>,
 }
 
 impl FleetWorld {
     /// Adds linked hubs to an empty world.
     #[must_use]
     pub fn new(mut world: World, hubs_count: usize) -> Self {
-        let secret = Keyring::of_secret(&[1; 32]);
+        let secret = groups::secret(0);
         let hubs: Vec<Site> = (0..hubs_count).map(|number| world.node(&format!("hub-{number}"))).collect();
         hubs.iter().for_each(|hub| world.set_secret(*hub, &secret.to_text()));
         world.keep_latest(hubs[0], "p");
         world.link_all(&hubs);
-        Self { world, hubs, devices: Vec::new(), secret }
+        Self { world, hubs, devices: Vec::new(), secret, first_peers: Vec::new() }
     }
 
     /// Adds devices that reach all hubs. The first hub has made their invitations.
@@ -51,7 +55,7 @@ impl FleetWorld {
     pub fn invite(&mut self, device: Site, rights: MemberRights, key_number: usize) -> MemberRecord {
         let name = NodeName::new(self.world.name(device)).expect("a valid name");
         let key = blake3::hash(format!("{name} {key_number}").as_bytes());
-        let invitation = self.secret.invite(key.as_bytes(), &name, rights, Vec::new());
+        let invitation = self.secret.invite(key.as_bytes(), &name, rights, self.first_peers.clone());
         let invitation = invitation.expect("the keyring has the secret");
         self.world.set_secret(device, &invitation.to_text());
         invitation.record().clone()

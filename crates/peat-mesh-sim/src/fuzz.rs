@@ -6,6 +6,7 @@
 mod chunks;
 mod expressions;
 mod frames;
+mod groups;
 mod handshake;
 mod input;
 mod members;

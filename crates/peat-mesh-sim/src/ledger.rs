@@ -48,7 +48,7 @@ struct Made {
     hash: ChangeHash,
     checksum: [u8; 4],
     acknowledged: bool,
-    /// The only disk with this change was replaced.
+    /// The only disk with this change was replaced, or its commit has failed.
     lost: bool,
 }
 
@@ -176,6 +176,12 @@ impl Ledger {
     pub(crate) fn acknowledge(&mut self, doc: &DocId, op: Op) {
         let made = self.documents.get_mut(doc).into_iter().flat_map(|history| &mut history.made);
         made.filter(|made| made.op == Some(op)).for_each(|made| made.acknowledged = true);
+    }
+
+    /// Records that the commit of a request has failed. A second commit of the request makes another change.
+    pub(crate) fn attempt_failed(&mut self, doc: &DocId, op: Op) {
+        let made = self.documents.get_mut(doc).into_iter().flat_map(|history| &mut history.made);
+        made.filter(|made| made.op == Some(op)).for_each(|made| made.lost = true);
     }
 
     /// Checks that a node sends only committed changes.

@@ -2,7 +2,7 @@
 //!
 //! A [`World`] has machines, and a network that loses, duplicates and reorders frames. Each machine has a disk in
 //! memory, and a node with the real [`Engine`](peat_mesh_core::sync::Engine) and
-//! [`DocumentWriter`](peat_mesh_core::write::DocumentWriter). Time is virtual. [`check`] compares the documents on all
+//! [`WriteQueue`](peat_mesh_core::write::WriteQueue). Time is virtual. [`check`] compares the documents on all
 //! nodes with the acknowledged writes.
 //!
 //! ```
@@ -18,6 +18,7 @@
 //! check(&world).unwrap();
 //! ```
 
+mod asks;
 mod authored;
 mod clock;
 mod fleet;
@@ -25,6 +26,7 @@ pub mod fuzz;
 pub mod history;
 mod large;
 mod ledger;
+mod membership;
 mod network;
 pub mod rows;
 mod script;
@@ -44,4 +46,4 @@ pub use site::{Edit, Op, Site};
 pub use traffic::{Count, Traffic};
 pub use weather::Weather;
 pub use world::checks::{check, difference};
-pub use world::{OmittedRule, Reply, World};
+pub use world::{OmittedRule, RenewalCosts, Reply, World};

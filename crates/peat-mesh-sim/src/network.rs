@@ -68,6 +68,8 @@ struct Wire {
     ends: [End; 2],
     /// One end has closed or failed. Nothing is delivered, even if the link is restored.
     dead: bool,
+    /// Why a hub has turned its leaf away, if that has reached the leaf.
+    refusal: Option<String>,
 }
 
 /// One direction of the link between two places. All connections between them share it, and its queue has no end.
@@ -230,7 +232,7 @@ impl Network {
             (ends[end].admitted_ms, Happening::Admit { conn })
         };
         let plan = vec![admit(0), admit(1)];
-        self.wires.insert(number, Wire { ends, dead: false });
+        self.wires.insert(number, Wire { ends, dead: false, refusal: None });
         (ConnId(number * 2), plan)
     }
 
@@ -240,6 +242,11 @@ impl Network {
 
     fn end_mut(&mut self, conn: ConnId) -> Option<&mut End> {
         Some(&mut self.wires.get_mut(&(conn.0 / 2))?.ends[(conn.0 % 2) as usize])
+    }
+
+    /// Returns why a hub has closed a connection. As with QUIC, a dialer that is still in its handshake learns that, too.
+    pub(crate) fn refusal(&self, conn: ConnId) -> Option<String> {
+        self.wires.get(&(conn.0 / 2))?.refusal.clone()
     }
 
     pub(crate) fn far_end(&self, conn: ConnId) -> Option<&End> {
@@ -386,6 +393,9 @@ impl Network {
         let through = self.is_through(conn);
         let Some(wire) = self.wires.get_mut(&(conn.0 / 2)) else { return Vec::new() };
         wire.dead = true;
+        if let (Some(Disconnect::Unavailable(cause)), true) = (&said, through) {
+            wire.refusal = Some(cause.clone());
+        }
         wire.ends[(conn.0 % 2) as usize].state = EndState::Closed;
         let far = &wire.ends[(other(conn).0 % 2) as usize];
         if far.state == EndState::Closed {

@@ -3,7 +3,7 @@
 //! - `draw` creates a scenario from a seed.
 //! - `play` runs a scenario, and checks the invariants after each step and at the end.
 //! - `rows` runs it with documents without history.
-//! - `purges` runs it with erasures, cuts and soft purges.
+//! - `purges` runs it with erasures, cuts, soft purges and retention.
 //! - `lifecycle` has scenarios of its own, with wrong clocks and one-way devices.
 //! - `fleet` has scenarios with hubs and leaves.
 
@@ -78,6 +78,10 @@ pub enum Step {
     FailCommit(usize),
     /// The disk of a node fails right after the next commit.
     FailAfterCommit(usize),
+    /// The disk of a machine fills up, except for a reserve of this many bytes.
+    FillDisk(usize, u64),
+    /// The disk of a machine has space again.
+    FreeDisk(usize),
     /// A machine gets another address.
     Move(usize),
     /// Discovery of the first machine forgets the second one for some milliseconds.
@@ -109,6 +113,8 @@ impl fmt::Display for Step {
             Self::Restore(site) => write!(f, "restore {}", name(site)),
             Self::FailCommit(site) => write!(f, "fail-commit {}", name(site)),
             Self::FailAfterCommit(site) => write!(f, "fail-after-commit {}", name(site)),
+            Self::FillDisk(site, reserve_bytes) => write!(f, "fill-disk {} {reserve_bytes}", name(site)),
+            Self::FreeDisk(site) => write!(f, "free-disk {}", name(site)),
             Self::Move(site) => write!(f, "move {}", name(site)),
             Self::Forget(site, peer, ms) => write!(f, "forget {} {} {ms}", name(site), name(peer)),
             Self::Split(number) => write!(f, "split before {}", name(number)),
@@ -177,6 +183,8 @@ pub struct Report {
     pub thresholds: Thresholds,
     /// The writes of all nodes, by the form of their documents.
     pub forms: FormCounts,
+    /// How often a node has prepared writes beside its writer.
+    pub slow_writes: u64,
     /// Number of sent frames.
     pub frames: u64,
     /// Size of all sent frames, in bytes.

@@ -3,26 +3,33 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
+use peat_mesh_core::access::AccessSettings;
 use peat_mesh_core::clock::{ClockReading, ClockState};
-use peat_mesh_core::document::{MarkerKind, Patch, Thresholds};
+use peat_mesh_core::document::{Patch, Thresholds};
 use peat_mesh_core::index::fingerprints::Fingerprints;
-use peat_mesh_core::membership::{Capabilities, Keyring, MemberList, MemberRights, NodeKeys};
+use peat_mesh_core::membership::{Capabilities, Keyring, ListRecord, MemberList, MemberRights, NodeKeys};
+use peat_mesh_core::open::{NodeCore, NodeSetup, Omissions, open};
 use peat_mesh_core::presence::{Label, LocalNode};
+use peat_mesh_core::retention::{RetentionProgress, RetentionWalk};
 use peat_mesh_core::scope::LinkScopes;
-use peat_mesh_core::store::{DocumentChange, MemoryStore, Store};
+use peat_mesh_core::store::{MemoryStore, Store};
+use peat_mesh_core::sync::io::Input;
 use peat_mesh_core::sync::{Engine, StartOptions};
 use peat_mesh_core::take::Take;
 use peat_mesh_core::wire::{Hello, PartHash};
-use peat_mesh_core::write::{DocumentWriter, WriteOp, WriteOutcome, WriteRequest, marked_collections};
-use peat_mesh_core::{DocId, EndpointId, Heads, NodeName};
-use peat_mesh_gossip::add_gossip;
+use peat_mesh_core::write::{CommitReport, WriteOutcome, WriteQueue, marked_collections};
+use peat_mesh_core::{DocId, EndpointId, NodeName};
+use peat_mesh_gossip::gossip_for;
 use rand::RngExt;
 use rand::rngs::StdRng;
 use serde_json::{Map, Value, json};
 
+pub(crate) use crate::asks::{Ask, Planned};
 use crate::ledger::Mark;
+use crate::membership::{LeafKeeper, LeafPast, SecretFile};
 use crate::rows::Knowledge;
 use crate::world::{CopyReader, MarkerKeys, OmittedRule};
 
@@ -30,8 +37,6 @@ use crate::world::{CopyReader, MarkerKeys, OmittedRule};
 pub(crate) const BEGINNING_MS: u64 = 1_700_000_000_000;
 /// Time after a start in which discovery lists all peers, in milliseconds.
 const DISCOVERY_MS: u64 = 100;
-/// Maximum number of writes in one commit.
-const BATCH_JOBS_MAX: usize = 1024;
 
 /// Number of a machine, in the order of creation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -58,29 +63,6 @@ pub enum Edit {
     Note,
 }
 
-/// A write that waits for a commit.
-#[derive(Debug)]
-pub(crate) enum Ask {
-    /// A client's edit. It reads the document right before the commit.
-    Edit { op: Op, doc: DocId, edit: Edit },
-    /// A client's put, delete or purge.
-    Client { op: Op, job: WriteRequest },
-    /// Changes of a peer, or a request for a row.
-    Merge(WriteRequest),
-}
-
-/// What the ledger needs to know about a client's write.
-#[derive(Debug)]
-pub(crate) struct Planned {
-    pub(crate) op: Op,
-    pub(crate) mark: Mark,
-    /// The client saw no document, so the write replaces everything.
-    pub(crate) saw_nothing: bool,
-    pub(crate) is_cut: bool,
-    /// The document that the client saw.
-    pub(crate) over: Option<Map<String, Value>>,
-}
-
 /// The documents on a disk, and the numbers of their changes in the ledger.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Disk {
@@ -90,6 +72,14 @@ pub(crate) struct Disk {
     /// Parts of large changes that have crossed a thin link.
     pub(crate) parts: BTreeMap<PartHash, Bytes>,
     pub(crate) members: Option<Arc<MemberList>>,
+    /// The stored records that are not in that list: those of other secrets, and those that an older program cannot read.
+    pub(crate) unused_records: Vec<ListRecord>,
+    /// The file with the membership of a leaf.
+    pub(crate) kept: Option<Vec<u8>>,
+    pub(crate) past: LeafPast,
+    /// The running time that has counted for retention, and what it was at the last change of each document.
+    pub(crate) counted: Duration,
+    pub(crate) changed: BTreeMap<DocId, Duration>,
 }
 
 impl Disk {
@@ -98,31 +88,42 @@ impl Disk {
     }
 }
 
-/// A commit that is on disk, but not reported yet.
+/// The requests of a page of retention, and the place of its walk after them.
+type RetentionPage = (Vec<Op>, RetentionProgress);
+pub(crate) type SiteReport = CommitReport<Option<Op>, RetentionPage>;
+
+/// A step of the writer that the engine and the clients have not heard of yet.
 #[derive(Debug)]
-pub(crate) struct Finished {
-    pub(crate) ops: Vec<Option<Op>>,
-    pub(crate) outcomes: Vec<WriteOutcome>,
-    /// The new heads of documents that the disk has, although it reported an error.
-    pub(crate) unreported: Vec<(DocumentChange, Heads)>,
+pub(crate) struct Told {
+    pub(crate) input: Input,
+    pub(crate) answers: Vec<(Op, WriteOutcome)>,
 }
 
 /// The state that is lost when the process is killed.
 #[derive(Debug)]
 pub(crate) struct Process {
     pub(crate) engine: Engine,
-    pub(crate) writer: DocumentWriter,
+    /// `None` unless the node is a leaf.
+    pub(crate) keeper: Option<Box<LeafKeeper>>,
+    pub(crate) queue: WriteQueue<Option<Op>, RetentionPage>,
+    /// The rules that apply to clients: those of the last report.
+    pub(crate) access: AccessSettings,
+    pub(crate) walk: RetentionWalk,
+    pub(crate) is_walking: bool,
     pub(crate) incarnation: u64,
     pub(crate) taken: Take,
     /// The clock of the writer, and the last one of the engine. They differ only if a rule is omitted.
     pub(crate) clock: ClockState,
     pub(crate) decided: ClockState,
     pub(crate) waiting: VecDeque<Ask>,
+    /// The writes in the queue that have no outcome yet.
+    pub(crate) plans: Vec<Planned>,
+    /// Whether a turn for waiting writes is scheduled.
     pub(crate) committing: bool,
-    pub(crate) finished: VecDeque<Finished>,
+    pub(crate) told: VecDeque<Told>,
     pub(crate) told_ms: u64,
     pub(crate) tick_ms: Option<u64>,
-    pub(crate) aging_ms: Option<u64>,
+    pub(crate) upkeep_ms: Option<u64>,
     /// When discovery has listed all peers. `None` once the node has caught up.
     pub(crate) listed_ms: Option<u64>,
 }
@@ -132,12 +133,18 @@ pub(crate) struct Machine {
     pub(crate) name: NodeName,
     pub(crate) id: EndpointId,
     pub(crate) address: SocketAddr,
+    /// Further addresses, at which only devices dial the node.
+    pub(crate) ports: BTreeSet<SocketAddr>,
     pub(crate) disk: Disk,
     pub(crate) backup: Option<Disk>,
     /// `None` in a world without handshakes.
+    pub(crate) file: Option<SecretFile>,
+    /// The lines and the keys of the last start.
     pub(crate) secret: Option<(Arc<Keyring>, NodeKeys)>,
     /// The rights that the node obeys.
     pub(crate) rights: MemberRights,
+    /// Those of its clients, which lack the former rights of a leaf.
+    pub(crate) client_rights: MemberRights,
     /// The sizes at which documents change their form.
     pub(crate) thresholds: Thresholds,
     /// Collections that peers may send and receive.
@@ -149,7 +156,7 @@ pub(crate) struct Machine {
     /// The capabilities of a node from version 0.3 on.
     pub(crate) known_capabilities: Capabilities,
     /// Whether all commits fail.
-    pub(crate) is_disk_full: bool,
+    pub(crate) is_disk_failing: bool,
     /// Most leaves that the node accepts.
     pub(crate) leaves_count_max: usize,
     pub(crate) leaf_share_bytes: Option<u64>,
@@ -194,17 +201,15 @@ impl Machine {
         omitted: Option<OmittedRule>,
     ) {
         self.started_ms = true_ms;
-        let store = &self.disk.store;
-        if !marked_collections(store).expect("a store in memory can be read").is_empty() {
+        let marked = marked_collections(&self.disk.store).expect("a store in memory can be read");
+        if !marked.is_empty() && !self.known_capabilities.has(Capabilities::PURGE) {
             // No older program opens this store.
             self.known_capabilities = Capabilities::ALL;
         }
-        let fingerprints = self.stale_fingerprints.take().map_or_else(|| Fingerprints::load(store), Ok);
-        let fingerprints = fingerprints.expect("a store in memory can be read");
-        peat_mesh_core::adoption::remember_key(store, self.id.tag()).expect("a store in memory keeps notes");
+        let (keeper, members) = (self.read_secret_file(rng), self.read_members(omitted));
+        let store = &self.disk.store;
         let mut actor = [0; 16];
         rng.fill(&mut actor);
-        actor[8..].copy_from_slice(&self.id.tag().0);
         self.epoch += 1;
         let random: u64 = rng.random();
         let incarnation = if self.is_old { random | 1 << 63 } else { Hello::incarnation(random as u32) };
@@ -217,127 +222,54 @@ impl Machine {
             incarnation,
             started_ms: now_ms,
         };
-        let engine = Engine::new(self.id, fingerprints, rng.random()).announcing(me);
-        let mut engine = add_gossip(engine, self.id, max_peers);
-        engine.set_link_scopes(self.scopes.clone());
-        engine.keep(self.kept.clone());
-        engine.report_as(self.name.clone());
-        if let Some((keyring, _)) = &self.secret {
-            let mut list = MemberList::new(keyring);
-            self.disk
-                .members
-                .iter()
-                .flat_map(|stored| stored.records())
-                .for_each(|record| _ = list.add(record));
-            engine.set_members(Arc::new(list), self.rights.clone());
-        }
-        if self.is_old {
-            engine.omit_rules();
-        }
-        if self.omits_vouch {
-            engine.omit_vouch();
-        }
-        engine.load_sync_checkpoints(store).expect("a store in memory can be read");
-        engine.load_rules(store).expect("a store in memory can be read");
-        let has_secret = self.secret.as_ref().is_none_or(|(keyring, _)| keyring.secrets().next().is_some());
+        let authority =
+            self.secret.as_ref().map(|(keyring, _)| MarkerKeys { keyring: Arc::clone(keyring), omitted });
         // Only a world with keys has leaves, which depend on readiness. Older nodes publish no phase of their start.
         let catches_up = self.secret.is_some() && self.capabilities() != Capabilities::NONE;
-        if catches_up {
-            engine.begin_catch_up(now_ms, StartOptions::default());
-        }
-        engine.set_leaves_count_max(self.leaves_count_max);
-        engine.count_hidden(&self.rights);
-        let clock = engine
-            .load_clock(store, has_secret, self.reading(true_ms))
-            .expect("a store in memory can be read");
-        let rights =
-            if omitted == Some(OmittedRule::OneWay) { MemberRights::ALL } else { self.rights.clone() };
-        let mut writer = DocumentWriter::new(store, actor)
-            .expect("a store in memory can be read")
-            .with_rights(rights)
-            .with_thresholds(self.thresholds);
-        if let Some((keyring, _)) = &self.secret {
-            writer =
-                writer.with_marker_authority(Arc::new(MarkerKeys { keyring: Arc::clone(keyring), omitted }));
-        }
-        let order = writer.configure_take(store, Take::ALL).expect("a store in memory can be read");
-        let taken = order.take.clone();
-        engine.set_take(order);
+        let setup = NodeSetup {
+            actor: std::array::from_fn(|at| actor[at]),
+            reading: self.reading(true_ms),
+            presence: Some(me),
+            members,
+            rights: self.rights.clone(),
+            standing: keeper.as_ref().filter(|_| self.knows_groups()).map(|it| it.kept.standing()),
+            authority: authority.map(|keys| Arc::new(keys) as Arc<_>),
+            gossip: Some(gossip_for(self.id, max_peers)),
+            link_scopes: self.scopes.clone(),
+            kept: self.kept.clone(),
+            leaves_count_max: self.leaves_count_max,
+            catch_up: catches_up.then(|| (now_ms, StartOptions::default())),
+            thresholds: self.thresholds,
+            omissions: Omissions {
+                rules: self.is_old,
+                vouch: self.omits_vouch,
+                rights: omitted == Some(OmittedRule::OneWay),
+                queue: if let Some(OmittedRule::Queue(rule)) = omitted { Some(rule) } else { None },
+            },
+            ..NodeSetup::new(self.id, rng.random())
+        };
+        let NodeCore { engine, queue, clock, take: taken } =
+            open(store, setup, &mut self.stale_fingerprints).expect("a store in memory can be read");
         self.process = Some(Process {
             engine,
-            writer,
+            keeper,
+            queue,
+            access: AccessSettings::load(store).expect("a store in memory can be read"),
+            walk: RetentionWalk::load(store).expect("a store in memory can be read"),
+            is_walking: false,
             incarnation,
             taken,
             clock,
             decided: clock,
             waiting: VecDeque::new(),
             committing: false,
-            finished: VecDeque::new(),
+            plans: Vec::new(),
+            told: VecDeque::new(),
             told_ms: 0,
             tick_ms: None,
-            aging_ms: None,
+            upkeep_ms: None,
             listed_ms: catches_up.then_some(now_ms + DISCOVERY_MS),
         });
-    }
-}
-
-impl Process {
-    /// Takes the writes for the next commit. An edit waits if this commit merges or purges its document, because the client must
-    /// read the result first.
-    pub(crate) fn take_batch(&mut self, store: &dyn Store) -> (Vec<WriteRequest>, Vec<Option<Planned>>) {
-        let (mut jobs, mut plans) = (Vec::new(), Vec::new());
-        let mut merged: BTreeSet<DocId> = BTreeSet::new();
-        let mut drafts: BTreeMap<DocId, Option<Map<String, Value>>> = BTreeMap::new();
-        while jobs.len() < BATCH_JOBS_MAX {
-            match self.waiting.front() {
-                None => break,
-                Some(Ask::Edit { doc, .. }) if merged.contains(doc) => break,
-                Some(_) => {}
-            }
-            match self.waiting.pop_front() {
-                Some(Ask::Merge(job)) => {
-                    merged.insert(job.doc.clone());
-                    jobs.push(job);
-                    plans.push(None);
-                }
-                Some(Ask::Client { op, job }) if matches!(job.work, WriteOp::Purge(_)) => {
-                    let is_cut = job.work == WriteOp::Purge(MarkerKind::Cut);
-                    merged.insert(job.doc.clone());
-                    jobs.push(job);
-                    plans.push(Some(Planned {
-                        op,
-                        mark: Mark::Free,
-                        saw_nothing: false,
-                        is_cut,
-                        over: None,
-                    }));
-                }
-                Some(Ask::Client { op, job }) => {
-                    let (mark, draft) = match &job.work {
-                        WriteOp::Put(object) => (Mark::Free, Some(object.clone())),
-                        _ => (Mark::Delete, None),
-                    };
-                    drafts.insert(job.doc.clone(), draft);
-                    jobs.push(job);
-                    plans.push(Some(Planned { op, mark, saw_nothing: false, is_cut: false, over: None }));
-                }
-                Some(Ask::Edit { op, doc, edit }) => {
-                    let base = drafts.remove(&doc).unwrap_or_else(|| read(store, &doc));
-                    let (saw_nothing, over) = (base.is_none(), base.clone());
-                    let (object, mark) = edit.apply(op, base.unwrap_or_default());
-                    drafts.insert(doc.clone(), Some(object.clone()));
-                    let patch =
-                        over.as_ref().filter(|_| !doc.is_row()).and_then(|base| edit.first_patch(op, base));
-                    jobs.push(WriteRequest::of_client(
-                        doc,
-                        patch.map_or(WriteOp::Put(object), WriteOp::Patch),
-                    ));
-                    plans.push(Some(Planned { op, mark, saw_nothing, is_cut: false, over }));
-                }
-                None => break,
-            }
-        }
-        (jobs, plans)
     }
 }
 
@@ -351,7 +283,7 @@ impl Edit {
     pub const ALL: [Self; 6] = [Self::Field, Self::Nested, Self::Status, Self::Hit, Self::Line, Self::Note];
 
     /// Returns the edit as a patch if it creates a counter or list, so that nodes exchange blanks.
-    fn first_patch(self, op: Op, base: &Map<String, Value>) -> Option<Patch> {
+    pub(crate) fn first_patch(self, op: Op, base: &Map<String, Value>) -> Option<Patch> {
         let step = match self {
             Self::Hit if !base.contains_key("hits") => json!({"op": "inc", "path": "/hits"}),
             Self::Line if !base.contains_key("log") => json!({"op": "append", "path": "/log", "value": op.0}),
@@ -361,7 +293,7 @@ impl Edit {
         Some(Patch::steps(steps.to_string().as_bytes()).expect("the steps are valid"))
     }
 
-    fn apply(self, op: Op, mut object: Map<String, Value>) -> (Map<String, Value>, Mark) {
+    pub(crate) fn apply(self, op: Op, mut object: Map<String, Value>) -> (Map<String, Value>, Mark) {
         let (key, value) = (format!("k{}", op.0), json!(op.0));
         let field = |object: &mut Map<String, Value>, name: &str, new: &dyn Fn(&Value) -> Value| {
             let old = object.get(name).cloned().unwrap_or_default();

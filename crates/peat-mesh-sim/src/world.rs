@@ -2,21 +2,26 @@
 
 mod acks;
 mod adoption;
+mod booking;
 pub(crate) mod checks;
 mod clocks;
 mod deliveries;
 mod disclosure;
 mod effects;
+mod health;
 mod leaves;
 mod members;
 mod purges;
 mod readers;
+mod renewing;
+mod retention;
 mod rows;
 mod rules;
 mod run;
 mod taking;
 mod trouble;
 mod watching;
+mod writing;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::net::SocketAddr;
@@ -38,6 +43,7 @@ use serde_json::{Map, Value};
 pub use self::clocks::OmittedRule;
 pub(crate) use self::purges::MarkerKeys;
 pub(crate) use self::readers::CopyReader;
+pub use self::renewing::RenewalCosts;
 use self::run::Event;
 use crate::clock::Agenda;
 use crate::history::Recorder;
@@ -116,6 +122,12 @@ pub struct World {
     thresholds: Thresholds,
     /// The writes of all nodes, by the form of their documents.
     pub(crate) forms: FormCounts,
+    /// How often a node has prepared writes beside its writer.
+    pub(crate) slow_writes_count: u64,
+    retired: BTreeSet<DocId>,
+    /// The answer of a hub to the question that it has just got.
+    last_answer: Option<Vec<u8>>,
+    renewal_costs: RenewalCosts,
 }
 
 /// Setup.
@@ -151,6 +163,10 @@ impl World {
             max_peers: usize::MAX / 4,
             thresholds: Thresholds::DEFAULT,
             forms: FormCounts::default(),
+            slow_writes_count: 0,
+            retired: BTreeSet::new(),
+            last_answer: None,
+            renewal_costs: RenewalCosts::default(),
         }
     }
 
@@ -204,16 +220,19 @@ impl World {
             name: NodeName::new(name).expect("a test gives valid names"),
             id: EndpointId(id),
             address: address(site, 0),
+            ports: BTreeSet::new(),
             disk: Disk::default(),
             backup: None,
+            file: None,
             secret: None,
             rights: MemberRights::ALL,
+            client_rights: MemberRights::ALL,
             thresholds: self.thresholds,
             scopes: LinkScopes::default(),
             is_old: false,
             omits_vouch: false,
             known_capabilities: Capabilities::ALL,
-            is_disk_full: false,
+            is_disk_failing: false,
             leaves_count_max: limits::LEAVES_COUNT_DEFAULT,
             leaf_share_bytes: None,
             stale_fingerprints: None,
@@ -229,6 +248,7 @@ impl World {
         let times = (self.now_ms(), self.true_ms());
         machine.start(&mut self.rng, times, self.max_peers, self.omitted);
         self.machines.push(machine);
+        self.wake_writer(site, 0);
         site
     }
 
@@ -289,9 +309,7 @@ impl World {
             .into_iter()
             .map(|(doc, value)| WriteRequest::of_client(parse(&doc), WriteOp::Put(object(value))))
             .collect();
-        let plans = jobs.iter().map(|_| None).collect();
-        self.set_time(site);
-        let outcomes = self.commit(site, jobs, plans).0.outcomes;
+        let outcomes = self.write_at_once(site, jobs);
         assert!(outcomes.iter().all(|outcome| outcome.result.is_ok()), "preloaded documents can be written");
         self.reboot(site);
     }

@@ -1,14 +1,16 @@
-//! The command `apply`: gives collections the settings, indexes and rules that a file names.
+//! The command `apply`: gives collections the settings, indexes and rules that a file names, and sets its `groups`.
 //!
-//! - `file` reads and checks the file, and `state` asks the node.
+//! - `file` reads and checks the file, with `yaml`, and `state` asks the node.
 //! - `plan` lists the steps from one to the other. No step runs before all are checked.
 //! - `watch` applies `PEAT_APPLY_FILE` inside a node, which `local` reads and changes without HTTP.
 
 mod file;
+mod groups;
 mod local;
 mod plan;
 mod state;
 mod watch;
+mod yaml;
 
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -18,11 +20,12 @@ use clap::Args;
 use reqwest::{Body, Method};
 use tokio::time::{Instant, sleep};
 
-use self::file::Declarations;
+use self::file::DeclaredFile;
 pub(crate) use self::file::content as file_content;
-use self::plan::{ApplyPlan, ApplyStep};
+use self::plan::{ApplyOptions, ApplyPlan, ApplyStep, ChangedSetting};
 pub(crate) use self::watch::{is_awaited, watch};
-use crate::client::{self, Client, ClientError, NodeOption, or_stopped, unfinished_start};
+pub(crate) use self::yaml::YamlTree;
+use crate::client::{self, Client, ClientError, NodeOption, confirm, or_stopped, unfinished_start};
 use crate::env::Strings;
 
 /// Interval in which the command asks again whether the node has caught up.
@@ -36,12 +39,18 @@ pub(crate) struct ApplyArguments {
     node: NodeOption,
     /// JSON or YAML file such as {"collections":{"positions":{"history":"latest","ttl":"1h"}}}; `-` is standard input
     file: PathBuf,
-    /// Also remove the indexes, rules, schemas and settings that the file does not name, in all collections; deletes no document
+    /// Also remove the indexes, rules, schemas and settings that the file does not name, in all collections; deletes no document and no group
     #[arg(long)]
     prune: bool,
     /// Check the file and print what would change, but change nothing
     #[arg(long)]
     dry_run: bool,
+    /// Set a rule or a schema that nodes before version 0.5 do not know, as `rule set` and `schema set` do; force a group as `group set` does
+    #[arg(long)]
+    force: bool,
+    /// Do not ask before the devices of a group get wider rights; needed without a terminal
+    #[arg(long)]
+    yes: bool,
     /// How long to wait for a node that has not caught up with its peers
     #[arg(long, value_name = "SECONDS", default_value_t = 30)]
     wait: u32,
@@ -53,16 +62,22 @@ pub(crate) async fn run(
     strings: &dyn Strings,
     stop: impl Future<Output = ()>,
 ) -> ExitCode {
-    let ApplyArguments { node, file, prune, dry_run, wait } = arguments;
+    let ApplyArguments { node, file, prune, dry_run, force, yes, wait } = arguments;
     let work = async |client: &Client| {
-        let plan = plan_when_caught_up(client, &file::read(&file).await?, prune, wait).await?;
+        let wanted = file::read(&file).await?;
+        wanted.warnings.iter().for_each(|warning| say!("warning: {warning}"));
+        let plan = plan_when_caught_up(client, &wanted, ApplyOptions { prune, force }, wait).await?;
         if dry_run {
             let lines = plan.steps.iter().map(|step| format!("would {} {}", step.verb(), step.subject));
             let lines = lines.map(|line| line.replace(char::is_control, " ") + "\n");
             client::print(lines.collect::<String>().as_bytes())?;
+            plan.widenings.iter().for_each(|effect| say!("{effect}"));
         } else {
+            if !plan.widenings.is_empty() {
+                confirm(&plan.widenings.join("; "), yes).await?;
+            }
             for step in &plan.steps {
-                carry_out(client, step).await?;
+                carry_out(client, step, force).await?;
             }
         }
         if plan.steps.is_empty() {
@@ -79,8 +94,8 @@ pub(crate) async fn run(
 /// Plans anew after each wait, because what the node receives can change the steps.
 async fn plan_when_caught_up(
     client: &Client,
-    wanted: &Declarations,
-    prune: bool,
+    wanted: &DeclaredFile,
+    options: ApplyOptions,
     wait_secs: u32,
 ) -> Result<ApplyPlan, ClientError> {
     let deadline = Instant::now() + Duration::from_secs(wait_secs.into());
@@ -90,7 +105,7 @@ async fn plan_when_caught_up(
         let doubts = match unfinished_start(client).await? {
             Some(reason) => vec![reason],
             None => {
-                let plan = plan::make(client, wanted, prune).await?;
+                let plan = plan::make(client, wanted, options).await?;
                 if !plan.refusals.is_empty() {
                     return Err(refuse(&plan.refusals));
                 }
@@ -117,8 +132,13 @@ fn refuse(problems: &[String]) -> ClientError {
     ClientError::Told
 }
 
-async fn carry_out(client: &Client, step: &ApplyStep) -> Result<(), ClientError> {
-    let path = step.setting.path();
+async fn carry_out(client: &Client, step: &ApplyStep, force: bool) -> Result<(), ClientError> {
+    let path = match step.setting {
+        ChangedSetting::Group(_) => format!("{}?confirm=true&force={force}", step.setting.path()),
+        // Only where it is needed, because older nodes refuse the parameter.
+        _ if force && step.needs_version_0_5() => step.setting.path() + "?force=true",
+        _ => step.setting.path(),
+    };
     let done = async {
         match &step.body {
             Some(body) => client.send_json(Method::PUT, &path, body).await,

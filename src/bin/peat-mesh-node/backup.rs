@@ -3,7 +3,7 @@
 //! The file is a tar archive, so it can also be read without this program:
 //! - `documents/000001.ndjson.gz` and so on: a line for each document, as `GET /backup` returns it.
 //! - `blobs/<hash>`: the content of each blob that the node has, or that a document references.
-//! - `backup.json`: what the archive has and may lack, the revoked devices, and the keys for markers. It comes last, so an archive without it is
+//! - `backup.json`: what the archive has and may lack, the member list, and the keys for markers. It comes last, so an archive without it is
 //!   incomplete.
 
 mod source;
@@ -75,6 +75,9 @@ pub(crate) struct BackupSummary {
     pub(crate) gaps: Vec<String>,
     /// `None` in backups of version 0.2. Revoked tokens are among the documents.
     pub(crate) revoked: Option<Vec<RevokedDevice>>,
+    /// The records of the member list, as `GET /members/records` returns them. Empty in backups of nodes before version 0.5.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) members: Vec<String>,
     /// `None` in backups of nodes before version 0.5.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) marker_keys: Option<BackupKeys>,
@@ -174,7 +177,7 @@ struct Archive {
 
 impl Archive {
     async fn save(&mut self, client: &Client) -> Result<BackupSummary, ClientError> {
-        let BackupSource { name: node, revoked, gaps } = BackupSource::read(client).await?;
+        let BackupSource { name: node, revoked, members, gaps } = BackupSource::read(client).await?;
         let marker_keys = NodeSecrets::read(client).await?.map(BackupKeys::of);
         let documents = self.documents(client).await?;
         let [blobs, missing_blobs] = self.blobs(client).await?;
@@ -187,6 +190,7 @@ impl Archive {
             // The leaf has just compared with its hub, and its limits are no surprise.
             gaps: if self.only_ahead { Vec::new() } else { gaps },
             revoked,
+            members,
             marker_keys,
             only_ahead: self.only_ahead,
         };

@@ -4,10 +4,11 @@
 //! - `api`, `response`, `error`: HTTP requests and their errors. `events`: a stream of events. `ready`: whether the node has caught up.
 //! - `pinned`: trust in the own certificate of a server.
 //! - `upload`: sends a file. `download`: reads an export or a backup. `part`: the partial file of a download.
-//! - `progress`: the progress line on a terminal. `table`: the output of lists.
+//! - `progress`: the progress line on a terminal. `table`: the output of lists. `consent`: the question before a change.
 
 mod address;
 mod api;
+mod consent;
 mod download;
 mod error;
 mod events;
@@ -28,7 +29,8 @@ use serde_json::{Map, Value};
 
 use self::address::NodeUrl;
 use self::api::Credential;
-pub(crate) use self::api::{Client, http_builder, query};
+pub(crate) use self::api::{Client, http_builder, percent_encoded, query};
+pub(crate) use self::consent::confirm;
 pub(crate) use self::download::LinesDownload;
 pub(crate) use self::error::{ClientError, first_cause};
 pub(crate) use self::events::ServerEvents;

@@ -1,4 +1,4 @@
-//! The commands for the documents of a running node: `get`, `put`, `patch`, `rm`, `ls`, `find` and `watch`.
+//! The commands for the documents of a running node: `get`, `put`, `patch`, `move`, `rm`, `ls`, `find` and `watch`.
 
 mod watch;
 
@@ -63,6 +63,20 @@ pub(crate) enum DocumentsCommand {
         #[arg(long, value_name = "COUNT")]
         acks: Option<u16>,
     },
+    /// Give a document another id; later edits of the old id become conflicts of the new one
+    #[command(after_help = client::AFTER_HELP)]
+    Move {
+        #[command(flatten)]
+        options: Options,
+        /// The document, as collection/id
+        #[arg(value_parser = document)]
+        document: DocId,
+        /// The new id in the same collection, such as truck-8:4711
+        to: String,
+        /// Wait until this many nodes have the move on disk
+        #[arg(long, value_name = "COUNT")]
+        acks: Option<u16>,
+    },
     /// Delete documents on all nodes
     #[command(after_help = client::AFTER_HELP)]
     Rm {
@@ -110,6 +124,12 @@ pub(crate) enum DocumentsCommand {
         /// Show only documents that match this condition
         #[arg(long, value_name = "EXPRESSION", requires = "collection", allow_hyphen_values = true)]
         filter: Option<String>,
+        /// Show only the first documents in this order, such as -doc.at, each with its index
+        #[arg(long, value_name = "FIELDS", requires = "collection", allow_hyphen_values = true)]
+        order: Option<String>,
+        /// Show only this many documents; with --order, 100 by default
+        #[arg(long, requires = "collection")]
+        limit: Option<u64>,
     },
 }
 
@@ -135,6 +155,12 @@ pub(crate) async fn run(
         }
         DocumentsCommand::Patch { options, document, json, acks } => {
             write(Method::PATCH, options, document, json, acks, strings, stop).await
+        }
+        DocumentsCommand::Move { options: Options { node, output }, document, to, acks } => {
+            client::run(node, strings, async |client| {
+                or_stopped(move_to(client, &document, &to, acks, output), stop).await
+            })
+            .await
         }
         DocumentsCommand::Rm { node, documents } => {
             client::run(node, strings, async |client| {
@@ -171,11 +197,18 @@ pub(crate) async fn run(
             })
             .await
         }
-        DocumentsCommand::Watch { options: Options { node, output }, collection, filter } => {
+        DocumentsCommand::Watch { options: Options { node, output }, collection, filter, order, limit } => {
+            let limit = limit.map(|limit| limit.to_string());
             let snapshot = filter.is_some().then(|| "true".to_owned());
             let path = format!(
                 "/events{}",
-                query([("collection", collection), ("filter", filter), ("snapshot", snapshot)])
+                query([
+                    ("collection", collection),
+                    ("filter", filter),
+                    ("snapshot", snapshot),
+                    ("order", order),
+                    ("limit", limit)
+                ])
             );
             client::run(node, strings, async |client| {
                 tokio::select! {
@@ -239,6 +272,24 @@ async fn write(
     .await
 }
 
+async fn move_to(
+    client: &Client,
+    document: &DocId,
+    to: &str,
+    acks: Option<u16>,
+    output: Format,
+) -> Result<(), ClientError> {
+    let collection = document.collection();
+    let to = to.strip_prefix(&format!("{collection}/")).unwrap_or(to);
+    let path = format!("{}/move{}", path(document), query([("acks", acks.map(|acks| acks.to_string()))]));
+    let headers = [(CONTENT_TYPE, "application/json".to_owned())];
+    let sent = client.send(Method::POST, &path, &headers, json!({ "to": to }).to_string().into());
+    let answer: Value = client.soon(sent).await?.good().await?.json().await?;
+    changed!("moved {document} to {collection}/{to}");
+    let version = || format!("{collection}/{to} {}\n", answer["version"].as_str().unwrap_or_default());
+    print(output.text(&answer, version).as_bytes())
+}
+
 async fn standard_input() -> Result<String, ClientError> {
     let read = spawn_blocking(|| {
         let mut bytes = Vec::new();
@@ -291,9 +342,11 @@ async fn list(
     struct DocumentRows {
         documents: Vec<DocumentRow>,
         next: Option<String>,
+        #[serde(default)]
+        notes: Vec<String>,
     }
     let mut table = PrintedTable::new(["document", "version", "content"], output);
-    let mut has_more = false;
+    let (mut has_more, mut all_notes) = (false, Vec::new());
     for collection in collections {
         let (mut left, mut after) = (limit, None);
         while left > 0 {
@@ -303,7 +356,9 @@ async fn list(
                 "/documents/{collection}{}",
                 query([filter, order, ("limit", count), ("after", after)])
             );
-            let DocumentRows { documents, next } = client.get(&path).await?.good().await?.json().await?;
+            let DocumentRows { documents, next, notes } =
+                client.get(&path).await?.good().await?.json().await?;
+            all_notes.extend(notes.iter().map(|note| format!("no match in {collection}: {note}")));
             left = left.saturating_sub(documents.len() as u64);
             for DocumentRow { id, version, document } in documents {
                 table.row([json!(format!("{collection}/{id}")), json!(version), document.into()]);
@@ -316,6 +371,7 @@ async fn list(
         has_more |= after.is_some();
     }
     table.print()?;
+    all_notes.iter().for_each(|note| say!("{note}"));
     if has_more {
         say!("there are more documents; raise --limit above {limit}");
     }

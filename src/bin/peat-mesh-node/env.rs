@@ -6,6 +6,7 @@ mod access;
 mod apply_file;
 mod blobs;
 mod broker;
+mod child;
 mod host;
 #[cfg(feature = "kubernetes")]
 mod kubernetes;
@@ -27,6 +28,7 @@ use std::ops::RangeInclusive;
 use std::path::PathBuf;
 use std::str::FromStr;
 
+use peat_mesh::checks::parse_duration;
 use peat_mesh::{
     Discovery, FormationSecret, HttpAccess, InvalidSetting, Node, NodeBuilder, NodeName, Setting,
 };
@@ -34,6 +36,7 @@ use peat_mesh::{
 pub(crate) use self::access::{command_token, follow_authorization, follow_signing_secret, optional_secret};
 pub(crate) use self::apply_file::ApplyFile;
 pub(crate) use self::broker::broker;
+pub(crate) use self::child::ChildEnvironment;
 #[cfg(feature = "relay")]
 pub(crate) use self::relay::relay;
 pub(crate) use self::secret::{derived_relay_keys, read_secret, secret_file};
@@ -278,6 +281,13 @@ impl EnvReader<'_> {
         if let Some(bytes) = self.bytes("PEAT_COMPACTION_MAX_BYTES", "PEAT_COMPACTION_MAX_BYTES=20GB") {
             node = node.compaction_bytes_max(bytes);
         }
+        let (variable, example) = self::variable(Setting::CompactionInterval);
+        if let Some(text) = self.text(variable) {
+            match parse_duration(&text) {
+                Some(time) => node = node.compaction_interval(time),
+                None => self.wrong(variable, format!("{text:?} is not a time with a unit"), example),
+            }
+        }
         if let Some(bytes) = self.bytes("PEAT_LEAF_STORE_MAX_BYTES", "PEAT_LEAF_STORE_MAX_BYTES=500MB") {
             node = node.leaf_store_bytes_max(bytes);
         }
@@ -302,13 +312,16 @@ impl EnvReader<'_> {
 #[derive(Debug)]
 pub(crate) struct ProgramSettings {
     pub(crate) node: NodeBuilder,
-    pub(crate) name: host::KeptName,
+    /// `None` with an enrollment line: the node keeps its name with its key.
+    pub(crate) name: Option<host::KeptName>,
+    /// Whether the node has no formation secret.
+    pub(crate) is_invited: bool,
     pub(crate) http: HttpSettings,
     pub(crate) apply_file: Option<ApplyFile>,
 }
 
 /// The settings of the HTTP API.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(crate) struct HttpSettings {
     pub(crate) address: SocketAddr,
     pub(crate) hosts: Vec<String>,
@@ -370,7 +383,9 @@ pub(crate) fn read(strings: &dyn Strings) -> Result<ProgramSettings, Mistakes> {
     }
     match (secret, name) {
         (Some(secret), Some(name)) if reader.mistakes.is_empty() => {
-            Ok(ProgramSettings { node, name: reader.kept_name(&name, !secret.can_sign()), http, apply_file })
+            let is_invited = !secret.can_sign();
+            let name = (!secret.is_enrollment()).then(|| reader.kept_name(&name, is_invited));
+            Ok(ProgramSettings { node, name, is_invited, http, apply_file })
         }
         _ => Err(Mistakes(reader.mistakes)),
     }
@@ -398,6 +413,7 @@ fn variable(setting: Setting) -> (&'static str, &'static str) {
         Setting::MaxPeers => ("PEAT_MAX_PEERS", "PEAT_MAX_PEERS=16, the same on every node"),
         Setting::MaxLeaves => ("PEAT_MAX_LEAVES", "PEAT_MAX_LEAVES=10000"),
         Setting::StoreBytesMax => ("PEAT_STORE_MAX_BYTES", "PEAT_STORE_MAX_BYTES=8GB"),
+        Setting::CompactionInterval => ("PEAT_COMPACTION_INTERVAL", "PEAT_COMPACTION_INTERVAL=30d"),
         Setting::CacheBytes => ("PEAT_CACHE_BYTES", "PEAT_CACHE_BYTES=67108864, which is 64 MiB"),
         Setting::BlobPolicies => ("PEAT_BLOB_POLICY", "PEAT_BLOB_POLICY=maps=eager,archive=pinned,*=lazy"),
         Setting::BlobBandwidth => ("PEAT_BLOB_BANDWIDTH", "PEAT_BLOB_BANDWIDTH=5MB, in bytes per second"),
@@ -419,6 +435,9 @@ fn variable(setting: Setting) -> (&'static str, &'static str) {
 pub(crate) fn identity(strings: &dyn Strings) -> Result<(FormationSecret, NodeName), Mistakes> {
     let mut reader = EnvReader { strings, mistakes: Vec::new() };
     let secret = reader.secret();
+    if let Some(kept) = secret.as_ref().and_then(|secret| reader.kept_membership(secret)) {
+        return Ok(kept);
+    }
     let name = reader.member_name(secret.as_ref());
     if let Some(reason) =
         secret.as_ref().zip(name.as_ref()).and_then(|(secret, name)| secret.name_mismatch(name))

@@ -1,15 +1,13 @@
 //! The commands `erase` and `collection drop`.
 
-use std::io::{self, IsTerminal as _};
 use std::process::ExitCode;
 
 use clap::Args;
 use peat_mesh::DocId;
 use reqwest::{Body, Method};
 use serde_json::Value;
-use tokio::task::spawn_blocking;
 
-use crate::client::{self, Client, ClientError, NodeOption, or_stopped, query};
+use crate::client::{self, Client, ClientError, NodeOption, confirm, or_stopped, query};
 use crate::documents::document;
 use crate::env::Strings;
 use crate::terminal::counted;
@@ -46,21 +44,11 @@ pub(crate) struct ErasureConsent {
 impl ErasureConsent {
     /// Succeeds if the user wants to erase `subject`.
     async fn ask(&self, subject: &str) -> Result<(), ClientError> {
-        if self.yes {
-            return Ok(());
-        }
-        let effect = format!("this erases {subject} on all nodes, drops offline edits, and cannot be undone");
-        if !io::stdin().is_terminal() {
-            unchanged!("{effect}; add --yes to do it");
-            return Err(ClientError::Told);
-        }
-        say!("{effect}. Type yes to do it:");
-        let answer = spawn_blocking(|| io::stdin().lines().next()).await;
-        if matches!(answer, Ok(Some(Ok(line))) if line.trim().eq_ignore_ascii_case("yes")) {
-            return Ok(());
-        }
-        unchanged!("the answer was not yes");
-        Err(ClientError::Told)
+        confirm(
+            &format!("this erases {subject} on all nodes, drops offline edits, and cannot be undone"),
+            self.yes,
+        )
+        .await
     }
 }
 
@@ -98,6 +86,7 @@ pub(crate) async fn run(
                         false => unchanged!("{doc} has nothing left to erase"),
                     }
                     tell_limits(doc.collection(), &answer);
+                    tell_other_ids(doc, &answer, &documents);
                 }
                 Err(error @ ClientError::Refused { .. }) => {
                     error.tell();
@@ -109,6 +98,16 @@ pub(crate) async fn run(
         result
     };
     client::run(node, strings, async |client| or_stopped(work(client), stop).await).await
+}
+
+/// Prints the other ids of a moved document, apart from those that this command erases.
+fn tell_other_ids(doc: &DocId, answer: &Value, erased: &[DocId]) {
+    let ids = answer["other_ids"].as_array().into_iter().flatten().filter_map(Value::as_str);
+    let mut others = Vec::from_iter(ids.map(|id| format!("{}/{id}", doc.collection())));
+    others.retain(|other| erased.iter().all(|doc| doc.as_str() != other));
+    if !others.is_empty() {
+        say!("warning: {doc} was moved, so these documents have its content, too: {}", others.join(" "));
+    }
 }
 
 /// Prints the warning before the question, while the admin can still wait for these hubs.

@@ -14,7 +14,7 @@ use crate::env::Strings;
 #[derive(Debug, Args)]
 #[command(after_help = AFTER_HELP)]
 pub(crate) struct FleetArguments {
-    /// List only devices with this text in their name, hub or version
+    /// List only devices with this text in their name, group, hub or version, with this warning, or `pending`
     search: Option<String>,
     /// Field of the JSON output to sort by; a minus sign reverses the order: -last_contact_secs
     #[arg(long, value_name = "FIELD", default_value = "name", allow_hyphen_values = true)]
@@ -47,6 +47,7 @@ async fn list(client: &Client, path: &str, output: Format) -> Result<(), ClientE
     }
     let heads = [
         "device",
+        "group",
         "hub",
         "state",
         "last contact",
@@ -61,6 +62,7 @@ async fn list(client: &Client, path: &str, output: Format) -> Result<(), ClientE
     let mut table = PrintedTable::new(heads, output);
     for device in devices {
         let state = match (device["hub"].is_null(), device["connected"] == true, device["in_sync"] == true) {
+            _ if device["state"] == "pending" => "pending",
             (true, ..) => "invited",
             (_, false, _) => "off",
             _ if device["paused"].is_array() => "paused",
@@ -72,8 +74,10 @@ async fn list(client: &Client, path: &str, output: Format) -> Result<(), ClientE
         };
         table.row([
             device["name"].clone(),
+            device["group"].clone(),
             device["hub"].clone(),
-            state.into(),
+            if device["inactive_key"] == true { format!("{state}, inactive key") } else { state.to_owned() }
+                .into(),
             json!(device["last_contact_secs"].as_u64().map(ago)),
             device["waiting"].clone(),
             bytes("bytes_sent"),
@@ -90,15 +94,25 @@ async fn list(client: &Client, path: &str, output: Format) -> Result<(), ClientE
     }
     let ahead = fleet["ahead"].as_u64().unwrap_or_default();
     if fleet["warnings"].is_null() {
-        table.hide_last_column();
+        table.hide("warnings");
         if ahead == 0 {
-            table.hide_last_column();
+            table.hide("ahead");
         }
+    }
+    if fleet["devices"].as_array().into_iter().flatten().all(|device| device["group"].is_null()) {
+        table.hide("group");
     }
     table.print()?;
     note!("Devices: {}, connected: {}, in sync: {}", fleet["count"], fleet["connected"], fleet["in_sync"]);
     for lost in fleet["lost_settings"].as_array().into_iter().flatten() {
         note!("{}", lost["message"].as_str().unwrap_or_default());
+    }
+    for device in fleet["devices"].as_array().into_iter().flatten() {
+        let stranded = device["stranded"].as_array().into_iter().flatten();
+        let names = Vec::from_iter(stranded.filter_map(|it| it["collection"].as_str())).join(", ");
+        if let Some(name) = device["name"].as_str().filter(|_| !names.is_empty()) {
+            note!("{name} can no longer deliver its writes in {names}");
+        }
     }
     if ahead > 0 {
         note!("Documents ahead: {ahead}. Save them with `backup --ahead` on the device, or run `drop-ahead`");
@@ -106,11 +120,15 @@ async fn list(client: &Client, path: &str, output: Format) -> Result<(), ClientE
     Ok(())
 }
 
-fn ago(secs: u64) -> String {
+pub(crate) fn ago(secs: u64) -> String {
+    format!("{} ago", span(secs))
+}
+
+pub(crate) fn span(secs: u64) -> String {
     match secs {
-        0..120 => format!("{secs} s ago"),
-        120..7_200 => format!("{} min ago", secs / 60),
-        7_200..172_800 => format!("{} h ago", secs / 3_600),
-        _ => format!("{} days ago", secs / 86_400),
+        0..120 => format!("{secs} s"),
+        120..7_200 => format!("{} min", secs / 60),
+        7_200..172_800 => format!("{} h", secs / 3_600),
+        _ => format!("{} days", secs / 86_400),
     }
 }

@@ -3,13 +3,14 @@
 use clap::Command;
 
 /// The headings of the help, each with its commands. A command that is missing here is not listed.
-const GROUPS: [(&str, &[&str]); 8] = [
+const GROUPS: [(&str, &[&str]); 9] = [
     ("Set up and run", &["run", "demo", "secret", "identity", "relay", "relay-keys", "completion"]),
-    ("Monitor", &["status", "peers", "topology", "fleet"]),
-    ("Read and write data", &["get", "put", "patch", "rm", "ls", "find", "watch", "blob"]),
+    ("Monitor", &["status", "peers", "topology", "fleet", "device"]),
+    ("Read and write data", &["get", "put", "patch", "move", "rm", "ls", "find", "watch", "blob"]),
     ("Exchange data with other systems", &["import", "export", "follow"]),
     ("Configure collections", &["apply", "collection", "index", "schema", "adopt"]),
     ("Control access", &["token", "rule", "invite", "revoke", "members"]),
+    ("Run a fleet", &["group", "enroll", "approve", "invitation"]),
     ("Back up and recover", &["backup", "restore", "drop-ahead", "repair"]),
     ("Erase data and free space", &["erase", "compact", "take"]),
 ];

@@ -2,7 +2,7 @@
 
 mod output;
 
-use std::io::{self, IsTerminal as _};
+use std::io;
 
 use peat_mesh::LogTail;
 use tracing_subscriber::layer::SubscriberExt as _;
@@ -10,6 +10,7 @@ use tracing_subscriber::util::{SubscriberInitExt as _, TryInitError};
 use tracing_subscriber::{EnvFilter, Layer as _};
 
 use self::output::LogOutput;
+pub(crate) use self::output::LogStream;
 
 /// How log lines are written. `PEAT_LOG_FORMAT`, default `text`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -97,12 +98,12 @@ impl io::Write for TailWriter {
     }
 }
 
-/// Starts the log on standard output, with colors only on a terminal. If there is a `tail`, it also gets the lines.
+/// Starts the log on `stream`, with colors only on a terminal. If there is a `tail`, it also gets the lines.
 ///
 /// # Errors
 /// When the process already has a log, or cannot start a thread.
-pub(crate) fn start(config: &LogConfig, tail: Option<&LogTail>) -> io::Result<LogOutput> {
-    let output = LogOutput::start(tail.cloned().unwrap_or_default())?;
+pub(crate) fn start(config: &LogConfig, tail: Option<&LogTail>, stream: LogStream) -> io::Result<LogOutput> {
+    let output = LogOutput::start(tail.cloned().unwrap_or_default(), stream)?;
     let tail = tail.cloned().map(|tail| {
         let layer = tracing_subscriber::fmt::layer().with_ansi(false).with_target(false);
         layer.with_writer(move || TailWriter(tail.clone()))
@@ -111,7 +112,7 @@ pub(crate) fn start(config: &LogConfig, tail: Option<&LogTail>) -> io::Result<Lo
     let registry = tracing_subscriber::registry().with(filter).with(tail);
     let layer = tracing_subscriber::fmt::layer().with_writer(output.queue());
     let started = match config.format {
-        LogFormat::Text => registry.with(layer.with_ansi(has_colors()).with_target(false)).try_init(),
+        LogFormat::Text => registry.with(layer.with_ansi(has_colors(stream)).with_target(false)).try_init(),
         LogFormat::Json => registry.with(layer.json().flatten_event(true)).try_init(),
     };
     started.map(|()| output).map_err(io::Error::other)
@@ -125,12 +126,12 @@ pub(crate) fn start(config: &LogConfig, tail: Option<&LogTail>) -> io::Result<Lo
 pub(crate) fn start_with_tails(filter: &str, tail: fn() -> LogTail) -> Result<(), TryInitError> {
     let tails = tracing_subscriber::fmt::layer().with_ansi(false).with_target(false);
     let tails = tails.with_writer(move || TailWriter(tail())).with_filter(env_filter("info"));
-    let output = tracing_subscriber::fmt::layer().with_ansi(has_colors()).with_target(false);
+    let output = tracing_subscriber::fmt::layer().with_ansi(has_colors(LogStream::Output)).with_target(false);
     tracing_subscriber::registry().with(tails).with(output.with_filter(env_filter(filter))).try_init()
 }
 
-fn has_colors() -> bool {
-    io::stdout().is_terminal() && std::env::var_os("NO_COLOR").is_none()
+fn has_colors(stream: LogStream) -> bool {
+    stream.is_terminal() && std::env::var_os("NO_COLOR").is_none()
 }
 
 #[cfg(test)]

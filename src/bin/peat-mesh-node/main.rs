@@ -11,6 +11,7 @@ use std::time::Duration;
 #[macro_use]
 mod terminal;
 
+mod allocator;
 mod apply;
 mod backup;
 mod blob;
@@ -18,13 +19,16 @@ mod client;
 mod collection;
 mod compact;
 mod demo;
+mod device;
 mod documents;
 mod drop_ahead;
+mod enroll;
 mod env;
 mod erase;
 mod export;
 mod fleet;
 mod follow;
+mod group;
 mod help;
 mod import;
 mod index;
@@ -32,6 +36,7 @@ mod log;
 mod members;
 mod open_files;
 mod overview;
+mod parent;
 #[cfg(all(test, feature = "relay"))]
 mod reference;
 #[cfg(feature = "relay")]
@@ -41,21 +46,22 @@ mod revocations;
 mod rule;
 mod schema;
 mod secret;
+mod serve;
 mod take;
 mod token;
 
 use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 use clap_complete::Shell;
 use futures_util::future::BoxFuture;
-use peat_mesh::{Error, FormationSecret, HttpServer, Identity, LogTail, Node};
+use peat_mesh::{FormationSecret, Identity, LogTail};
 use rustix::fs::Mode;
 use rustix::process::umask;
 use tokio::runtime::Runtime;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tracing::{error, info, warn};
 
-use crate::env::Environment;
-use crate::log::LogConfig;
+use crate::env::{ChildEnvironment, Environment, Strings};
+use crate::log::{LogConfig, LogStream};
 
 /// Exit status for a mistake in the environment or on the command line (`EX_USAGE` in `sysexits.h`).
 const STATUS_USAGE: u8 = 64;
@@ -74,7 +80,12 @@ struct Arguments {
 enum Command {
     /// Run a node until SIGTERM or Ctrl-C (the default)
     #[command(after_help = format!("{RUN_HELP}\n\n{TWO_NODES_HELP}"))]
-    Run,
+    Run {
+        /// For a program that starts its own node: default to free ports and a temporary folder, print the URL and a token as
+        /// JSON, and stop when standard input closes
+        #[arg(long)]
+        child: bool,
+    },
     /// Run three nodes on this machine and show how they sync, with temporary data
     Demo {
         /// What to show instead
@@ -91,6 +102,8 @@ enum Command {
     Overview(overview::OverviewCommand),
     /// List the devices of a fleet: their hub, their last contact, and whether they are in sync
     Fleet(fleet::FleetArguments),
+    /// Show a device of a fleet: its rights, space and problems, and why its last connections ended
+    Device(device::DeviceArguments),
     /// Make a device drop the documents by which it is ahead of the hubs
     DropAhead(drop_ahead::DropAheadArguments),
     #[command(flatten)]
@@ -123,12 +136,18 @@ enum Command {
     Rule(rule::RuleArguments),
     /// Show and set the JSON Schemas of collections, and find documents that do not fit
     Schema(schema::SchemaArguments),
-    /// Create and update the collections, indexes and rules that a file names
+    /// Create and update the collections, indexes, rules and groups that a file names
     Apply(apply::ApplyArguments),
     /// Create, list and revoke tokens for the HTTP API
     Token(token::TokenArguments),
     #[command(flatten)]
     Members(members::MembersCommand),
+    /// Set the rights and hubs of many leaves at once, without a visit to any of them
+    Group(group::GroupArguments),
+    #[command(flatten)]
+    Enroll(enroll::EnrollCommand),
+    /// On a leaf in a group: print its present invitation, for the secret file of an older version
+    Invitation,
     /// Print a new formation secret, or manage the keys of former ones
     Secret {
         #[command(subcommand)]
@@ -178,7 +197,7 @@ Environment of `run`:
   PEAT_TLS_CERT          file with a certificate for HTTPS, in PEM [none: HTTP]
   PEAT_TLS_KEY           file with its key
   PEAT_HTTP_HOSTS        more host names of the HTTP API, separated by commas: mesh.example.org [none]
-  PEAT_HTTP_ORIGINS      web sites whose pages can use the HTTP API: https://app.example.org [none]
+  PEAT_HTTP_ORIGINS      web sites whose pages can use the HTTP API: https://*.example.org [none]
   PEAT_HTTP_FILES        folder with a web app to serve at /; the console stays at /console/ [none]
   PEAT_HTTP_PROXIES      proxies in front of the HTTP API, by address or network: 10.0.0.0/8 [none]
   PEAT_IROH_BIND_PORT    UDP port of QUIC [11204]
@@ -189,6 +208,7 @@ Environment of `run`:
   PEAT_TAKE              collections that this node keeps, separated by commas [*: all]
   PEAT_STORE_MAX_BYTES   most space for documents on disk: 8GB [no limit]
   PEAT_COMPACTION_MAX_BYTES  most space for the data folder while a compaction copies the store [no limit]
+  PEAT_COMPACTION_INTERVAL   time until a compaction removes expired content from free pages: 30d [1d]
   PEAT_CACHE_BYTES       memory for recently changed documents, in bytes [33554432]
   PEAT_EXTERNAL_ADDR     public addresses of this node: host:port, separated by commas [none]
   PEAT_GATEWAYS          names of the nodes that use PEAT_STATIC_PEERS [all]
@@ -238,6 +258,7 @@ fn quiet_expected_panics() {
 }
 
 fn main() -> ExitCode {
+    allocator::configure();
     quiet_expected_panics();
     open_files::raise_limit();
     let matches = help::grouped(Arguments::command()).try_get_matches();
@@ -249,10 +270,10 @@ fn main() -> ExitCode {
             return if error.use_stderr() { ExitCode::from(usage_status()) } else { ExitCode::SUCCESS };
         }
     };
-    let command = arguments.command.unwrap_or(Command::Run);
+    let command = arguments.command.unwrap_or(Command::Run { child: false });
     match command {
         // These commands have a log.
-        Command::Run => {}
+        Command::Run { .. } => {}
         #[cfg(feature = "relay")]
         Command::Relay => {}
         _ => {
@@ -261,7 +282,7 @@ fn main() -> ExitCode {
         }
     }
     match command {
-        Command::Run => run(),
+        Command::Run { child } => run(child),
         Command::Demo { scene, exit } => demo(scene, exit),
         #[cfg(feature = "relay")]
         Command::Relay => relay::run(),
@@ -269,6 +290,7 @@ fn main() -> ExitCode {
         Command::Import(arguments) => until_signal(|stop| import::run(arguments, &Environment, stop)),
         Command::Export(arguments) => until_signal(|stop| export::run(arguments, &Environment, stop)),
         Command::Overview(command) => until_signal(|stop| overview::run(command, &Environment, stop)),
+        Command::Device(arguments) => until_signal(|stop| device::run(arguments, &Environment, stop)),
         Command::Fleet(arguments) => until_signal(|stop| fleet::run(arguments, &Environment, stop)),
         Command::DropAhead(arguments) => until_signal(|stop| drop_ahead::run(arguments, &Environment, stop)),
         Command::Documents(command) => until_signal(|stop| documents::run(command, &Environment, stop)),
@@ -292,6 +314,9 @@ fn main() -> ExitCode {
         Command::Apply(arguments) => until_signal(|stop| apply::run(arguments, &Environment, stop)),
         Command::Token(arguments) => until_signal(|stop| token::run(arguments, &Environment, stop)),
         Command::Members(command) => until_signal(|stop| members::run(command, &Environment, stop)),
+        Command::Group(arguments) => until_signal(|stop| group::run(arguments, &Environment, stop)),
+        Command::Enroll(command) => until_signal(|stop| enroll::run(command, &Environment, stop)),
+        Command::Invitation => invitation(),
         Command::Secret { command: Some(command) } => {
             until_signal(|stop| secret::run(command, &Environment, stop))
         }
@@ -309,7 +334,7 @@ fn main() -> ExitCode {
 /// files.
 fn usage_status() -> u8 {
     let command = std::env::args_os().nth(1).unwrap_or_default();
-    let for_others = ["run", "demo", "relay", "secret", "identity", "relay-keys", "completion"];
+    let for_others = ["run", "demo", "relay", "secret", "identity", "invitation", "relay-keys", "completion"];
     let is_known = Arguments::command().get_subcommands().any(|known| command == known.get_name());
     if is_known && !for_others.iter().any(|name| command == *name) {
         client::STATUS_USAGE
@@ -359,6 +384,26 @@ fn identity() -> ExitCode {
             )
         }
         Err(mistakes) => wrong_environment(&mistakes),
+    }
+}
+
+fn invitation() -> ExitCode {
+    let secret = match env::identity(&Environment) {
+        Ok((secret, _)) => secret,
+        Err(mistakes) => return wrong_environment(&mistakes),
+    };
+    let mut lines = secret.to_text();
+    if secret.can_sign() {
+        failed("this node has the formation secret, and no invitation")
+    } else if FormationSecret::parse(&lines).is_err() {
+        // Until a hub has answered, only the enrollment key has signed the record.
+        failed(
+            "this device has no invitation that fits into a secret file. If it is pending, approve it, and let it connect. \
+             Otherwise it has too many addresses: invite it again",
+        )
+    } else {
+        lines.push('\n');
+        printed(lines.as_bytes())
     }
 }
 
@@ -423,43 +468,37 @@ fn demo(scene: Option<demo::DemoScene>, exit: bool) -> ExitCode {
     })
 }
 
-fn run() -> ExitCode {
+fn run(is_child: bool) -> ExitCode {
     // The blob library creates files with default permissions. The mask denies access to other users.
     umask(Mode::RWXG | Mode::RWXO);
-    let settings = match env::read(&Environment) {
-        Ok(settings) => settings,
-        Err(mistakes) => return wrong_environment(&mistakes),
+    let child = match is_child.then(ChildEnvironment::prepare).transpose() {
+        Ok(child) => child,
+        Err(error) => {
+            parent::report_failure(&error);
+            return failed(error);
+        }
     };
-    let log = env::log(&Environment).unwrap_or_default();
+    let (strings, stream): (&dyn Strings, LogStream) = match &child {
+        Some(child) => (child, LogStream::Error),
+        None => (&Environment, LogStream::Output),
+    };
+    let settings = match env::read(strings) {
+        Ok(settings) => settings,
+        Err(mistakes) => {
+            if is_child {
+                parent::report_failure(&format!("wrong variables:\n{mistakes}"));
+            }
+            return wrong_environment(&mistakes);
+        }
+    };
+    let log = env::log(strings).unwrap_or_default();
     let tail = LogTail::default();
-    let _output = match log::start(&log, Some(&tail)) {
+    let _output = match log::start(&log, Some(&tail), stream) {
         Ok(output) => output,
         Err(error) => return failed(error),
     };
     log_unknown_variables();
-    let ended = run_to_end(async {
-        let mut signals = StopSignals::watch();
-        let apply_file = settings.apply_file.clone();
-        let (node, mut server) = match start(settings, tail).await {
-            Ok(running) => running,
-            Err(error) => {
-                error!("{error}");
-                return failed(error);
-            }
-        };
-        let broken = async {
-            tokio::select! {
-                reason = node.failed() => reason,
-                error = server.failed() => format!("the HTTP server failed: {error}"),
-                never = apply::watch(&node, apply_file) => match never {},
-                never = revocations::follow(&node, env::secret_file(&Environment)) => match never {},
-            }
-        };
-        let status = until_stopped(&mut signals, broken).await;
-        // The exit of the process releases the ports.
-        node.leave().await;
-        status
-    });
+    let ended = run_to_end(serve::run(settings, strings, child.as_ref(), tail));
     match ended {
         Ok((status, runtime)) => {
             // Everything is on disk, and the node has left its peers. The tasks that still run can take seconds to
@@ -469,29 +508,6 @@ fn run() -> ExitCode {
         }
         Err(error) => failed(error),
     }
-}
-
-/// Binds the HTTP port before the node starts, so that a second node on this machine fails at once.
-async fn start(settings: env::ProgramSettings, log: LogTail) -> Result<(Node, HttpServer), Error> {
-    let env::HttpSettings { address, hosts, origins, proxies, files, access, certificate } = settings.http;
-    let mut http = HttpServer::bind(address)?.hosts(hosts).origins(origins).access(access);
-    http = http.proxies(&proxies).about(log, env::shown(&Environment, RUN_HELP));
-    if let Some((certificate, key)) = certificate {
-        http = http.certificate(certificate, key)?;
-    }
-    if let Some(folder) = files {
-        http = http.files(folder)?;
-    }
-    settings.name.log_difference();
-    // The start reports a folder that cannot be written.
-    let _ = settings.name.save_if_new();
-    let is_awaited = settings.apply_file.as_ref().is_some_and(apply::is_awaited);
-    let node = if is_awaited { settings.node.await_apply() } else { settings.node }.start().await?;
-    if let Err(error) = settings.name.save() {
-        warn!("Cannot save the name of this node, set HOSTNAME for its next start: {error}");
-    }
-    let server = http.serve(&node);
-    Ok((node, server))
 }
 
 /// Waits for a signal or a failure, and logs which one ended the program.

@@ -2,6 +2,8 @@
 //!
 //! Either the node or the environment of the command must have the formation secret.
 
+mod enrolled;
+
 use std::process::ExitCode;
 
 use clap::{Args, Subcommand};
@@ -12,11 +14,13 @@ use reqwest::Method;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
+use self::enrolled::{EnrollmentOptions, LineRow};
 use crate::client::{
     self, Client, ClientError, Format, NodeOption, NodeResponse, Options, PrintedTable, or_stopped, print,
 };
 use crate::documents::document;
 use crate::env::{Strings, optional_secret};
+use crate::group::{group_name, require_groups};
 
 /// Most nodes that `revoke` names in one sentence.
 const NAMES_COUNT_MAX: usize = 20;
@@ -39,9 +43,11 @@ pub(crate) enum MembersCommand {
         /// Name of the device, or 'cluster/*'; all its keys are revoked
         #[arg(required_unless_present = "key")]
         name: Option<String>,
-        /// Revoke only this key: at least 10 of its digits
+        /// Revoke only this key: at least 10 of its digits. It can also be an enrollment key, or that of a pending device
         #[arg(long)]
         key: Option<String>,
+        #[command(flatten)]
+        enrollment: EnrollmentOptions,
     },
     /// List the nodes that have the secret or an invitation, and the revoked ones
     #[command(after_help = client::AFTER_HELP)]
@@ -62,6 +68,9 @@ pub(crate) struct Invitees {
     /// Names of the nodes, each with its cluster if it has one: vehicle-7, site7/peat-mesh-0
     #[arg(required = true, value_parser = NodeName::new)]
     names: Vec<NodeName>,
+    /// Make the node a leaf in this group, from which it has its rights and hubs, now and later
+    #[arg(long, value_parser = group_name, conflicts_with_all = ["peers", "own", "read", "write", "leaf", "mesh"])]
+    group: Option<String>,
     /// Peer that the node dials, as name@host:port or name@relay; can be repeated
     #[arg(long = "peer", value_name = "PEER")]
     peers: Vec<String>,
@@ -113,6 +122,8 @@ struct MemberRow {
     write: Vec<String>,
     #[serde(default)]
     leaf: bool,
+    group: Option<String>,
+    enrollment: Option<String>,
     reachable: bool,
     secrets: Vec<String>,
 }
@@ -144,16 +155,19 @@ pub(crate) async fn run(
                 Ok(rights) => rights,
                 Err(error) => return client::misused(error),
             };
-            client::run(node, strings, async |client| match &secret {
-                Some(secret) => or_stopped(invite_here(client, secret, &invitees, &rights), stop).await,
-                None => or_stopped(invite_there(client, &invitees, &rights), stop).await,
+            client::run(node, strings, async |client| match (&invitees.group, &secret) {
+                (Some(group), _) => or_stopped(invite_into(client, group, &invitees.names), stop).await,
+                (None, Some(secret)) => {
+                    or_stopped(invite_here(client, secret, &invitees, &rights), stop).await
+                }
+                (None, None) => or_stopped(invite_there(client, &invitees, &rights), stop).await,
             })
             .await
         }
-        MembersCommand::Revoke { node, name, key } => {
+        MembersCommand::Revoke { node, name, key, enrollment } => {
             let selection = MemberSelection { name: name.as_deref(), key: key.as_deref() };
             client::run(node, strings, async |client| {
-                or_stopped(revoke(client, secret, selection), stop).await
+                or_stopped(revoke(client, secret, selection, &enrollment), stop).await
             })
             .await
         }
@@ -236,6 +250,7 @@ async fn invite_here(
                 key.to_string()
             );
         }
+        tell_left_group(rows(), name);
         records.push(invitation.record().clone());
     }
     let lines: Vec<String> = records.iter().map(ToString::to_string).collect();
@@ -255,24 +270,53 @@ async fn invite_here(
     Ok(())
 }
 
+#[derive(Deserialize)]
+struct InvitedRow {
+    key: String,
+    invitation: String,
+}
+
+/// Warns if a plain invitation takes a device out of its group.
+fn tell_left_group<'a>(rows: impl Iterator<Item = &'a MemberRow>, name: &NodeName) {
+    if let Some(group) = rows.filter(|row| row.name == name.as_str()).find_map(|row| row.group.as_ref()) {
+        note!(
+            "With this invitation, {name} is not in its group, and gets no changes of it. To keep it there, use --group {group}."
+        );
+    }
+}
+
+/// Lets the node invite leaves into a group.
+async fn invite_into(client: &Client, group: &str, names: &[NodeName]) -> Result<(), ClientError> {
+    require_groups(client).await?;
+    let before = members(client).await?.members;
+    for name in names {
+        let body = json!({"name": name.as_str(), "group": group});
+        let InvitedRow { key, invitation } = post(client, "/members/invite", body).await?.json().await?;
+        changed!("invited {name} (key {key:.10}) into {group}. Any holder of its invitation is {name}.");
+        print(format!("{invitation}\n").as_bytes())?;
+        for row in
+            before.iter().filter(|row| row.name == name.as_str() && row.kind() == Some(MemberKind::Invited))
+        {
+            note!("Its earlier invitation stays valid until: peat-mesh-node revoke --key {:.10}", row.key);
+        }
+    }
+    Ok(())
+}
+
 /// Lets the node sign invitations.
 async fn invite_there(
     client: &Client,
     invitees: &Invitees,
     rights: &[MemberRights],
 ) -> Result<(), ClientError> {
-    #[derive(Deserialize)]
-    struct Invited {
-        key: String,
-        invitation: String,
-    }
+    let listed = members(client).await;
     for (name, rights) in invitees.names.iter().zip(rights) {
         let mut body = json!({"name": name.as_str(), "read": [rights.read()], "write": [rights.write()], "peers": invitees.peers});
         // Older nodes refuse this field.
         if rights.is_leaf() || rights.has_prefixes() {
             body["leaf"] = rights.is_leaf().into();
         }
-        let Invited { key, invitation } = match post(client, "/members/invite", body).await {
+        let InvitedRow { key, invitation } = match post(client, "/members/invite", body).await {
             Err(cause @ ClientError::NoNode { .. }) => {
                 let remedy =
                     "without a node, PEAT_FORMATION_SECRET must have the formation secret".to_owned();
@@ -281,6 +325,7 @@ async fn invite_there(
             answer => answer?.json().await?,
         };
         print_invitation(name, &key, rights, &invitation)?;
+        tell_left_group(listed.iter().flat_map(|rows| &rows.members), name);
     }
     Ok(())
 }
@@ -298,6 +343,7 @@ async fn revoke(
     client: &Client,
     secret: Option<FormationSecret>,
     selection: MemberSelection<'_>,
+    options: &EnrollmentOptions,
 ) -> Result<(), ClientError> {
     #[derive(Deserialize)]
     struct Revoked {
@@ -312,19 +358,23 @@ async fn revoke(
         unreachable: Vec<String>,
         not_sent: Vec<String>,
         remaining: Vec<String>,
+        #[serde(default)]
+        enrollments: Vec<LineRow>,
     }
     let MemberRows { can_sign, members } = members(client).await?;
-    let Outcome { revoked, lines, reachable, unreachable, not_sent, remaining } = match secret
+    let Outcome { revoked, lines, reachable, unreachable, not_sent, remaining, enrollments } = match secret
         .filter(|_| !can_sign)
     {
         None => {
-            let body = json!({"name": selection.name, "key": selection.key});
+            let body = options.confirmed_body(client, selection).await?;
             post(client, "/members/revoke", body).await?.json::<Outcome>().await?
         }
         Some(secret) => {
             let member = |row: &MemberRow| row.identity().map(|(name, key)| (name, key, row.kind()));
-            let signed =
+            let mut signed =
                 selection.revoke(&secret, members.iter().filter_map(member)).map_err(ClientError::Member)?;
+            let of_lines = options.sign_here(&secret, &members, &signed.records)?;
+            signed.records.extend(of_lines);
             let body = json!({"records": Vec::from_iter(signed.records.iter().map(ToString::to_string))});
             let remaining = signed.remaining.iter().map(ToString::to_string).collect();
             Outcome { remaining, ..post(client, "/members", body).await?.json::<Outcome>().await? }
@@ -339,6 +389,7 @@ async fn revoke(
     let mut text = Vec::from_iter(
         revoked.iter().map(|Revoked { name, key }| format!("Revoked {name} (key {key:.10}) for good.")),
     );
+    text.extend(enrollments.iter().flat_map(LineRow::tell));
     let sent = format!("Sent to {reachable} reachable {}.", if reachable == 1 { "node" } else { "nodes" });
     text.push(match some_of(unreachable) {
         names if names.is_empty() => sent,
@@ -353,7 +404,10 @@ async fn revoke(
     let mut names: Vec<&str> = revoked.iter().map(|revoked| revoked.name.as_str()).collect();
     names.dedup();
     // This command would give all rights to the replacement of a leaf.
-    names.retain(|name| !members.iter().any(|row| row.leaf && row.name == *name));
+    names.retain(|name| !members.iter().any(|row| (row.leaf || row.group.is_some()) && row.name == *name));
+    // Neither a pending device nor an enrollment key is listed.
+    let is_enrolled = !enrollments.is_empty() || members.iter().any(|row| row.enrollment.is_some());
+    names.retain(|name| !is_enrolled || members.iter().any(|row| row.name == *name));
     if !names.is_empty() {
         text.push(format!("For a replacement: peat-mesh-node invite {}", names.join(" ")));
     }
@@ -372,7 +426,9 @@ fn tell_revoked(name: &str, key: &str, before: &[MemberRow], is_replaced: bool) 
     changed!("revoked {name} (key {key:.10})");
     let row = row.filter(|_| !is_replaced);
     // A plain `invite` would give the replacement all rights.
-    if let Some(row) = row.filter(|row| {
+    if let Some(group) = row.and_then(|row| row.group.as_ref()) {
+        say!("for a replacement with this name: peat-mesh-node invite {name} --group {group}");
+    } else if let Some(row) = row.filter(|row| {
         row.kind() == Some(MemberKind::Invited) && (row.leaf || row.read != ["*"] || row.write != ["*"])
     }) {
         let options =
@@ -390,12 +446,16 @@ fn tell_revoked(name: &str, key: &str, before: &[MemberRow], is_replaced: bool) 
 
 async fn list(client: &Client, format: Format) -> Result<(), ClientError> {
     let mut table =
-        PrintedTable::new(["name", "key", "kind", "read", "write", "reachable", "secrets"], format);
+        PrintedTable::new(["name", "key", "kind", "read", "write", "reachable", "secrets", "group"], format);
     let is_table = matches!(format, Format::Table);
     let cell = |names: Vec<String>| {
         if is_table { json!((!names.is_empty()).then(|| names.join(","))) } else { json!(names) }
     };
-    for MemberRow { name, key, kind, read, write, reachable, secrets, .. } in members(client).await?.members {
+    let rows = members(client).await?.members;
+    if rows.iter().all(|row| row.group.is_none()) {
+        table.hide("group");
+    }
+    for MemberRow { name, key, kind, read, write, reachable, secrets, group, .. } in rows {
         let key = if is_table { format!("{key:.10}") } else { key };
         table.row([
             name.into(),
@@ -405,6 +465,7 @@ async fn list(client: &Client, format: Format) -> Result<(), ClientError> {
             cell(write),
             reachable.into(),
             cell(secrets),
+            group.into(),
         ]);
     }
     table.print()

@@ -6,10 +6,12 @@ const PAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/docs/reference/commands
 const UPDATE: &str = "UPDATE_DOCS=1 cargo test --all-features --bins page_of_the_commands";
 /// The page describes these options once, and not with each command.
 const COMMON: [&str; 2] = ["node", "token"];
+/// The help of `--output` begins like this where the introduction describes it. Other commands have an `--output` of their own.
+const FORMAT_HELP: &str = "The form of the output";
 
 const INTRODUCTION: &str = "\
 `peat-mesh-node` runs a node, and is also the client for a running one. `peat-mesh-node COMMAND --help` prints the text of this page.
-`run`, `relay`, `identity` and `relay-keys` read [environment variables](configuration.md).
+`run`, `relay`, `identity`, `invitation` and `relay-keys` read [environment variables](configuration.md).
 
 ## Selecting the node
 
@@ -26,7 +28,7 @@ the certificate of that authority.
 
 ## Output and exit status
 
-Results go to standard output. For programs, use `--output json` or `ndjson`. Messages go to standard error, where a command that writes says
+Results go to standard output. A command with `[-o FORMAT]` prints a `table` for people, or with `-o` or `--output`, `json` or `ndjson` for programs. Messages go to standard error, where a command that writes says
 what it did: a line begins with `peat-mesh-node: changed:` or `peat-mesh-node: nothing changed:`. A command whose standard output is closed, as by
 `| head`, stops with status 1.
 
@@ -97,6 +99,10 @@ fn section(name: &str, command: &Command) -> String {
             && argument.get_long().is_none_or(|long| long != "help" && !COMMON.contains(&long))
     };
     let mut arguments = Vec::from_iter(command.get_arguments().filter(is_own));
+    let is_format =
+        |argument: &&Arg| argument.get_help().is_some_and(|help| help.to_string().starts_with(FORMAT_HELP));
+    let has_format = arguments.iter().any(is_format);
+    arguments.retain(|argument| !is_format(argument));
     arguments.sort_by_key(|argument| !argument.is_positional());
     let mut usage = format!("peat-mesh-node {name}");
     for argument in &arguments {
@@ -105,6 +111,9 @@ fn section(name: &str, command: &Command) -> String {
         } else if argument.is_positional() {
             usage += &format!(" [{}]", spelling(argument));
         }
+    }
+    if has_format {
+        usage += " [-o FORMAT]";
     }
     if arguments.iter().any(|argument| !argument.is_positional() && !argument.is_required_set()) {
         usage += " [OPTIONS]";
@@ -137,12 +146,11 @@ fn page() -> String {
     let mut program = crate::Arguments::command();
     program.build();
     let mut page = format!("# Commands\n\n<!-- Generated. To update: {UPDATE} -->\n\n{INTRODUCTION}");
-    page += "\n## All commands\n";
+    page += "\n## All commands\n\n| task | commands |\n|---|---|\n";
     for (heading, commands) in crate::help::groups(&program) {
-        page += &format!("\n### {heading}\n\n| command | what it does |\n|---|---|\n");
-        for (name, command) in leaves("", commands) {
-            page += &format!("| [`{name}`](#{}) | {} |\n", name.replace(' ', "-"), about(command));
-        }
+        let link = |(name, _): (String, _)| format!("[`{name}`](#{})", name.replace(' ', "-"));
+        let links = Vec::from_iter(leaves("", commands).into_iter().map(link));
+        page += &format!("| {heading} | {} |\n", links.join(", "));
     }
     page += "\n## Arguments and options\n";
     let commands = leaves("", program.get_subcommands().collect());

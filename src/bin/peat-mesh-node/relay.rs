@@ -23,7 +23,7 @@ pub(crate) fn run() -> ExitCode {
         // These libraries log an error for each failed connection of any client. The lines of the relay itself are limited.
         log.filter.push_str(",iroh_relay=off,noq=error");
     }
-    let _output = match log::start(&log, None) {
+    let _output = match log::start(&log, None, log::LogStream::Output) {
         Ok(output) => output,
         Err(error) => return failed(error),
     };

@@ -1,6 +1,6 @@
 //! The command `restore`: writes a backup to a running node.
 //!
-//! Each step protects or completes the next one: `revocations`, the keys for `markers`, `settings`, blobs, and then the documents.
+//! Each step protects or completes the next one: `revocations`, `members`, the keys for `markers`, `settings`, blobs, and then the documents.
 
 mod archive;
 mod differences;
@@ -8,6 +8,7 @@ mod erased;
 mod histories;
 mod input;
 mod markers;
+mod members;
 mod revocations;
 mod sender;
 mod settings;
@@ -22,7 +23,7 @@ use clap::Args;
 use futures_util::StreamExt;
 use tokio::task::block_in_place;
 
-use self::archive::{BackupFile, BackupLine, COLLECTIONS, RULES, SCHEMAS};
+use self::archive::{BackupFile, BackupLine};
 use self::differences::SettingsSnapshot;
 use self::erased::ErasedLines;
 use self::histories::HistoryMerger;
@@ -34,7 +35,6 @@ use crate::blob::{self, ListedBlob};
 use crate::client::{
     self, ClientError, NodeOption, ProgressLine, UploadFile, UploadPieces, or_stopped, print, upload,
 };
-use crate::collection::retention::RETENTION;
 use crate::env::Strings;
 use crate::import::ImportReport;
 use crate::terminal::counted;
@@ -165,6 +165,9 @@ impl Restore<'_> {
             own_block = take_own(client, &mut blocks).await?;
             revoke_names(client, &progress, &blocks).await?;
         }
+        if collection.is_none() {
+            members::restore(client, &self.backup.summary.members, !without_revocations).await?;
+        }
         self.sender.trust =
             MarkerTrust::settle(client, &progress, &self.backup.summary, self.options.trust_markers).await?;
         let mut merger = self.settings(&settings, &collections).await?;
@@ -200,7 +203,7 @@ impl Restore<'_> {
         let saved = SettingsSnapshot::of_backup(lines);
         let has_all = !self.backup.summary.only_ahead;
         let mut compared = BTreeSet::new();
-        for kind in [RULES, SCHEMAS, COLLECTIONS, RETENTION] {
+        for kind in differences::compared_kinds() {
             let names = lines.iter().filter(|line| line.collection == kind).map(|line| &line.id);
             let names = names.chain(collections.iter().filter(|_| has_all));
             compared.extend(names.map(|name| (name.as_str(), kind)));

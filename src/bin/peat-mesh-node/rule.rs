@@ -4,6 +4,7 @@ use std::process::ExitCode;
 
 use clap::{ArgGroup, Args, Subcommand};
 use peat_mesh::DocId;
+use peat_mesh::checks::Rule;
 use reqwest::Method;
 use serde_json::{Map, Value, json};
 
@@ -48,6 +49,9 @@ enum RuleCommand {
         /// Who can write a document, such as 'new.driver == auth.name'; '' removes the condition [as before]
         #[arg(long, value_name = "EXPRESSION")]
         write: Option<String>,
+        /// Set a rule with a macro or matches although nodes before version 0.5 then deny everything in its collection
+        #[arg(long)]
+        force: bool,
     },
     /// Delete the rule of a collection, so that the rights of a token alone decide
     Rm {
@@ -91,7 +95,9 @@ pub(crate) async fn run(
     let work = async |client: &Client| match command {
         RuleCommand::List => list(client, output).await,
         RuleCommand::Show { collection } => show(client, &collection, output).await,
-        RuleCommand::Set { collection, read, write } => set(client, &collection, [read, write]).await,
+        RuleCommand::Set { collection, read, write, force } => {
+            set(client, &collection, [read, write], force).await
+        }
         RuleCommand::Rm { collection } => {
             let subject = format!("the rule of {collection}; the rights of a token alone decide now");
             client.delete([(format!("/rules/{collection}"), subject)]).await
@@ -128,8 +134,23 @@ async fn show(client: &Client, collection: &str, output: Format) -> Result<(), C
     client::print(output.text(&found, || format!("{:#}\n", found["rule"])).as_bytes())
 }
 
+/// Returns whether nodes before version 0.5 do not know a function of a rule.
+pub(crate) fn needs_version_0_5(rule: &Value) -> bool {
+    Rule::new(rule).is_ok_and(|rule| rule.needs_version_0_5())
+}
+
+/// Returns the query of a request that sets a rule. It is empty where possible, because older nodes refuse the parameter.
+fn force_query(rule: &Value, force: bool) -> &'static str {
+    if force && needs_version_0_5(rule) { "?force=true" } else { "" }
+}
+
 /// Keeps a condition that is not given. To drop it would give clients access that the user has not asked for.
-async fn set(client: &Client, collection: &str, given: [Option<String>; 2]) -> Result<(), ClientError> {
+async fn set(
+    client: &Client,
+    collection: &str,
+    given: [Option<String>; 2],
+    force: bool,
+) -> Result<(), ClientError> {
     let path = format!("/rules/{collection}");
     let stored = client.find(&path).await?;
     if stored.as_ref().is_some_and(|stored| stored["rule"].is_null()) && given.contains(&None) {
@@ -155,7 +176,8 @@ async fn set(client: &Client, collection: &str, given: [Option<String>; 2]) -> R
     if is_same {
         unchanged!("{collection} has this rule already: {described}");
     } else {
-        client.send_json(Method::PUT, &path, &rule.into()).await?;
+        let rule = rule.into();
+        client.send_json(Method::PUT, &(path + force_query(&rule, force)), &rule).await?;
         changed!("set the rule of {collection}: {described}");
     }
     Ok(())

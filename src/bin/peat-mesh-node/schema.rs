@@ -4,12 +4,13 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use clap::{Args, Subcommand};
+use peat_mesh::checks::{SchemaReview, repeated_key};
 use peat_mesh::decode_text;
 use reqwest::Method;
 use serde_json::Value;
 use tokio::task::spawn_blocking;
 
-use crate::apply::file_content;
+use crate::apply::{YamlTree, file_content};
 use crate::client::{self, Client, ClientError, Format, GroupOptions, PrintedTable, or_stopped, query};
 use crate::collection::collection_name;
 use crate::env::Strings;
@@ -43,6 +44,9 @@ enum SchemaCommand {
         collection: String,
         /// JSON or YAML file with the schema; `-` is standard input
         file: PathBuf,
+        /// Set a schema with a lookaround in a pattern although nodes before version 0.5 then ignore the whole schema
+        #[arg(long)]
+        force: bool,
     },
     /// Delete the schema of a collection
     Rm {
@@ -71,7 +75,9 @@ pub(crate) async fn run(
         match command {
             SchemaCommand::List => list(&all, output),
             SchemaCommand::Show { collection } => show(client, &collection, output).await,
-            SchemaCommand::Set { collection, file } => set(client, &collection, &read(file).await?).await,
+            SchemaCommand::Set { collection, file, force } => {
+                set(client, &collection, &read(file).await?, force).await
+            }
             SchemaCommand::Rm { collection } => {
                 client
                     .delete([(format!("/schemas/{collection}"), format!("the schema of {collection}"))])
@@ -93,6 +99,7 @@ fn list(all: &Value, output: Format) -> Result<(), ClientError> {
 
 async fn show(client: &Client, collection: &str, output: Format) -> Result<(), ClientError> {
     let found: Value = client.get(&format!("/schemas/{collection}")).await?.good().await?.json().await?;
+    warn(&found);
     client::print(output.text(&found, || format!("{:#}\n", found["schema"])).as_bytes())
 }
 
@@ -103,23 +110,35 @@ async fn read(file: PathBuf) -> Result<Value, ClientError> {
     let bytes = bytes.map_err(|error| ClientError::file(&name, error))?;
     let text = decode_text(&bytes).map_err(|error| ClientError::file(&name, error.to_string()))?;
     let schema = match text.trim_start().starts_with('{') {
-        true => serde_json::from_str(&text).map_err(|error| error.to_string()),
-        false => yaml_serde::from_str(&text).map_err(|error| error.to_string()),
+        true => repeated_key(text.as_bytes())
+            .map_or_else(|| serde_json::from_str(&text).map_err(|error| error.to_string()), Err),
+        false => YamlTree::new(&text).map(|tree| tree.value),
     };
     schema.map_err(|mistake| ClientError::file(&name, mistake))
 }
 
-async fn set(client: &Client, collection: &str, schema: &Value) -> Result<(), ClientError> {
+async fn set(client: &Client, collection: &str, schema: &Value, force: bool) -> Result<(), ClientError> {
     let path = format!("/schemas/{collection}");
-    if client.find(&path).await?.is_some_and(|stored| stored["schema"] == *schema) {
+    let stored = client.find(&path).await?;
+    if let Some(stored) = stored.filter(|stored| stored["schema"] == *schema && stored["lenient"] != true) {
         unchanged!("{collection} has this schema already");
-    } else {
-        client.send_json(Method::PUT, &path, schema).await?;
-        changed!(
-            "set the schema of {collection}; `peat-mesh-node schema check {collection}` checks stored documents"
-        );
+        warn(&stored);
+        return Ok(());
     }
+    // Only where it is needed, because older nodes refuse the parameter.
+    let query = if force && SchemaReview::new(schema).needs_version_0_5 { "?force=true" } else { "" };
+    let response = client.send_json(Method::PUT, &(path + query), schema).await?;
+    changed!(
+        "set the schema of {collection}; `peat-mesh-node schema check {collection}` checks stored documents"
+    );
+    warn(&response.json().await?);
     Ok(())
+}
+
+/// Prints the warnings of the node about a schema.
+fn warn(found: &Value) {
+    let warnings = found["warnings"].as_array().into_iter().flatten().filter_map(Value::as_str);
+    warnings.for_each(|warning| say!("warning: {warning}"));
 }
 
 async fn check(client: &Client, collection: &str, output: Format) -> Result<(), ClientError> {

@@ -1,5 +1,7 @@
 //! The commands `secret list` and `secret remove`: the secrets whose purge markers a node accepts.
 
+mod retire;
+
 use std::process::ExitCode;
 
 use clap::Subcommand;
@@ -26,6 +28,17 @@ pub(crate) enum SecretCommand {
         /// Remove all former secrets
         #[arg(long, conflicts_with = "ids")]
         all: bool,
+    },
+    /// In a planned change of the secret: list who outlasts the old one, and print the line `retired:` that replaces it
+    #[command(after_help = client::AFTER_HELP)]
+    Retire {
+        #[command(flatten)]
+        node: NodeOption,
+        /// Id of the old secret: the last one that `secret list` calls present
+        id: String,
+        /// Do not ask if members are cut off; needed without a terminal
+        #[arg(long)]
+        yes: bool,
     },
 }
 
@@ -70,6 +83,12 @@ pub(crate) async fn run(
         }
         SecretCommand::Remove { node, ids, all } => {
             client::run(node, strings, async |client| or_stopped(remove(client, &ids, all), stop).await).await
+        }
+        SecretCommand::Retire { node, id, yes } => {
+            client::run(node, strings, async |client| {
+                or_stopped(retire::retire(client, &id, yes), stop).await
+            })
+            .await
         }
     }
 }

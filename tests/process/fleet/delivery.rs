@@ -69,6 +69,9 @@ fn firmware_is_delivered_only_with_its_file_and_the_bytes_count() {
         json!([counts(&found), device["name"], device["has_files"]]),
         json!([[1, 1, 1], "lazy", false])
     );
+    hub.until_answer(&sync("firmware/2", "state=pending"), |it| {
+        it["delivery"]["devices"][0]["cause"] == "policy"
+    });
 
     let first = hub.get(&sync("firmware/2", "limit=2")).1;
     let last =

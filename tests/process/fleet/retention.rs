@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use peat_mesh_testing::until;
+use peat_mesh_testing::{Setup, secret_text, until};
 use serde_json::json;
 
 use super::ahead::check_refused;
@@ -74,4 +74,27 @@ fn retention_comes_from_commands_and_files_and_no_restore_undoes_its_change() {
         command(&hub, &format!("restore {backup}{option}"));
         assert_eq!(ages(&hub), json!([null, null]));
     }
+}
+
+#[test]
+fn hub_that_is_new_after_a_planned_change_of_the_secret_purges() {
+    let fleet = Fleet::new();
+    let secret = |setup: Setup, lines: &str| setup.set("PEAT_FORMATION_SECRET", lines);
+    let setup = fleet.hub("hub");
+    let hub = setup.serve();
+    command(&hub, "collection set p --purge-after 1s");
+    hub.stop();
+    let hub = secret(setup, &format!("{}\nprevious:{}", secret_text(2), secret_text(1))).serve();
+    let new = secret(fleet.hub("new"), &secret_text(2)).peers(&[hub.entry()]).serve();
+    new.until_answer("/api/v1/documents/_retention/p", |found| found.to_string().contains("seal_"));
+    hub.stop();
+    new.stop();
+
+    let new = secret(fleet.hub("new"), &secret_text(2))
+        .unset("PEAT_STATIC_PEERS")
+        .set("PEAT_DISCOVERY", "none")
+        .serve();
+    put(&new, "p/a", &json!({"text": "TEXT-p/a"}));
+    check(&new, "DELETE documents/p/a", "", 204);
+    until("the purge", || !histories_have(&new, "TEXT-p/"));
 }

@@ -27,7 +27,7 @@ pub(super) async fn measure(
     program: Option<&Path>,
     report: &mut Report,
 ) -> Result<(), Failed> {
-    let formation = Formation::as_in_image(program)?;
+    let formation = Formation::running(program)?;
     let mut node = formation.start("vehicle", &[]).await?;
     let mut client = Client::connect(node.http).await?;
     for id in ["old", "fresh", "warm"] {

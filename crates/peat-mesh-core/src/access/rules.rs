@@ -7,19 +7,20 @@ use serde_json::{Map, Value, json};
 use super::{Denial, Guard, Principal, Rights, TokenCutoff};
 use crate::document::parse_object;
 use crate::id::{DocId, NameError, check_collection};
-use crate::query::{ExpressionError, Filter, Variables, WriteCondition};
+use crate::query::{ExpressionError, Filter, Variables, WriteCondition, needs_version_0_5};
+use crate::settings::SettingKind;
 use crate::store::{Store, StoreError, StoredDocument};
 
 /// The collection with the rules. The id of a document is the collection that the rule is for.
-pub const RULES: &str = "_rules";
+pub const RULES: &str = SettingKind::Rule.collection();
 /// The collection with blocked names and persons, which stay blocked for good, and with each [`TokenCutoff`].
-pub const BLOCKED: &str = "_blocked";
+pub const BLOCKED: &str = SettingKind::Block.collection();
 /// The member of a blocked name whose holder is blocked as a person. Other persons can use the name.
 pub const BY_PERSON: &str = "by_person";
 /// The member with a blocked name that cannot be the id of its document.
 pub const BLOCKED_NAME: &str = "name";
 /// The collection with a description of each token that was created.
-pub const TOKENS: &str = "_tokens";
+pub const TOKENS: &str = SettingKind::Token.collection();
 
 /// The member of a document of [`RULES`] that has the rule as text. So two concurrent rules never mix.
 const MEMBER: &str = "rule";
@@ -88,6 +89,18 @@ impl Rule {
             parsed.map_err(|error| RuleError::Condition { member: "write", error })?;
         }
         Ok(rule)
+    }
+
+    /// Returns whether the rule has a function that nodes before version 0.5 do not know. They deny everything under it.
+    #[must_use]
+    pub fn needs_version_0_5(&self) -> bool {
+        let anyone = Principal::anonymous(Rights::default());
+        let is_needed = |text: &Option<String>, is_for_writes, names| {
+            text.as_ref()
+                .is_some_and(|text| needs_version_0_5(text, is_for_writes, Variables { names, now_ms: 0 }))
+        };
+        let write_scope = anyone.write_scope();
+        is_needed(&self.read, false, &anyone.scope) || is_needed(&self.write, true, &write_scope)
     }
 
     /// Returns the rule as a client writes it.
@@ -168,7 +181,7 @@ impl AccessSettings {
     /// Returns whether a collection has documents from which the settings are read.
     #[must_use]
     pub fn depend_on(collection: &str) -> bool {
-        [RULES, BLOCKED].contains(&collection)
+        SettingKind::of(collection).is_some_and(SettingKind::commits_first)
     }
 
     /// Returns the rules by collection. A rule is `None` if this version does not understand it.
@@ -258,6 +271,15 @@ impl AccessSettings {
             return Err(Denial::Read { collection: collection.to_owned() });
         }
         Ok(self.visible(principal, collection, now_ms))
+    }
+
+    /// Returns the read rule of a collection for a principal, with an unknown value in the place of `now()`. It is equal to the
+    /// [readable](Self::readable) documents if the time does not matter, and an id that it decides is decided at all times.
+    #[must_use]
+    pub fn visible_at_any_time(&self, principal: &Principal, collection: &str) -> Option<Filter> {
+        let scope = Variables { names: &principal.scope, now_ms: Variables::ANY_TIME_MS };
+        let parse = |text: &str| Filter::parse_rule(text, scope);
+        self.condition(collection, |rule| rule.read.as_deref(), parse, Filter::unknown)
     }
 
     /// Returns which documents the rule of a collection shows to a principal; `None` for all of them.

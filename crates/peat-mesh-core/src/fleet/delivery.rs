@@ -1,6 +1,6 @@
 //! Whether a leaf has one version of a document, and its files.
 
-use super::KnownFleet;
+use super::{KnownFleet, KnownLeaf};
 use crate::document::chunk_headers;
 use crate::heads::Version;
 use crate::id::{DocId, EndpointId, NodeTag};
@@ -80,7 +80,7 @@ pub struct AskedVersion {
     pub seq: u64,
     /// The hashes of the files that it references.
     pub files: Vec<[u8; 32]>,
-    doc: DocId,
+    pub(super) doc: DocId,
     tag: ReceiptTag,
     writer: Option<NodeTag>,
 }
@@ -138,22 +138,36 @@ impl KnownFleet {
         let Some(newest) = receipt.sections.iter().find(|it| it.section.has(&asked.doc)) else {
             return DeliveryVerdict { has_document: lacked.filter(|_| !receipt.is_cut), ..unknown };
         };
-        let proof =
-            self.marked(leaf, &newest.section).filter(|(_, seq)| asked.seq <= *seq).map(|(proof, _)| proof);
+        let proof = self.proof(leaf, newest, asked);
         let has_document = match proof {
             Some(proof) if proof.replaced.contains(&asked.tag) => return unknown,
             Some(_) => Some(true),
             None => self.seq_of(newest).and(lacked),
         };
-        let has_file = |hash: &[u8; 32]| {
-            newest
-                .files
-                .listed(hash)
-                .or_else(|| proof?.files.listed(hash))
-                .or_else(|| proof?.files.has_others)
-        };
+        let has_file = |hash| confirmed_file(newest, proof, hash);
         // No node tracks further files.
         let further = (asked.files.len() >= INDEX_KEYS_COUNT_MAX).then_some(None);
         DeliveryVerdict { has_document, has_files: all(asked.files.iter().map(has_file).chain(further)) }
     }
+
+    /// Returns whether a leaf has one file of a version; `None` if that is not known.
+    pub(super) fn has_file(&self, key: EndpointId, asked: &AskedVersion, hash: &[u8; 32]) -> Option<bool> {
+        let leaf = self.leaf(key)?;
+        let newest = leaf.report.receipt.as_ref()?.sections.iter().find(|it| it.section.has(&asked.doc))?;
+        confirmed_file(newest, self.proof(leaf, newest, asked), hash)
+    }
+
+    /// Returns the receipt of a section that covers a version.
+    fn proof<'a>(
+        &self,
+        leaf: &'a KnownLeaf,
+        newest: &SectionReceipt,
+        asked: &AskedVersion,
+    ) -> Option<&'a SectionReceipt> {
+        self.marked(leaf, &newest.section).filter(|(_, seq)| asked.seq <= *seq).map(|(proof, _)| proof)
+    }
+}
+
+fn confirmed_file(newest: &SectionReceipt, proof: Option<&SectionReceipt>, hash: &[u8; 32]) -> Option<bool> {
+    newest.files.listed(hash).or_else(|| proof?.files.listed(hash)).or_else(|| proof?.files.has_others)
 }

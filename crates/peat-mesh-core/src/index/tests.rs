@@ -81,8 +81,8 @@ fn equal_keys_are_not_written_again() {
     let store = MemoryStore::new();
     let mut writer = DocumentWriter::with_indexes(&store, [1; 16], indexes).unwrap();
     let mut changes = |request| {
-        writer.run(&store, [request], 0);
-        let indexed = writer.take_indexed();
+        let outcomes = writer.run(&store, [request], 0);
+        let indexed = writer.report::<(), ()>(outcomes).indexed;
         let count = |(_, changes): &(DocId, IndexChanges)| (changes.added.len(), changes.removed.len());
         indexed.changes.iter().map(count).collect::<Vec<_>>()
     };

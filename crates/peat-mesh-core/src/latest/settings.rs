@@ -4,8 +4,10 @@ use std::time::Duration;
 
 use serde_json::{Map, Value};
 
+use crate::settings::SettingKind;
+
 /// The collection with the settings. The id of a document is the name of its collection.
-pub const SETTINGS: &str = "_collections";
+pub const SETTINGS: &str = SettingKind::Latest.collection();
 
 /// What a collection keeps of the past of its documents.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]

@@ -28,13 +28,24 @@ impl Capabilities {
     pub const UNVERIFIED: Self = Self(1 << 12);
     /// Tells a hub that is starting from one that refuses its leaf, by the code with which it closes the connection.
     pub const STARTING: Self = Self(1 << 13);
+    /// Sends or reads the health of a leaf, and reports of leaves that have more than those of version 0.4.
+    pub const HEALTH: Self = Self(1 << 14);
+    /// Reads the records of groups, and tells or compares the standing of a leaf.
+    pub const GROUPS: Self = Self(1 << 15);
     /// The set of version 0.3.
     pub const VERSION_0_3: Self = Self(Self::LEAVES.0 | Self::MIRRORS.0 | Self::DICTIONARIES.0);
     /// The set of version 0.4.
     pub const VERSION_0_4: Self =
         Self(Self::VERSION_0_3.0 | Self::HUBS_DECIDE.0 | Self::PURGE.0 | Self::RECEIPTS.0 | Self::SHARES.0);
     /// All that this version has.
-    pub const ALL: Self = Self(Self::VERSION_0_4.0 | Self::KEPT.0 | Self::UNVERIFIED.0 | Self::STARTING.0);
+    pub const ALL: Self = Self(
+        Self::VERSION_0_4.0
+            | Self::KEPT.0
+            | Self::UNVERIFIED.0
+            | Self::STARTING.0
+            | Self::HEALTH.0
+            | Self::GROUPS.0,
+    );
 
     /// Returns whether this set has all of another one.
     #[must_use]

@@ -22,15 +22,17 @@ use crate::limits::{MEMBER_RECORD_BYTES_MAX, SECRETS_COUNT_MAX};
 
 /// Size of the start of a greeting, which has the size of the rest, in bytes.
 pub const GREETING_HEADER_BYTES: usize = 7;
-/// Largest rest of a greeting, in bytes. Only one of its records can have lists of collections.
+/// Largest rest of a greeting, in bytes.
 const BODY_BYTES_MAX: usize = 2 * MEMBER_RECORD_BYTES_MAX;
+/// The part of it that the records may have, in bytes.
+const RECORDS_BYTES_MAX: usize = BODY_BYTES_MAX - 96;
 const VERSION: u8 = 5;
 
 /// The key of one node, and the records that make it a member.
 #[derive(Debug, Clone)]
 pub struct NodeKeys {
     key: SigningKey,
-    /// One record of each secret that the node has, and then that of its invitation.
+    /// One record of each secret that the node has, and then those of its invitations.
     records: Vec<MemberRecord>,
 }
 
@@ -42,8 +44,18 @@ impl NodeKeys {
         let sign = |secret| {
             MemberRecord::sign(secret, MemberKind::Secret, endpoint_id(&key), name, MemberRights::ALL)
         };
-        let invited = keyring.line_of(name).and_then(|line| Some(line.invitation.as_ref()?.record.clone()));
-        let records = keyring.secrets().map(sign).chain(invited).collect();
+        let mut records = Vec::from_iter(keyring.secrets().map(sign));
+        // During a change of the secret, a leaf in a group has an invitation of each secret for its key.
+        let invited = keyring.invitations().map(|(invitation, _)| &invitation.record);
+        let mut bytes = records.iter().map(|record| record.bytes().len()).sum::<usize>();
+        for (count, record) in
+            invited.filter(|it| (it.key(), it.name()) == (endpoint_id(&key), name)).enumerate()
+        {
+            bytes += record.bytes().len();
+            if count == 0 || bytes <= RECORDS_BYTES_MAX && records.len() <= SECRETS_COUNT_MAX {
+                records.push(record.clone());
+            }
+        }
         Self { key, records }
     }
 
@@ -63,6 +75,12 @@ impl NodeKeys {
     #[must_use]
     pub fn rights(&self) -> MemberRights {
         self.records.first().map_or(MemberRights::ALL, |record| record.rights().clone())
+    }
+
+    /// Returns whether a trusted secret has signed a record of the node. A device that is still enrolling has none.
+    #[must_use]
+    pub fn are_admitted(&self, keyring: &Keyring) -> bool {
+        self.records.iter().any(|record| keyring.trusted().iter().any(|keys| keys.id() == record.signer()))
     }
 
     /// Returns the greeting of the node.
@@ -95,6 +113,8 @@ pub struct Greeting {
 pub struct Admission {
     /// The record that makes the peer a member.
     pub record: MemberRecord,
+    /// What may cross the connection: the rights of that record, within the group of the peer.
+    pub allowed: MemberRights,
     /// What both ends can do.
     pub capabilities: Capabilities,
     /// The secrets that both ends trust, with the hashes that this node has sent.
@@ -168,6 +188,6 @@ impl Greeting {
         let mut lists = list.hashes_for(capabilities).to_vec();
         lists.retain(|(secret, _)| self.lists.iter().any(|(theirs, _)| theirs == secret));
         let are_equal = lists.iter().all(|own| self.lists.contains(own));
-        Ok(Admission { record, capabilities, lists, are_equal })
+        Ok(Admission { allowed: list.allowed(&record), record, capabilities, lists, are_equal })
     }
 }

@@ -9,7 +9,7 @@ use data_encoding::BASE64URL_NOPAD;
 use ed25519_dalek::{SigningKey, VerifyingKey};
 use zeroize::Zeroizing;
 
-use super::fields::{UnreadFields, put_sized};
+use super::fields::{UnreadFields, checked, put_checksum, put_sized};
 use super::root::endpoint_id;
 use super::{MemberKind, MemberRecord, PublicKeys};
 use crate::id::{EndpointId, NodeName};
@@ -53,57 +53,95 @@ impl Invitation {
         Zeroizing::new([PREFIX, &text].concat())
     }
 
+    pub(super) fn grant(&self) -> Grant {
+        Grant { formation: self.formation.clone(), record: self.record.clone(), peers: self.peers.clone() }
+    }
+
     pub(super) fn encode(&self) -> Zeroizing<Vec<u8>> {
-        let PublicKeys { authority, token, relays, relay_token, lan_tag } = &self.formation;
         let mut out = Zeroizing::new(Vec::with_capacity(limits::INVITATION_BYTES_MAX));
-        for key in [self.key.as_bytes(), authority.as_bytes(), token.as_bytes(), &**relay_token] {
-            out.extend(key);
-        }
-        out.extend(lan_tag);
-        out.push(relays.len() as u8);
-        out.extend(relays.as_flattened());
-        put_sized(&mut out, self.record.bytes());
-        out.push(self.peers.len() as u8);
-        for peer in &self.peers {
-            put_sized(&mut out, peer.name.as_str().as_bytes());
-            put_sized(&mut out, peer.address.as_bytes());
-            out.push(peer.keys.len() as u8);
-            out.extend(peer.keys.iter().flat_map(|key| key.0));
-        }
-        let hash = blake3::hash(&out);
-        out.extend(&hash.as_bytes()[..4]);
+        out.extend(self.key.as_bytes());
+        self.grant().put(&mut out);
+        put_checksum(&mut out);
         out
     }
 
     /// Reads the text after the prefix. Returns `None` if it is incomplete or was changed.
     pub(super) fn parse(text: &str) -> Option<Self> {
         let bytes = Zeroizing::new(BASE64URL_NOPAD.decode(text.as_bytes()).ok()?);
-        let (content, hash) = bytes.split_last_chunk::<4>()?;
-        if bytes.len() > limits::INVITATION_BYTES_MAX || !blake3::hash(content).as_bytes().starts_with(hash) {
-            return None;
-        }
-        let mut fields = UnreadFields(content);
+        let mut fields =
+            UnreadFields(checked(&bytes).filter(|_| bytes.len() <= limits::INVITATION_BYTES_MAX)?);
         let key = SigningKey::from_bytes(&Zeroizing::new(fields.array::<32>()?));
-        let formation = PublicKeys {
-            authority: VerifyingKey::from_bytes(&fields.array()?).ok()?,
-            token: VerifyingKey::from_bytes(&fields.array()?).ok()?,
-            relay_token: Zeroizing::new(fields.array()?),
-            lan_tag: fields.array()?,
-            relays: fields
-                .list(limits::SECRETS_COUNT_MAX, UnreadFields::array)
-                .filter(|keys| !keys.is_empty())?,
-        };
-        let record = MemberRecord::decode(fields.sized()?)?;
-        let peers = fields.list(u8::MAX.into(), |fields| {
-            Some(FirstPeer {
-                name: NodeName::new(fields.text()?).ok()?,
-                address: fields.text()?.to_owned(),
-                keys: fields.list(PEER_KEYS_COUNT_MAX, |fields| fields.array().map(EndpointId))?,
-            })
-        })?;
+        let grant = Grant::read(&mut fields)?;
         let is_valid = fields.0.is_empty()
-            && (record.kind(), record.key()) == (MemberKind::Invited, endpoint_id(&key))
-            && record.is_signed_by(&formation);
-        is_valid.then_some(Self { key, formation, record, peers })
+            && (grant.record.kind(), grant.record.key()) == (MemberKind::Invited, endpoint_id(&key))
+            && grant.record.is_signed_by(&grant.formation);
+        is_valid.then(|| grant.with_key(key))
     }
+}
+
+/// An invitation without the private key.
+#[derive(Debug, Clone)]
+pub(super) struct Grant {
+    pub(super) formation: PublicKeys,
+    pub(super) record: MemberRecord,
+    pub(super) peers: Vec<FirstPeer>,
+}
+
+impl Grant {
+    pub(super) fn with_key(self, key: SigningKey) -> Invitation {
+        Invitation { key, formation: self.formation, record: self.record, peers: self.peers }
+    }
+
+    pub(super) fn put(&self, out: &mut Vec<u8>) {
+        put_formation(out, &self.formation);
+        put_sized(out, self.record.bytes());
+        put_peers(out, &self.peers);
+    }
+
+    pub(super) fn read(fields: &mut UnreadFields<'_>) -> Option<Self> {
+        let formation = read_formation(fields)?;
+        Some(Self { formation, record: MemberRecord::decode(fields.sized()?)?, peers: read_peers(fields)? })
+    }
+}
+
+pub(super) fn put_formation(out: &mut Vec<u8>, formation: &PublicKeys) {
+    let PublicKeys { authority, token, relays, relay_token, lan_tag } = formation;
+    for key in [authority.as_bytes(), token.as_bytes(), &**relay_token] {
+        out.extend(key);
+    }
+    out.extend(lan_tag);
+    out.push(relays.len() as u8);
+    out.extend(relays.as_flattened());
+}
+
+pub(super) fn read_formation(fields: &mut UnreadFields<'_>) -> Option<PublicKeys> {
+    Some(PublicKeys {
+        authority: VerifyingKey::from_bytes(&fields.array()?).ok()?,
+        token: VerifyingKey::from_bytes(&fields.array()?).ok()?,
+        relay_token: Zeroizing::new(fields.array()?),
+        lan_tag: fields.array()?,
+        relays: fields
+            .list(limits::SECRETS_COUNT_MAX, UnreadFields::array)
+            .filter(|keys| !keys.is_empty())?,
+    })
+}
+
+pub(super) fn put_peers(out: &mut Vec<u8>, peers: &[FirstPeer]) {
+    out.push(peers.len() as u8);
+    for peer in peers {
+        put_sized(out, peer.name.as_str().as_bytes());
+        put_sized(out, peer.address.as_bytes());
+        out.push(peer.keys.len() as u8);
+        out.extend(peer.keys.iter().flat_map(|key| key.0));
+    }
+}
+
+pub(super) fn read_peers(fields: &mut UnreadFields<'_>) -> Option<Vec<FirstPeer>> {
+    fields.list(u8::MAX.into(), |fields| {
+        Some(FirstPeer {
+            name: fields.name()?,
+            address: fields.text()?.to_owned(),
+            keys: fields.list(PEER_KEYS_COUNT_MAX, |fields| fields.array().map(EndpointId))?,
+        })
+    })
 }

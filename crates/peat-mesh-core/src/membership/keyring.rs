@@ -3,11 +3,15 @@
 //! The last line that fits the node's name decides its key. The node trusts the secrets of all lines. Invitations are signed with
 //! the first secret, and revocations with every secret.
 
-use ed25519_dalek::{Signature, Signer as _, SigningKey};
+use ed25519_dalek::{Signature, Signer as _, SigningKey, VerifyingKey};
 
 use super::invitation::PEER_KEYS_COUNT_MAX;
 use super::root::endpoint_id;
-use super::{FirstPeer, Invitation, MemberKind, MemberRecord, MemberRights, PublicKeys, RootSecret};
+use super::succession::SuccessionSteps;
+use super::{
+    EnrollmentLine, FirstPeer, HubAddress, Invitation, MemberKind, MemberRecord, MemberRights, PublicKeys,
+    RootSecret, Succession,
+};
 use crate::id::{EndpointId, NodeName};
 use crate::limits;
 
@@ -16,6 +20,10 @@ use crate::limits;
 pub struct Keyring {
     pub(super) lines: Vec<KeyLine>,
     pub(super) revoked: Vec<MemberRecord>,
+    /// The lines `retired:`.
+    pub(super) successions: Vec<Succession>,
+    /// With this, the only line stands for a device that has not made its key yet.
+    pub(super) enrollment: Option<Box<EnrollmentLine>>,
     trusted: Vec<PublicKeys>,
 }
 
@@ -54,7 +62,7 @@ impl Keyring {
                 trusted.push(keys);
             }
         }
-        Self { lines, revoked, trusted }
+        Self { lines, revoked, successions: Vec::new(), enrollment: None, trusted }
     }
 
     /// Returns a keyring with one secret.
@@ -73,6 +81,12 @@ impl Keyring {
         self.lines.iter().filter_map(|line| Some((line.invitation.as_ref()?, &line.root)))
     }
 
+    /// Returns the lines `revoked:`, also those that no trusted secret has signed.
+    #[must_use]
+    pub fn revocations(&self) -> &[MemberRecord] {
+        &self.revoked
+    }
+
     /// Returns the newest secret. Without one, returns the root of an invitation, whose keys other members do not accept.
     #[must_use]
     pub fn newest(&self) -> &RootSecret {
@@ -89,6 +103,12 @@ impl Keyring {
     #[must_use]
     pub fn trusted(&self) -> &[PublicKeys] {
         &self.trusted
+    }
+
+    /// Returns the authorities of the secrets from which the lines `retired:` lead to a trusted one.
+    pub(crate) fn retired(&self) -> Vec<VerifyingKey> {
+        let trusted = Vec::from_iter(self.trusted.iter().map(|keys| keys.authority));
+        SuccessionSteps::new(&self.successions).before(&trusted)
     }
 
     /// Returns whether a trusted secret has signed a record.
@@ -111,6 +131,24 @@ impl Keyring {
     /// Returns the line that decides the key of a node.
     pub(super) fn line_of(&self, name: &NodeName) -> Option<&KeyLine> {
         self.lines.iter().rfind(|line| line.invitation.as_ref().is_none_or(|own| own.record.name() == name))
+    }
+
+    /// Returns the enrollment line, if the secret file has one instead of an invitation.
+    #[must_use]
+    pub fn enrollment(&self) -> Option<&EnrollmentLine> {
+        self.enrollment.as_deref()
+    }
+
+    /// Returns the hash of the line that makes a node a leaf; `None` if it is none.
+    pub(super) fn origin(&self, name: &NodeName) -> Option<[u8; 16]> {
+        let text = match &self.enrollment {
+            Some(line) => line.to_text(),
+            None if self.secrets().next().is_some() => return None,
+            None => {
+                self.line_of(name)?.invitation.as_ref().filter(|it| it.record.rights().is_leaf())?.to_text()
+            }
+        };
+        blake3::derive_key("peat-mesh/3 origin", text.as_bytes()).first_chunk().copied()
     }
 
     /// Returns whether a line makes a node with this name a member.
@@ -138,7 +176,9 @@ impl Keyring {
 
     /// Returns the peers in the invitations of a node.
     pub fn first_peers<'a>(&'a self, name: &'a NodeName) -> impl Iterator<Item = &'a FirstPeer> {
-        self.invitations().filter(move |(own, _)| own.record.name() == name).flat_map(|(own, _)| &own.peers)
+        let own =
+            self.invitations().filter(move |(own, _)| own.record.name() == name || self.enrollment.is_some());
+        own.flat_map(|(own, _)| &own.peers)
     }
 
     /// Signs an invitation for the private key `random`. Adds to each peer the keys that it has if it has a secret.
@@ -160,17 +200,37 @@ impl Keyring {
                 "the names of the collections are {excess} bytes too long"
             )));
         }
-        for peer in &mut peers {
-            peer.keys.extend(self.secrets().rev().map(|secret| secret.endpoint_of(&peer.name)));
-            peer.keys.truncate(PEER_KEYS_COUNT_MAX);
-        }
-        // The relays keep the key of the oldest secret for as long as they have it.
-        let relays = self.trusted.iter().map(|keys| keys.relays[0]).collect();
-        let invitation =
-            Invitation { key, formation: PublicKeys { relays, ..secret.public_keys() }, record, peers };
+        peers.iter_mut().for_each(|peer| self.add_keys(peer));
+        let invitation = Invitation { key, formation: self.formation_of(secret), record, peers };
         match invitation.encode().len().saturating_sub(limits::INVITATION_BYTES_MAX) {
             0 => Ok(invitation),
             excess => Err(SignError::Peers(format!("they make the invitation {excess} bytes too long"))),
+        }
+    }
+
+    fn add_keys(&self, peer: &mut FirstPeer) {
+        peer.keys.extend(self.secrets().rev().map(|secret| secret.endpoint_of(&peer.name)));
+        peer.keys.truncate(PEER_KEYS_COUNT_MAX);
+    }
+
+    /// Returns the hubs of a group with the keys that they can have.
+    pub(super) fn peers_at(&self, hubs: &[HubAddress]) -> Vec<FirstPeer> {
+        let first = |hub: &HubAddress| FirstPeer {
+            name: hub.name.clone(),
+            address: hub.address.clone(),
+            keys: Vec::new(),
+        };
+        let mut peers = Vec::from_iter(hubs.iter().map(first));
+        peers.iter_mut().for_each(|peer| self.add_keys(peer));
+        peers
+    }
+
+    /// Returns what an invitation tells about one of the secrets.
+    pub(super) fn formation_of(&self, secret: &RootSecret) -> PublicKeys {
+        // The relays keep the key of the oldest secret for as long as they have it.
+        PublicKeys {
+            relays: self.trusted.iter().map(|keys| keys.relays[0]).collect(),
+            ..secret.public_keys()
         }
     }
 

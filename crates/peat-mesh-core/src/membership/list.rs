@@ -1,11 +1,22 @@
 //! The member list: a set of records that only grows. A revocation replaces the invitation of its key, in any order of arrival.
 
+mod answering;
+mod edits;
+mod endorsing;
+mod groups;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, OnceLock};
 
+use bytes::Bytes;
 use ed25519_dalek::VerifyingKey;
 
-use super::{Capabilities, Keyring, MemberKind, MemberRecord, SecretId};
+pub(crate) use self::answering::{Asker, Enrolling};
+pub use self::endorsing::RecordSource;
+pub use self::groups::GroupRule;
+pub(super) use self::groups::standing;
+use super::group_record::{GROUP, RecordSubject};
+use super::{Capabilities, GroupRecord, Keyring, ListRecord, MemberKind, MemberRecord, SecretId};
 use crate::document::BlindWriter;
 use crate::id::{DocId, EndpointId, NodeName};
 use crate::limits;
@@ -13,14 +24,18 @@ use crate::limits;
 /// The hash of some records.
 pub type ListHash = [u8; 16];
 
-/// The invitations and revocations that the trusted secrets have signed, as far as this node knows them.
+/// The invitations, revocations and groups that the trusted secrets have signed, as far as this node knows them.
 #[derive(Debug, Clone)]
 pub struct MemberList {
     keyring: Arc<Keyring>,
     records: BTreeMap<(EndpointId, SecretId), Arc<MemberRecord>>,
     keys: BTreeMap<NodeName, BTreeSet<EndpointId>>,
     revoked: BTreeSet<EndpointId>,
-    /// For peers that do not know leaves, and for the others.
+    groups: BTreeMap<(RecordSubject, SecretId), Arc<GroupRecord>>,
+    /// From the data folder of this node. They admit nobody, and only tell which write rights a leaf has had.
+    retired_invitations: BTreeMap<EndpointId, Arc<MemberRecord>>,
+    omitted: Option<GroupRule>,
+    /// For protocols without and with capabilities.
     hashes: [OnceLock<Vec<(SecretId, ListHash)>>; 2],
 }
 
@@ -28,8 +43,18 @@ impl MemberList {
     /// Returns a list with the records in the lines of a keyring.
     #[must_use]
     pub fn new(keyring: &Arc<Keyring>) -> Self {
-        let (records, keys, revoked, hashes) = Default::default();
-        let mut list = Self { keyring: Arc::clone(keyring), records, keys, revoked, hashes };
+        let (records, keys, revoked, groups, retired_invitations, omitted, hashes) = Default::default();
+        let keyring = Arc::clone(keyring);
+        let mut list = Self {
+            keyring: Arc::clone(&keyring),
+            records,
+            keys,
+            revoked,
+            groups,
+            retired_invitations,
+            omitted,
+            hashes,
+        };
         let invited = keyring.invitations().map(|(invitation, _)| invitation.record());
         invited.chain(&keyring.revoked).for_each(|record| _ = list.add(record));
         list
@@ -62,10 +87,42 @@ impl MemberList {
         self.keys.entry(record.name().clone()).or_default().insert(record.key());
         self.records.insert((record.key(), record.signer()), Arc::new(record.clone()));
         self.hashes = Default::default();
+        self.show_rights_of_group(record.key());
         true
     }
 
-    /// Returns all records, ordered by key.
+    /// Works like [`MemberList::lacks`] for any kind of record.
+    #[must_use]
+    pub fn lacks_any(&self, record: &ListRecord) -> bool {
+        match record {
+            ListRecord::Member(record) => self.lacks(record),
+            ListRecord::Group(record) => self.lacks_group_record(record),
+        }
+    }
+
+    /// Returns whether a trusted secret has signed a record.
+    #[must_use]
+    pub fn trusts(&self, record: &ListRecord) -> bool {
+        match record {
+            ListRecord::Member(record) => self.keyring.trusts(record),
+            ListRecord::Group(record) => self.trusts_group_record(record),
+        }
+    }
+
+    /// Works like [`MemberList::add`] for any kind of record.
+    pub fn add_any(&mut self, record: &ListRecord) -> bool {
+        match record {
+            ListRecord::Member(record) => self.add(record),
+            ListRecord::Group(record) => self.add_group_record(record),
+        }
+    }
+
+    /// Returns the records about groups that an earlier list lacks.
+    pub fn group_records_since<'a>(&'a self, earlier: &'a Self) -> impl Iterator<Item = &'a GroupRecord> {
+        self.group_records().filter(|record| earlier.lacks_group_record(record))
+    }
+
+    /// Returns all invitations and revocations, ordered by key. That of a leaf in a group shows the rights of its next invitation.
     pub fn records(&self) -> impl Iterator<Item = &MemberRecord> {
         self.records.values().map(|record| &**record)
     }
@@ -140,15 +197,23 @@ impl MemberList {
         self.hashes_for(Capabilities::ALL)
     }
 
-    /// Returns the hashes of the records that a peer can read.
+    /// Returns the hashes for a greeting. A node sends them before it knows the capabilities of its peer, and both ends must compare the
+    /// same ones. So they depend only on whether the protocol has capabilities.
     pub(crate) fn hashes_for(&self, peer: Capabilities) -> &[(SecretId, ListHash)] {
-        let of = |secret| (secret, hash(self.records_for(peer).filter(|record| record.signer() == secret)));
-        let hashes = &self.hashes[usize::from(peer.has(Capabilities::LEAVES))];
-        hashes.get_or_init(|| self.keyring.trusted().iter().map(|keys| of(keys.id())).collect())
+        let has_any = peer.has(Capabilities::LEAVES);
+        let peer = if has_any { Capabilities::ALL } else { Capabilities::NONE };
+        let of = |secret| {
+            let records = self.records_for(peer).filter(|(signer, _)| *signer == secret);
+            (secret, hash(records.map(|(_, bytes)| &bytes[..])))
+        };
+        self.hashes[usize::from(has_any)]
+            .get_or_init(|| self.keyring.trusted().iter().map(|keys| of(keys.id())).collect())
     }
 
-    fn records_for(&self, peer: Capabilities) -> impl Iterator<Item = &MemberRecord> {
-        self.records().filter(move |record| peer.has(record.rights().needs()))
+    fn records_for(&self, peer: Capabilities) -> impl Iterator<Item = (SecretId, &Bytes)> {
+        let members = self.records().filter(move |record| peer.has(record.rights().needs()));
+        let groups = peer.has(Capabilities::GROUPS).then(|| self.group_records()).into_iter().flatten();
+        members.map(|it| (it.signer(), it.bytes())).chain(groups.map(|it| (it.signer(), it.bytes())))
     }
 
     /// Splits the records of some secrets by their keys. Returns the parts that have records, each with its number and hash.
@@ -156,21 +221,21 @@ impl MemberList {
         &self,
         secrets: &[SecretId],
         peer: Capabilities,
-    ) -> Vec<((u8, ListHash), Vec<&MemberRecord>)> {
-        let mut parts: BTreeMap<u8, Vec<&MemberRecord>> = BTreeMap::new();
-        for record in self.records_for(peer).filter(|record| secrets.contains(&record.signer())) {
-            parts.entry(record.key().0[0] % limits::MEMBER_PARTS_COUNT).or_default().push(record);
+    ) -> Vec<((u8, ListHash), Vec<&Bytes>)> {
+        let mut parts: BTreeMap<u8, Vec<&Bytes>> = BTreeMap::new();
+        for (_, bytes) in self.records_for(peer).filter(|(signer, _)| secrets.contains(signer)) {
+            // The key follows the kind. Groups come first, because their places allow nothing without them.
+            let number = if bytes[0] == GROUP { 0 } else { bytes[1] % limits::MEMBER_PARTS_COUNT };
+            parts.entry(number).or_default().push(bytes);
         }
-        parts
-            .into_iter()
-            .map(|(number, records)| ((number, hash(records.iter().copied())), records))
-            .collect()
+        let hashed = |records: &[&Bytes]| hash(records.iter().map(|bytes| &bytes[..]));
+        parts.into_iter().map(|(number, records)| ((number, hashed(&records)), records)).collect()
     }
 }
 
-fn hash<'a>(records: impl Iterator<Item = &'a MemberRecord>) -> ListHash {
+fn hash<'a>(parts: impl Iterator<Item = &'a [u8]>) -> ListHash {
     let (mut hasher, mut hash) = (blake3::Hasher::new(), ListHash::default());
-    records.for_each(|record| _ = hasher.update(record.bytes()));
+    parts.for_each(|bytes| _ = hasher.update(bytes));
     hasher.finalize_xof().fill(&mut hash);
     hash
 }

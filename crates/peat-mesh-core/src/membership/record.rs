@@ -14,7 +14,7 @@ use std::fmt;
 
 use bytes::Bytes;
 use data_encoding::BASE64URL_NOPAD;
-use ed25519_dalek::{Signature, Signer as _};
+use ed25519_dalek::{Signature, Signer as _, SigningKey, VerifyingKey};
 
 use super::fields::{UnreadFields, put_sized};
 use super::{MemberRights, PublicKeys, RootSecret, SecretId};
@@ -67,7 +67,16 @@ impl MemberRecord {
         name: &NodeName,
         rights: MemberRights,
     ) -> Self {
-        let authority = secret.authority();
+        Self::sign_as(&secret.authority(), kind, key, name, rights)
+    }
+
+    pub(super) fn sign_as(
+        authority: &SigningKey,
+        kind: MemberKind,
+        key: EndpointId,
+        name: &NodeName,
+        rights: MemberRights,
+    ) -> Self {
         let signer = SecretId::of(&authority.verifying_key());
         let mut bytes = [&[kind as u8][..], &key.0, &signer.0].concat();
         let read = [if rights.is_leaf() { LEAF } else { "" }, &rights.read()].concat();
@@ -76,6 +85,19 @@ impl MemberRecord {
         }
         bytes.extend(authority.sign(&[CONTEXT, &bytes].concat()).to_bytes());
         Self { kind, key, signer, name: name.clone(), rights, bytes: bytes.into() }
+    }
+
+    /// Returns whether the record of a leaf can have these rights.
+    pub(super) fn fits(name: &NodeName, rights: &MemberRights) -> bool {
+        const FIXED_BYTES: usize = 1 + 32 + 8 + 3 * 2 + LEAF.len() + Signature::BYTE_SIZE;
+        let (read, write) = (rights.read(), rights.write());
+        FIXED_BYTES + name.as_str().len() + read.len() + write.len() <= limits::MEMBER_RECORD_BYTES_MAX
+            && MemberRights::new(&read, &write).is_ok()
+    }
+
+    /// Returns the record with other rights than its bytes have. For the member list, in which the group of a leaf decides.
+    pub(super) fn shown_with(&self, rights: MemberRights) -> Self {
+        Self { rights, ..self.clone() }
     }
 
     /// Reads a record without checking its signature. Returns `None` for other bytes.
@@ -107,12 +129,13 @@ impl MemberRecord {
     }
 
     pub(super) fn is_signed_by(&self, keys: &PublicKeys) -> bool {
+        self.is_signed_with(&keys.authority)
+    }
+
+    pub(super) fn is_signed_with(&self, authority: &VerifyingKey) -> bool {
         let Some((signed, signature)) = self.bytes.split_last_chunk() else { return false };
-        self.signer == keys.id()
-            && keys
-                .authority
-                .verify_strict(&[CONTEXT, signed].concat(), &Signature::from_bytes(signature))
-                .is_ok()
+        self.signer == SecretId::of(authority)
+            && authority.verify_strict(&[CONTEXT, signed].concat(), &Signature::from_bytes(signature)).is_ok()
     }
 
     /// Returns what the record states.

@@ -22,13 +22,18 @@ impl MemberRights {
         Self { read: Collections::none(), write: Collections::none(), is_leaf: false }
     }
 
+    pub(super) fn of_leaf(read: Collections, write: Collections) -> Self {
+        Self { read, write, is_leaf: true }
+    }
+
     /// Parses two lists. Each is `*`, or has any number of `collection` and `collection/prefix` with commas between them. A prefix
     /// makes the device a [leaf](MemberRights::leaf).
     ///
     /// # Errors
     /// When a name is not that of a collection or a prefix.
     pub fn new(read: &str, write: &str) -> Result<Self, SignError> {
-        let (read, write) = (parse(read)?, parse(write)?);
+        let (read, write) =
+            (parse(read).map_err(SignError::Rights)?, parse(write).map_err(SignError::Rights)?);
         let rights = Self { read, write, is_leaf: false };
         Ok(Self { is_leaf: rights.has_prefixes(), ..rights })
     }
@@ -46,7 +51,7 @@ impl MemberRights {
         }
         check_prefix(device.as_str())
             .map_err(|error| SignError::Rights(format!("no id can begin with the name {device}: {error}")))?;
-        let own = parse(&partitions.join(","))?;
+        let own = parse(&partitions.join(",")).map_err(SignError::Rights)?;
         Ok(Self { read: self.read.or(&own), write: self.write.or(&own), is_leaf: true })
     }
 
@@ -185,10 +190,10 @@ impl MemberRights {
     }
 }
 
-fn parse(text: &str) -> Result<Collections, SignError> {
+pub(super) fn parse(text: &str) -> Result<Collections, String> {
     let names: Vec<&str> = text.split(',').map(str::trim).collect();
     if let Some(name) = names.iter().find(|name| name.starts_with('_')) {
-        return Err(SignError::Rights(format!("{name:?} has settings, which every node receives")));
+        return Err(format!("{name:?} has settings, which every node receives"));
     }
-    Collections::parse_with_partitions(&names.join(",")).map_err(SignError::Rights)
+    Collections::parse_with_partitions(&names.join(","))
 }

@@ -11,8 +11,11 @@ use zeroize::Zeroizing;
 
 use super::invitation::PREFIX;
 use super::keyring::KeyLine;
-use super::{Invitation, Keyring, MemberRecord, RootSecret};
-use crate::limits::{INVITATION_BYTES_MAX, SECRET_BYTES_MAX, SECRET_BYTES_MIN, SECRETS_COUNT_MAX};
+use super::{
+    EnrollmentLine, Invitation, Keyring, MemberRecord, RootSecret, Succession, derived_name, enrollment,
+    succession,
+};
+use crate::limits::{SECRET_BYTES_MAX, SECRET_BYTES_MIN, SECRETS_COUNT_MAX};
 
 const PREVIOUS: &str = "previous:";
 const REVOKED: &str = "revoked:";
@@ -22,7 +25,7 @@ const WRAP_CHARS_MIN: usize = 16;
 /// Length of a generated secret, in characters.
 const GENERATED_CHARS: usize = 44;
 /// No further word is added to an entry of this length, in characters.
-const ENTRY_CHARS_MAX: usize = 2 * INVITATION_BYTES_MAX;
+const ENTRY_CHARS_MAX: usize = 2 * enrollment::LINE_BYTES_MAX;
 
 /// Why a text is not a valid secret.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
@@ -52,6 +55,15 @@ pub enum SecretError {
     /// A revocation is not valid.
     #[error("a line that begins with {REVOKED} is incomplete or was changed")]
     Revocation,
+    /// An enrollment line is not valid, or is not the only line with a key.
+    #[error(
+        "the enrollment line is incomplete, was changed, or is not alone; copy only the whole line that begins with {}",
+        enrollment::PREFIX
+    )]
+    Enrollment,
+    /// The line of a retired secret is not valid.
+    #[error("a line that begins with {} is incomplete or was changed", succession::PREFIX)]
+    Retired,
     /// More text precedes or follows a secret.
     #[error(
         "more text precedes or follows the secret; write it alone on one line; the line of an older secret must begin with {PREVIOUS}"
@@ -69,6 +81,7 @@ impl Keyring {
     /// When an entry is not valid. The error has nothing of the text.
     pub fn parse(text: &str) -> Result<Self, SecretError> {
         let (mut lines, mut older, mut revoked) = (Vec::<KeyLine>::new(), Vec::new(), Vec::new());
+        let (mut successions, mut enrolling) = (Vec::new(), None);
         let mut words = words(text).peekable();
         while let Some(word) = words.next() {
             let (word, is_older) = match word.strip_prefix(PREVIOUS) {
@@ -83,6 +96,18 @@ impl Keyring {
             let line = if word.starts_with(REVOKED) {
                 revoked.push(complete(word, &mut words, MemberRecord::parse).ok_or(SecretError::Revocation)?);
                 continue;
+            } else if let Some(start) = word.strip_prefix(succession::PREFIX) {
+                successions.push(complete(start, &mut words, Succession::parse).ok_or(SecretError::Retired)?);
+                continue;
+            } else if let Some(start) = word.strip_prefix(enrollment::PREFIX) {
+                let line =
+                    complete(start, &mut words, EnrollmentLine::parse).ok_or(SecretError::Enrollment)?;
+                let name = derived_name(line.enrollment.key);
+                let grant = line.grant(line.enrollment.key, &name, line.group.rights(&name));
+                let (root, invitation) =
+                    (RootSecret::new(line.key.as_bytes()), grant.with_key(line.key.clone()));
+                enrolling = Some(Box::new(line));
+                KeyLine { root, invitation: Some(invitation) }
             } else if let Some(start) = word.strip_prefix(PREFIX) {
                 let invitation =
                     complete(start, &mut words, Invitation::parse).ok_or(SecretError::Invitation)?;
@@ -95,7 +120,11 @@ impl Keyring {
             if is_older { older.push(line) } else { lines.push(line) }
         }
         lines.append(&mut older);
-        let keyring = Self::new(lines, revoked);
+        if enrolling.is_some() && lines.len() > 1 {
+            return Err(SecretError::Enrollment);
+        }
+        let mut keyring = Self::new(lines, revoked);
+        (keyring.successions, keyring.enrollment) = (successions, enrolling);
         // The revocations of a secret that was removed can stay in the file.
         let is_forged = |record: &MemberRecord| {
             keyring.trusted().iter().any(|keys| keys.id() == record.signer() && !record.is_signed_by(keys))
@@ -116,10 +145,14 @@ impl Keyring {
             if !pieces.is_empty() {
                 pieces.push(format!("\n{PREVIOUS}"));
             }
-            let invitation = line.invitation.as_ref().map(|own| own.to_text().to_string());
+            let enrolling = self.enrollment.as_ref().map(|line| line.to_text());
+            let invitation = enrolling
+                .or_else(|| line.invitation.as_ref().map(Invitation::to_text))
+                .map(|it| it.to_string());
             pieces.push(invitation.unwrap_or_else(|| BASE64.encode(&line.root.0)));
         }
         pieces.extend(self.revoked.iter().map(|record| format!("\n{record}")));
+        pieces.extend(self.successions.iter().map(|succession| format!("\n{succession}")));
         Zeroizing::new(pieces.concat())
     }
 }

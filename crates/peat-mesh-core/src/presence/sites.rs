@@ -20,7 +20,7 @@ pub(crate) struct SiteMap {
     pub(crate) members_count: usize,
     /// Number of nodes that dial a missing site before this node does.
     pub(crate) rank: usize,
-    /// Whether a reachable node has protocol 4.
+    /// Whether a reachable node has version 0.1.
     pub(crate) has_old_nodes: bool,
 }
 
@@ -160,7 +160,7 @@ impl SiteMap {
         self.nodes.get(&node).is_some_and(|location| location.gets_rows)
     }
 
-    /// Returns whether a node is known to have protocol 4.
+    /// Returns whether a node is known to have version 0.1.
     pub(crate) fn is_old(&self, node: EndpointId) -> bool {
         self.nodes.get(&node).is_some_and(|location| location.is_old)
     }

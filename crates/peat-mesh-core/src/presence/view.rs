@@ -79,7 +79,7 @@ pub struct NodeView {
     pub version: Label,
     /// What the node says that it can do, in words that follow its version. Empty for older programs.
     pub features: Vec<String>,
-    /// Whether the node has protocol 4, and so neither accepts invitations nor passes on the member list.
+    /// Whether the node has version 0.1, and so neither accepts invitations nor passes on the member list.
     pub is_old: bool,
     /// Whether this is the node that created the topology.
     pub is_self: bool,

@@ -21,6 +21,8 @@ pub(crate) enum Datum<'a> {
     Duration(i64),
     List(&'a [Value]),
     Object(&'a Map<String, Value>),
+    /// A list that `filter` or `map` has computed, by its number. Only its evaluation has the elements.
+    Computed(usize),
 }
 
 impl<'a> Datum<'a> {
@@ -43,6 +45,15 @@ impl<'a> Datum<'a> {
             ("$text" | "$bytes", Value::String(text)) => Some(Self::Text(text)),
             ("$timestamp", Value::String(text)) => parse_moment(text).map(Self::Time),
             _ => None,
+        }
+    }
+
+    /// Returns the result of `timestamp(…)`: the time that a text spells, or the time itself.
+    pub(super) fn to_time(self) -> Self {
+        match self {
+            Self::Text(text) => parse_moment(text).map_or(Self::Missing, Self::Time),
+            Self::Time(_) => self,
+            _ => Self::Missing,
         }
     }
 

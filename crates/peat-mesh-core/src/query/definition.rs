@@ -3,7 +3,8 @@
 //! A definition is a document of the collection [`DEFINITIONS`], with the id `collection:name`. So all nodes have it, and each
 //! node builds the index from its own documents. The definition is one text, so two concurrent ones never mix.
 //!
-//! - `{"fields":["doc.country","doc.elevation_ft"]}`: for comparisons of these fields, the first ones by equality.
+//! - `{"fields":["doc.country","doc.elevation_ft"]}`: for comparisons of these fields, the first ones by equality. A field
+//!   can be `timestamp(doc.at)`. Nodes before version 0.5 cannot read such a definition, and skip it.
 //! - `{"geo":"doc.position"}`: for `distance` and `within`.
 //! - `{"text":["doc.name","doc.city"]}`: for `search`.
 
@@ -13,7 +14,7 @@ use serde_json::{Map, Value, json};
 
 use super::datum::Datum;
 use super::geo::Point;
-use super::{FieldPath, key, parse_path, words};
+use super::{FieldPath, key, parse_key, parse_path, words};
 use crate::document::parse_object;
 use crate::id::{DocId, NameError};
 use crate::index::{Index, IndexedDocument, Indexes, Keys};
@@ -21,14 +22,17 @@ use crate::limits::{
     COLLECTION_BYTES_MAX, INDEX_FIELDS_COUNT_MAX, INDEX_KEYS_COUNT_MAX, INDEX_TEXT_BYTES_MAX,
     INDEXES_COUNT_MAX,
 };
+use crate::settings::SettingKind;
 use crate::store::{Store, StoreError, StoredDocument};
 
 /// The collection with the definitions.
-pub const DEFINITIONS: &str = "_indexes";
+pub const DEFINITIONS: &str = SettingKind::Index.collection();
 /// The member of such a document that has the definition as text.
 const MEMBER: &str = "definition";
 /// Most keys that one document has because several of its fields are lists.
 const COMBINATIONS_COUNT_MAX: usize = 64;
+/// Changes whenever a document has other words, so that stored text indexes are built again, also by an older version.
+const TEXT_VERSION: u32 = 2;
 
 /// The definition of an index.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -81,9 +85,10 @@ impl Definition {
         let Some((kind, value)) = members.and_then(|members| members.iter().next()) else {
             return Err(invalid("expected an object with one member"));
         };
+        let parse = if kind == "fields" { parse_key } else { parse_path };
         let path = |value: &Value| {
             let text = value.as_str().ok_or_else(|| invalid("expected fields as texts"))?;
-            parse_path(text).map_err(|error| DefinitionError::Invalid { reason: error.to_string() })
+            parse(text).map_err(|error| DefinitionError::Invalid { reason: error.to_string() })
         };
         let paths = |value: &Value| {
             let fields =
@@ -109,7 +114,7 @@ impl Definition {
         let digest = blake3::hash(definition.to_json().to_string().as_bytes());
         definition.version = u32::from_le_bytes(digest.as_bytes()[..4].try_into().unwrap_or_default());
         if matches!(definition.kind, IndexKind::Text(_)) {
-            definition.version ^= words::FOLDING_VERSION;
+            definition.version ^= TEXT_VERSION;
         }
         Ok(definition)
     }
@@ -251,12 +256,16 @@ impl Index for Definition {
                 }
             }
             IndexKind::Text(paths) => {
-                let texts = paths.iter().filter_map(|path| match path.find(value) {
-                    Datum::Text(text) => Some(text),
-                    _ => None,
-                });
+                let mut texts = Vec::new();
+                for path in paths {
+                    path.for_each(value, &mut |found, _| {
+                        if let Datum::Text(text) = found {
+                            texts.push(text);
+                        }
+                    });
+                }
                 let mut all = BTreeSet::new();
-                for word in texts.flat_map(words::words) {
+                for word in texts.into_iter().flat_map(words::words) {
                     all.insert(word);
                     if all.len() == INDEX_KEYS_COUNT_MAX {
                         return keys.add(&[key::ANY]);

@@ -4,7 +4,6 @@ use std::borrow::Cow;
 
 use serde_json::Value;
 
-use super::datum::Datum;
 use super::limit::Limit;
 use super::words::Search;
 
@@ -14,19 +13,21 @@ const ENCODED: [&str; 2] = ["$blob", "$bytes"];
 /// Returns whether the id, the texts and the integers of a document together have all words.
 pub(super) fn has_words(search: &Search, id: &str, document: &Value, limit: &Limit<'_>) -> bool {
     let mut texts = vec![Cow::Borrowed(id)];
-    add_texts(document, &mut texts);
-    limit.spend_on(Datum::read(document)) && search.matches(texts.iter().map(|text| &**text), limit)
+    let values_count = add_texts(document, &mut texts);
+    limit.spend(values_count) && search.matches(texts.iter().map(|text| &**text), limit)
 }
 
-fn add_texts<'a>(value: &'a Value, texts: &mut Vec<Cow<'a, str>>) {
+/// Returns the number of values that it has read.
+fn add_texts<'a>(value: &'a Value, texts: &mut Vec<Cow<'a, str>>) -> usize {
     match value {
         Value::String(text) => texts.push(Cow::Borrowed(text)),
         Value::Number(number) if !number.is_f64() => texts.push(Cow::Owned(number.to_string())),
-        Value::Array(items) => items.iter().for_each(|item| add_texts(item, texts)),
+        Value::Array(items) => return 1 + items.iter().map(|item| add_texts(item, texts)).sum::<usize>(),
         Value::Object(members) => {
             let readable = members.iter().filter(|(name, _)| !ENCODED.contains(&name.as_str()));
-            readable.for_each(|(_, member)| add_texts(member, texts));
+            return 1 + readable.map(|(_, member)| add_texts(member, texts)).sum::<usize>();
         }
         _ => {}
     }
+    1
 }

@@ -1,16 +1,17 @@
-//! The tree of an expression, and its result for a document.
+//! The tree of an expression.
 
 use std::cmp::Ordering;
 
 use serde_json::Value;
 
 use super::datum::{Datum, Number};
-use super::everywhere::has_words;
+use super::evaluation::Evaluation;
 use super::geo::{Area, Point};
 use super::limit::Limit;
+use super::macros::{Macro, MacroKind};
 use super::path::{FieldPath, Needs};
+use super::pattern::Pattern;
 use super::words::Search;
-use crate::document::parse_moment;
 
 /// What an expression is for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -31,6 +32,12 @@ pub(super) enum Expression {
     /// The text of the id before its first colon.
     Prefix,
     Path(FieldPath),
+    /// The present element of a macro: the number of macros between that one and this place, and its name.
+    Variable(usize, Box<str>),
+    /// A part of a value that is no field of the document, as in `line.part`.
+    Field(Box<Self>, FieldPath),
+    /// A member or an element whose key or position is computed, as in `doc.stock[part]`.
+    Element(Box<Self>, Box<Self>),
     Not(Box<Self>),
     All(Vec<Self>),
     Any(Vec<Self>),
@@ -38,11 +45,15 @@ pub(super) enum Expression {
     /// Whether a list has an element, or an object has a key.
     In(Box<Self>, Box<Self>),
     Has(FieldPath),
+    /// `has` for a [`Self::Field`] or an [`Self::Element`].
+    IsPresent(Box<Self>),
     If(Box<[Self; 3]>),
     Calculate(Box<Self>, Operator, Box<Self>),
     Size(Box<Self>),
     Text(Box<Self>, TextTest, Box<Self>),
-    /// Converts a text to a time.
+    Matches(Box<Self>, Pattern),
+    Macro(Box<Macro>),
+    /// Converts a text to a time. For a field of the document, a step of its path does that.
     Time(Box<Self>),
     /// The distance to a point, in meters.
     Distance(Box<Self>, Point),
@@ -56,7 +67,13 @@ pub(super) enum Expression {
 pub(super) enum Constant {
     Value(Value),
     /// The input of a user, such as `10115`: the value that it spells, and its text. It equals both.
+    /// If the value is a time, the text also has an order.
     Input(Value, Box<str>),
+    /// A list or an object with [instants](super::instant) in it. As a whole, it has their texts.
+    Instants {
+        passed: Box<Value>,
+        texts: Value,
+    },
     /// A value that the caller of a rule does not have.
     Missing,
     Time(i64),
@@ -66,7 +83,9 @@ pub(super) enum Constant {
 impl Constant {
     pub(super) fn datum(&self) -> Datum<'_> {
         match self {
-            Self::Value(value) | Self::Input(value, _) => Datum::read(value),
+            Self::Value(value) | Self::Input(value, _) | Self::Instants { texts: value, .. } => {
+                Datum::read(value)
+            }
             Self::Missing => Datum::Missing,
             Self::Time(ms) => Datum::Time(*ms),
             Self::Duration(ms) => Datum::Duration(*ms),
@@ -96,16 +115,15 @@ impl Comparison {
         }
     }
 
-    fn holds(self, one: Datum<'_>, other: Datum<'_>) -> bool {
+    /// Returns whether the comparison holds for two values in this order.
+    pub(super) fn admits(self, order: Ordering) -> bool {
         match self {
-            Self::Equal => one.equals(other) == Some(true),
-            Self::Unequal => one.equals(other) == Some(false),
-            _ => one.compare(other).is_some_and(|order| match self {
-                Self::Less => order == Ordering::Less,
-                Self::LessOrEqual => order != Ordering::Greater,
-                Self::Greater => order == Ordering::Greater,
-                _ => order != Ordering::Less,
-            }),
+            Self::Equal => order.is_eq(),
+            Self::Unequal => order.is_ne(),
+            Self::Less => order.is_lt(),
+            Self::LessOrEqual => order.is_le(),
+            Self::Greater => order.is_gt(),
+            Self::GreaterOrEqual => order.is_ge(),
         }
     }
 }
@@ -139,6 +157,15 @@ impl Expression {
         }
     }
 
+    /// Returns the text of an [instant](super::instant); `None` for other expressions. The text of a number has no order,
+    /// because 9 would be greater than 10.
+    pub(super) fn ordered_text(&self) -> Option<Datum<'_>> {
+        match self {
+            Self::Constant(Constant::Input(Value::Object(_), text)) => Some(Datum::Text(text)),
+            _ => None,
+        }
+    }
+
     /// Returns the expression for a place at which only a text has a meaning.
     pub(super) fn into_text(self) -> Self {
         match self {
@@ -155,12 +182,21 @@ impl Expression {
         }
     }
 
+    /// Returns a value that no id decides, for expressions that are only examined and never evaluated.
+    pub(super) fn unknown() -> Self {
+        Self::Path(FieldPath(vec![super::path::PathStep::Key("".into())]))
+    }
+
     /// Returns whether the condition holds for an id, if the parts that read no content decide that.
     pub(super) fn known_for_id(&self, id: &str) -> Option<bool> {
+        self.known_within(id, &Limit::for_shortcut())
+    }
+
+    fn known_within(&self, id: &str, limit: &Limit<'_>) -> Option<bool> {
         let joined = |parts: &[Self], decisive: bool| {
             let mut result = Some(!decisive);
             for part in parts {
-                match part.known_for_id(id) {
+                match part.known_within(id, limit) {
                     Some(known) if known == decisive => return Some(decisive),
                     Some(_) => {}
                     None => result = None,
@@ -169,13 +205,14 @@ impl Expression {
             result
         };
         match self {
-            Self::Not(condition) => condition.known_for_id(id).map(|known| !known),
+            Self::Not(condition) => condition.known_within(id, limit).map(|known| !known),
             Self::All(parts) => joined(parts, false),
             Self::Any(parts) => joined(parts, true),
             _ => {
                 let mut needs = Needs::default();
                 self.add_needs(&mut needs);
-                needs.is_empty().then(|| self.result(id, &Value::Null, &Limit::new(&|| true)).is_true())
+                let holds = needs.is_empty().then(|| self.result(id, &Value::Null, limit).is_true());
+                holds.filter(|_| !limit.is_exhausted())
             }
         }
     }
@@ -221,98 +258,60 @@ impl Expression {
         }
     }
 
-    /// Computes the result for a document. Costs one step for each part of the expression, and reads each value at most once.
-    /// The result is wrong if `limit` is over.
+    /// Computes the result for a document. It is missing if `limit` has ended the evaluation.
     pub(super) fn result<'a>(&'a self, id: &'a str, document: &'a Value, limit: &Limit<'_>) -> Datum<'a> {
-        if !limit.spend(1) {
-            return Datum::Missing;
-        }
-        // Counts the work of the operation that uses the value.
-        let result = |expression: &'a Self| {
-            let value = expression.result(id, document, limit);
-            if limit.spend_on(value) { value } else { Datum::Missing }
-        };
+        Evaluation::new(id, document, limit).value(self)
+    }
+
+    /// Returns whether a test holds for all operands.
+    pub(super) fn all_parts(&self, test: &mut dyn FnMut(&Self) -> bool) -> bool {
         match self {
-            Self::Constant(constant) => constant.datum(),
-            Self::Id => Datum::Text(id),
-            Self::Prefix => Datum::Text(crate::id::prefix_of(id)),
-            Self::Path(path) => path.find(document),
-            Self::Not(condition) => Datum::Bool(!result(condition).is_true()),
-            Self::All(conditions) => {
-                Datum::Bool(conditions.iter().all(|condition| result(condition).is_true()))
-            }
-            Self::Any(conditions) => {
-                Datum::Bool(conditions.iter().any(|condition| result(condition).is_true()))
-            }
-            Self::Compare(one, comparison, other) => {
-                let is_order = !matches!(comparison, Comparison::Equal | Comparison::Unequal);
-                let (left, right) = match (result(one), result(other)) {
-                    // As a text, 9 would be greater than 10.
-                    values if is_order => values,
-                    (text @ Datum::Text(_), right) => (text, other.input_text().unwrap_or(right)),
-                    (left, text @ Datum::Text(_)) => (one.input_text().unwrap_or(left), text),
-                    values => values,
-                };
-                Datum::Bool(comparison.holds(left, right))
-            }
-            Self::In(element, whole) => {
-                let whole = result(whole);
-                let has = |element| contains(whole, element);
-                Datum::Bool(has(result(element)) || element.input_text().is_some_and(has))
-            }
-            Self::Has(path) => Datum::Bool(path.value(document).is_some()),
-            Self::If(parts) => {
-                let [condition, yes, no] = &**parts;
-                if result(condition).is_true() { result(yes) } else { result(no) }
-            }
-            Self::Calculate(one, operator, other) => calculate(result(one), *operator, result(other)),
-            Self::Size(value) => size(result(value)),
-            Self::Text(text, test, part) => match (result(text), result(part)) {
-                (Datum::Text(text), Datum::Text(part)) => Datum::Bool(match test {
-                    TextTest::StartsWith => text.starts_with(part),
-                    TextTest::EndsWith => text.ends_with(part),
-                    TextTest::Contains => text.contains(part),
-                }),
-                _ => Datum::Missing,
-            },
-            Self::Time(text) => match result(text) {
-                Datum::Text(text) => parse_moment(text).map_or(Datum::Missing, Datum::Time),
-                time @ Datum::Time(_) => time,
-                _ => Datum::Missing,
-            },
-            Self::Distance(position, from) => Point::read(result(position))
-                .and_then(|position| Number::float(position.distance_m(*from)))
-                .map_or(Datum::Missing, Datum::Number),
-            Self::Within(position, area) => {
-                Datum::Bool(Point::read(result(position)).is_some_and(|position| area.contains(position)))
-            }
-            Self::SearchEverywhere(search) => Datum::Bool(has_words(search, id, document, limit)),
-            Self::Search(texts, search) => {
-                let texts = texts.iter().filter_map(|text| match result(text) {
-                    Datum::Text(text) => Some(text),
-                    _ => None,
-                });
-                Datum::Bool(search.matches(texts, limit))
+            Self::Constant(_) | Self::Id | Self::Prefix | Self::Variable(..) => true,
+            Self::Path(_) | Self::Has(_) | Self::SearchEverywhere(_) => true,
+            Self::Not(part) | Self::Size(part) | Self::Time(part) | Self::IsPresent(part) => test(part),
+            Self::Distance(part, _)
+            | Self::Within(part, _)
+            | Self::Field(part, _)
+            | Self::Matches(part, _) => test(part),
+            Self::All(parts) | Self::Any(parts) | Self::Search(parts, _) => parts.iter().all(test),
+            Self::Compare(one, _, other)
+            | Self::In(one, other)
+            | Self::Element(one, other)
+            | Self::Calculate(one, _, other)
+            | Self::Text(one, _, other) => test(one) && test(other),
+            Self::If(parts) => parts.iter().all(test),
+            Self::Macro(call) => {
+                let has_passed = test(&call.range) && test(&call.condition);
+                if let MacroKind::Map(result) = &call.kind { has_passed && test(result) } else { has_passed }
             }
         }
+    }
+
+    /// Returns whether the expression reads neither the document nor its id.
+    pub(super) fn ignores_document(&self) -> bool {
+        !matches!(self, Self::Id | Self::Prefix | Self::Path(_) | Self::Has(_) | Self::SearchEverywhere(_))
+            && self.all_parts(&mut Self::ignores_document)
     }
 
     /// Adds the parts of a document that the expression reads.
     pub(super) fn add_needs(&self, needs: &mut Needs) {
         match self {
-            Self::Constant(_) | Self::Id | Self::Prefix => {}
             Self::SearchEverywhere(_) => needs.add(&FieldPath::default()),
             Self::Path(path) | Self::Has(path) => needs.add(path),
-            Self::Not(part) | Self::Size(part) | Self::Time(part) => part.add_needs(needs),
-            Self::Distance(part, _) | Self::Within(part, _) => part.add_needs(needs),
-            Self::All(parts) | Self::Any(parts) | Self::Search(parts, _) => {
-                parts.iter().for_each(|part| part.add_needs(needs));
+            Self::Search(fields, search) if search.looks_into_lists => {
+                for field in fields {
+                    match field {
+                        Self::Path(path) => needs.add_through_lists(path),
+                        other => other.add_needs(needs),
+                    }
+                }
             }
-            Self::Compare(one, _, other)
-            | Self::In(one, other)
-            | Self::Calculate(one, _, other)
-            | Self::Text(one, _, other) => [one, other].iter().for_each(|part| part.add_needs(needs)),
-            Self::If(parts) => parts.iter().for_each(|part| part.add_needs(needs)),
+            _ => {
+                self.all_parts(&mut |part| {
+                    part.add_needs(needs);
+                    true
+                });
+            }
         }
     }
 }
@@ -321,26 +320,6 @@ impl Expression {
 pub(super) fn is_known(one: &Expression, other: &Expression) -> bool {
     let is_missing = |value: &Expression| matches!(value, Expression::Constant(Constant::Missing));
     one.known().and(other.known()).is_some() || is_missing(one) || is_missing(other)
-}
-
-fn contains(whole: Datum<'_>, element: Datum<'_>) -> bool {
-    match (whole, element) {
-        (Datum::List(items), element) => {
-            items.iter().any(|item| Datum::read(item).equals(element) == Some(true))
-        }
-        (Datum::Object(members), Datum::Text(key)) => members.contains_key(key),
-        _ => false,
-    }
-}
-
-fn size(value: Datum<'_>) -> Datum<'static> {
-    let size = match value {
-        Datum::Text(text) => text.chars().count(),
-        Datum::List(items) => items.len(),
-        Datum::Object(members) => members.len(),
-        _ => return Datum::Missing,
-    };
-    Datum::Number(Number::Int(size as i128))
 }
 
 /// Returns [`Datum::Missing`] for wrong types, an overflow, or a division by zero.

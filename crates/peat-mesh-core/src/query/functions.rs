@@ -1,9 +1,11 @@
 //! The methods and functions of expressions.
 
+use super::Variables;
 use super::datum::Datum;
 use super::expression::{Constant, Expression, TextTest};
 use super::geo::{Area, Point};
 use super::parse::{ParsedExpression, Parser};
+use super::pattern::Pattern;
 use super::words::Search;
 use crate::document::parse_moment;
 
@@ -19,26 +21,42 @@ impl Parser<'_> {
                 self.expect(")")?;
                 return Ok(Expression::Size(value.into_text().into()));
             }
-            "all" | "exists" | "exists_one" | "filter" | "map" => {
-                return Err(
-                    self.error(at, format!("{name} is not available; find an element with 'x' in doc.tags"))
-                );
-            }
+            "all" | "exists" | "exists_one" | "filter" | "map" => return self.macro_call(value, name),
             "matches" => {
-                return Err(
-                    self.error(at, "matches is not available; use contains, startsWith, endsWith or search")
-                );
+                let pattern = self.condition()?;
+                self.expect(")")?;
+                return self.matches(value, &pattern, at);
             }
             _ => {
                 return Err(self.error(
                     at,
-                    format!("unknown method {name}; there are startsWith, endsWith, contains and size"),
+                    format!(
+                        "unknown method {name}; there are startsWith, endsWith, contains, matches, size, exists, all, \
+                         exists_one, filter and map"
+                    ),
                 ));
             }
         };
         let part = self.condition()?;
         self.expect(")")?;
         Ok(Expression::Text(value.into_text().into(), test, part.into_text().into()))
+    }
+
+    fn matches(&mut self, value: Expression, pattern: &Expression, at: usize) -> ParsedExpression {
+        self.needs_version_0_5 = true;
+        let pattern = match text(pattern) {
+            Some(text) => Pattern::new(text, &mut self.patterns).map_err(|reason| self.error(at, reason))?,
+            // The caller of the rule lacks the value.
+            None if self.is_rule() && *pattern == Expression::Constant(Constant::Missing) => {
+                return Ok(pattern.clone());
+            }
+            None => {
+                return Err(
+                    self.error(at, r"expected a text or a passed value, as in doc.code.matches(r'^A\d+$')")
+                );
+            }
+        };
+        Ok(self.folded(Expression::Matches(value.into_text().into(), pattern)))
     }
 
     pub(super) fn call(&mut self, name: &str, at: usize) -> ParsedExpression {
@@ -52,9 +70,18 @@ impl Parser<'_> {
                 break;
             }
         }
+        if let ("matches", [value, pattern]) = (name, arguments.as_slice()) {
+            return self.matches(value.clone(), pattern, at);
+        }
         let wrong = |usage: &str| Err(self.error(at, format!("expected {usage}")));
+        let search = |words: &Expression| Search::new(text(words)?, !self.is_rule());
         match (name, arguments.as_mut_slice()) {
-            ("has", [Expression::Path(path)]) if !path.0.is_empty() => Ok(Expression::Has(std::mem::take(path))),
+            ("has", [Expression::Path(path)]) if !path.0.is_empty() && !path.is_time() => {
+                Ok(Expression::Has(std::mem::take(path)))
+            }
+            ("has", [Expression::Field(..) | Expression::Element(..)]) => {
+                Ok(Expression::IsPresent(arguments.remove(0).into()))
+            }
             // Whether the caller of a rule has this value.
             ("has", [Expression::Constant(value)]) if self.is_rule() => {
                 Ok(Expression::constant(!matches!(value, Constant::Missing)))
@@ -62,6 +89,8 @@ impl Parser<'_> {
             ("has", _) => wrong("a field, as in has(doc.name)"),
             ("size", [_]) => Ok(Expression::Size(arguments.remove(0).into_text().into())),
             ("size", _) => wrong("one value, as in size(doc.tags)"),
+            ("matches", _) => wrong("a text and a pattern, as in matches(doc.code, '^A')"),
+            ("now", []) if self.scope.now_ms == Variables::ANY_TIME_MS => Ok(Expression::Time(Expression::unknown().into())),
             ("now", []) => Ok(Expression::Constant(Constant::Time(self.scope.now_ms))),
             ("now", _) => wrong("no value, as in now()"),
             ("duration", [value]) => match text(value).and_then(duration_ms) {
@@ -73,6 +102,7 @@ impl Parser<'_> {
                 Some(ms) => Ok(Expression::Constant(Constant::Time(ms))),
                 None => wrong("an RFC 3339 time with its zone, as in timestamp('2026-12-31T12:00:00Z')"),
             },
+            ("timestamp", [Expression::Path(path)]) => Ok(Expression::Path(std::mem::take(path).into_time())),
             ("timestamp", [_]) => Ok(Expression::Time(arguments.remove(0).into())),
             ("timestamp", _) => wrong("one value, as in timestamp(doc.created)"),
             ("distance", [_, lat, lon]) => match number(lat).zip(number(lon)).and_then(|(lat, lon)| Point::new(lat, lon)) {
@@ -89,11 +119,11 @@ impl Parser<'_> {
             }
             ("within", _) => wrong("a position and 4 numbers, as in within(doc.position, 47, 6, 55, 15)"),
             // Rules also reach older nodes, which do not know this form.
-            ("search", [words @ Expression::Constant(_)]) if !self.is_rule() => match text(words).and_then(Search::new) {
+            ("search", [words @ Expression::Constant(_)]) if !self.is_rule() => match search(words) {
                 Some(search) => Ok(Expression::SearchEverywhere(search)),
                 None => wrong("words, as in search('main airport')"),
             },
-            ("search", [_, .., words]) => match text(words).and_then(Search::new) {
+            ("search", [_, .., words]) => match search(words) {
                 Some(search) => {
                     arguments.pop();
                     Ok(Expression::Search(arguments, search))
@@ -102,7 +132,7 @@ impl Parser<'_> {
             },
             ("search", _) => wrong("fields and words, as in search(doc.name, doc.city, 'main airport')"),
             _ => Err(self.error(at, format!(
-                "unknown function {name}; there are has, size, now, timestamp, duration, distance, within and search"
+                "unknown function {name}; there are has, size, matches, now, timestamp, duration, distance, within and search"
             ))),
         }
     }

@@ -3,7 +3,11 @@
 //! Values of different types are ordered by type: null, booleans, numbers, times, texts, others. Missing values are last. Of a
 //! text, only the first bytes count, so different long texts can have equal keys.
 
+use std::ops::Range;
+
 use super::datum::{Datum, Number};
+use crate::limits::{INDEX_KEY_BYTES_MAX, INDEX_TEXT_BYTES_MAX};
+use crate::store::IndexRange;
 
 /// Stands for all values. Smaller than the key of any value.
 pub(crate) const ANY: u8 = 0;
@@ -12,8 +16,76 @@ const BOOL: u8 = 3;
 const NUMBER: u8 = 4;
 const TIME: u8 = 5;
 const TEXT: u8 = 6;
-const OTHER: u8 = 7;
-const MISSING: u8 = u8::MAX;
+/// The whole key of each list and each object.
+pub(super) const OTHER: u8 = 7;
+pub(super) const MISSING: u8 = u8::MAX;
+const TEXT_END: [u8; 2] = [0, 0];
+/// The longest key of a value in an index, in bytes: that of a text of zeros, each of which takes two bytes.
+const VALUE_BYTES_MAX: usize = 1 + 2 * INDEX_TEXT_BYTES_MAX + TEXT_END.len();
+
+/// The key of one value.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) struct KeyPart {
+    pub(super) key: Vec<u8>,
+    /// False for a text that can be longer than its key shows.
+    pub(super) is_whole: bool,
+}
+
+impl KeyPart {
+    /// Returns the bytes with which the key begins, however much of a text counts.
+    pub(super) fn certain(&self) -> &[u8] {
+        if self.is_whole { &self.key } else { &self.key[..self.key.len() - TEXT_END.len()] }
+    }
+
+    /// Returns the value if it is a text without zeros.
+    pub(super) fn plain_text(&self) -> Option<&str> {
+        str::from_utf8(self.key.strip_prefix(&[TEXT])?.strip_suffix(&TEXT_END)?).ok()
+    }
+}
+
+/// Returns the first of several keys, as [`put`] writes it with this limit; `None` if the bytes begin with no key.
+pub(super) fn first(keys: &[u8], text_bytes_max: usize) -> Option<KeyPart> {
+    let bytes = match *keys.first()? {
+        NULL | OTHER | MISSING => 1,
+        BOOL => 2,
+        NUMBER => 11,
+        TIME => 9,
+        TEXT => {
+            let (mut end, mut text_bytes) = (1, 0);
+            while text_bytes < text_bytes_max {
+                end += match keys.get(end..)? {
+                    [0, 0, ..] => break,
+                    [0, u8::MAX, ..] => 2,
+                    [1..=u8::MAX, ..] => 1,
+                    _ => return None,
+                };
+                text_bytes += 1;
+            }
+            return Some(KeyPart {
+                key: [&keys[..end], &TEXT_END].concat(),
+                is_whole: text_bytes < text_bytes_max,
+            });
+        }
+        _ => return None,
+    };
+    Some(KeyPart { key: keys.get(..bytes)?.to_vec(), is_whole: true })
+}
+
+/// Returns the range of the keys of all values that are not missing.
+pub(super) fn present() -> Range<Vec<u8>> {
+    vec![NULL]..vec![OTHER + 1]
+}
+
+/// Returns the range of the keys that begin with these bytes, which are not those of a missing value.
+pub(super) fn starting_with(start: Vec<u8>) -> Range<Vec<u8>> {
+    let end = IndexRange::prefix(&start).end.unwrap_or_default();
+    start..end
+}
+
+/// Returns whether an index has the whole key of any value that follows these keys.
+pub(super) fn has_room(start: &[u8]) -> bool {
+    start.len() + VALUE_BYTES_MAX <= INDEX_KEY_BYTES_MAX
+}
 
 /// Appends the key of a value. No key is the beginning of another one.
 pub(crate) fn put(datum: Datum<'_>, text_bytes_max: usize, key: &mut Vec<u8>) {
@@ -24,7 +96,7 @@ pub(crate) fn put(datum: Datum<'_>, text_bytes_max: usize, key: &mut Vec<u8>) {
         Datum::Time(ms) => key.extend((ms as u64 ^ 1 << 63).to_be_bytes()),
         Datum::Text(text) => {
             put_text(text, text_bytes_max, key);
-            key.extend([0, 0]);
+            key.extend(TEXT_END);
         }
         _ => {}
     }
@@ -45,7 +117,7 @@ pub(crate) fn kind(datum: Datum<'_>) -> u8 {
         Datum::Number(_) => NUMBER,
         Datum::Time(_) => TIME,
         Datum::Text(_) => TEXT,
-        Datum::Duration(_) | Datum::List(_) | Datum::Object(_) => OTHER,
+        Datum::Duration(_) | Datum::List(_) | Datum::Object(_) | Datum::Computed(_) => OTHER,
     }
 }
 
@@ -114,6 +186,8 @@ pub(super) mod tests {
                 None if one.is_null() && other.is_null() => prop_assert_eq!(&one_key, &other_key),
                 None => prop_assert_ne!(one_key.cmp(&other_key), Ordering::Equal),
             }
+            let both = [&one_key[..], &other_key].concat();
+            prop_assert_eq!(first(&both, 60), Some(KeyPart { key: one_key.clone(), is_whole: true }));
             prop_assert!(one_key == other_key || !one_key.starts_with(&other_key));
         }
     }

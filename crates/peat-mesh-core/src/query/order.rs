@@ -4,11 +4,16 @@ use data_encoding::BASE64URL_NOPAD;
 use serde_json::Value;
 
 use super::datum::Datum;
+use super::key::KeyPart;
 use super::path::{FieldPath, Needs};
-use super::{ExpressionError, key, parse_path};
-use crate::limits::{ORDER_FIELDS_COUNT_MAX, ORDER_TEXT_BYTES_MAX};
+use super::{ExpressionError, key, parse_key};
+use crate::limits::{INDEX_TEXT_BYTES_MAX, ORDER_FIELDS_COUNT_MAX, ORDER_TEXT_BYTES_MAX};
+use crate::store::Direction;
 
 const DIGEST_BYTES: usize = 4;
+
+// What an index knows about a text must be the beginning of its order key.
+const _: () = assert!(INDEX_TEXT_BYTES_MAX <= ORDER_TEXT_BYTES_MAX);
 
 /// An order such as `-doc.position.h,id`. The default is by id.
 ///
@@ -20,10 +25,53 @@ pub struct Order {
 }
 
 #[derive(Debug, Clone)]
-struct OrderField {
+pub(super) struct OrderField {
     /// The field; `None` for the id.
-    path: Option<FieldPath>,
+    pub(super) path: Option<FieldPath>,
     is_descending: bool,
+}
+
+impl OrderField {
+    pub(super) fn direction(&self) -> Direction {
+        if self.is_descending { Direction::Backward } else { Direction::Forward }
+    }
+
+    /// Turns the key of a value into its part of an [order key](Order::key), and back. Missing values stay last.
+    fn turn(&self, key: &mut [u8]) {
+        if self.is_descending && key.first() != Some(&key::MISSING) {
+            key.iter_mut().for_each(|byte| *byte = !*byte);
+        }
+    }
+
+    /// Continues the beginning of an order key with all that an index knows about the value of this field.
+    pub(super) fn floor(&self, before: &[u8], value: &KeyPart) -> Vec<u8> {
+        let mut floor = [before, value.certain()].concat();
+        self.turn(&mut floor[before.len()..]);
+        floor
+    }
+
+    /// Continues the beginning of an order key with an id.
+    pub(super) fn floor_of_id(&self, before: &[u8], id: &str) -> Vec<u8> {
+        let mut floor = before.to_vec();
+        key::put(Datum::Text(id), usize::MAX, &mut floor);
+        self.turn(&mut floor[before.len()..]);
+        floor
+    }
+
+    /// Returns the value with which the rest of an order key begins, as an index has it; `None` if no document has such a key.
+    pub(super) fn value_in(&self, rest: &[u8]) -> Option<KeyPart> {
+        let mut key = rest.to_vec();
+        self.turn(&mut key);
+        // A client can send any bytes, also the turned key of a missing value.
+        key::first(&key, INDEX_TEXT_BYTES_MAX).filter(|value| value.key != [key::MISSING] || key == rest)
+    }
+
+    /// Returns the id with which the rest of an order key begins; `None` if no document has such a key.
+    pub(super) fn id_in(&self, rest: &[u8]) -> Option<String> {
+        let mut key = rest.to_vec();
+        self.turn(&mut key);
+        key::first(&key, usize::MAX)?.plain_text().map(str::to_owned)
+    }
 }
 
 impl Order {
@@ -43,7 +91,7 @@ impl Order {
             let (is_descending, name) = name.strip_prefix('-').map_or((false, name), |name| (true, name));
             let path = match name {
                 "id" => None,
-                name => Some(parse_path(name).map_err(|_| {
+                name => Some(parse_key(name).map_err(|_| {
                     failed(format!("expected fields, as in order=-doc.position.h,id, found {name:?}"))
                 })?),
             };
@@ -62,6 +110,15 @@ impl Order {
         self.parts.is_empty()
     }
 
+    pub(super) fn fields(&self) -> &[OrderField] {
+        &self.parts
+    }
+
+    /// Returns the fields that come before the id, and so can decide.
+    pub(super) fn paths(&self) -> impl Iterator<Item = &FieldPath> {
+        self.parts.iter().map_while(|part| part.path.as_ref())
+    }
+
     pub(super) fn add_needs(&self, needs: &mut Needs) {
         self.parts.iter().filter_map(|part| part.path.as_ref()).for_each(|path| needs.add(path));
     }
@@ -74,9 +131,7 @@ impl Order {
             let start = all.len();
             // An id counts completely, or two documents could have the same key.
             key::put(datum, part.path.as_ref().map_or(usize::MAX, |_| ORDER_TEXT_BYTES_MAX), &mut all);
-            if part.is_descending && !matches!(datum, Datum::Missing) {
-                all[start..].iter_mut().for_each(|byte| *byte = !*byte);
-            }
+            part.turn(&mut all[start..]);
         }
         all.extend(id.as_bytes());
         all

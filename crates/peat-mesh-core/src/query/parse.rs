@@ -1,13 +1,15 @@
 //! Turns the text of an expression into a tree.
 //!
-//! The grammar is that of CEL, the Common Expression Language, without the parts that create lists, objects or texts. So an
-//! expression needs no memory while it runs. Recursion and the number of calculations have limits.
+//! The grammar is that of CEL, the Common Expression Language, without the parts that create objects or texts. Only macros
+//! compute lists. Recursion and the number of calculations have limits.
 
 use serde_json::{Map, Value};
 
 use super::datum::{Datum, spelled, weight_bytes};
 use super::expression::{Comparison, Constant, Expression, Operator, Purpose, calculate, is_known};
+use super::instant;
 use super::path::{FieldPath, PathStep};
+use super::pattern::PatternUsage;
 use super::token::{self, Lexeme, Placed};
 use super::{ExpressionError, Variables, limit::Limit};
 use crate::document::print_moment;
@@ -22,6 +24,15 @@ pub(super) fn expression(
     purpose: Purpose,
     scope: &Variables<'_>,
 ) -> Result<Expression, ExpressionError> {
+    whole(text, purpose, scope).map(|(expression, _)| expression)
+}
+
+/// Parses a whole text. Also returns whether nodes before version 0.5 would refuse it.
+pub(super) fn whole(
+    text: &str,
+    purpose: Purpose,
+    scope: &Variables<'_>,
+) -> Result<(Expression, bool), ExpressionError> {
     let mut parser = Parser {
         text,
         purpose,
@@ -31,10 +42,14 @@ pub(super) fn expression(
         calculations: 0,
         values_bytes: 0,
         scope,
+        variables: Vec::new(),
+        patterns: PatternUsage::default(),
+        folding: Limit::for_shortcut(),
+        needs_version_0_5: false,
     };
     let expression = parser.condition()?;
     match parser.peek() {
-        Lexeme::End => Ok(expression),
+        Lexeme::End => Ok((expression, parser.needs_version_0_5)),
         _ => Err(parser.unexpected("&&, || or the end")),
     }
 }
@@ -49,6 +64,13 @@ pub(super) struct Parser<'a> {
     /// Memory of the passed values in the expression.
     values_bytes: usize,
     pub(super) scope: &'a Variables<'a>,
+    /// The names of the elements in the macros around the next token, the innermost last.
+    pub(super) variables: Vec<String>,
+    pub(super) patterns: PatternUsage,
+    /// The limit for all calls of [`Parser::folded`].
+    folding: Limit<'static>,
+    /// Whether the text has a macro, a pattern or a computed key, even in a part that the tree leaves out.
+    pub(super) needs_version_0_5: bool,
 }
 
 pub(super) type ParsedExpression = Result<Expression, ExpressionError>;
@@ -62,12 +84,12 @@ impl Parser<'_> {
         self.purpose != Purpose::Filter
     }
 
-    fn at(&self) -> usize {
+    pub(super) fn at(&self) -> usize {
         self.tokens[self.next].0
     }
 
     /// Returns the next token. The last token, [`Lexeme::End`], is never passed.
-    fn take(&mut self) -> Lexeme {
+    pub(super) fn take(&mut self) -> Lexeme {
         let token = self.peek().clone();
         self.next = (self.next + 1).min(self.tokens.len() - 1);
         token
@@ -151,7 +173,12 @@ impl Parser<'_> {
             Lexeme::Symbol(">=") => Comparison::GreaterOrEqual,
             Lexeme::Name(name) if name == "in" => {
                 self.take();
-                let whole = self.sum()?;
+                let mut whole = self.sum()?;
+                if let Expression::Constant(Constant::Instants { passed, .. }) = &whole
+                    && let Some(items) = passed.as_array()
+                {
+                    whole = Expression::constant(instant::alternatives(items));
+                }
                 let is_known = is_known(&one, &whole);
                 let found = Expression::In(one.into(), whole.into());
                 return Ok(if is_known { found.evaluated() } else { found });
@@ -198,6 +225,19 @@ impl Parser<'_> {
         }
         let reason = format!("more than {EXPRESSION_CALCULATIONS_COUNT_MAX} calculations and function calls");
         Err(self.error(at, reason))
+    }
+
+    /// Evaluates a macro or a pattern at once if it reads only passed values, such as `auth.roles`. So the planner sees only the
+    /// other conditions.
+    pub(super) fn folded(&self, call: Expression) -> Expression {
+        if !self.variables.is_empty() || !call.ignores_document() {
+            return call;
+        }
+        match call.result("", &Value::Null, &self.folding) {
+            Datum::Bool(holds) => Expression::constant(holds),
+            Datum::Missing if !self.folding.is_exhausted() => Expression::Constant(Constant::Missing),
+            _ => call,
+        }
     }
 
     /// Parses the second operand. A calculation with constants is done at once, so that an index can be used for the result.
@@ -271,6 +311,11 @@ impl Parser<'_> {
                 Ok(inner)
             }
             Lexeme::Symbol("[") => self.list(at),
+            // A variable hides all other names, also `id`.
+            Lexeme::Name(name) if self.variables.contains(&name) && *self.peek() != Lexeme::Symbol("(") => {
+                let outward = self.variables.iter().rev().take_while(|inner| **inner != name).count();
+                Ok(Expression::Variable(outward, name.into()))
+            }
             Lexeme::Name(name) => match name.as_str() {
                 "true" => Ok(Expression::constant(true)),
                 "false" => Ok(Expression::constant(false)),
@@ -314,6 +359,11 @@ impl Parser<'_> {
 
     /// Returns a passed value as a constant. In a filter, `{"$input": "10115"}` is the input of a user, whose type is unknown.
     fn bound(&self, value: &Value) -> Expression {
+        if !self.is_rule()
+            && let Some(constant) = instant::constant(value)
+        {
+            return Expression::Constant(constant);
+        }
         let tagged = value.as_object().filter(|members| members.len() == 1 && !self.is_rule());
         let Some(text) = tagged.and_then(|members| members.get("$input")?.as_str()) else {
             return Expression::constant(value.clone());
@@ -329,7 +379,9 @@ impl Parser<'_> {
         let mut items = Vec::new();
         while !self.accept("]") {
             match self.condition()? {
-                Expression::Constant(Constant::Value(value)) => items.push(value),
+                Expression::Constant(Constant::Value(value) | Constant::Instants { texts: value, .. }) => {
+                    items.push(value)
+                }
                 Expression::Constant(Constant::Input(value, text)) => {
                     items.extend([value, text.into_string().into()])
                 }
@@ -371,15 +423,23 @@ impl Parser<'_> {
             } else if self.accept("[") {
                 let step = match self.condition()? {
                     Expression::Constant(Constant::Value(Value::String(key))) => PathStep::Key(key.into()),
+                    Expression::Constant(Constant::Input(Value::Object(_), key)) => PathStep::Key(key),
                     Expression::Constant(
                         Constant::Value(Value::Number(number)) | Constant::Input(Value::Number(number), _),
                     ) if number.is_u64() => PathStep::Index(
                         number.as_u64().and_then(|index| usize::try_from(index).ok()).unwrap_or(usize::MAX),
                     ),
-                    _ => {
+                    Expression::Constant(_) => {
                         return Err(
                             self.error(at, "expected a key or a position, as in doc['a key'] or doc.tags[0]")
                         );
+                    }
+                    key => {
+                        self.expect("]")?;
+                        self.count_calculation(at)?;
+                        self.needs_version_0_5 = true;
+                        value = Expression::Element(value.into(), key.into());
+                        continue;
                     }
                 };
                 self.expect("]")?;
@@ -392,13 +452,25 @@ impl Parser<'_> {
 
     fn step(&self, value: Expression, step: PathStep, at: usize) -> ParsedExpression {
         match value {
-            Expression::Path(path) if path.0.len() == DOCUMENT_DEPTH_LEVELS_MAX => {
+            Expression::Path(path) | Expression::Field(_, path)
+                if path.0.len() == DOCUMENT_DEPTH_LEVELS_MAX =>
+            {
                 let reason = format!("documents have at most {DOCUMENT_DEPTH_LEVELS_MAX} levels");
                 Err(self.error(at, reason))
             }
-            Expression::Path(mut path) => {
+            Expression::Path(mut path) if !path.is_time() => {
                 path.0.push(step);
                 Ok(Expression::Path(path))
+            }
+            Expression::Field(whole, mut path) => {
+                path.0.push(step);
+                Ok(Expression::Field(whole, path))
+            }
+            Expression::Variable(..) | Expression::Element(..) | Expression::Macro(_) => {
+                Ok(Expression::Field(value.into(), FieldPath(vec![step])))
+            }
+            Expression::Constant(Constant::Instants { passed, .. }) => {
+                self.step(Expression::constant(*passed), step, at)
             }
             Expression::Constant(Constant::Value(value)) => match FieldPath(vec![step.clone()]).value(&value)
             {
@@ -408,12 +480,16 @@ impl Parser<'_> {
                     let name = match step {
                         PathStep::Key(key) => key.into_string(),
                         PathStep::Index(index) => index.to_string(),
+                        PathStep::Time => "a time".to_owned(),
                     };
                     Err(self.error(at, format!("no value was passed for {name}")))
                 }
             },
             missing @ Expression::Constant(Constant::Missing) => Ok(missing),
-            _ => Err(self.error(at, "only the document and passed values have fields, as in doc.name")),
+            _ => {
+                Err(self
+                    .error(at, "only the document, passed values and elements have fields, as in doc.name"))
+            }
         }
     }
 }

@@ -17,6 +17,9 @@ use crate::memory::with_memory;
 pub(super) enum PathStep {
     Key(Box<str>),
     Index(usize),
+    /// Reads the value as a time: `timestamp(doc.at)`. It is always the last step. As a part of the path, it is the same field for
+    /// filters, orders, groups and indexes.
+    Time,
 }
 
 /// The place of a value in a document. Without steps, it is the whole document.
@@ -26,7 +29,31 @@ pub struct FieldPath(pub(super) Vec<PathStep>);
 impl FieldPath {
     /// Returns the value in a document.
     pub(crate) fn find<'a>(&self, document: &'a Value) -> Datum<'a> {
-        self.value(document).map_or(Datum::Missing, Datum::read)
+        let stored = self.value(document).map_or(Datum::Missing, Datum::read);
+        if self.is_time() { stored.to_time() } else { stored }
+    }
+
+    /// Returns whether this is `timestamp(…)` of a field.
+    pub(super) fn is_time(&self) -> bool {
+        self.0.last() == Some(&PathStep::Time)
+    }
+
+    /// Returns `timestamp(…)` of this field.
+    pub(super) fn into_time(mut self) -> Self {
+        if !self.is_time() {
+            self.0.push(PathStep::Time);
+        }
+        self
+    }
+
+    /// Calls `visit` with each value and its stored form. In a list, the path continues in each element, so `doc.lines.qty` has
+    /// a value for each line, and `doc.tags` one for each tag. Returns the number of steps.
+    pub(super) fn for_each<'a>(
+        &self,
+        document: &'a Value,
+        visit: &mut dyn FnMut(Datum<'a>, &'a Value),
+    ) -> usize {
+        visit_values(&self.0, document, visit)
     }
 
     /// Returns whether a document has this value.
@@ -35,10 +62,12 @@ impl FieldPath {
         self.value(document).is_some()
     }
 
+    /// Returns the value as it is stored, also for `timestamp(…)`.
     pub(super) fn value<'a>(&self, document: &'a Value) -> Option<&'a Value> {
         self.0.iter().try_fold(document, |value, step| match step {
             PathStep::Key(key) => value.get(&**key),
             PathStep::Index(index) => value.get(index),
+            PathStep::Time => Some(value),
         })
     }
 
@@ -67,15 +96,41 @@ impl FieldPath {
     }
 }
 
+fn visit_values<'a>(
+    steps: &[PathStep],
+    value: &'a Value,
+    visit: &mut dyn FnMut(Datum<'a>, &'a Value),
+) -> usize {
+    let mut follow = |rest, next: Option<&'a Value>| next.map_or(0, |next| visit_values(rest, next, visit));
+    1 + match (steps, value) {
+        ([PathStep::Index(index), rest @ ..], _) => follow(rest, value.get(index)),
+        (_, Value::Array(items)) => items.iter().map(|item| follow(steps, Some(item))).sum(),
+        ([PathStep::Key(key), rest @ ..], _) => follow(rest, value.get(&**key)),
+        ([PathStep::Time, ..], _) => {
+            visit(Datum::read(value).to_time(), value);
+            0
+        }
+        ([], _) => {
+            visit(Datum::read(value), value);
+            0
+        }
+    }
+}
+
 impl fmt::Display for FieldPath {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("doc")?;
-        self.0.iter().try_for_each(|step| match step {
-            PathStep::Key(key) if is_name(key) => write!(f, ".{key}"),
-            PathStep::Key(key) => write!(f, "[{}]", Value::from(&**key)),
-            PathStep::Index(index) => write!(f, "[{index}]"),
-        })
+        f.write_str(&spelled("doc", &self.0))
     }
+}
+
+/// Returns the text of a path that begins with `start`, such as `doc`.
+pub(super) fn spelled(start: &str, steps: &[PathStep]) -> String {
+    steps.iter().fold(start.to_owned(), |text, step| match step {
+        PathStep::Key(key) if is_name(key) => format!("{text}.{key}"),
+        PathStep::Key(key) => format!("{text}[{}]", Value::from(&**key)),
+        PathStep::Index(index) => format!("{text}[{index}]"),
+        PathStep::Time => format!("timestamp({text})"),
+    })
 }
 
 /// Returns whether a key can follow a dot.
@@ -90,6 +145,8 @@ fn is_name(key: &str) -> bool {
 pub(super) struct Needs {
     /// Whether this value is needed with all that it contains.
     all: bool,
+    /// Whether the members are also needed of each element, if the value is a list.
+    in_lists: bool,
     members: Vec<(Box<str>, Needs)>,
 }
 
@@ -99,8 +156,18 @@ impl Needs {
     }
 
     pub(super) fn add(&mut self, path: &FieldPath) {
+        self.add_path(path, false);
+    }
+
+    /// Adds what [`FieldPath::for_each`] reads.
+    pub(super) fn add_through_lists(&mut self, path: &FieldPath) {
+        self.add_path(path, true);
+    }
+
+    fn add_path(&mut self, path: &FieldPath, in_lists: bool) {
         let mut needs = self;
         for step in &path.0 {
+            needs.in_lists |= in_lists;
             // A list is read with all its elements.
             let PathStep::Key(key) = step else { break };
             let found = needs.members.iter().position(|(known, _)| known == key);
@@ -111,6 +178,19 @@ impl Needs {
             needs = &mut needs.members[index].1;
         }
         needs.all = true;
+    }
+
+    /// Returns the paths of the values that are needed with all that they contain.
+    pub(super) fn paths(&self) -> Vec<FieldPath> {
+        if self.all {
+            return vec![FieldPath::default()];
+        }
+        let mut paths = Vec::new();
+        for (key, needs) in &self.members {
+            let below = |path: FieldPath| FieldPath([vec![PathStep::Key(key.clone())], path.0].concat());
+            paths.extend(needs.paths().into_iter().map(below));
+        }
+        paths
     }
 
     /// Passes a JSON text and its needed parts to `work`. Waits for memory if the parts are large.
@@ -129,7 +209,7 @@ impl Needs {
             return 0;
         }
         let bytes = text_work_bytes(json.as_bytes());
-        if self.all || bytes < LARGE_WORK_BYTES_MIN {
+        if self.all || (self.in_lists && json.starts_with('[')) || bytes < LARGE_WORK_BYTES_MIN {
             return bytes;
         }
         let members: BTreeMap<String, &RawValue> = serde_json::from_str(json).unwrap_or_default();
@@ -170,12 +250,20 @@ impl<'de> Visitor<'de> for &Needs {
         Ok(Value::Object(found))
     }
 
-    // The path continues, but the value has no members: nothing of it is needed.
-
     fn visit_seq<A: SeqAccess<'de>>(self, mut items: A) -> Result<Value, A::Error> {
-        while items.next_element::<IgnoredAny>()?.is_some() {}
-        Ok(Value::Null)
+        // Even without its elements, a list stays one, so that a note can tell why a field is missing.
+        let mut found = Vec::new();
+        if self.in_lists {
+            while let Some(item) = items.next_element_seed(self)? {
+                found.push(item);
+            }
+        } else {
+            while items.next_element::<IgnoredAny>()?.is_some() {}
+        }
+        Ok(Value::Array(found))
     }
+
+    // The path continues, but the value has no members: nothing of it is needed.
 
     fn visit_bool<E>(self, _: bool) -> Result<Value, E> {
         Ok(Value::Null)
@@ -242,9 +330,15 @@ mod tests {
         let json = r#"{"a":{"b":{"deep":1},"c":"t","d":5},"b":7,"list":[1,{"z":2}],"x y":null}"#;
         let wanted = json!({"a": {"b": {"deep": 1}, "c": "t"}, "list": [1, {"z": 2}], "x y": null});
         assert_eq!(needs.read(json), wanted);
-        for other in ["5", "\"t\"", "[1,2]", "true", "null", "-1", "1.5"] {
+        for other in ["5", "\"t\"", "true", "null", "-1", "1.5"] {
             assert_eq!(needs.read(&format!("{{\"a\":{other}}}")), json!({"a": null}), "{other}");
         }
+        assert_eq!(needs.read(r#"{"a":[{"b":1}]}"#), json!({"a": []}));
+        needs.add_through_lists(&parse_path("doc.a.b").unwrap());
+        assert_eq!(
+            needs.read(r#"{"a":[{"b":1,"d":2},[{"b":3}],4]}"#),
+            json!({"a": [{"b": 1}, [{"b": 3}], null]})
+        );
     }
 
     #[test]

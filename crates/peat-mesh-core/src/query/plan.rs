@@ -1,59 +1,420 @@
-//! Picks the documents to check for an expression.
+//! Finds the ways to the documents that can match an expression.
 //!
-//! In: an expression and the indexes of a collection. Out: ids, or ranges of one index, that cover all matching documents. Only
-//! conditions that all matching documents meet are used: those that `&&` joins at the top.
+//! In: an expression, an order, and the indexes of a collection. Out: a set of ids, and [routes](Route) through indexes, each of
+//! which covers all matching documents. The planner reads no store, so [`find`](super::find) chooses among the routes.
+//!
+//! The expression is the filter and the rule together, with the values of the caller as constants.
 
-use serde_json::{Value, json};
+mod advice;
+mod fields;
+mod ids;
 
+use std::collections::BTreeSet;
+use std::ops::Range;
+
+use serde_json::Value;
+
+pub(super) use self::ids::IdSet;
 use super::datum::Datum;
-use super::expression::{Comparison, Expression, TextTest};
+use super::definition::{Definition, IndexKind};
+use super::expression::{Comparison, Expression};
 use super::geo::Area;
 use super::key;
+use super::order::Order;
 use super::path::FieldPath;
 use super::words::Search;
 use crate::limits::{INDEX_KEY_BYTES_MAX, INDEX_TEXT_BYTES_MAX};
-use crate::query::definition::{Definition, IndexKind};
-use crate::store::IndexRange;
+use crate::store::{IdRange, IndexRange};
 
-/// Most ranges of an index that one query reads.
+/// Most ranges of one route.
 const RANGES_COUNT_MAX: usize = 1_024;
+/// Most conditions beside a `||` that also narrow the routes of its parts.
+const SHARED_CONDITIONS_COUNT_MAX: usize = 16;
+/// Most work for all `||` of an expression, in conditions, values and ranges for each index. Further ones get no route.
+const ALTERNATIVES_STEPS_COUNT_MAX: usize = 256 * 1024;
+/// What a field with known values adds to the rank of a route.
+const RANK_OF_VALUES: usize = 16;
+/// What a field with bounds adds to it.
+const RANK_OF_BOUNDS: usize = 8;
+/// The rank of a route to a place or a word.
+const RANK_OF_SEARCH: usize = 12;
 
-/// Where the matching documents are.
-#[derive(Debug, PartialEq, Eq)]
-pub(super) enum Sources {
-    /// Among the documents with these ids.
-    Ids(Vec<String>),
-    /// In the ranges of each of these indexes, which are given by their positions in the list. The most promising one is first.
-    /// Without an index, they are anywhere in the collection.
-    Indexes(Vec<(usize, Vec<IndexRange>)>),
+/// Parts that together have all matching documents.
+#[derive(Debug)]
+pub(super) struct Route<T> {
+    pub(super) parts: Vec<T>,
+    /// Ranges of the index of this route. While they are empty, each document of the parts matches if its id does. `None` if only
+    /// the documents can tell.
+    pub(super) doubts: Option<Vec<IndexRange>>,
+    /// Higher for a route that probably has fewer documents.
+    rank: usize,
+    /// The positions of the conditions that narrow the route.
+    used: BTreeSet<usize>,
 }
 
-/// Returns the ways to find the documents.
-pub(super) fn sources(expression: &Expression, indexes: &[Definition]) -> Sources {
-    let mut conditions = Vec::new();
-    add_conditions(expression, &mut conditions);
-    if conditions.iter().any(|condition| condition.known() == Some(false)) {
-        return Sources::Ids(Vec::new());
+/// A part of a route. An index is given by its position in the list.
+#[derive(Debug)]
+pub(super) enum Stretch {
+    Ids(IdRange),
+    /// The rows with one key, which are ordered by id.
+    Key(usize, Vec<u8>),
+    /// Rows in no useful order.
+    Rows(usize, IndexRange),
+}
+
+/// A part of a route whose rows are ordered by the first field of an order.
+#[derive(Debug)]
+pub(super) struct SortedStretch {
+    pub(super) index: usize,
+    /// The position of that field in the index.
+    pub(super) position: usize,
+    /// The keys of the fields before it.
+    pub(super) start: Vec<u8>,
+    /// The keys that the field can have; `None` for all, also that of a missing value.
+    pub(super) keys: Option<Range<Vec<u8>>>,
+}
+
+impl Stretch {
+    pub(super) fn index(&self) -> Option<usize> {
+        match self {
+            Self::Ids(_) => None,
+            Self::Key(index, _) | Self::Rows(index, _) => Some(*index),
+        }
     }
-    if let Some(ids) = ids(&conditions) {
-        return Sources::Ids(ids);
+}
+
+impl<T> Route<T> {
+    fn new(rank: usize, used: BTreeSet<usize>, parts: Vec<T>) -> Self {
+        Self { parts, doubts: None, rank, used }
     }
-    let mut found = Vec::new();
-    for (number, index) in indexes.iter().enumerate() {
-        let ways: Vec<_> = match &index.kind {
-            IndexKind::Fields(paths) => field_ranges(paths, &conditions).into_iter().collect(),
-            IndexKind::Geo(path) => {
-                area_ranges(path, &conditions).map(|ranges| (2, ranges)).into_iter().collect()
+}
+
+impl Route<Stretch> {
+    /// Returns the route through a set of ids.
+    pub(super) fn of_ids(ids: &IdSet) -> Self {
+        Self::new(RANK_OF_VALUES, BTreeSet::new(), ids.ranges().iter().cloned().map(Stretch::Ids).collect())
+    }
+
+    /// Returns whether a reader can begin at any id, and stop at any other.
+    pub(super) fn is_by_id(&self) -> bool {
+        !self.parts.iter().any(|part| matches!(part, Stretch::Rows(..)))
+    }
+
+    pub(super) fn indexes(&self) -> BTreeSet<usize> {
+        self.parts.iter().filter_map(Stretch::index).collect()
+    }
+}
+
+/// What all matching documents have in common.
+#[derive(Debug)]
+pub(super) struct Demands<'a> {
+    /// Their ids are in this set.
+    pub(super) ids: IdSet,
+    /// They meet these conditions. A document that does, and whose id is in the set, matches.
+    conditions: Vec<&'a Expression>,
+}
+
+impl<'a> Demands<'a> {
+    pub(super) fn new(expression: Option<&'a Expression>) -> Self {
+        Self::with_lists_up_to(usize::MAX, expression)
+    }
+
+    fn with_lists_up_to(count_max: usize, expression: Option<&'a Expression>) -> Self {
+        let (mut conditions, mut sets) = (Vec::new(), Vec::new());
+        expression.into_iter().for_each(|expression| add_conditions(expression, &mut conditions));
+        conditions.retain(|condition| {
+            let (ids, is_exact) = match condition {
+                Expression::Any(parts) => Self::ids_of_any(parts),
+                _ if is_constant(condition) => {
+                    (Some(IdSet::new((condition.evaluated().known() == Some(true)).then(IdRange::all))), true)
+                }
+                _ => (IdSet::of(condition, count_max), true),
+            };
+            let is_settled = is_exact && ids.is_some();
+            sets.extend(ids);
+            !is_settled
+        });
+        // So a long list is copied only once.
+        sets.sort_by_key(|ids| ids.ranges().len());
+        let ids = sets.into_iter().reduce(|one, other| one.intersection(&other));
+        Self { ids: ids.unwrap_or_else(IdSet::all), conditions }
+    }
+
+    /// Returns the ids that can meet one of these conditions, and whether all of them do.
+    fn ids_of_any(parts: &'a [Expression]) -> (Option<IdSet>, bool) {
+        let (mut ranges, mut is_exact) = (Vec::new(), true);
+        for part in parts {
+            let demands = Self::with_lists_up_to(RANGES_COUNT_MAX, Some(part));
+            is_exact &= demands.is_only_ids();
+            ranges.extend_from_slice(demands.ids.ranges());
+            if ranges.len() > 2 * RANGES_COUNT_MAX {
+                return (None, false);
             }
-            IndexKind::Text(paths) => word_ranges(paths, &conditions).map(|range| (2, vec![range])).collect(),
-        };
-        found.extend(ways.into_iter().map(|(rank, mut ranges)| {
-            ranges.push(IndexRange::exact(&[key::ANY]));
-            (rank, (number, ranges))
-        }));
+        }
+        (Some(IdSet::new(ranges)), is_exact)
     }
-    found.sort_by_key(|(rank, _)| std::cmp::Reverse(*rank));
-    Sources::Indexes(found.into_iter().map(|(_, source)| source).collect())
+
+    /// Returns whether the id alone decides if a document matches.
+    pub(super) fn is_only_ids(&self) -> bool {
+        self.conditions.is_empty()
+    }
+
+    /// Returns the routes through indexes, the most promising one first.
+    pub(super) fn routes(&self, indexes: &[Definition]) -> Vec<Route<Stretch>> {
+        let mut planner = Planner {
+            indexes,
+            through_index: &routes_through,
+            through_ids: |ids| Some(Route::of_ids(ids)),
+            steps_left: ALTERNATIVES_STEPS_COUNT_MAX,
+        };
+        let mut routes = planner.routes(&self.conditions, self.conditions.len());
+        // The set of ids already has what a route without an index would add.
+        routes.retain(|route| route.parts.is_empty() || !route.indexes().is_empty());
+        for route in &mut routes {
+            let indexes = route.indexes();
+            route.parts.extend(indexes.into_iter().map(|index| Stretch::Key(index, vec![key::ANY])));
+        }
+        // A route that uses no further condition cannot beat one that is ordered by id.
+        if let Some(best) = routes.iter().position(Route::is_by_id) {
+            let (used, later) = (routes[best].used.clone(), routes.split_off(best + 1));
+            routes.extend(later.into_iter().filter(|route| !route.used.is_subset(&used)));
+        }
+        routes
+    }
+
+    /// Returns the best route whose parts have the documents in an order.
+    pub(super) fn sorted_route(&self, indexes: &[Definition], order: &Order) -> Option<Route<SortedStretch>> {
+        let mut planner = Planner {
+            indexes,
+            through_index: &|number, index, conditions| {
+                Vec::from_iter(sorted_route_through(number, index, conditions, order))
+            },
+            through_ids: |_| None,
+            steps_left: ALTERNATIVES_STEPS_COUNT_MAX,
+        };
+        planner.routes(&self.conditions, self.conditions.len()).into_iter().next()
+    }
+
+    /// Returns the definition of an index that would help and is none of these, as JSON.
+    pub(super) fn helpful_index(&self, order: &Order, present: &[Definition]) -> Option<Value> {
+        advice::helpful_index(&self.conditions, order, present)
+    }
+}
+
+/// Returns the routes through one index, which is given with its position.
+type ThroughIndex<'a, T> = &'a dyn Fn(usize, &Definition, &[&Expression]) -> Vec<Route<T>>;
+
+/// Finds the routes through each index, and joins those of the parts of a `||`.
+struct Planner<'a, T> {
+    indexes: &'a [Definition],
+    through_index: ThroughIndex<'a, T>,
+    through_ids: fn(&IdSet) -> Option<Route<T>>,
+    steps_left: usize,
+}
+
+impl<T> Planner<'_, T> {
+    /// Returns the routes, the best one first. Only the first `own_count` conditions are split at `||`.
+    fn routes(&mut self, conditions: &[&Expression], own_count: usize) -> Vec<Route<T>> {
+        let indexes = self.indexes.iter().enumerate();
+        let mut routes = Vec::from_iter(
+            indexes.flat_map(|(number, index)| (self.through_index)(number, index, conditions)),
+        );
+        let others = conditions.iter().filter(|condition| !matches!(condition, Expression::Any(_)));
+        let shared = Vec::from_iter(others.copied().take(SHARED_CONDITIONS_COUNT_MAX));
+        for (number, condition) in conditions[..own_count].iter().enumerate() {
+            if let Expression::Any(parts) = condition {
+                let joined = self.joined(parts, &shared);
+                routes.extend(joined.map(|route| Route { used: BTreeSet::from([number]), ..route }));
+            }
+        }
+        routes.sort_by_key(|route| std::cmp::Reverse(route.rank));
+        routes
+    }
+
+    /// Returns a route for `||`; `None` if one of its parts has none.
+    fn joined(&mut self, parts: &[Expression], shared: &[&Expression]) -> Option<Route<T>> {
+        let mut all = Route::new(usize::MAX, BTreeSet::new(), Vec::new());
+        for part in parts {
+            let Demands { ids, mut conditions } = Demands::with_lists_up_to(RANGES_COUNT_MAX, Some(part));
+            if ids.ranges().is_empty() {
+                continue;
+            }
+            let own_count = conditions.len();
+            conditions.extend(shared);
+            self.spend(
+                conditions.iter().map(|condition| steps_of(condition)).sum::<usize>() * self.indexes.len(),
+            )?;
+            let route = match (self.through_ids)(&ids).filter(|_| !ids.is_all()) {
+                Some(route) => route,
+                None => {
+                    let routes = self.routes(&conditions, own_count);
+                    self.spend(routes.iter().map(|route| route.parts.len()).sum())?;
+                    // A route for the shared conditions alone is found without this `||`.
+                    routes
+                        .into_iter()
+                        .find(|route| route.used.first().is_some_and(|used| *used < own_count))?
+                }
+            };
+            all.rank = all.rank.min(route.rank);
+            all.parts.extend(route.parts);
+            if all.parts.len() > RANGES_COUNT_MAX {
+                return None;
+            }
+        }
+        Some(all)
+    }
+
+    fn spend(&mut self, steps: usize) -> Option<()> {
+        self.steps_left = self.steps_left.saturating_sub(steps);
+        (self.steps_left > 0).then_some(())
+    }
+}
+
+/// Returns the work of comparing a condition with an index.
+fn steps_of(condition: &Expression) -> usize {
+    match condition {
+        Expression::In(_, list) => match constant(list) {
+            Some(Datum::List(items)) => 1 + items.len().min(RANGES_COUNT_MAX),
+            _ => 1,
+        },
+        _ => 1,
+    }
+}
+
+fn routes_through(number: usize, index: &Definition, conditions: &[&Expression]) -> Vec<Route<Stretch>> {
+    let search = |condition: usize, starts: &[&[u8]]| {
+        let parts = starts.iter().map(|start| Stretch::Rows(number, IndexRange::prefix(start)));
+        Route::new(RANK_OF_SEARCH, BTreeSet::from([condition]), parts.collect())
+    };
+    let mut numbered = conditions.iter().enumerate();
+    match &index.kind {
+        IndexKind::Fields(paths) => Vec::from_iter(route_through_fields(number, paths, conditions)),
+        IndexKind::Geo(path) => Vec::from_iter(numbered.find_map(|(position, condition)| {
+            let cells = area(path, condition)?.cells();
+            Some(search(position, &Vec::from_iter(cells.iter().map(|cell| cell.as_bytes()))))
+        })),
+        IndexKind::Text(paths) => {
+            let found = numbered.find_map(|(position, condition)| Some((position, words(paths, condition)?)));
+            let Some((position, words)) = found else { return Vec::new() };
+            // Each of the words finds all documents.
+            let route =
+                |word: &str| search(position, &[&word.as_bytes()[..word.len().min(INDEX_TEXT_BYTES_MAX)]]);
+            words.longest().into_iter().map(route).collect()
+        }
+    }
+}
+
+fn route_through_fields(
+    index: usize,
+    paths: &[FieldPath],
+    conditions: &[&Expression],
+) -> Option<Route<Stretch>> {
+    let fields::Narrowed { keys: mut levels, mut used, mut is_exact } = fields::beginnings(paths, conditions);
+    let known_count = levels.len() - 1;
+    let bounds = paths.get(known_count).and_then(|path| fields::bounds(path, conditions));
+    let starts = &levels[known_count];
+    is_exact &= starts.iter().all(|start| key::has_room(start));
+    let (rank, parts): (_, Vec<_>) = match bounds {
+        Some(bounds) => {
+            used.extend(bounds.used);
+            is_exact &= bounds.is_exact;
+            let ranges =
+                starts.iter().flat_map(|start| bounds.keys.iter().map(move |keys| rows(start, keys)));
+            (RANK_OF_BOUNDS, ranges.map(|range| Stretch::Rows(index, range)).collect())
+        }
+        None if known_count == 0 => return None,
+        None => {
+            let cut = starts.iter().map(|start| &start[..start.len().min(INDEX_KEY_BYTES_MAX)]);
+            let parts = match known_count == paths.len() {
+                true => (1, cut.map(|key| Stretch::Key(index, key.to_vec())).collect()),
+                false => (0, cut.map(|start| Stretch::Rows(index, IndexRange::prefix(start))).collect()),
+            };
+            levels.pop();
+            parts
+        }
+    };
+    // A list has the keys of its elements, but does not equal them. It also has a key of its own, which gives it away.
+    let lists =
+        levels.iter().flatten().map(|start| IndexRange::prefix(&[&start[..], &[key::OTHER]].concat()));
+    let doubts = (is_exact && used.len() == conditions.len() && !parts.is_empty())
+        .then(|| lists.chain([IndexRange::exact(&[key::ANY])]).collect());
+    Some(Route { parts, doubts, rank: RANK_OF_VALUES * known_count + rank, used })
+}
+
+fn sorted_route_through(
+    index: usize,
+    definition: &Definition,
+    conditions: &[&Expression],
+    order: &Order,
+) -> Option<Route<SortedStretch>> {
+    let IndexKind::Fields(paths) = &definition.kind else { return None };
+    let first = order.paths().next()?;
+    let position = paths.iter().position(|path| path == first)?;
+    let fields::Narrowed { keys: levels, mut used, .. } = fields::beginnings(&paths[..position], conditions);
+    let starts = levels.get(position).filter(|starts| starts.iter().all(|start| key::has_room(start)))?;
+    // Not the elements of a list: they say nothing about the place of the list in the order.
+    let values = fields::own_values(first, conditions);
+    let (rank, ranges) = match values.filter(|values| starts.len() * values.keys.len() <= RANGES_COUNT_MAX) {
+        Some(values) => {
+            used.extend(values.used);
+            (RANK_OF_VALUES, values.keys.into_iter().map(|key| Some(key::starting_with(key))).collect())
+        }
+        None => match fields::bounds(first, conditions) {
+            Some(bounds) => {
+                used.extend(bounds.used);
+                (RANK_OF_BOUNDS, bounds.keys.into_iter().map(Some).collect())
+            }
+            None => (0, vec![None]),
+        },
+    };
+    let parts = starts.iter().flat_map(|start| {
+        ranges.iter().map(|keys| SortedStretch { index, position, start: start.clone(), keys: keys.clone() })
+    });
+    // Documents with equal fields are in the right order only if the index ends with the fields of the order.
+    let fitting_count =
+        paths[position..].iter().zip(order.paths()).take_while(|(one, other)| one == other).count();
+    let fit = fitting_count + usize::from(position + fitting_count == paths.len());
+    Some(Route::new(RANK_OF_VALUES * position + rank + fit, used, parts.collect()))
+}
+
+/// Returns the rows whose keys begin with `start`, and continue within a range.
+pub(super) fn rows(start: &[u8], keys: &Range<Vec<u8>>) -> IndexRange {
+    let (mut key, end) = ([start, &keys.start].concat(), [start, &keys.end].concat());
+    key.truncate(INDEX_KEY_BYTES_MAX);
+    // The index cuts long keys.
+    let end = match end.len() > INDEX_KEY_BYTES_MAX {
+        true => IndexRange::prefix(&end[..INDEX_KEY_BYTES_MAX]).end,
+        false => Some(end),
+    };
+    IndexRange { key, end, ..IndexRange::all() }
+}
+
+/// Returns the area to which a condition limits a position.
+fn area(path: &FieldPath, condition: &Expression) -> Option<Area> {
+    if let Expression::Within(position, area) = condition {
+        return is_field(path)(position).then_some(*area);
+    }
+    let Expression::Compare(one, comparison, other) = condition else { return None };
+    let (position, center, comparison, limit) = match (&**one, &**other) {
+        (Expression::Distance(position, center), limit) => (position, center, *comparison, limit),
+        (limit, Expression::Distance(position, center)) => (position, center, comparison.turned(), limit),
+        _ => return None,
+    };
+    match (comparison, constant(limit)?) {
+        (Comparison::Less | Comparison::LessOrEqual, Datum::Number(limit_m)) if is_field(path)(position) => {
+            Some(Area::around(*center, limit_m.as_f64()))
+        }
+        _ => None,
+    }
+}
+
+/// Returns the words of a search in no other fields than these.
+fn words<'a>(paths: &[FieldPath], condition: &'a Expression) -> Option<&'a Search> {
+    let is_indexed = |text: &Expression| matches!(text, Expression::Path(path) if paths.contains(path));
+    match condition {
+        Expression::Search(texts, search) if texts.iter().all(is_indexed) => Some(search),
+        _ => None,
+    }
 }
 
 /// Collects the conditions that all matching documents meet.
@@ -64,6 +425,19 @@ pub(super) fn add_conditions<'a>(expression: &'a Expression, conditions: &mut Ve
     }
 }
 
+/// Returns whether a value is certain to be the same for all documents, as `size(auth.roles) > 0` is.
+fn is_constant(value: &Expression) -> bool {
+    match value {
+        Expression::Constant(_) => true,
+        Expression::Not(part) | Expression::Size(part) => is_constant(part),
+        Expression::Compare(one, _, other)
+        | Expression::In(one, other)
+        | Expression::Calculate(one, _, other)
+        | Expression::Text(one, _, other) => is_constant(one) && is_constant(other),
+        _ => false,
+    }
+}
+
 fn constant(expression: &Expression) -> Option<Datum<'_>> {
     match expression {
         Expression::Constant(constant) => Some(constant.datum()),
@@ -71,225 +445,32 @@ fn constant(expression: &Expression) -> Option<Datum<'_>> {
     }
 }
 
-/// Returns the values that are equal to a constant.
-fn equal_to(expression: &Expression) -> Option<Vec<Datum<'_>>> {
-    Some([constant(expression)?].into_iter().chain(expression.input_text()).collect())
+fn is_field(path: &FieldPath) -> impl Fn(&Expression) -> bool {
+    move |value| matches!(value, Expression::Path(other) if other == path)
 }
 
-/// Returns the ids if the expression names them.
-fn ids(conditions: &[&Expression]) -> Option<Vec<String>> {
-    let text = |datum: Datum<'_>| match datum {
-        Datum::Text(text) => Some(text.to_owned()),
-        _ => None,
-    };
-    let mut ids: Vec<String> = conditions.iter().find_map(|condition| match condition {
-        Expression::Compare(one, Comparison::Equal, other) => match (&**one, &**other) {
-            (Expression::Id, value) | (value, Expression::Id) => {
-                Some(equal_to(value)?.into_iter().filter_map(text).collect())
-            }
-            _ => None,
-        },
-        Expression::In(one, list) => match (&**one, constant(list)?) {
-            (Expression::Id, Datum::List(items)) => {
-                Some(items.iter().filter_map(|id| text(Datum::read(id))).collect())
-            }
-            _ => None,
-        },
-        _ => None,
-    })?;
-    ids.sort_unstable();
-    ids.dedup();
-    Some(ids)
-}
-
-/// Returns the prefix of all matching ids, if the expression names one.
-pub(super) fn prefix(expression: &Expression) -> Option<&str> {
-    let mut conditions = Vec::new();
-    add_conditions(expression, &mut conditions);
-    conditions.into_iter().find_map(|condition| {
-        let Expression::Compare(one, Comparison::Equal, other) = condition else { return None };
-        let ((Expression::Prefix, value) | (value, Expression::Prefix)) = (&**one, &**other) else {
-            return None;
-        };
-        match value.input_text().or_else(|| constant(value))? {
-            Datum::Text(text) => Some(text),
-            _ => None,
-        }
-    })
-}
-
-/// Returns the ranges of an index over fields, and a higher number for a better use of the index.
-fn field_ranges(paths: &[FieldPath], conditions: &[&Expression]) -> Option<(usize, Vec<IndexRange>)> {
-    let mut starts = vec![Vec::new()];
-    for (number, path) in paths.iter().enumerate() {
-        if let Some(values) = equal_values(path, conditions)
-            && starts.len() * values.len() <= RANGES_COUNT_MAX
-        {
-            let extended = starts.iter().flat_map(|start: &Vec<u8>| {
-                values.iter().map(move |value| {
-                    let mut bytes = start.clone();
-                    key::put(*value, INDEX_TEXT_BYTES_MAX, &mut bytes);
-                    bytes
-                })
-            });
-            starts = extended.collect();
-            starts.sort_unstable();
-            starts.dedup();
-            continue;
-        }
-        if let Some((first, last)) = bounds(path, conditions) {
-            let ranges = starts
-                .iter()
-                .map(|start| range(&[&start[..], &first].concat(), &[&start[..], &last].concat()));
-            return Some((4 * number + 1, ranges.collect()));
-        }
-        return (number > 0).then(|| (4 * number, starts.iter().map(|start| range(start, start)).collect()));
-    }
-    Some((4 * paths.len(), starts.iter().map(|start| range(start, start)).collect()))
-}
-
-/// Returns the range from a key to all keys that begin with `last`.
-fn range(first: &[u8], last: &[u8]) -> IndexRange {
-    let cut = |key: &[u8]| key[..key.len().min(INDEX_KEY_BYTES_MAX)].to_vec();
-    IndexRange { key: cut(first), doc: String::new(), end: IndexRange::prefix(&cut(last)).end }
-}
-
-/// Returns the values of which the field must have one.
-fn equal_values<'a>(path: &FieldPath, conditions: &[&'a Expression]) -> Option<Vec<Datum<'a>>> {
-    let is_field = |expression: &Expression| matches!(expression, Expression::Path(other) if other == path);
-    conditions.iter().find_map(|condition| {
-        let values = match condition {
-            Expression::Compare(one, Comparison::Equal, other) if is_field(one) => equal_to(other)?,
-            Expression::Compare(one, Comparison::Equal, other) if is_field(other) => equal_to(one)?,
-            Expression::In(one, list) if is_field(one) => match constant(list)? {
-                Datum::List(items) => items.iter().map(Datum::read).collect(),
-                _ => return None,
-            },
-            // An element of a list, or a key of an object, in the document.
-            Expression::In(one, list) if is_field(list) => equal_to(one)?,
-            _ => return None,
-        };
-        values.iter().all(|value| key::is_distinct(*value)).then_some(values)
-    })
-}
-
-/// Returns the smallest key that the field can have, and the beginning of the greatest ones.
-fn bounds(path: &FieldPath, conditions: &[&Expression]) -> Option<(Vec<u8>, Vec<u8>)> {
-    let (mut first, mut last): (Option<Vec<u8>>, Option<Vec<u8>>) = (None, None);
-    for condition in conditions {
-        let (comparison, value) = match condition {
-            Expression::Compare(one, comparison, other) => match (&**one, &**other) {
-                (Expression::Path(field), value) if field == path => (*comparison, constant(value)),
-                (value, Expression::Path(field)) if field == path => (comparison.turned(), constant(value)),
-                _ => continue,
-            },
-            Expression::Text(text, TextTest::StartsWith, start) => match (&**text, constant(start)) {
-                (Expression::Path(field), Some(Datum::Text(start))) if field == path => {
-                    let mut bytes = Vec::new();
-                    key::put_text_start(start, INDEX_TEXT_BYTES_MAX, &mut bytes);
-                    (first, last) = (Some(bytes.clone()), Some(bytes));
-                    break;
-                }
-                _ => continue,
-            },
-            _ => continue,
-        };
-        let Some(value) = value.filter(|value| key::is_distinct(*value)) else { continue };
-        let mut bytes = Vec::new();
-        key::put(value, INDEX_TEXT_BYTES_MAX, &mut bytes);
-        let kind = vec![key::kind(value)];
-        match comparison {
-            Comparison::Less | Comparison::LessOrEqual => {
-                first.get_or_insert(kind);
-                last = Some(bytes);
-            }
-            Comparison::Greater | Comparison::GreaterOrEqual => {
-                last.get_or_insert(kind);
-                first = Some(bytes);
-            }
-            Comparison::Equal | Comparison::Unequal => {}
-        }
-    }
-    first.zip(last)
-}
-
-fn area_ranges(path: &FieldPath, conditions: &[&Expression]) -> Option<Vec<IndexRange>> {
-    let is_field = |expression: &Expression| matches!(expression, Expression::Path(other) if other == path);
-    let area = conditions.iter().find_map(|condition| match condition {
-        Expression::Within(position, area) if is_field(position) => Some(*area),
-        Expression::Compare(one, comparison, other) => {
-            let (distance, comparison, limit) = match (&**one, &**other) {
-                (distance @ Expression::Distance(..), limit) => (distance, *comparison, limit),
-                (limit, distance @ Expression::Distance(..)) => (distance, comparison.turned(), limit),
-                _ => return None,
-            };
-            match (distance, comparison, constant(limit)?) {
-                (
-                    Expression::Distance(position, center),
-                    Comparison::Less | Comparison::LessOrEqual,
-                    Datum::Number(limit_m),
-                ) if is_field(position) => Some(Area::around(*center, limit_m.as_f64())),
-                _ => None,
-            }
-        }
-        _ => None,
-    })?;
-    Some(area.cells().iter().map(|cell| IndexRange::prefix(cell.as_bytes())).collect())
-}
-
-/// Returns a range for each of the words of a search, any of which finds the documents.
-fn word_ranges(paths: &[FieldPath], conditions: &[&Expression]) -> impl Iterator<Item = IndexRange> {
-    let is_indexed = |text: &Expression| matches!(text, Expression::Path(path) if paths.contains(path));
-    let search = conditions.iter().find_map(|condition| match condition {
-        Expression::Search(texts, search) if texts.iter().all(is_indexed) => Some(search),
-        _ => None,
-    });
-    let words = search.map(Search::longest).unwrap_or_default().into_iter();
-    words.map(|word| IndexRange::prefix(&word.as_bytes()[..word.len().min(INDEX_TEXT_BYTES_MAX)]))
-}
-
-/// Returns the definition of an index that would help, as JSON.
-pub(super) fn helpful_index(expression: &Expression) -> Option<Value> {
-    let mut conditions = Vec::new();
-    add_conditions(expression, &mut conditions);
-    conditions.iter().find_map(|condition| match condition {
-        Expression::Compare(one, comparison, other) if *comparison != Comparison::Unequal => {
-            match (&**one, &**other) {
-                (Expression::Path(path), Expression::Constant(_))
-                | (Expression::Constant(_), Expression::Path(path)) => {
-                    Some(json!({ "fields": [path.to_string()] }))
-                }
-                (Expression::Distance(position, _), _) | (_, Expression::Distance(position, _)) => {
-                    geo(position)
-                }
-                _ => None,
-            }
-        }
-        Expression::In(one, other) => match (&**one, &**other) {
-            (Expression::Path(path), _) | (_, Expression::Path(path)) => {
-                Some(json!({ "fields": [path.to_string()] }))
-            }
-            _ => None,
-        },
-        Expression::Text(text, TextTest::StartsWith, _) => match &**text {
-            Expression::Path(path) => Some(json!({ "fields": [path.to_string()] })),
-            _ => None,
-        },
-        Expression::Within(position, _) => geo(position),
-        Expression::Search(texts, _) => {
-            let path = |text: &Expression| match text {
-                Expression::Path(path) => Some(path.to_string()),
-                _ => None,
-            };
-            Some(json!({ "text": texts.iter().map(path).collect::<Option<Vec<_>>>()? }))
-        }
-        _ => None,
-    })
-}
-
-fn geo(position: &Expression) -> Option<Value> {
-    match position {
-        Expression::Path(path) => Some(json!({ "geo": path.to_string() })),
+/// Returns how a condition compares a subject, and with what.
+fn compared(
+    condition: &Expression,
+    is_subject: impl Fn(&Expression) -> bool,
+) -> Option<(Comparison, &Expression)> {
+    match condition {
+        Expression::Compare(one, comparison, other) if is_subject(one) => Some((*comparison, other)),
+        Expression::Compare(one, comparison, other) if is_subject(other) => Some((comparison.turned(), one)),
         _ => None,
     }
+}
+
+/// Returns the values if a condition says that a subject equals one of them; `None` for a list of more than `count_max`.
+fn equal_to(
+    condition: &Expression,
+    is_subject: impl Fn(&Expression) -> bool,
+    count_max: usize,
+) -> Option<Vec<Datum<'_>>> {
+    if let Expression::In(subject, list) = condition {
+        let Datum::List(items) = constant(list).filter(|_| is_subject(subject))? else { return None };
+        return (items.len() <= count_max).then(|| items.iter().map(Datum::read).collect());
+    }
+    let (Comparison::Equal, value) = compared(condition, is_subject)? else { return None };
+    Some([constant(value)?].into_iter().chain(value.input_text()).collect())
 }

@@ -51,18 +51,9 @@ impl Prospect<'_> {
     /// Returns whether a value is certain to be the same for every write.
     fn knows(&self, value: &Expression) -> bool {
         match value {
-            Expression::Constant(_) => true,
             Expression::Id | Expression::Prefix => self.id.is_some(),
             Expression::Path(path) | Expression::Has(path) => is_below(path, "doc"),
-            Expression::Size(part)
-            | Expression::Time(part)
-            | Expression::Distance(part, _)
-            | Expression::Within(part, _) => self.knows(part),
-            Expression::Compare(one, _, other)
-            | Expression::In(one, other)
-            | Expression::Calculate(one, _, other)
-            | Expression::Text(one, _, other) => self.knows(one) && self.knows(other),
-            _ => false,
+            _ => value.all_parts(&mut |part| self.knows(part)),
         }
     }
 }

@@ -1,3 +1,9 @@
+mod costs;
+mod groups;
+mod instants;
+mod lists;
+mod notes;
+mod plans;
 mod properties;
 
 use std::ops::ControlFlow;
@@ -122,11 +128,11 @@ fn errors_name_the_place_and_an_example() {
         ("doc.a == 'x", "at character 10: this text has no closing quote"),
         ("doc.a == 1 doc.b", "at character 12: expected &&, || or the end, found doc"),
         ("doc.größe == 1", "at character 7: unexpected character 'ö'"),
-        ("doc.tags.exists(t, t == 1)", "'x' in doc.tags"),
+        ("doc.tags.exists(doc.t == 1)", "at character 17: expected a name for the element"),
         ("doc.a == ‘x’", "at character 10: ‘ is no straight quote"),
         ("doc.a\u{a0}== 1", "invisible character"),
         ("doc.a > timestamp('2026-03-01 10:00')", "with its zone"),
-        ("doc.a.matches('x')", "use contains"),
+        ("doc.a.matches('(')", "the pattern is not valid: unclosed group"),
         ("doc.a == args.c", "no value was passed for c"),
         ("distance(doc.p, 91, 0) < 5", "a latitude and a longitude"),
         ("doc.a in [doc.b]", "a list can only have constants"),
@@ -358,7 +364,11 @@ fn aggregations_compute_each_group() {
     rig.put("e", &json!({"n": 1}));
     let run = |functions: &str, groups: Option<&str>| {
         let selection = Selection { collection: "c".to_owned(), filter: None };
-        Aggregation::parse(functions, groups).unwrap().run(&rig.store, &selection, &mut |_| true).unwrap().0
+        Aggregation::parse(functions, groups)
+            .unwrap()
+            .run(&rig.store, &selection, &mut |_| true)
+            .unwrap()
+            .groups
     };
     assert_eq!(
         run("count,sum(doc.n),avg(doc.n)", None),

@@ -58,8 +58,8 @@ impl Replica {
         for _ in 0..count {
             self.walk.advance(HOUR, self.store.last_seq().unwrap());
             while let Some((requests, progress)) = self.walk.next_page(&self.store, &self.jobs).unwrap() {
-                self.writer.run(&self.store, requests, 4_000_000_000_000);
-                self.walk.pass(progress);
+                let outcomes = self.writer.run(&self.store, requests, 4_000_000_000_000);
+                self.walk.pass(progress, &outcomes).unwrap();
             }
             self.walk.save(&self.store, &self.jobs).unwrap();
             self.walk = RetentionWalk::load(&self.store).unwrap();

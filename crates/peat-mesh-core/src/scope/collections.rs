@@ -151,6 +151,21 @@ impl Collections {
         self.list().map_or(Self::All, |names| Self::Only(names.iter().filter(is_left).cloned().collect()))
     }
 
+    /// Returns the listed collections and partitions that another set does not have as a whole. The set of all stays as it is, unless the
+    /// other one has all, too.
+    pub(crate) fn listed_outside(&self, other: &Self) -> Self {
+        let Some(theirs) = other.list() else { return Self::none() };
+        let is_left = |name: &&String| !theirs.contains(*name) && !theirs.contains(collection_in(name));
+        self.list().map_or(Self::All, |names| Self::Only(names.iter().filter(is_left).cloned().collect()))
+    }
+
+    /// Returns the collections that the set has as a whole.
+    pub(crate) fn without_partitions(&self) -> Self {
+        let whole =
+            |names: &BTreeSet<String>| names.iter().filter(|name| !name.contains('/')).cloned().collect();
+        self.list().map_or(Self::All, |names| Self::Only(whole(names)))
+    }
+
     /// Parses names of collections with commas between them, or `*`.
     pub(crate) fn parse(text: &str) -> Result<Self, String> {
         Self::parse_with(text, |name| check_collection(name).map_err(|error| error.to_string()))

@@ -93,6 +93,10 @@ impl ShareLedger {
         self.parts.range(parts_of(key(doc))).next().is_some()
     }
 
+    pub(crate) fn used_bytes(&self, leaf: &NodeName) -> u64 {
+        self.places.get(leaf).map_or(0, |place| self.accounts[*place].used_bytes)
+    }
+
     fn place(&mut self, leaf: &NodeName) -> usize {
         *self.places.entry(leaf.clone()).or_insert_with(|| {
             self.accounts.push(LeafAccount {

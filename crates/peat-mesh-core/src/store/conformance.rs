@@ -6,6 +6,7 @@ mod changes;
 mod documents;
 mod indexes;
 mod pages;
+mod ranges;
 mod removals;
 pub(super) mod writes;
 
@@ -19,7 +20,14 @@ type ContractCheck = fn(&dyn Store);
 /// # Panics
 /// When the store breaks the contract.
 pub fn check(open: &mut dyn FnMut() -> Box<dyn Store>) {
-    let checks = [documents::CHECKS, pages::CHECKS, changes::CHECKS, indexes::CHECKS, removals::CHECKS];
+    let checks = [
+        documents::CHECKS,
+        pages::CHECKS,
+        changes::CHECKS,
+        indexes::CHECKS,
+        ranges::CHECKS,
+        removals::CHECKS,
+    ];
     for check in checks.into_iter().flatten() {
         let store = open();
         assert_eq!(store.last_seq().ok(), Some(0), "{store:?} is not empty");

@@ -50,6 +50,8 @@ pub struct IndexRange {
     pub doc: String,
     /// The first key after the range; `None` for a range up to the end of the index.
     pub end: Option<Vec<u8>>,
+    /// Rows of the key `end` still belong to the range while their `collection/id` is less than this text.
+    pub end_doc: String,
 }
 
 impl IndexRange {
@@ -63,7 +65,7 @@ impl IndexRange {
     #[must_use]
     pub fn exact(key: &[u8]) -> Self {
         let end = [key, &[0]].concat();
-        Self { key: key.to_vec(), doc: String::new(), end: Some(end) }
+        Self { key: key.to_vec(), end: Some(end), ..Self::default() }
     }
 
     /// Returns the range of all keys that begin with these bytes.
@@ -72,7 +74,7 @@ impl IndexRange {
         let mut end = prefix.to_vec();
         while end.pop_if(|last| *last == u8::MAX).is_some() {}
         let end = end.last_mut().map(|last| *last += 1).map(|()| end);
-        Self { key: prefix.to_vec(), doc: String::new(), end }
+        Self { key: prefix.to_vec(), end, ..Self::default() }
     }
 
     /// Returns the rest of this range after a row: the next page.
@@ -80,6 +82,12 @@ impl IndexRange {
     pub fn after(self, row: &IndexRow) -> Self {
         // No text lies between a text and the same text with a zero byte at its end.
         Self { key: row.key.to_vec(), doc: format!("{}\0", row.doc.as_str()), ..self }
+    }
+
+    /// Returns the rest of this range before a row: the next page of a backward read.
+    #[must_use]
+    pub fn before(self, row: &IndexRow) -> Self {
+        Self { end: Some(row.key.to_vec()), end_doc: row.doc.as_str().to_owned(), ..self }
     }
 
     /// Returns the rest of this range after all documents of the row's collection that have the row's key.
@@ -92,7 +100,7 @@ impl IndexRange {
     /// Returns whether the range cannot have rows.
     #[must_use]
     pub fn is_empty(&self) -> bool {
-        self.end.as_ref().is_some_and(|end| *end <= self.key)
+        self.end.as_ref().is_some_and(|end| (end, &self.end_doc) <= (&self.key, &self.doc))
     }
 }
 

@@ -3,6 +3,8 @@
 //! A clone is another handle to the same store, so a simulated node can stop and start again with its disk.
 //! [`MemoryStore::snapshot`] makes a backup.
 
+mod full_disk;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -10,9 +12,9 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use bytes::Bytes;
 
 use super::{
-    Action, BuildProgress, BuildStep, ChunkWrite, DocWrite, DocumentChange, DocumentMeta, ErasedBlob,
-    IndexRange, IndexRow, IndexState, Removal, SavedDocument, Store, StoreError, StoredDocument, StoredPage,
-    StoredPlain, StoredRow, check_order,
+    Action, BatchSize, BuildProgress, BuildStep, ChunkWrite, Direction, DocWrite, DocumentChange,
+    DocumentMeta, ErasedBlob, IdRange, IndexRange, IndexRow, IndexState, Removal, SavedDocument, Store,
+    StoreError, StoredBatch, StoredDocument, StoredPage, StoredPlain, StoredRow, check_order,
 };
 use crate::heads::Heads;
 use crate::id::DocId;
@@ -49,6 +51,10 @@ struct MemoryContent {
     index_states: BTreeMap<String, (u32, BuildProgress)>,
     /// The failure of a later commit, and how many commits succeed before it.
     failure: Option<(usize, Failure)>,
+    /// Whether all commits fail.
+    is_failing: bool,
+    /// `None` while the disk has space for everything.
+    room: Option<full_disk::DiskRoom>,
     is_at_limit: bool,
     is_scan_failing: bool,
     erased_blobs: BTreeSet<[u8; 32]>,
@@ -88,7 +94,7 @@ impl MemoryStore {
     #[must_use]
     pub fn snapshot(&self) -> Self {
         let mut disk = self.disk().clone();
-        disk.failure = None;
+        (disk.failure, disk.is_failing, disk.room) = (None, false, None);
         Self { disk: Arc::new(Mutex::new(disk)) }
     }
 
@@ -111,6 +117,18 @@ impl MemoryStore {
     /// Makes the next commit report an error although its writes are stored, like a disk that fails after a write.
     pub fn fail_after_next_commit(&self, reason: &str) {
         self.disk().failure = Some((0, Failure::AfterCommit(reason.to_owned())));
+    }
+
+    /// Sets whether all commits fail.
+    pub fn set_failing(&self, is_failing: bool) {
+        self.disk().is_failing = is_failing;
+    }
+
+    /// Returns whether a test has made the disk fail or fill up, so that it can refuse a commit.
+    #[must_use]
+    pub fn may_refuse(&self) -> bool {
+        let disk = self.disk();
+        disk.failure.is_some() || disk.is_failing || disk.room.is_some()
     }
 
     /// Cancels a failure that has not happened yet.
@@ -168,6 +186,9 @@ impl MemoryContent {
     /// Fails if a test has requested it.
     fn fail(&mut self, operation: &dyn Fn() -> String) -> Result<(), StoreError> {
         match self.failure.take() {
+            None if self.is_failing => {
+                Err(StoreError::Io { operation: operation(), reason: "the disk is broken".to_owned() })
+            }
             None => Ok(()),
             Some((0, Failure::Io(reason) | Failure::AfterCommit(reason))) => {
                 Err(StoreError::Io { operation: operation(), reason })
@@ -238,6 +259,20 @@ impl MemoryContent {
         self.index_rows.entry(index.to_owned()).or_default()
     }
 
+    fn rows_in(&self, index: &str, range: &IndexRange) -> impl DoubleEndedIterator<Item = IndexRow> {
+        let first = Bound::Included((Box::<[u8]>::from(&*range.key), range.doc.clone()));
+        let end = range.end.as_deref().map(|end| (Box::<[u8]>::from(end), range.end_doc.clone()));
+        let rows = self.index_rows.get(index).filter(|_| !range.is_empty());
+        let rows = rows.map(|rows| rows.range((first, end.map_or(Bound::Unbounded, Bound::Excluded))));
+        rows.into_iter().flatten().map(|((key, _), doc)| IndexRow { key: key.clone(), doc: doc.clone() })
+    }
+
+    fn live_in(&self, collection: &str, range: &IdRange) -> impl DoubleEndedIterator<Item = &MemoryDocument> {
+        let (start, end) = range.addresses(collection);
+        let entries = (!range.is_empty()).then(|| self.documents.range(start..end));
+        entries.into_iter().flatten().map(|(_, entry)| &**entry).filter(|entry| entry.json.is_some())
+    }
+
     fn count(&mut self, collection: &str, was_live: bool, is_live: bool) {
         match (was_live, is_live) {
             (false, true) => *self.live.entry(collection.to_owned()).or_default() += 1,
@@ -304,6 +339,39 @@ impl Store for MemoryStore {
             page.documents.push(stored);
         }
         Ok(page)
+    }
+
+    fn documents_in(
+        &self,
+        collection: &str,
+        range: &IdRange,
+        direction: Direction,
+        size: BatchSize,
+    ) -> Result<StoredBatch, StoreError> {
+        let disk = self.disk();
+        let mut entries = disk.live_in(collection, range);
+        let (mut batch, mut json_bytes) = (StoredBatch::default(), 0);
+        while let Some(stored) = direction.next(&mut entries).and_then(MemoryDocument::stored) {
+            if size.is_reached(batch.documents.len(), json_bytes) {
+                batch.has_more = true;
+                break;
+            }
+            json_bytes += stored.json.len();
+            batch.documents.push(stored);
+        }
+        Ok(batch)
+    }
+
+    fn ids_in(
+        &self,
+        collection: &str,
+        range: &IdRange,
+        direction: Direction,
+        limit: usize,
+    ) -> Result<Vec<DocId>, StoreError> {
+        let disk = self.disk();
+        let mut ids = disk.live_in(collection, range).map(|entry| entry.doc.clone());
+        Ok(std::iter::from_fn(|| direction.next(&mut ids)).take(limit).collect())
     }
 
     fn collections(&self) -> Result<Vec<(String, u64)>, StoreError> {
@@ -428,12 +496,16 @@ impl Store for MemoryStore {
     }
 
     fn index_rows(&self, index: &str, range: &IndexRange, limit: usize) -> Result<Vec<IndexRow>, StoreError> {
-        let disk = self.disk();
-        let Some(rows) = disk.index_rows.get(index) else { return Ok(Vec::new()) };
-        let first = (range.key.as_slice().into(), range.doc.clone());
-        let is_within = |row: &IndexRow| range.end.as_ref().is_none_or(|end| *row.key < **end);
-        let rows = rows.range(first..).map(|((key, _), doc)| IndexRow { key: key.clone(), doc: doc.clone() });
-        Ok(rows.take_while(is_within).take(limit).collect())
+        Ok(self.disk().rows_in(index, range).take(limit).collect())
+    }
+
+    fn index_rows_backward(
+        &self,
+        index: &str,
+        range: &IndexRange,
+        limit: usize,
+    ) -> Result<Vec<IndexRow>, StoreError> {
+        Ok(self.disk().rows_in(index, range).rev().take(limit).collect())
     }
 
     fn index_states(&self) -> Result<Vec<IndexState>, StoreError> {
@@ -463,6 +535,22 @@ impl Store for MemoryStore {
         Ok(())
     }
 
+    fn commit_count_max(&self) -> usize {
+        self.disk().fitting_count()
+    }
+
+    fn recover(&self) -> Result<(), StoreError> {
+        let mut disk = self.disk();
+        if disk.is_failing {
+            disk.fail(&|| "write again".to_owned())?;
+        }
+        disk.why_full().map_or(Ok(()), Err)
+    }
+
+    fn failure(&self) -> Option<String> {
+        self.disk().why_full().map(|cause| cause.to_string())
+    }
+
     fn admit(&self, writes: &[DocWrite], _taken_bytes: i64) -> Result<i64, StoreError> {
         if self.disk().is_at_limit && !writes.iter().all(DocWrite::is_essential) {
             return Err(StoreError::Limit { bytes: 0, bytes_max: 0, reserve_bytes: 0 });
@@ -473,6 +561,7 @@ impl Store for MemoryStore {
     fn commit(&self, writes: &[DocWrite]) -> Result<(), StoreError> {
         let mut disk = self.disk();
         check_order(disk.last_seq(), writes)?;
+        disk.check_room(writes)?;
         let is_stored_anyway = matches!(disk.failure, Some((0, Failure::AfterCommit(_))));
         let result = disk.fail(&|| format!("commit {} documents", writes.len()));
         if result.is_ok() || is_stored_anyway {

@@ -9,6 +9,10 @@ mod far;
 #[cfg(test)]
 mod flow_tests;
 #[cfg(test)]
+mod foreign_tests;
+mod groups;
+mod health;
+#[cfg(test)]
 mod hostile_tests;
 mod hubs;
 #[cfg(test)]
@@ -27,16 +31,19 @@ mod roster;
 mod rows;
 mod rules;
 mod shares;
+mod stored;
 #[cfg(test)]
 mod tests;
 mod unverified;
 mod uplink;
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use rand::SeedableRng;
 use rand::rngs::StdRng;
 
+use crate::fleet::HubConfirmation;
 use crate::id::{ConnId, EndpointId};
 use crate::index::fingerprints::Fingerprints;
 use crate::presence::LocalNode;
@@ -48,6 +55,7 @@ use crate::sync::replication::catch_up::CatchUp;
 use crate::sync::replication::clocks::Clocks;
 use crate::sync::replication::drain::Drain;
 use crate::sync::replication::evictions::Evictions;
+use crate::sync::replication::health::HealthSender;
 use crate::sync::replication::intake::Intake;
 use crate::sync::replication::known_settings::KnownSettings;
 use crate::sync::replication::markers::KnownMarkers;
@@ -59,6 +67,7 @@ use crate::sync::session::far::UrgentDocuments;
 use crate::sync::session::outbox::Encoded;
 use crate::sync::session::reconcile::ReconcileReply;
 use crate::sync::session::{Session, reconcile};
+use crate::sync::topology::asking::Asking;
 use crate::sync::topology::leaves::Leaves;
 use crate::sync::topology::neighbors::{NeighborEvent, Neighbors};
 use crate::sync::topology::peers::Peers;
@@ -101,12 +110,16 @@ pub struct Engine {
     /// The leaves that are connected to this node. Their sessions are in `sessions` only during an input that concerns them.
     leaves: Leaves,
     full_shares: shares::FullShares,
+    groups: groups::GroupState,
     /// `None` unless this node is a leaf.
     uplink: Option<Uplink>,
     fleet: FleetReports,
     /// `None` in tests without reports.
     reporter: Option<Reporter>,
     receipts: ReceiptSender,
+    health: HealthSender,
+    /// At a leaf: when it was last equal to a hub, and what that confirms.
+    confirmation: Option<(u64, Arc<HubConfirmation>)>,
     urgent: UrgentDocuments,
     /// Number of sessions since the start.
     connections_count: u64,
@@ -117,7 +130,7 @@ impl Engine {
     /// Creates an engine without connections. `fingerprints` are those of the store. `seed` makes the jitter of retries differ
     /// between nodes.
     #[must_use]
-    pub fn new(me: EndpointId, fingerprints: Fingerprints, seed: u64) -> Self {
+    pub(crate) fn new(me: EndpointId, fingerprints: Fingerprints, seed: u64) -> Self {
         Self {
             rng: StdRng::seed_from_u64(seed),
             fingerprints,
@@ -142,10 +155,13 @@ impl Engine {
             standby: Standby::default(),
             leaves: Leaves::default(),
             full_shares: shares::FullShares::default(),
+            groups: groups::GroupState::default(),
             uplink: None,
             fleet: FleetReports::default(),
             reporter: None,
             receipts: ReceiptSender::default(),
+            health: HealthSender::default(),
+            confirmation: None,
             urgent: UrgentDocuments::default(),
             connections_count: 0,
             effects: Vec::new(),
@@ -153,19 +169,19 @@ impl Engine {
     }
 
     /// Sets whether relays are available. Then discovered peers are dialed even without an address.
-    pub fn set_relayed(&mut self, is_relayed: bool) {
+    pub(crate) fn set_relayed(&mut self, is_relayed: bool) {
         self.peers.is_relayed = is_relayed;
     }
 
     /// Publishes presence records of this node. Without this, the engine only forwards records of other nodes.
     #[must_use]
-    pub fn announcing(mut self, me: LocalNode) -> Self {
+    pub(crate) fn announcing(mut self, me: LocalNode) -> Self {
         self.presence.announce(me);
         self
     }
 
     /// Sets which collections can be exchanged with which peers. Open connections keep their scope.
-    pub fn set_link_scopes(&mut self, links: LinkScopes) {
+    pub(crate) fn set_link_scopes(&mut self, links: LinkScopes) {
         self.scopes = links;
     }
 
@@ -176,6 +192,7 @@ impl Engine {
         self.review_older_peers(now_ms);
         let input = self.screen(now_ms, input);
         self.neighbors.note(&input);
+        self.ask_if_refused(now_ms, &input);
         match input {
             Input::Tick | Input::Members(_) | Input::Admitted { .. } => {}
             Input::Discovered { peer, name, addresses } => {
@@ -212,6 +229,7 @@ impl Engine {
                 self.run_gossip(now_ms);
             }
             Input::Closed { conn, why } => self.closed(now_ms, conn, why),
+            Input::Group(input) => self.group_input(now_ms, input),
             Input::Share(news) => self.share_changed(now_ms, news),
             Input::Writing(_) if self.keeps_writes() => {}
             Input::Writing(documents) => {
@@ -246,6 +264,7 @@ impl Engine {
                 self.presence.measured(now_ms, conn, measure);
             }
             Input::Reports(reports) => self.share_reports(now_ms, None, reports),
+            Input::Health(health) => self.health.set(health),
             Input::FilesChanged => self.renew_receipt(now_ms),
             Input::ReceiptDone { conn, receipt } => self.send_receipt(now_ms, conn, receipt),
             Input::Wait { wait, what } => self.acks.begin(wait, what, &self.sessions, &self.markers),
@@ -263,6 +282,7 @@ impl Engine {
         self.run_reports(now_ms);
         self.draft_receipt(now_ms);
         self.due(now_ms);
+        self.run_health(now_ms);
         self.run_gossip(now_ms);
         self.cross(now_ms);
         self.touch_leaves(now_ms);
@@ -286,9 +306,11 @@ impl Engine {
             self.evictions.next_wakeup(),
             self.clocks.next_wakeup(),
             self.receipts.next_wakeup(),
+            self.health.next_wakeup(),
             self.rows.lineages.next_wakeup(),
             self.leaves.next_wakeup().filter(|_| !is_writing),
             self.uplink.as_ref().and_then(Uplink::next_wakeup),
+            self.groups.asking.as_ref().and_then(Asking::next_wakeup),
         ];
         links.chain(others.into_iter().flatten()).min()
     }
@@ -316,17 +338,18 @@ impl Engine {
     }
 
     fn close(&mut self, conn: ConnId, reason: Disconnect) {
-        self.take_session(conn);
+        self.take_session(conn, &reason);
         self.effects.push(Effect::Close { conn, reason });
     }
 
     /// Removes a session, and what other parts know about it.
-    fn take_session(&mut self, conn: ConnId) -> Option<Session> {
+    fn take_session(&mut self, conn: ConnId, why: &Disconnect) -> Option<Session> {
         if let Some(roster) = &mut self.roster {
             roster.closed(conn);
         }
         let session = self.sessions.remove(&conn)?;
-        self.end_reports(conn, &session);
+        self.end_reports(conn, &session, why);
+        self.groups.standings.remove(&conn);
         self.leaves.remove(conn, &session);
         if !session.one_way.is_peer_limited {
             self.fingerprints.mirrors.remove(&session.peer);
@@ -365,6 +388,7 @@ impl Engine {
             let reason = "the peer closed this connection as a duplicate, but opened no other one".to_owned();
             self.notify(Event::PeerDisconnected { peer, name, reason });
         }
+        self.ask_if_due(now_ms);
         self.close_unneeded(now_ms);
         self.close_timed_out(now_ms);
         self.close_without_list(now_ms);
@@ -520,13 +544,22 @@ impl Engine {
             Frame::Mirror => session.one_way.peer_has_mirror = true,
             Frame::Share(state) if self.uplink.is_some() => session.set_share(now_ms, state),
             Frame::Share(_) => {}
+            Frame::Standing(standing) => self.standing_told(now_ms, conn, standing),
+            Frame::Renew { within_ms } => {
+                self.groups
+                    .asking
+                    .iter_mut()
+                    .for_each(|asking| asking.told(now_ms, within_ms, &mut self.rng));
+            }
             Frame::Unverified { doc, markers } => self.give_up_markers(conn, doc, markers),
             Frame::Fleet(_) | Frame::FleetWant if !shares_reports(self.roster.as_ref(), conn, session) => {}
             Frame::Fleet(reports) => self.share_reports(now_ms, Some(conn), reports),
             Frame::FleetWant => self.send_all_reports(conn),
             // A leaf says nothing about other nodes.
             Frame::Bridge if session.is_with_leaf() => {}
-            Frame::Presence(records) if session.is_with_leaf() => self.leaves.described(conn, &records),
+            Frame::Presence(records) if session.is_with_leaf() => {
+                self.leaves.described(now_ms, conn, &records)
+            }
             Frame::Bridge => self.bridge_opened(now_ms, conn),
             Frame::PresenceOffer(versions) => self.presence.offered(conn, &versions),
             Frame::PresenceWant(tags) => self.presence.requested(conn, &tags),

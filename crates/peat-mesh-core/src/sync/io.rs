@@ -15,7 +15,7 @@ use crate::fleet::ReceiptDraft;
 use crate::heads::Heads;
 use crate::id::{ConnId, DocId, EndpointId, NodeName};
 use crate::latest::{RowNote, SharedRows};
-use crate::membership::{Admission, MemberRecord};
+use crate::membership::{Admission, LeafStanding, ListRecord};
 use crate::parts::{PartReply, PartWork};
 use crate::presence::PathStats;
 use crate::read::{ReadReply, ReadRequest};
@@ -23,8 +23,8 @@ use crate::shares::ShareNews;
 use crate::store::DocumentChange;
 use crate::sync::violations::Violation;
 use crate::take::{EvictResult, EvictStep, TakeOrder};
-use crate::wire::{ChangesFrame, DeliveryReceipt, Frame, Hello, LeafReport};
-use crate::write::{WriteOutcome, WriteRequest};
+use crate::wire::{ChangesFrame, DeliveryReceipt, Frame, Hello, LeafHealth, LeafReport};
+use crate::write::{Source, WriteHost, WriteOp, WriteOutcome, WriteRequest, WriterNews};
 
 pub use crate::id::Distance;
 pub use dial::DialError;
@@ -71,7 +71,9 @@ pub enum Input {
         error: DialError,
     },
     /// An admin has given these records to this node.
-    Members(Vec<MemberRecord>),
+    Members(Vec<ListRecord>),
+    /// A leaf asks this node, or the question of this node has ended.
+    Group(GroupInput),
     /// A peer has shown a valid record. Comes before [`Input::Connected`], unless the peer has a version without invitations.
     Admitted {
         /// The new connection.
@@ -128,7 +130,7 @@ pub enum Input {
     EvictDone(EvictStep, EvictResult),
     /// Rows have left the store, because they were deleted or expired long enough; or documents that a leaf has dropped.
     Ended(Vec<DocId>),
-    /// The writer has corrected the dates of unsent writes, see [`DocumentWriter::take_dated`](crate::write::DocumentWriter::take_dated).
+    /// The writer has corrected the dates of unsent writes.
     Dated(u64),
     /// An [`Effect::Read`] has finished.
     ReadDone {
@@ -163,6 +165,8 @@ pub enum Input {
     },
     /// This hub has read the reports of leaves from its disk.
     Reports(Vec<LeafReport>),
+    /// The state of this leaf has changed. The engine decides whether and when its hub learns that.
+    Health(Arc<LeafHealth>),
     /// A file has become complete on this node, or a complete one was deleted.
     FilesChanged,
     /// An [`Effect::Receipt`] has finished.
@@ -188,6 +192,27 @@ pub enum Input {
     },
     /// This node stops soon, so peers get what they lack now. See [`Engine::is_drained`](crate::sync::Engine::is_drained).
     Drain,
+}
+
+/// A caller with one thread can collect the inputs of a step, and pass them to the engine afterward.
+impl WriteHost for Vec<Input> {
+    fn writing(&mut self, changes: Vec<(DocId, Bytes)>) {
+        self.push(Input::Writing(changes));
+    }
+}
+
+impl From<WriterNews> for Input {
+    fn from(news: WriterNews) -> Self {
+        match news {
+            WriterNews::Committed(outcomes) => Self::Committed(outcomes),
+            WriterNews::Unreported(documents) => Self::Unreported(documents),
+            WriterNews::Ended(docs) => Self::Ended(docs),
+            WriterNews::Dated(dating) => Self::Dated(dating),
+            WriterNews::Share(news) => Self::Share(news),
+            WriterNews::Take(order) => Self::Take(order),
+            WriterNews::EvictDone(step, result) => Self::EvictDone(step, result),
+        }
+    }
 }
 
 /// What a caller waits for.
@@ -246,10 +271,10 @@ pub enum Disconnect {
 /// An order of the engine.
 #[derive(Debug)]
 pub enum Effect {
-    /// Pass the note to [`DocumentWriter::take_note`](crate::write::DocumentWriter::take_note).
+    /// Pass the note to [`WriteQueue::take_note`](crate::write::WriteQueue::take_note).
     Rows(RowNote),
-    /// Compute the time from this state from now on, also for the changes of later effects. Wakes the writer, see
-    /// [`DocumentWriter::set_clock`](crate::write::DocumentWriter::set_clock).
+    /// Compute the time from this state from now on, also for the changes of later effects. The writer needs a
+    /// [turn](crate::write::WriteQueue::step) with it.
     Clock(ClockState),
     /// Connect to a peer. The result is [`Input::Connected`] or [`Input::DialFailed`].
     Dial {
@@ -312,6 +337,36 @@ pub enum Effect {
     Evict(EvictStep),
     /// Report an event to subscribers.
     Notify(Event),
+    /// Asks a hub for the invitation of this leaf. Ends in [`GroupInput::Answered`].
+    Ask {
+        /// The hub. Another key at its addresses can answer, too.
+        hub: EndpointId,
+        /// Empty if only a relay reaches the hub.
+        addresses: Vec<SocketAddr>,
+    },
+    /// Answers a [`GroupInput::Question`].
+    Answer {
+        /// The number of the question.
+        id: u64,
+        /// The bytes for the leaf.
+        answer: Vec<u8>,
+    },
+}
+
+/// Returns the requests for the fields of an [`Effect::Merge`].
+#[must_use]
+pub fn merge_requests(
+    conn: ConnId,
+    from: NodeName,
+    met: Arc<SharedRows>,
+    is_authority: bool,
+    ChangesFrame { repair, audience, documents }: ChangesFrame,
+) -> Vec<WriteRequest> {
+    let source = Source::Peer { conn, name: from, audience: audience.into(), repair, met, is_authority };
+    documents
+        .into_iter()
+        .map(|(doc, chunks)| WriteRequest::new(doc, WriteOp::Merge(chunks), source.clone()))
+        .collect()
 }
 
 /// An event for operators and subscribers.
@@ -434,4 +489,27 @@ pub struct PeerRef {
     pub node: EndpointId,
     /// The node's name.
     pub name: NodeName,
+}
+
+/// The events of the question that a leaf asks a hub, outside any session.
+#[derive(Debug)]
+pub enum GroupInput {
+    /// A device asks. It can be a stranger.
+    Question {
+        /// The number for [`Effect::Answer`].
+        id: u64,
+        /// The key that TLS has proved.
+        key: EndpointId,
+        /// The same number for all devices at one address.
+        origin: u64,
+        /// The bytes of the device.
+        question: Vec<u8>,
+    },
+    /// An [`Effect::Ask`] has ended.
+    Answered {
+        /// The hub of that effect.
+        hub: EndpointId,
+        /// The standing that this leaf has on disk now; `None` if it must restart to use it. A refusal is [`DialError::Unsuitable`].
+        result: Result<Option<LeafStanding>, DialError>,
+    },
 }

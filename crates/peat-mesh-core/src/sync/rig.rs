@@ -1,52 +1,34 @@
 //! The mesh in memory, for tests and fuzz targets of all crates: engines with stores and document writers.
 //!
 //! Connections lose nothing, and time stands still while frames are delivered. `peat-mesh-sim` has delays and faults.
+//! All sites have the keys of one formation, and greet each other as real nodes do.
 
 #![allow(clippy::unwrap_used, reason = "only tests run this, and a panic fails them")]
 
+mod link;
+mod site;
+
 use std::collections::{BTreeMap, VecDeque};
 use std::net::SocketAddr;
+use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
 use serde_json::Value;
 
+pub use self::link::{Release, RigLink, RigMember};
+pub use self::site::Site;
 use crate::heads::{ChangeHash, Heads};
-use crate::id::{ConnId, Distance, DocId, EndpointId, NodeName};
-use crate::index::fingerprints::Fingerprints;
-use crate::presence::{Label, LocalNode};
+use crate::id::{ConnId, DocId, EndpointId};
+use crate::limits;
+use crate::open::NodeSetup;
 use crate::read::answer;
 use crate::store::{ChunkWrite, DocWrite, IndexChanges, MemoryStore, Origin, Store};
-use crate::sync::Engine;
-use crate::sync::io::{DialError, Disconnect, Effect, Event, Input};
-use crate::wire::{Decoder, Frame, Hello};
-use crate::write::{DocumentWriter, Source, WriteOp, WriteOutcome, WriteRequest};
-use crate::{limits, write};
+use crate::sync::io::{DialError, Disconnect, Effect, Input, merge_requests};
+use crate::wire::{Decoder, Frame};
+use crate::write::{DocumentWriter, WriteOp, WriteOutcome, WriteRequest};
 
-/// Wall-clock time at the start of a test, in milliseconds since 1970.
-const BEGINNING_MS: u64 = 1_700_000_000_000;
-
-/// One node of a [`Rig`].
-#[derive(Debug)]
-pub struct Site {
-    /// The engine of the present run.
-    pub engine: Engine,
-    /// The store, which survives a restart.
-    pub store: MemoryStore,
-    writer: DocumentWriter,
-    hello: Hello,
-    /// The sites whose connections this site has closed, with the reasons.
-    pub closes: Vec<(usize, Disconnect)>,
-    /// Dialed peers that do not exist.
-    pub failed_dials: Vec<EndpointId>,
-    /// Number of documents that could not be read for a peer.
-    pub failed_reads_count: usize,
-    /// All events of the engine.
-    pub events: Vec<Event>,
-    /// Documents in the changes of peers that reached this site's writer.
-    pub merged: Vec<DocId>,
-    /// Largest number of bytes that waited for one connection at the same time.
-    pub unsent_bytes_max: usize,
-}
+/// Wall-clock time at the start of a test, in milliseconds since 1970. A node takes a clock before 2025 as not set.
+const BEGINNING_MS: u64 = 1_800_000_000_000;
 
 /// A frame that was delivered from one site to another.
 #[derive(Debug, Clone)]
@@ -68,6 +50,8 @@ pub struct Rig {
     pub sites: Vec<Site>,
     /// The clock of all sites.
     pub now_ms: u64,
+    /// The kind of the link between two sites, the smaller number first. Sites that find each other otherwise have the default.
+    links: BTreeMap<(usize, usize), RigLink>,
     /// Open connections: number, site that dialed, other site.
     open: BTreeMap<u64, (usize, usize)>,
     next: u64,
@@ -80,74 +64,51 @@ pub struct Rig {
 }
 
 impl Rig {
-    /// Adds a site, and returns its number.
+    /// Adds a site that publishes no presence, and returns its number.
     pub fn site(&mut self, name: &str, store: MemoryStore) -> usize {
-        self.site_with(name, store, |engine, _| engine)
+        self.site_with(name, store, |setup| NodeSetup { presence: None, ..setup })
     }
 
-    /// Adds a site. `configure` gets its new engine, and what this engine can announce.
+    /// Adds a site. At each start, `configure` can change its setup.
     pub fn site_with(
         &mut self,
         name: &str,
         store: MemoryStore,
-        configure: impl FnOnce(Engine, LocalNode) -> Engine,
+        configure: impl Fn(NodeSetup) -> NodeSetup + 'static,
     ) -> usize {
-        let number = self.sites.len();
-        let hello = Hello { name: NodeName::new(name).unwrap(), incarnation: 1 };
-        self.sites.push(self.start(number, hello, store, configure));
+        let (number, member) = (self.sites.len(), RigMember::with_secret(name));
+        self.sites.push(Site::start((number, self.now_ms), member, store, Arc::new(configure)));
         number
     }
 
     /// Crashes a site, and starts it with the same store. It then knows no peers.
-    pub fn restart(&mut self, at: usize, configure: impl FnOnce(Engine, LocalNode) -> Engine) {
+    pub fn restart(&mut self, at: usize) {
         self.cut(at);
         self.inputs.retain(|(site, _)| *site != at);
-        let Site { hello, store, failed_reads_count, .. } = &self.sites[at];
-        let hello = Hello { incarnation: hello.incarnation + 1, ..hello.clone() };
-        let started = self.start(at, hello, store.clone(), configure);
-        self.sites[at] = Site { failed_reads_count: *failed_reads_count, ..started };
+        let old = &self.sites[at];
+        let mut member = old.member.clone();
+        member.hello.incarnation += 1;
+        let mut site = Site::start((at, self.now_ms), member, old.store.clone(), Arc::clone(&old.configure));
+        site.failed_reads_count = old.failed_reads_count;
+        self.sites[at] = site;
     }
 
-    fn start(
-        &self,
-        number: usize,
-        hello: Hello,
-        store: MemoryStore,
-        configure: impl FnOnce(Engine, LocalNode) -> Engine,
-    ) -> Site {
-        let me = LocalNode {
-            name: hello.name.clone(),
-            role: Label::new("node").unwrap(),
-            version: Label::new("0.0.0").unwrap(),
-            epoch: BEGINNING_MS + self.now_ms,
-            incarnation: hello.incarnation,
-            started_ms: self.now_ms,
-        };
-        let mut actor = [number as u8 + 1; 16];
-        actor[..8].copy_from_slice(&hello.incarnation.to_be_bytes());
-        Site {
-            engine: configure(
-                Engine::new(id(number), Fingerprints::load(&store).unwrap(), number as u64),
-                me,
-            ),
-            writer: DocumentWriter::new(&store, actor).unwrap(),
-            store,
-            hello,
-            closes: Vec::new(),
-            failed_dials: Vec::new(),
-            failed_reads_count: 0,
-            events: Vec::new(),
-            merged: Vec::new(),
-            unsent_bytes_max: 0,
+    /// Lets two sites discover each other. Their next connections are of this kind. No site discovers a leaf.
+    pub fn link(&mut self, a: usize, b: usize, kind: RigLink) {
+        if let RigLink::Leaf(rights) = &kind
+            && self.sites[b].member.keys.rights() != rights.clone().leaf(true)
+        {
+            self.sites[b].member = self.sites[b].member.invited(rights.clone());
+            self.restart(b);
         }
-    }
-
-    /// Lets two sites discover each other.
-    pub fn link(&mut self, a: usize, b: usize) {
+        self.links.insert((a.min(b), a.max(b)), kind);
         for (at, other) in [(a, b), (b, a)] {
-            let name = Some(self.sites[other].hello.name.clone());
-            let addresses = vec![SocketAddr::from(([127, 0, 0, 1], 1 + other as u16))];
-            self.inputs.push_back((at, Input::Discovered { peer: id(other), name, addresses }));
+            let member = &self.sites[other].member;
+            if !member.keys.rights().is_leaf() {
+                let name = Some(member.hello.name.clone());
+                let addresses = vec![SocketAddr::from(([127, 0, 0, 1], 1 + other as u16))];
+                self.inputs.push_back((at, Input::Discovered { peer: member.id(), name, addresses }));
+            }
         }
     }
 
@@ -188,23 +149,24 @@ impl Rig {
 
     /// Commits a write of a client, and processes all that follows.
     pub fn write(&mut self, at: usize, doc: DocId, work: WriteOp) -> WriteOutcome {
-        let outcomes = self.commit(at, vec![WriteRequest::of_client(doc, work)]);
-        let outcome = outcomes[0].clone();
-        self.feed(at, Input::Committed(outcomes));
-        outcome
+        self.request(at, WriteRequest::of_client(doc, work))
     }
 
-    fn commit(&mut self, at: usize, jobs: Vec<WriteRequest>) -> Vec<WriteOutcome> {
-        let site = &mut self.sites[at];
-        let mut changes = Vec::new();
-        let outcomes = site.writer.run_if(&site.store, jobs, BEGINNING_MS, |outcomes| {
-            changes = write::early_changes(outcomes);
-            true
-        });
-        if !changes.is_empty() {
-            self.inputs.push_back((at, Input::Writing(changes)));
-        }
-        outcomes
+    /// Commits a request, and processes all that follows.
+    pub fn request(&mut self, at: usize, request: WriteRequest) -> WriteOutcome {
+        self.sites[at].queue.push(request, ());
+        self.run_writer(at);
+        self.settle();
+        self.sites[at].answer.take().unwrap()
+    }
+
+    fn run_writer(&mut self, at: usize) {
+        let inputs = self.sites[at].write(self.now_ms);
+        self.queue(at, inputs);
+    }
+
+    fn queue(&mut self, at: usize, inputs: impl IntoIterator<Item = Input>) {
+        self.inputs.extend(inputs.into_iter().map(|input| (at, input)));
     }
 
     /// Returns the content of a live document.
@@ -241,13 +203,9 @@ impl Rig {
     pub fn settle(&mut self) {
         loop {
             while let Some((at, input)) = self.inputs.pop_front() {
-                for effect in self.sites[at].engine.handle(self.now_ms, input) {
+                for effect in self.sites[at].handle(self.now_ms, input) {
                     self.effect(at, effect);
                 }
-                let unsent =
-                    self.sites[at].engine.sessions.values().map(|link| link.outbox.unsent_bytes()).max();
-                let site = &mut self.sites[at];
-                site.unsent_bytes_max = site.unsent_bytes_max.max(unsent.unwrap_or(0));
             }
             let open: Vec<_> = self.open.values().copied().collect();
             let mut is_idle = true;
@@ -268,41 +226,36 @@ impl Rig {
         self.settle();
         loop {
             let wakeups = self.sites.iter().enumerate();
-            let next = wakeups.filter_map(|(at, site)| Some((site.engine.next_wakeup()?, at))).min();
+            let next = wakeups.filter_map(|(at, site)| Some((site.next_wakeup(self.now_ms)?, at))).min();
             let Some((at_ms, at)) = next.filter(|(at_ms, _)| *at_ms <= until_ms) else { break };
             // The clock advances even if an engine always asks for an immediate wakeup.
             self.now_ms = at_ms.max(self.now_ms + 1);
-            self.inputs.push_back((at, Input::Tick));
+            self.run_writer(at);
+            self.queue(at, [Input::Tick]);
             self.settle();
         }
         self.now_ms = self.now_ms.max(until_ms);
     }
 
+    fn dial(&mut self, at: usize, peer: EndpointId) {
+        let Some(to) = self.sites.iter().position(|site| site.member.id() == peer) else {
+            self.sites[at].failed_dials.push(peer);
+            return self.inputs.push_back((at, Input::DialFailed { peer, error: DialError::NoAnswer }));
+        };
+        self.next += 1;
+        self.open.insert(self.next, (at, to));
+        let kind = self.links.get(&(at.min(to), at.max(to))).cloned().unwrap_or_default();
+        for (here, there) in [(at, to), (to, at)] {
+            let [own_list, peer_list] = [here, there].map(|site| self.sites[site].engine.members().unwrap());
+            let peer = (&self.sites[there].member, &**peer_list);
+            self.queue(here, kind.handshake(ConnId(self.next), own_list, peer, here == at));
+        }
+    }
+
     fn effect(&mut self, at: usize, effect: Effect) {
+        let site = &mut self.sites[at];
         match effect {
-            Effect::Dial { peer, .. } => {
-                let Some(to) = (0..self.sites.len()).find(|number| id(*number) == peer) else {
-                    self.sites[at].failed_dials.push(peer);
-                    return self
-                        .inputs
-                        .push_back((at, Input::DialFailed { peer, error: DialError::NoAnswer }));
-                };
-                self.next += 1;
-                let conn = ConnId(self.next);
-                self.open.insert(self.next, (at, to));
-                for (here, there, dialed) in [(at, to, true), (to, at, false)] {
-                    let hello = self.sites[there].hello.clone();
-                    let admitted = Input::Connected {
-                        conn,
-                        peer: id(there),
-                        hello,
-                        dialed,
-                        address: None,
-                        distance: Distance::Unknown,
-                    };
-                    self.inputs.push_back((here, admitted));
-                }
-            }
+            Effect::Dial { peer, .. } => self.dial(at, peer),
             Effect::Send { conn, frame } => self.wires.entry((conn.0, at)).or_default().push_back(frame),
             Effect::Close { conn, reason } => {
                 let why = match &reason {
@@ -314,33 +267,39 @@ impl Rig {
                 }
             }
             Effect::Merge { conn, from, met, is_authority, changes } => {
-                let (audience, repair) = (changes.audience.into(), changes.repair);
-                let source = Source::Peer { conn, name: from, audience, repair, met, is_authority };
-                let job = |(doc, chunks)| WriteRequest::new(doc, WriteOp::Merge(chunks), source.clone());
-                let jobs: Vec<WriteRequest> = changes.documents.into_iter().map(job).collect();
-                self.sites[at].merged.extend(jobs.iter().map(|job| job.doc.clone()));
-                let outcomes = self.commit(at, jobs);
-                self.inputs.push_back((at, Input::Committed(outcomes)));
+                let jobs = merge_requests(conn, from, met, is_authority, changes);
+                site.merged.extend(jobs.iter().map(|job| job.doc.clone()));
+                site.queue.push_frame(jobs.into());
+                self.run_writer(at);
+            }
+            // The simulator carries the questions of leaves.
+            Effect::Ask { .. } | Effect::Answer { .. } => {}
+            Effect::Replace(jobs) => {
+                site.queue.push_frame(jobs.into());
+                self.run_writer(at);
             }
             Effect::Read { conn, requests } => {
-                let answer = answer(&self.sites[at].store, requests);
-                self.sites[at].failed_reads_count += answer.failed.len();
+                let answer = answer(&site.store, requests);
+                site.failed_reads_count += answer.failed.len();
                 self.inputs.push_back((at, Input::ReadDone { conn, answer: Box::new(answer) }));
             }
-            Effect::Receipt { .. } => unreachable!("the rig has no leaves"),
+            Effect::Receipt { conn, draft } => {
+                let receipt = draft.complete(&site.store, &|_| false);
+                self.inputs.push_back((at, Input::ReceiptDone { conn, receipt }));
+            }
+            Effect::Parts { conn, work } => {
+                let reply = work.run(&site.store, &mut site.parts);
+                self.queue(at, reply.map(|reply| Input::PartsDone { conn, reply }));
+            }
+            Effect::Clock(clock) => {
+                site.clock = clock;
+                self.run_writer(at);
+            }
+            Effect::Rows(note) => site.queue.take_note(&site.store, note).unwrap(),
             Effect::Evict(_) => unreachable!("the rig takes all collections"),
-            Effect::Rows(_) | Effect::Clock(_) | Effect::Replace(_) => {}
-            Effect::Parts { .. } => unreachable!("the rig has no far connections"),
-            Effect::Notify(event) => self.sites[at].events.push(event),
+            Effect::Notify(event) => site.events.push(event),
         }
     }
-}
-
-/// Returns the id of the site with this number. Ids sort like the numbers.
-pub fn id(number: usize) -> EndpointId {
-    let mut id = [0; 32];
-    id[..8].copy_from_slice(&(number as u64).to_be_bytes());
-    EndpointId(id)
 }
 
 /// Stores any bytes as a document with these heads.

@@ -263,14 +263,14 @@ impl Session {
         self.ahead.as_ref().map_or(documents, |ahead| ahead.apply(documents)).with_rows(self.has_rows())
     }
 
-    /// Returns whether the peer has protocol 4, whose handshake agrees on no distance. It knows neither rows nor standby.
-    pub(crate) fn is_protocol_4(&self) -> bool {
+    /// Returns whether the connection has the ALPN of version 0.1, which knows no distances, rows or standby.
+    pub(crate) fn is_on_first_alpn(&self) -> bool {
         self.distance == Distance::Unknown
     }
 
     /// Returns whether the peer knows documents without history.
     pub(crate) fn has_rows(&self) -> bool {
-        !self.is_protocol_4()
+        !self.is_on_first_alpn()
     }
 
     pub(crate) fn may_send(&self, doc: &DocId) -> bool {

@@ -1,5 +1,6 @@
 //! Whom this node talks to: known peers, members, neighbors, hubs and leaves.
 
+pub(super) mod asking;
 pub(super) mod identity;
 pub(super) mod leaves;
 pub(super) mod neighbors;

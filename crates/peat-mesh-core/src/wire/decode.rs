@@ -100,6 +100,8 @@ impl Frame {
             kind if hubs::KINDS.contains(&kind) => Self::Hubs(body.hubs(kind)?),
             20 => Self::Bridge,
             25 => Self::Mirror,
+            56 => Self::Standing(body.array()?),
+            57 => Self::Renew { within_ms: body.u32()? },
             48 => Self::Share(match body.u8()? {
                 0 => ShareState::Open,
                 1 => ShareState::Refusing,
@@ -107,7 +109,7 @@ impl Frame {
                 other => return Err(body.bad("state", other)),
             }),
             52 => Self::Unverified { doc: body.doc()?, markers: body.unverified()?.into() },
-            26 => Self::Fleet(body.leaf_reports()?),
+            26 | 27 => Self::Fleet(body.leaf_reports(kind == 27)?),
             21 => Self::PresenceOffer(body.presence_offer()?),
             22 => Self::PresenceWant(body.presence_want()?),
             23 => Self::MemberHashes(body.list("parts", limits::MEMBER_PARTS_COUNT.into(), 17, |body| {
@@ -153,9 +155,11 @@ fn name(kind: u8) -> Option<&'static str> {
         23 => "member-hashes",
         24 => "members",
         25 => "mirror",
-        26 => "fleet",
+        26 | 27 => "fleet",
         48 => "share",
         52 => "unverified",
+        56 => "standing",
+        57 => "renew",
         kind if far::KINDS.contains(&kind) => far::name(kind),
         _ => return None,
     })
@@ -243,7 +247,7 @@ impl FrameBody {
     }
 
     fn member(&mut self) -> Result<Bytes, WireError> {
-        let bytes = self.count("record", limits::MEMBER_RECORD_BYTES_MAX, 1)?;
+        let bytes = self.count("record", super::LIST_RECORD_BYTES_MAX, 1)?;
         self.take(bytes)
     }
 

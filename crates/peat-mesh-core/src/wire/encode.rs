@@ -70,6 +70,14 @@ impl Frame {
             Self::FleetWant => return Self::Fleet(Vec::new()).encode(),
             Self::Bridge => 20,
             Self::Mirror => 25,
+            Self::Standing(hash) => {
+                out.put_slice(hash);
+                56
+            }
+            Self::Renew { within_ms } => {
+                out.put_u32(*within_ms);
+                57
+            }
             Self::Share(state) => {
                 out.put_u8(*state as u8);
                 48
@@ -83,8 +91,9 @@ impl Frame {
                 52
             }
             Self::Fleet(reports) => {
-                fleet::put_reports(&mut out, reports);
-                26
+                let has_details = reports.iter().any(|report| report.details.is_some());
+                fleet::put_reports(&mut out, reports, has_details);
+                26 + u8::from(has_details)
             }
             Self::MemberHashes(parts) => {
                 put_var(&mut out, parts.len() as u64);

@@ -8,12 +8,14 @@
 //!
 //! The flags, from the lowest bit: connected, in sync, has a clock, and one for each field of the last line that is present.
 
+use std::sync::Arc;
+
 use bytes::{BufMut, BytesMut};
 
 use super::decode::FrameBody;
 use super::encode::{put_summary, put_text, put_var};
 use super::hubs::put_settings;
-use super::{DeliveryReceipt, LeafWarnings, WireError};
+use super::{DeliveryReceipt, LeafDetails, LeafHealth, LeafWarnings, WireError};
 use crate::id::{EndpointId, NodeName};
 use crate::index::fingerprints::Summary;
 use crate::limits;
@@ -60,6 +62,8 @@ pub struct LeafReport {
     pub run: Option<LeafRun>,
     /// What that process has last confirmed.
     pub receipt: Option<DeliveryReceipt>,
+    /// Its health and its last sessions. Version 0.4 cannot read a report that has them.
+    pub details: Option<Arc<LeafDetails>>,
 }
 
 /// One process of a leaf, from its start to its end.
@@ -99,6 +103,18 @@ impl LeafReport {
         self.run.map_or(self.contact_ms, |run| run.heard_ms)
     }
 
+    /// Returns what the leaf has last said about itself.
+    #[must_use]
+    pub fn health(&self) -> Option<&LeafHealth> {
+        self.details.as_ref()?.health.as_deref()
+    }
+
+    /// Returns the report as version 0.4 can read it.
+    #[must_use]
+    pub fn for_version_0_4(&self) -> Self {
+        Self { details: None, ..self.clone() }
+    }
+
     /// Returns the report as version 0.3 can read it.
     #[must_use]
     pub fn for_version_0_3(&self) -> Self {
@@ -108,12 +124,12 @@ impl LeafReport {
             warnings: LeafWarnings::default(),
             run: None,
             receipt: None,
-            ..self.clone()
+            ..self.for_version_0_4()
         }
     }
 }
 
-pub(super) fn put_reports(out: &mut BytesMut, reports: &[LeafReport]) {
+pub(super) fn put_reports(out: &mut BytesMut, reports: &[LeafReport], has_details: bool) {
     put_var(out, reports.len() as u64);
     for report in reports {
         out.put_slice(&report.key.0);
@@ -147,15 +163,23 @@ pub(super) fn put_reports(out: &mut BytesMut, reports: &[LeafReport]) {
         if let Some(receipt) = &report.receipt {
             receipt.put(out);
         }
+        if has_details {
+            out.put_u8(report.details.is_some().into());
+        }
+        if let Some(details) = &report.details {
+            details.put(out);
+        }
     }
 }
 
 impl FrameBody {
-    pub(super) fn leaf_reports(&mut self) -> Result<Vec<LeafReport>, WireError> {
-        self.list("reports", limits::LEAF_REPORTS_PER_FRAME_MAX, REPORT_BYTES_MIN, Self::leaf_report)
+    pub(super) fn leaf_reports(&mut self, has_details: bool) -> Result<Vec<LeafReport>, WireError> {
+        self.list("reports", limits::LEAF_REPORTS_PER_FRAME_MAX, REPORT_BYTES_MIN, |body| {
+            body.leaf_report(has_details)
+        })
     }
 
-    fn leaf_report(&mut self) -> Result<LeafReport, WireError> {
+    fn leaf_report(&mut self, has_details: bool) -> Result<LeafReport, WireError> {
         let (key, name, hub) = (EndpointId(self.array()?), self.node_name("name")?, self.node_name("hub")?);
         let version = self.text("version", limits::LABEL_BYTES_MAX)?;
         let version = Label::new(&version).map_err(|error| self.bad("version", error))?;
@@ -186,10 +210,14 @@ impl FrameBody {
                 _ => Some(LeafRun { id: self.u64()?, previous: self.u64()?, heard_ms: self.var()? }),
             },
             receipt: (flags & 128 != 0).then(|| self.delivery_receipt()).transpose()?,
+            details: match has_details && self.choice("has details", [false, true])? {
+                true => Some(Arc::new(self.leaf_details()?)),
+                false => None,
+            },
         })
     }
 
-    fn node_name(&mut self, field: &'static str) -> Result<NodeName, WireError> {
+    pub(super) fn node_name(&mut self, field: &'static str) -> Result<NodeName, WireError> {
         let name = self.text(field, limits::NODE_NAME_BYTES_MAX)?;
         NodeName::new(&name).map_err(|error| self.bad(field, error))
     }

@@ -5,18 +5,19 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
+use std::sync::Arc;
 
 use bytes::{BufMut, BytesMut};
 
 use super::decode::FrameBody;
 use super::encode::{put_summary, put_text, put_var};
-use super::{DeliveryReceipt, KEYSPACE_PRINTS_COUNT_MAX, WireError};
+use super::{DeliveryReceipt, KEYSPACE_PRINTS_COUNT_MAX, LeafHealth, WireError};
 use crate::index::fingerprints::{Fingerprint, Summary};
 use crate::latest::Lineage;
 use crate::limits;
 use crate::required::{REQUIRED_SETTINGS_COUNT_MAX, RequiredSetting};
 
-pub(super) const KINDS: RangeInclusive<u8> = 36..=42;
+pub(super) const KINDS: RangeInclusive<u8> = 36..=43;
 /// Most runs in a lineage. The oldest one is dropped first.
 pub(crate) const RUNS_COUNT_MAX: usize = 4096;
 
@@ -53,10 +54,12 @@ pub enum HubFrame {
         /// What the leaf has on its disk.
         receipt: DeliveryReceipt,
     },
+    /// Kind 43, from a leaf with [`Capabilities::HEALTH`](crate::membership::Capabilities::HEALTH). `health`
+    Health(Arc<LeafHealth>),
 }
 
 pub(super) fn name(kind: u8) -> &'static str {
-    ["lineage", "anchors", "reached", "ahead", "drop-ahead", "settings", "delivery-receipt"]
+    ["lineage", "anchors", "reached", "ahead", "drop-ahead", "settings", "delivery-receipt", "health"]
         [usize::from(kind - KINDS.start())]
 }
 
@@ -88,6 +91,7 @@ impl HubFrame {
             Self::DropAhead(_) => 40,
             Self::Settings(_) => 41,
             Self::Receipt { .. } => 42,
+            Self::Health(_) => 43,
         }
     }
 
@@ -115,6 +119,7 @@ impl HubFrame {
                 out.put_u8((*is_update).into());
                 receipt.put(out);
             }
+            Self::Health(health) => health.put(out),
         }
     }
 }
@@ -136,6 +141,7 @@ impl FrameBody {
                 is_update: self.choice("is update", [false, true])?,
                 receipt: self.delivery_receipt()?,
             },
+            43 => HubFrame::Health(Arc::new(self.leaf_health()?)),
             _ => HubFrame::Settings(BTreeSet::from_iter(self.settings(REQUIRED_SETTINGS_COUNT_MAX)?)),
         })
     }

@@ -1,6 +1,6 @@
 //! Encodes and decodes presence records.
 //!
-//! The kind of a link takes the lowest 4 bits of its round-trip time. So nodes with protocol 4 forward it unchanged.
+//! The kind of a link takes the lowest 4 bits of its round-trip time. So nodes of version 0.1 forward it unchanged.
 
 use std::net::{IpAddr, SocketAddr};
 

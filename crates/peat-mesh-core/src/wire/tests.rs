@@ -55,6 +55,8 @@ fn examples() -> Vec<(Frame, &'static str)> {
         (Frame::MemberHashes(vec![(3, [7; 16])]), "170000000012 01 03 07070707070707070707070707070707"),
         (Frame::MembersEnd, "180000000001 00"),
         (Frame::Mirror, "190000000000"),
+        (Frame::Standing([7; 16]), "38000000001007070707070707070707070707070707"),
+        (Frame::Renew { within_ms: 258 }, "39000000000400000102"),
         (Frame::Share(ShareState::Full), "30000000000102"),
         (
             Frame::Unverified {
@@ -98,6 +100,16 @@ fn examples() -> Vec<(Frame, &'static str)> {
             }]),
             "1a0000000045 01 aaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaa \
              027437 026830 0133 e5 ac02 01 02 03 04 09 01 0000000000000006 0000000000000007 08 0000",
+        ),
+        (
+            Frame::Hubs(HubFrame::Health(health())),
+            "2b000000001a 0102 0300 0405 01 01 0173 0178 01 0163 06 01 06 2a3d6c617a79 00 00",
+        ),
+        (
+            Frame::Fleet(vec![LeafReport { details: Some(details()), ..report() }]),
+            "1b0000000060 01 aaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaa \
+             027437 026830 0133 05 ac02 01 02 03 04 09 01 07 02 026830 01 02 00 00 00 026830 01 02 03 07 0178 \
+             01 0102 0300 0405 01 01 0173 0178 01 0163 06 01 06 2a3d6c617a79 00 00",
         ),
         (Frame::Hubs(HubFrame::Reached([].into())), "260000000001 00"),
         (Frame::Hubs(HubFrame::Ahead(Summary::EMPTY)), "27000000000d 00 000000000000000000000000"),
@@ -179,6 +191,25 @@ fn receipt() -> DeliveryReceipt {
     DeliveryReceipt::new([section].into_iter())
 }
 
+fn health() -> Arc<LeafHealth> {
+    Arc::new(LeafHealth {
+        store: SpaceUse::new(1, Some(2)),
+        files: SpaceUse::new(3, None),
+        disk: SpaceUse::new(4, Some(5)),
+        refuses_writes: true,
+        problems: vec![DeviceProblem::new("s", "x")],
+        stranded: vec![StrandedWrites { collection: "c".to_owned(), documents: 6 }],
+        policies: crate::index::blob_refs::Policies::parse("*=lazy").ok(),
+        take: None,
+    })
+}
+
+fn details() -> Arc<LeafDetails> {
+    let session = |end| LeafSession { hub: NodeName::new("h0").unwrap(), id: 1, began_ms: 2, end };
+    let sessions = vec![session(None), session(Some((3, SessionEnd::other("x"))))];
+    Arc::new(LeafDetails { uptime_ms: Some(7), sessions, health: Some(health()) })
+}
+
 fn report() -> LeafReport {
     LeafReport {
         ahead: None,
@@ -198,6 +229,7 @@ fn report() -> LeafReport {
         warnings: Default::default(),
         run: None,
         receipt: None,
+        details: None,
     }
 }
 

@@ -11,13 +11,30 @@ pub enum LeafWarning {
     OverShare = 2,
     /// Its program is too old for some of its documents.
     NeedsUpgrade = 4,
-    /// The hubs no longer have the secret that has signed its invitation.
+    /// It has no group, and the secret that has signed its invitation has ended, or is about to.
     NeedsInvitation = 8,
+    /// Its store is full or fails, so its applications cannot write.
+    RefusesWrites = 32,
+    /// It has writes that no hub has confirmed, and that its invitation no longer lets it send.
+    StrandedWrites = 64,
+    /// It has not connected with the present rights and hubs of its group yet.
+    Outdated = 128,
+    /// It is in a group, and has not connected with the newest secret yet.
+    NotRenewed = 256,
 }
 
 impl LeafWarning {
     /// All warnings.
-    pub const ALL: &[Self] = &[Self::Duplicate, Self::OverShare, Self::NeedsUpgrade, Self::NeedsInvitation];
+    pub const ALL: &[Self] = &[
+        Self::Duplicate,
+        Self::OverShare,
+        Self::NeedsUpgrade,
+        Self::NeedsInvitation,
+        Self::RefusesWrites,
+        Self::StrandedWrites,
+        Self::Outdated,
+        Self::NotRenewed,
+    ];
 
     /// Returns the name in the HTTP API and in metrics.
     #[must_use]
@@ -27,6 +44,33 @@ impl LeafWarning {
             Self::OverShare => "over_share",
             Self::NeedsUpgrade => "needs_upgrade",
             Self::NeedsInvitation => "needs_invitation",
+            Self::RefusesWrites => "refuses_writes",
+            Self::StrandedWrites => "stranded_writes",
+            Self::Outdated => "outdated",
+            Self::NotRenewed => "not_renewed",
+        }
+    }
+
+    /// Returns the cause and the remedy, for people.
+    #[must_use]
+    pub fn message(self) -> &'static str {
+        match self {
+            Self::Duplicate => "two processes run with its invitation; revoke it, and invite each device",
+            Self::OverShare => "its writes wait, because it has used up its share of the hub",
+            Self::NeedsUpgrade => "some collections do not sync with it until it is upgraded",
+            Self::NeedsInvitation => {
+                "the secret has changed; add it to a group, invite it again, or revoke it"
+            }
+            Self::RefusesWrites => "its store is full or fails, so its applications cannot write",
+            Self::StrandedWrites => {
+                "it may have the only copy of some writes; give it the right to write them again"
+            }
+            Self::Outdated => {
+                "it gets the present settings of its group when it connects with version 0.5 or later"
+            }
+            Self::NotRenewed => {
+                "the secret has changed; it gets the new one when it connects with version 0.5 or later"
+            }
         }
     }
 }

@@ -8,12 +8,15 @@ use crate::clock::{ClockReading, ClockState};
 use crate::heads::Heads;
 use crate::id::DocId;
 use crate::latest::{Lifetime, RowNote};
-use crate::store::{DocWrite, IndexChanges, Removal, Store, StoreError};
+use crate::store::{BatchSize, DocWrite, IndexChanges, Removal, Store, StoreError};
 
 /// Most rows in one step. Writes of clients wait for a step.
-const STEP_ROWS_COUNT_MAX: usize = 1024;
-/// A step ends after this many bytes of rows.
-const STEP_BYTES_TARGET: u64 = 4 * 1024 * 1024;
+const STEP: BatchSize = BatchSize { count_max: 1024, bytes_target: 4 * 1024 * 1024 };
+/// Most expired rows that join the commit of other writes.
+const JOINED: BatchSize = BatchSize { count_max: 64, bytes_target: 64 * 1024 };
+/// How long an expired row waits for a commit that it can join, in milliseconds. Each commit writes at least a block to the disk.
+/// Reads leave the row out meanwhile, so only events and counts are late.
+pub(super) const JOIN_WAIT_MS: u64 = 150;
 /// Shortest time between two steps that are not full, in milliseconds.
 const STEP_EVERY_MS: u64 = 50;
 
@@ -24,6 +27,8 @@ pub(super) struct Aging {
     due_ms: [u64; 2],
     /// The times of the last steps.
     stepped_ms: [u64; 2],
+    /// The expired rows get no commit of their own before this time.
+    joining_until_ms: u64,
     /// Number of rows that were evicted since the start.
     evicted_count: u64,
     /// A hash of the last sync checkpoints that were stored for each keyspace.
@@ -34,6 +39,11 @@ pub(super) struct Aging {
     dated: u64,
     /// The tombstones of dropped documents with history, which end at once.
     pub(super) tombstones: BTreeMap<DocId, Heads>,
+}
+
+/// Returns the request that shows or hides a row, as its deadline says.
+fn expiry(doc: DocId) -> WriteRequest {
+    WriteRequest::of_client(doc, WriteOp::Expire)
 }
 
 fn deadlines_note(keyspace: &str) -> String {
@@ -49,6 +59,7 @@ impl Aging {
     /// Returns the milliseconds until the next step for live rows, or for the others.
     fn wait_ms(&self, is_live: bool, now_ms: u64) -> Option<u64> {
         let (due_ms, stepped_ms) = (self.due_ms[usize::from(is_live)], self.stepped_ms[usize::from(is_live)]);
+        let due_ms = if is_live { due_ms.max(self.joining_until_ms) } else { due_ms };
         // A clock that goes back must not postpone the rows that a step has left.
         (due_ms < u64::MAX).then(|| if now_ms < stepped_ms { 0 } else { due_ms.saturating_sub(now_ms) })
     }
@@ -69,9 +80,8 @@ impl Aging {
 }
 
 impl DocumentWriter {
-    /// Sets the clocks before a commit or a step, and returns the time of the node in milliseconds since 1970. Then call
-    /// [`retime_rows`](Self::retime_rows) until it returns `None`.
-    pub fn set_clock(&mut self, state: &ClockState, reading: ClockReading) -> u64 {
+    /// Sets the clocks before a commit or a step, and returns the time of the node in milliseconds since 1970.
+    pub(super) fn set_clock(&mut self, state: &ClockState, reading: ClockReading) -> u64 {
         self.timeline.set(state, reading, self.last_seq).now_ms
     }
 
@@ -80,13 +90,13 @@ impl DocumentWriter {
     ///
     /// # Errors
     /// When the store cannot be read.
-    pub fn retime_rows(
+    pub(super) fn retime_rows(
         &mut self,
         store: &dyn Store,
         now_ms: u64,
     ) -> Result<Option<Vec<WriteOutcome>>, StoreError> {
         let Some(mut seq) = self.timeline.sweep_seq else { return Ok(None) };
-        let changes = store.changes_since(seq, STEP_ROWS_COUNT_MAX)?;
+        let changes = store.changes_since(seq, STEP.count_max)?;
         if changes.is_empty() {
             self.timeline.end_sweep();
             self.note_clock(store);
@@ -94,15 +104,15 @@ impl DocumentWriter {
         }
         let (mut requests, mut bytes) = (Vec::new(), 0);
         for change in changes {
-            if bytes >= STEP_BYTES_TARGET {
+            if bytes >= STEP.bytes_target as u64 {
                 break;
             }
             seq = change.seq;
-            let is_held = self.held.as_ref().is_some_and(|held| held.contains_key(&change.doc));
+            let is_held = self.is_held(&change.doc);
             if change.doc.is_row() && !is_held && (change.is_expired() || self.timeline.clock.has_misdated())
             {
                 bytes += store.record(&change.doc)?.map_or(0, |record| record.snapshot_bytes);
-                requests.push(WriteRequest::of_client(change.doc, WriteOp::Expire));
+                requests.push(expiry(change.doc));
             }
         }
         let outcomes = self.run(store, requests, now_ms);
@@ -114,9 +124,8 @@ impl DocumentWriter {
         Ok(Some(outcomes))
     }
 
-    /// Returns the number for [`Input::Dated`](crate::sync::io::Input::Dated) if the engine waits for it, once. Call this after
-    /// [`retime_rows`](Self::retime_rows) has ended or failed, and after the engine has got its outcomes.
-    pub fn take_dated(&mut self) -> Option<u64> {
+    /// Returns the number for [`Input::Dated`](crate::sync::io::Input::Dated) if the engine waits for it, once.
+    pub(super) fn take_dated(&mut self) -> Option<u64> {
         let dating = self.timeline.dating;
         (std::mem::replace(&mut self.aging.dated, dating) != dating).then_some(dating)
     }
@@ -144,7 +153,7 @@ impl DocumentWriter {
     }
 
     /// Stores the time for the next start, if that is due.
-    pub fn note_clock(&mut self, store: &dyn Store) {
+    pub(super) fn note_clock(&mut self, store: &dyn Store) {
         // 0 stands for rows that the writer has not looked for yet.
         let has_due_rows = self.aging.due_ms.iter().any(|due_ms| (1..u64::MAX).contains(due_ms));
         if let Some(note) = self.timeline.take_note(has_due_rows) {
@@ -155,8 +164,7 @@ impl DocumentWriter {
 
     /// Returns the milliseconds until [`expire_rows`](Self::expire_rows) or [`end_rows`](Self::end_rows) can have work; `None` if
     /// no row waits for them.
-    #[must_use]
-    pub fn aging_in_ms(&self, now_ms: u64) -> Option<u64> {
+    pub(super) fn aging_in_ms(&self, now_ms: u64) -> Option<u64> {
         let times = [(false, now_ms.saturating_sub(self.timeline.clock.lag_ms)), (true, now_ms)];
         let waits = times.into_iter().filter_map(|(is_live, now_ms)| self.aging.wait_ms(is_live, now_ms));
         let is_due = self.timeline.sweep_seq.is_some() || !self.aging.tombstones.is_empty();
@@ -168,9 +176,31 @@ impl DocumentWriter {
     /// # Errors
     /// When the store cannot be read.
     pub fn expire_rows(&mut self, store: &dyn Store, now_ms: u64) -> Result<Vec<WriteOutcome>, StoreError> {
-        let docs = self.due_rows(store, true, now_ms)?;
-        let request = |doc| WriteRequest::of_client(doc, WriteOp::Expire);
-        Ok(self.run(store, docs.into_iter().map(request), now_ms))
+        let docs = self.due_rows(store, true, now_ms, STEP)?;
+        Ok(self.run(store, docs.into_iter().map(expiry), now_ms))
+    }
+
+    /// Keeps [`expire_rows`](Self::expire_rows) from a commit until the first expired row has waited [`JOIN_WAIT_MS`] for other writes.
+    pub(super) fn await_other_writes(&mut self, store: &dyn Store, now_ms: u64) -> Result<(), StoreError> {
+        if self.aging.wait_ms(true, now_ms) != Some(0) {
+            return Ok(());
+        }
+        store.for_each_due(true, &mut |due_ms, _| {
+            if due_ms <= now_ms && now_ms < due_ms + JOIN_WAIT_MS {
+                (self.aging.joining_until_ms, self.aging.stepped_ms[1]) = (due_ms + JOIN_WAIT_MS, now_ms);
+            }
+            false
+        })
+    }
+
+    /// Returns requests that hide a few expired documents, for a commit that is about to begin.
+    pub(super) fn joining_expiries(
+        &mut self,
+        store: &dyn Store,
+        now_ms: u64,
+    ) -> Result<impl Iterator<Item = WriteRequest> + use<>, StoreError> {
+        self.aging.joining_until_ms = 0;
+        Ok(self.due_rows(store, true, now_ms, JOINED)?.into_iter().map(expiry))
     }
 
     /// Removes some of the rows that have ended. Returns them, for [`Input::Ended`](crate::sync::io::Input::Ended).
@@ -178,7 +208,8 @@ impl DocumentWriter {
     /// # Errors
     /// When the store fails.
     pub fn end_rows(&mut self, store: &dyn Store, now_ms: u64) -> Result<Vec<DocId>, StoreError> {
-        let mut docs = self.due_rows(store, false, now_ms.saturating_sub(self.timeline.clock.lag_ms))?;
+        let mut docs =
+            self.due_rows(store, false, now_ms.saturating_sub(self.timeline.clock.lag_ms), STEP)?;
         for (doc, heads) in &self.aging.tombstones {
             if store.record(doc)?.is_some_and(|record| record.heads == *heads) {
                 self.cache.take(doc);
@@ -195,17 +226,23 @@ impl DocumentWriter {
     }
 
     /// Returns the rows for one step, and schedules the next one.
-    fn due_rows(&mut self, store: &dyn Store, is_live: bool, now_ms: u64) -> Result<Vec<DocId>, StoreError> {
+    fn due_rows(
+        &mut self,
+        store: &dyn Store,
+        is_live: bool,
+        now_ms: u64,
+        size: BatchSize,
+    ) -> Result<Vec<DocId>, StoreError> {
         let (mut docs, mut bytes, mut next_ms) = (Vec::new(), 0, u64::MAX);
         if self.aging.wait_ms(is_live, now_ms) != Some(0) || self.timeline.clock.has_misdated() {
             return Ok(docs);
         }
         let mut due = Vec::new();
-        let count_max = STEP_ROWS_COUNT_MAX.min(store.commit_count_max());
+        let count_max = size.count_max.min(store.commit_count_max());
         store.for_each_due(is_live, &mut |due_ms, doc| {
             // If a row is due, the next step finds out whether this one has worked.
             next_ms = next_ms.min(if due_ms <= now_ms { now_ms + STEP_EVERY_MS } else { due_ms });
-            if due_ms <= now_ms && self.held.as_ref().is_none_or(|held| !held.contains_key(&doc)) {
+            if due_ms <= now_ms && !self.is_held(&doc) {
                 due.push(doc);
             }
             due_ms <= now_ms && due.len() < count_max
@@ -213,7 +250,7 @@ impl DocumentWriter {
         for doc in due {
             bytes += store.record(&doc)?.map_or(0, |record| record.snapshot_bytes);
             docs.push(doc);
-            let is_full = bytes >= STEP_BYTES_TARGET || docs.len() == count_max;
+            let is_full = bytes >= size.bytes_target as u64 || docs.len() == count_max;
             next_ms = if is_full { 1 } else { now_ms + STEP_EVERY_MS };
             if is_full {
                 break;
@@ -221,6 +258,9 @@ impl DocumentWriter {
         }
         self.aging.due_ms[usize::from(is_live)] = next_ms;
         self.aging.stepped_ms[usize::from(is_live)] = now_ms;
+        if is_live {
+            self.aging.joining_until_ms = 0;
+        }
         Ok(docs)
     }
 
@@ -228,7 +268,7 @@ impl DocumentWriter {
     ///
     /// # Errors
     /// When the store fails. No data is lost.
-    pub fn take_note(&mut self, store: &dyn Store, note: RowNote) -> Result<(), StoreError> {
+    pub(super) fn take_note(&mut self, store: &dyn Store, note: RowNote) -> Result<(), StoreError> {
         let RowNote { keyspace, packed, evicted_count } = note;
         let hash = blake3::hash(&packed);
         let is_new = self.aging.remembered.get(&keyspace) != Some(&hash);

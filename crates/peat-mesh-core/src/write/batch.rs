@@ -19,6 +19,7 @@ use super::timeline::RowClock;
 use super::{
     Committed, ContentChange, JsonSnapshot, ParsedDocument, Source, WriteError, WriteOp, WriteRequest,
 };
+use crate::access::RULES;
 use crate::document::{
     self, ActorId, DocumentError, EditableDocument, Form, Marks, Merged, ParseError, Thresholds,
 };
@@ -161,15 +162,15 @@ impl<'a> CommitDraft<'a> {
 
     pub(super) fn run(&mut self, cache: &mut Cache, request: &WriteRequest) -> Result<Committed, WriteError> {
         self.last_op_set.take_if(|(doc, _)| *doc != request.doc);
+        if self.held.is_some_and(|held| held.contains_key(&request.doc))
+            || self.deferred.contains(&request.doc)
+        {
+            return Err(WriteError::Deferred { doc: request.doc.clone() });
+        }
         if let WriteOp::PutText(text) = &request.work {
             self.defer(&request.doc)?;
             let parsed = self.parse_for(&request.doc, |elements_max| request.parsed(text, elements_max))?;
             return self.run(cache, &parsed);
-        }
-        if self.held.is_some_and(|held| held.contains_key(&request.doc))
-            || self.deferred.contains(&request.doc)
-        {
-            self.defer(&request.doc)?;
         }
         self.check_batch_time(&request.doc)?;
         if request.doc.is_row() {
@@ -249,17 +250,18 @@ impl<'a> CommitDraft<'a> {
         result
     }
 
-    /// Refuses a write that takes long, unless this batch makes such writes.
+    /// Refuses a write that takes long, unless this batch makes such writes. A rule stays however long it takes, because its documents
+    /// would overtake it, and be open to clients that it keeps out.
     pub(super) fn defer(&self, doc: &DocId) -> Result<(), WriteError> {
         match self.held {
-            Some(_) => Err(WriteError::Deferred { doc: doc.clone() }),
-            None => Ok(()),
+            Some(_) if doc.collection() != RULES => Err(WriteError::Deferred { doc: doc.clone() }),
+            _ => Ok(()),
         }
     }
 
     /// Returns what a request makes of a document that is not stored here, if no CRDT is needed to find out.
     fn parse_first(&self, request: &WriteRequest) -> Result<Option<(Bytes, ParsedDocument)>, WriteError> {
-        // The keys of a large document take long, and it gets a commit of its own. But no document may overtake its rule.
+        // The keys of a large document take long, and it gets a commit of its own.
         let is_large = |bytes| bytes as u64 > limits::DEFERRED_CHUNKS_BYTES_MIN && !request.doc.is_setting();
         let parsed = match &request.work {
             // Only the merge checks and obeys markers.

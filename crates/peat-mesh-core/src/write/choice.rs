@@ -12,9 +12,10 @@ use crate::document::ChosenHistory;
 use crate::heads::Heads;
 use crate::id::{DocId, NameError, NodeName};
 use crate::index::fingerprints::IdHash;
+use crate::settings::SettingKind;
 
 /// The collection with the choices. An id is the hash of a document's address, which nodes with limited rights must not learn.
-pub(crate) const CHOICES: &str = "_repairs";
+const CHOICES: &str = SettingKind::Repair.collection();
 /// The only member of a choice, so that concurrent choices do not mix: the name of the node, a space, and its heads.
 const MEMBER: &str = "chosen";
 

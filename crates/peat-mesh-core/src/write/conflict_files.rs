@@ -43,12 +43,13 @@ impl CommitDraft<'_> {
         chunk: &ChunkWrite,
     ) -> Result<FileHashes, WriteError> {
         let before = &loaded.keys.conflict_files;
-        if before.is_empty() && !loaded.deleted && document::continues(new, &loaded.heads) {
+        let must_search = loaded.deleted || document::may_hold_files(new);
+        if before.is_empty() && !must_search && document::continues(new, &loaded.heads) {
             return Ok(Vec::new());
         }
         let is_long = loaded.document.changes_count() >= LONG_HISTORY_CHANGES_COUNT
             || loaded.document.weight_bytes() >= LONG_HISTORY_WEIGHT_BYTES;
-        if is_long && !loaded.deleted && !document::may_name_files(new) && !document::may_resolve(new) {
+        if is_long && !must_search && !document::may_name_files(new) && !document::may_resolve(new) {
             let references = |json: &str| blob_refs::may_reference(json).then(|| blob_refs::referenced(json));
             if self.json(doc)?.as_deref().and_then(references) == references(json) {
                 return Ok(before.clone());

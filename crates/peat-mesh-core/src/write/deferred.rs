@@ -1,9 +1,9 @@
 //! Writes that take long, and are prepared outside of the writer.
 //!
 //! A large document takes seconds and much memory, and there is only one writer. So the writer refuses such a write with
-//! [`WriteError::Deferred`]. The caller gets the requests from [`DocumentWriter::take_deferred`], runs [`DeferredWrites::prepare`] on
-//! another thread, and passes the result to [`DocumentWriter::commit_prepared`], which only stores it. Until then, the writer also
-//! defers all other writes of these documents, so nothing changes them in between.
+//! [`WriteError::Deferred`](super::WriteError::Deferred). The [queue](super::WriteQueue) lets its caller run [`DeferredWrites::prepare`]
+//! on another thread, and the writer then only stores the result. Until then, the writer also defers all other writes of these
+//! documents, so nothing changes them in between.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
@@ -59,7 +59,7 @@ pub struct PreparedWrites {
 
 impl DeferredWrites {
     /// Returns the document of each request.
-    pub fn docs(&self) -> impl Iterator<Item = &DocId> {
+    fn docs(&self) -> impl Iterator<Item = &DocId> {
         self.requests.iter().map(|request| &request.doc)
     }
 
@@ -160,19 +160,18 @@ impl PreparedWrites {
 
 impl DocumentWriter {
     /// Makes the writer defer writes that take long, instead of making them.
-    #[must_use]
-    pub fn deferring(self) -> Self {
+    pub(super) fn deferring(self) -> Self {
         Self { held: Some(HeldDocuments::new()), ..self }
     }
 
-    /// Returns the requests that the last [`run`](Self::run) has deferred, once. They are in the order of their outcomes.
-    pub fn take_deferred(&mut self) -> Vec<WriteRequest> {
-        std::mem::take(&mut self.deferred)
+    /// Returns whether a write of this document is deferred and has not ended.
+    #[must_use]
+    pub fn is_held(&self, doc: &DocId) -> bool {
+        self.held.as_ref().is_some_and(|held| held.contains_key(doc))
     }
 
-    /// Returns deferred requests with what a thread needs to prepare them. Call this for requests of the same document in their
-    /// order, and only after the previous ones of the document are committed.
-    pub fn begin_deferred(&mut self, requests: Vec<WriteRequest>, is_atomic: bool) -> DeferredWrites {
+    /// Returns deferred requests with what a thread needs to prepare them. No other job may have one of their documents.
+    pub(super) fn begin_deferred(&mut self, requests: Vec<WriteRequest>, is_atomic: bool) -> DeferredWrites {
         let loaded = requests.iter().filter_map(|request| {
             let loaded = self.cache.take(&request.doc)?;
             Some((request.doc.clone(), loaded))
@@ -197,12 +196,13 @@ impl DocumentWriter {
     ///
     /// # Errors
     /// Returns the requests if they must be prepared again, because the indexes or the documents have changed.
-    pub fn commit_prepared(
+    pub(super) fn commit_prepared(
         &mut self,
         store: &dyn Store,
         prepared: PreparedWrites,
+        committing: impl FnOnce(&[WriteRequest], &[WriteOutcome]),
     ) -> Result<Vec<WriteOutcome>, Box<DeferredWrites>> {
-        (self.indexed, self.contents) = Default::default();
+        self.details = Default::default();
         let is_current = self.load_definitions(store).and_then(|()| prepared.is_current(store));
         let PreparedWrites { from, mut outcomes, mut changed, .. } = prepared;
         match is_current {
@@ -222,14 +222,14 @@ impl DocumentWriter {
                 *seq += before;
             }
         }
+        committing(&from.requests, &outcomes);
         // Other commits can have taken the space since the preparation.
         self.commit(store, changed, false, &mut outcomes);
         Ok(outcomes)
     }
 
-    /// Ends the deferral of one request for each of these documents. [`commit_prepared`](Self::commit_prepared) does this, so call
-    /// it only for requests that nothing prepares any more.
-    pub fn release<'a>(&mut self, docs: impl IntoIterator<Item = &'a DocId>) {
+    /// Ends the deferral of one request for each of these documents.
+    pub(super) fn release<'a>(&mut self, docs: impl IntoIterator<Item = &'a DocId>) {
         let Some(held) = &mut self.held else { return };
         for doc in docs {
             if let Some(count) = held.get_mut(doc) {
@@ -241,10 +241,11 @@ impl DocumentWriter {
         }
     }
 
-    pub(super) fn defer(&mut self, request: WriteRequest) {
-        if let Some(held) = &mut self.held {
-            *held.entry(request.doc.clone()).or_default() += 1;
+    /// Makes all later writes of the deferred documents wait, too.
+    pub(super) fn hold(&mut self, outcomes: &[WriteOutcome]) {
+        let Some(held) = &mut self.held else { return };
+        for outcome in outcomes.iter().filter(|outcome| outcome.is_deferred()) {
+            *held.entry(outcome.doc.clone()).or_default() += 1;
         }
-        self.deferred.push(request);
     }
 }

@@ -10,25 +10,50 @@ use crate::store::MemoryStore;
 struct Rig {
     store: MemoryStore,
     writer: DocumentWriter,
+    deferred: Vec<WriteRequest>,
 }
 
 impl Rig {
     fn new() -> Self {
         let store = MemoryStore::default();
         let writer = DocumentWriter::new(&store, [1; 16]).unwrap().deferring();
-        Self { store, writer }
+        Self { store, writer, deferred: Vec::new() }
     }
 
     fn run(&mut self, requests: Vec<WriteRequest>) -> Vec<WriteOutcome> {
-        self.writer.run(&self.store, requests, 0)
+        let outcomes = self.writer.run(&self.store, requests.clone(), 0);
+        self.keep_deferred(requests, outcomes)
+    }
+
+    fn run_group(&mut self, requests: Vec<WriteRequest>, is_atomic: bool) -> Vec<WriteOutcome> {
+        let outcomes = self.writer.run_group(&self.store, &requests, 0, is_atomic, |_| {});
+        self.keep_deferred(requests, outcomes)
+    }
+
+    fn keep_deferred(
+        &mut self,
+        requests: Vec<WriteRequest>,
+        outcomes: Vec<WriteOutcome>,
+    ) -> Vec<WriteOutcome> {
+        let deferred = requests.into_iter().zip(&outcomes).filter(|(_, outcome)| outcome.is_deferred());
+        self.deferred.extend(deferred.map(|(request, _)| request));
+        outcomes
+    }
+
+    fn take_deferred(&mut self) -> Vec<WriteRequest> {
+        std::mem::take(&mut self.deferred)
+    }
+
+    fn commit(&mut self, prepared: PreparedWrites) -> Result<Vec<WriteOutcome>, Box<DeferredWrites>> {
+        self.writer.commit_prepared(&self.store, prepared, |_, _| {})
     }
 
     /// Prepares and commits all requests that the last run has deferred.
     fn finish(&mut self) -> Vec<WriteOutcome> {
-        let deferred = self.writer.take_deferred();
+        let deferred = self.take_deferred();
         let mut writes = self.writer.begin_deferred(deferred, false);
         loop {
-            match self.writer.commit_prepared(&self.store, writes.prepare(&self.store, 0)) {
+            match self.commit(writes.prepare(&self.store, 0)) {
                 Ok(outcomes) => return outcomes,
                 Err(again) => writes = *again,
             }
@@ -67,7 +92,7 @@ fn patch(id: &str, patch: Value) -> WriteRequest {
 }
 
 fn is_deferred(outcome: &WriteOutcome) -> bool {
-    matches!(outcome.result, Err(WriteError::Deferred { .. }))
+    outcome.is_deferred()
 }
 
 /// A document that takes long to load, because it has many changed list items.
@@ -80,11 +105,11 @@ fn other_documents_are_written_while_a_large_one_is_prepared() {
     let mut rig = Rig::new();
     let outcomes = rig.run(vec![put_text("large", &list(10, 1)), put("small", &json!({ "n": 1 }))]);
     assert!(is_deferred(&outcomes[0]) && outcomes[1].result.is_ok(), "{outcomes:?}");
-    let deferred = rig.writer.take_deferred();
+    let deferred = rig.take_deferred();
     let prepared = rig.writer.begin_deferred(deferred, false).prepare(&rig.store, 0);
     assert!(rig.run(vec![put("small", &json!({ "n": 2 }))])[0].result.is_ok());
     assert_eq!(rig.get("large"), None);
-    let outcomes = rig.writer.commit_prepared(&rig.store, prepared).unwrap();
+    let outcomes = rig.commit(prepared).unwrap();
     assert_eq!(outcomes[0].result.as_ref().unwrap().seq, Some(3));
     assert_eq!(rig.get("large"), Some(list(10, 1)));
     // The store checks the order of all numbers.
@@ -96,11 +121,11 @@ fn later_writes_of_a_deferred_document_wait_for_it() {
     let mut rig = Rig::new();
     let outcomes = rig.run(vec![put_text("a", &json!({ "x": 1, "y": 1 })), patch("a", json!({ "x": 2 }))]);
     assert!(outcomes.iter().all(is_deferred), "{outcomes:?}");
-    let first = rig.writer.take_deferred();
+    let first = rig.take_deferred();
     assert!(rig.run(vec![patch("a", json!({ "y": 2 }))]).iter().all(is_deferred));
-    let last = rig.writer.take_deferred();
+    let last = rig.take_deferred();
     let writes = rig.writer.begin_deferred([first, last].concat(), false).prepare(&rig.store, 0);
-    let outcomes = rig.writer.commit_prepared(&rig.store, writes).unwrap();
+    let outcomes = rig.commit(writes).unwrap();
     assert!(outcomes.iter().all(|outcome| outcome.result.is_ok()), "{outcomes:?}");
     assert_eq!(rig.get("a"), Some(json!({ "x": 2, "y": 2 })));
     assert!(rig.run(vec![patch("a", json!({ "x": 3 }))])[0].result.is_ok(), "nothing is held any more");
@@ -135,7 +160,7 @@ fn writes_that_take_long_together_are_deferred() {
 
     for (length, count, is_long) in [(0, 20, false), (1, 2, false), (2, 20, true)] {
         let group = (0..count).map(|n| put(&n.to_string(), &note(length))).collect();
-        let outcomes = rig.writer.run_group(&rig.store, group, 0, true);
+        let outcomes = rig.run_group(group, true);
         assert!(outcomes.iter().all(|outcome| is_deferred(outcome) == is_long), "{count} writes");
     }
     assert_eq!(rig.get("2"), Some(note(0)));
@@ -148,7 +173,7 @@ fn a_deferred_group_writes_only_taken_collections() {
     let mut rig = Rig::new();
     rig.writer.take(&rig.store, "c".parse().unwrap(), false).unwrap();
     let other = WriteRequest { doc: "other/a".parse().unwrap(), ..put("a", &json!({})) };
-    rig.writer.run_group(&rig.store, vec![put_text("a", &json!({})), other], 0, false);
+    rig.run_group(vec![put_text("a", &json!({})), other], false);
     let outcomes = rig.finish();
     assert!(outcomes[0].result.is_ok() && matches!(outcomes[1].result, Err(WriteError::NotTaken { .. })));
 }
@@ -197,13 +222,13 @@ fn a_second_copy_of_a_long_history_is_not_read() {
 fn a_group_with_a_large_document_is_deferred_as_a_whole() {
     let mut rig = Rig::new();
     let group = vec![put("a", &json!({ "n": 1 })), put_text("b", &json!({ "n": 1 }))];
-    let outcomes = rig.writer.run_group(&rig.store, group, 0, true);
+    let outcomes = rig.run_group(group, true);
     assert!(outcomes.iter().all(is_deferred), "{outcomes:?}");
     assert_eq!(rig.get("a"), None);
-    let mut deferred = rig.writer.take_deferred();
+    let mut deferred = rig.take_deferred();
     deferred.push(patch("missing", json!({})));
     let prepared = rig.writer.begin_deferred(deferred, true).prepare(&rig.store, 0);
-    let outcomes = rig.writer.commit_prepared(&rig.store, prepared).unwrap();
+    let outcomes = rig.commit(prepared).unwrap();
     assert!(matches!(outcomes[0].result, Err(WriteError::Group { failed: 2 })), "{outcomes:?}");
     assert_eq!((rig.get("a"), rig.get("b")), (None, None));
     assert!(rig.run(vec![put("a", &json!({ "n": 2 }))])[0].result.is_ok());
@@ -213,15 +238,15 @@ fn a_group_with_a_large_document_is_deferred_as_a_whole() {
 fn writes_are_prepared_again_after_a_new_index() {
     let mut rig = Rig::new();
     rig.run(vec![put_text("a", &json!({ "n": 1 }))]);
-    let deferred = rig.writer.take_deferred();
+    let deferred = rig.take_deferred();
     let prepared = rig.writer.begin_deferred(deferred, false).prepare(&rig.store, 0);
     let definition =
         crate::query::definition::Definition::new("c", "by_n", &json!({ "fields": ["doc.n"] })).unwrap();
     let address = crate::query::definition::Definition::address("c", "by_n").unwrap();
     let define = WriteRequest::of_client(address, WriteOp::Put(definition.to_document()));
     assert!(rig.run(vec![define])[0].result.is_ok());
-    let again = rig.writer.commit_prepared(&rig.store, prepared).expect_err("the keys are missing");
-    let outcomes = rig.writer.commit_prepared(&rig.store, again.prepare(&rig.store, 0)).unwrap();
+    let again = rig.commit(prepared).expect_err("the keys are missing");
+    let outcomes = rig.commit(again.prepare(&rig.store, 0)).unwrap();
     assert!(outcomes[0].result.is_ok());
     while rig.writer.build_indexes(&rig.store).unwrap() {}
     rig.writer.indexes.check(&rig.store).unwrap();

@@ -52,6 +52,7 @@ impl<'a> ClientEdit<'a> {
             gives_up: _,
             blind_writers: _,
             resolved,
+            moved,
         } = request.options();
         let op = &request.work;
         // Keys tell two equal edits of one base from a repeat. Equal creations stay one, or each list would double.
@@ -64,6 +65,7 @@ impl<'a> ClientEdit<'a> {
             by: author.clone(),
             is_oversized: *is_oversized,
             resolved: resolved.clone(),
+            moved: moved.clone(),
             ..Intent::default()
         };
         Self {

@@ -28,7 +28,6 @@ use crate::store::{
 const CHECKING_INDEX_VERSION: u32 = 2;
 
 /// Checks all markers, if an older version has used the store last, and reports each document from which it has `removed` one.
-/// Must succeed before the first [`DocumentWriter`](super::DocumentWriter), whose indexes record that the check is done.
 ///
 /// A document that cannot be checked or written again leaves the store, after `keep` has saved it durably. `keep` also gets the reason.
 /// Neither a tombstone nor a new history takes its place, because these would merge with the version that a peer was able to clean.
@@ -37,7 +36,7 @@ const CHECKING_INDEX_VERSION: u32 = 2;
 ///
 /// # Errors
 /// When the store or `keep` fails, or that document is a setting. The node must not start then, and its next start checks again.
-pub fn remove_forgeries(
+pub(crate) fn remove_forgeries(
     store: &dyn Store,
     keys: &Keyring,
     mut removed: impl FnMut(&DocId),

@@ -17,10 +17,11 @@ use super::{WriteOp, WriteRequest};
 use crate::access::for_each_setting;
 use crate::id::DocId;
 use crate::membership::{Keyring, SecretId};
+use crate::settings::SettingKind;
 use crate::store::{Store, StoreError};
 
 /// The collection with the sealed entries. An id is `<standing>-<key>-<id of the sealing secret>`.
-pub const FORMER_KEYS: &str = "_former_keys";
+pub const FORMER_KEYS: &str = SettingKind::FormerKey.collection();
 /// The note with one `<standing>-<key>` on each line. It keeps the entries whose seals are of a secret that is gone.
 const NOTE: &str = "former_keys";
 /// Takes the place of the standing in the note, for the secrets of the last start.
@@ -113,6 +114,8 @@ impl<'a> FormerKeys<'a> {
             }
         }
         sealers.iter().for_each(|key| keys.add(*key, KeyStanding::Trusted));
+        // A hub that has lost its disk has only these lines. A retired secret seals nothing.
+        keyring.retired().iter().for_each(|key| keys.add(AuthorityKey::of(key), KeyStanding::Trusted));
         for_each_setting(store, FORMER_KEYS, |stored| {
             let entry = stored.doc.key().rsplit_once('-').and_then(|(entry, _)| parse_entry(entry));
             if let Some((key, standing)) = entry

@@ -158,7 +158,7 @@ impl CommitDraft<'_> {
     }
 
     /// Defers a write if earlier ones of this batch have taken long together. Outside of a group, the first write of each document stays,
-    /// because it would get a commit of its own. Settings stay, too: no document may overtake its rule.
+    /// because it would get a commit of its own. Settings stay, too.
     pub(super) fn check_batch_time(&self, doc: &DocId) -> Result<(), WriteError> {
         let is_late = self.automerge_us.get() > limits::LIGHT_READ_US_MAX;
         let is_slow = || self.open.get(doc).is_some_and(|loaded| loaded.document.form() == Form::Automerge);

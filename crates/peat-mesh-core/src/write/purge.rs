@@ -107,13 +107,8 @@ pub fn marks(store: &dyn Store, doc: &DocId) -> Result<Marks, StoreError> {
 impl DocumentWriter {
     /// Sets the keys for purge markers. Without them, the writer makes and accepts none.
     #[must_use]
-    pub fn with_marker_authority(self, authority: Arc<dyn MarkerAuthority>) -> Self {
+    pub(crate) fn with_marker_authority(self, authority: Arc<dyn MarkerAuthority>) -> Self {
         Self { authority: Some(authority), ..self }
-    }
-
-    /// Returns the writes that erasures have dropped in the last commit, once.
-    pub fn take_dropped(&mut self) -> Vec<(DocId, DroppedWrite)> {
-        std::mem::take(&mut self.dropped)
     }
 }
 

@@ -41,7 +41,7 @@ fn a_marker_fits_only_its_own_document() {
         [put("c/x"), put("c/y"), request("c/x", WriteOp::Purge(MarkerKind::Erase))],
         1_000,
     );
-    assert!(early_changes(&outcomes).is_empty());
+    assert!(queue::batch::early_changes(&outcomes).is_empty());
     let chunks = outcomes[2].result.as_ref().unwrap().new.clone();
     let adopt = WriteOp::Adopt { prepared: prepare(&chunks).unwrap(), chunks };
     for outcome in writer.run(&store, ["c/y", "d/new"].map(|address| request(address, adopt.clone())), 1_000)

@@ -1,6 +1,6 @@
 //! Removes documents from this node without remains. Peers and change streams do not learn of it.
 
-use super::{DocumentWriter, Indexed};
+use super::{CommitDetails, DocumentWriter, Indexed};
 use crate::id::DocId;
 use crate::index::{DocumentKeys, conflict_files};
 use crate::store::{Removal, Store, StoreError};
@@ -28,7 +28,7 @@ impl DocumentWriter {
         store: &dyn Store,
         mut removals: Vec<Removal>,
     ) -> Result<Vec<DocId>, StoreError> {
-        removals.retain(|removal| self.held.as_ref().is_none_or(|held| !held.contains_key(&removal.doc)));
+        removals.retain(|removal| !self.is_held(&removal.doc));
         for removal in &removals {
             self.cache.take(&removal.doc);
         }
@@ -38,7 +38,8 @@ impl DocumentWriter {
         self.shares.removed(&docs);
         let changed = removals.into_iter().filter(|removal| !removal.index.is_empty());
         let changes = changed.map(|removal| (removal.doc, removal.index)).collect();
-        self.indexed = Indexed { changes, ..Indexed::default() };
+        self.details =
+            CommitDetails { indexed: Indexed { changes, ..Indexed::default() }, ..CommitDetails::default() };
         Ok(docs)
     }
 }

@@ -12,10 +12,11 @@ use crate::heads::Heads;
 use crate::id::{DocId, EndpointId};
 use crate::index::fingerprints::Summary;
 use crate::panics;
+use crate::settings::SettingKind;
 use crate::store::{ChunkWrite, StoredDocument};
 
 /// The collection with the orders to drop what a leaf is ahead by. Hubs read only the ids.
-pub const DROPS: &str = "_drops";
+const DROPS: &str = SettingKind::Drop.collection();
 
 /// Returns the address of the order for a leaf that is ahead by exactly these documents.
 pub(crate) fn drop_id(leaf: EndpointId, ahead: Summary) -> DocId {

@@ -8,13 +8,13 @@ use serde_json::{Map, Value};
 use super::{Judged, ParsedDocument, Provenance};
 use crate::access::Guard;
 use crate::document::{
-    self, Author, BlindWriter, DocumentError, IdempotencyKey, MarkerKind, ParseError, Patch,
+    self, Author, BlindWriter, DocumentError, IdempotencyKey, MarkerKind, MoveNote, ParseError, Patch,
     UnverifiedMarkers, parse_object_up_to,
 };
 use crate::heads::{Heads, Version};
 use crate::id::{ConnId, DocId, NodeName, NodeTag};
 use crate::latest::{Lifetime, RowExpiry, SharedRows};
-use crate::limits::{CONTENT_BYTES_MAX, EARLY_BYTES_MAX, OVERSIZED_ELEMENTS_COUNT_MAX};
+use crate::limits::{CONTENT_BYTES_MAX, OVERSIZED_ELEMENTS_COUNT_MAX};
 use crate::schema::{SchemaGuard, SchemaViolation};
 use crate::store::{Action, Origin, StoreError};
 
@@ -115,6 +115,8 @@ pub struct WriteOptions {
     pub gives_up: Option<Arc<UnverifiedMarkers>>,
     /// The marks of the conflicts that a put resolves.
     pub resolved: Vec<String>,
+    /// Set if the write is one half of a move.
+    pub moved: Option<MoveNote>,
     /// The devices for which a cut keeps their own values apart.
     pub blind_writers: Vec<BlindWriter>,
 }
@@ -133,6 +135,7 @@ static NO_OPTIONS: WriteOptions = WriteOptions {
     replaces: None,
     gives_up: None,
     resolved: Vec::new(),
+    moved: None,
     blind_writers: Vec::new(),
 };
 
@@ -154,6 +157,7 @@ impl WriteOptions {
                 is_oversized: false,
                 replaces: None,
                 gives_up: None,
+                moved: None,
                 blind_writers: _,
                 resolved
             } if resolved.is_empty()
@@ -364,23 +368,16 @@ impl WriteOutcome {
     pub fn is_lost(&self) -> bool {
         matches!(self.result, Err(WriteError::Store(_)))
     }
-}
 
-/// Returns the changes that peers can get before their commit, for [`Input::Writing`](crate::sync::io::Input::Writing). A commit
-/// with changes of peers, or with many bytes, has none: these changes could build on each other, or take long. Nor has one with a marker,
-/// which not all peers may get.
-#[must_use]
-pub fn early_changes(outcomes: &[WriteOutcome]) -> Vec<(DocId, Bytes)> {
-    let written = outcomes.iter().filter_map(|outcome| Some((&outcome.doc, outcome.result.as_ref().ok()?)));
-    let changes = written.filter(|(_, written)| written.seq.is_some());
-    let bytes: usize = changes.clone().map(|(_, written)| written.new.len()).sum();
-    if bytes > EARLY_BYTES_MAX
-        || outcomes.iter().any(|outcome| outcome.source != Source::Client)
-        || changes.clone().any(|(_, written)| written.judged.is_some())
-    {
-        return Vec::new();
+    /// Returns whether the write has changed the store.
+    #[must_use]
+    pub fn is_stored(&self) -> bool {
+        self.result.as_ref().is_ok_and(|written| written.seq.is_some())
     }
-    changes.map(|(doc, written)| (doc.clone(), written.new.clone())).collect()
+
+    pub(super) fn is_deferred(&self) -> bool {
+        matches!(self.result, Err(WriteError::Deferred { .. }))
+    }
 }
 
 /// The state of a document after a write.

@@ -213,8 +213,8 @@ impl DraftShares {
 }
 
 impl DocumentWriter {
-    /// Limits the documents of each leaf in a member list to `share_bytes`. Call this again when the list has changed.
-    pub fn limit_leaves(&mut self, share_bytes: u64, list: &Arc<MemberList>) {
+    /// Limits the documents of each leaf in a member list to `share_bytes`.
+    pub(super) fn limit_leaves(&mut self, share_bytes: u64, list: &Arc<MemberList>) {
         let mut must_count = self.shares.ledger.is_none();
         let new = || Arc::new(Mutex::new(ShareLedger::new(share_bytes, LeafNames::new(list))));
         self.shares.ledger.get_or_insert_with(new);
@@ -233,7 +233,7 @@ impl DocumentWriter {
     }
 
     /// Counts some of the documents that were stored before. Returns whether more of them can be counted at once.
-    pub fn count_shares(&mut self, store: &dyn Store) -> bool {
+    pub(super) fn count_shares(&mut self, store: &dyn Store) -> bool {
         let Some(seq) = self.shares.uncounted_after else { return false };
         // The store reports its own failure, and the next call tries again.
         let Ok(changes) = store.changes_since(seq, STEP_DOCUMENTS_COUNT_MAX) else { return false };
@@ -250,15 +250,22 @@ impl DocumentWriter {
     }
 
     /// Counts the documents of these changes again, because their histories were folded.
-    pub fn recount_shares(&mut self, store: &dyn Store, changes: &[DocumentChange]) {
+    pub(super) fn recount_shares(&mut self, store: &dyn Store, changes: &[DocumentChange]) {
         for change in changes {
             // After an error, the larger size counts until the next start.
             let _ = self.shares.count(store, &change.doc, &change.origin);
         }
     }
 
-    /// Returns the news for [`Input::Share`](crate::sync::io::Input::Share), once. The engine must get them after all earlier commits.
-    pub fn take_share_news(&mut self) -> Vec<ShareNews> {
+    pub(super) fn share_used_bytes(&self, leaf: &NodeName) -> Option<u64> {
+        self.shares
+            .ledger()
+            .filter(|_| self.shares.uncounted_after.is_none())
+            .map(|ledger| ledger.used_bytes(leaf))
+    }
+
+    /// Returns the news for [`Input::Share`](crate::sync::io::Input::Share), once.
+    pub(super) fn take_share_news(&mut self) -> Vec<ShareNews> {
         self.shares.ledger().map(|mut ledger| std::mem::take(&mut ledger.news)).unwrap_or_default()
     }
 }

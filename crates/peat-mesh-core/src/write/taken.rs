@@ -41,7 +41,11 @@ impl DocumentWriter {
     ///
     /// # Errors
     /// When the store fails.
-    pub fn configure_take(&mut self, store: &dyn Store, configured: Take) -> Result<TakeOrder, StoreError> {
+    pub(crate) fn configure_take(
+        &mut self,
+        store: &dyn Store,
+        configured: Take,
+    ) -> Result<TakeOrder, StoreError> {
         let note = store.note(NOTE)?;
         let chosen = note.strip_prefix(&format!("{configured}\n")).and_then(|list| list.parse().ok());
         if chosen.is_none() && !note.is_empty() {
@@ -53,11 +57,16 @@ impl DocumentWriter {
         Ok(order)
     }
 
-    /// Changes the list durably. The engine must get the result after all earlier commits.
+    /// Changes the list durably.
     ///
     /// # Errors
     /// When the store fails. The list stays as it was.
-    pub fn take(&mut self, store: &dyn Store, take: Take, is_forced: bool) -> Result<TakeOrder, StoreError> {
+    pub(super) fn take(
+        &mut self,
+        store: &dyn Store,
+        take: Take,
+        is_forced: bool,
+    ) -> Result<TakeOrder, StoreError> {
         let TakenCollections { configured, order } = &mut self.taken;
         if take != order.take || is_forced != order.is_forced {
             store.set_note(NOTE, &format!("{configured}\n{take}"))?;
@@ -76,7 +85,7 @@ impl DocumentWriter {
     ///
     /// # Errors
     /// When the store fails, or the step belongs to an earlier list.
-    pub fn evict(&mut self, store: &dyn Store, step: &EvictStep) -> EvictResult {
+    pub(super) fn evict(&mut self, store: &dyn Store, step: &EvictStep) -> EvictResult {
         if step.number != self.taken.order.number {
             return Err("the list of collections has changed".to_owned());
         }

@@ -9,9 +9,9 @@ use bytes::Bytes;
 use crate::heads::Heads;
 use crate::id::DocId;
 use crate::store::{
-    BuildStep, ChunkWrite, DocWrite, DocumentChange, DocumentMeta, IndexRange, IndexRow, IndexState,
-    MemoryStore, Removal, SavedDocument, Store, StoreError, StoredDocument, StoredPage, StoredPlain,
-    StoredRow,
+    BatchSize, BuildStep, ChunkWrite, Direction, DocWrite, DocumentChange, DocumentMeta, IdRange, IndexRange,
+    IndexRow, IndexState, MemoryStore, Removal, SavedDocument, Store, StoreError, StoredBatch,
+    StoredDocument, StoredPage, StoredPlain, StoredRow,
 };
 
 #[derive(Debug, Default)]
@@ -129,6 +129,32 @@ impl Store for TestDisk {
     }
     fn index_rows(&self, index: &str, range: &IndexRange, limit: usize) -> Result<Vec<IndexRow>, StoreError> {
         self.store.index_rows(index, range, limit)
+    }
+    fn documents_in(
+        &self,
+        collection: &str,
+        range: &IdRange,
+        direction: Direction,
+        size: BatchSize,
+    ) -> Result<StoredBatch, StoreError> {
+        self.store.documents_in(collection, range, direction, size)
+    }
+    fn ids_in(
+        &self,
+        collection: &str,
+        range: &IdRange,
+        direction: Direction,
+        limit: usize,
+    ) -> Result<Vec<DocId>, StoreError> {
+        self.store.ids_in(collection, range, direction, limit)
+    }
+    fn index_rows_backward(
+        &self,
+        index: &str,
+        range: &IndexRange,
+        limit: usize,
+    ) -> Result<Vec<IndexRow>, StoreError> {
+        self.store.index_rows_backward(index, range, limit)
     }
     fn index_states(&self) -> Result<Vec<IndexState>, StoreError> {
         self.store.index_states()

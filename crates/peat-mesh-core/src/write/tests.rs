@@ -134,12 +134,10 @@ fn changes_after_a_failed_commit_fit_those_that_peers_have() {
     let (mut rig, mut peer) = (Rig::new(1), Rig::new(2));
     let first = rig.one(put("c/x", json!({"n": 1}))).unwrap().new;
     rig.store.fail_next_commit("the disk is full");
-    let mut sent = Vec::new();
-    rig.writer.run_if(&rig.store, [put("c/x", json!({"n": 2}))], 1_000, |outcomes| {
-        sent = early_changes(outcomes);
-        true
+    let mut sent = Default::default();
+    rig.writer.run_with(&rig.store, [put("c/x", json!({"n": 2}))].into_iter(), 1_000, |outcomes| {
+        sent = outcomes[0].result.clone().unwrap().new;
     });
-    let sent = sent.remove(0).1;
     let next = rig.one(put("c/x", json!({"n": 1, "m": 3}))).unwrap().new;
     for change in [&first, &sent, &next] {
         assert!(!peer.one(merge("c/x", change.clone())).unwrap().missing);
@@ -321,11 +319,12 @@ fn write_beyond_the_limit_fails_alone_and_later_requests_do_not_see_it() {
         told.collect::<Vec<_>>(),
         ["full", "Some(3)", "full", "missing", "full", "missing", "full", "None"]
     );
-    assert_eq!((rig.writer.take_contents().len(), rig.writer.has_failed_commit()), (1, false));
+    assert_eq!((rig.writer.details.contents.len(), rig.writer.has_failed_commit()), (1, false));
     let deleted = peer.one(merge("c/a", rig.store.chunks(&doc("c/a")).unwrap().concat().into())).unwrap();
     assert!(!deleted.missing && deleted.heads == results[1].as_ref().unwrap().heads);
 
-    let group = rig.writer.run_group(&rig.store, vec![delete("c/b"), put("c/new", json!({}))], 1_000, true);
+    let group =
+        rig.writer.run_group(&rig.store, &[delete("c/b"), put("c/new", json!({}))], 1_000, true, |_| {});
     assert!(group.iter().all(WriteOutcome::is_lost));
     assert_eq!((rig.json("c/a"), rig.json("c/b")), (None, Some(json!({"n": 1}))));
 }

@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use serde_json::{Map, Value};
 
 use super::list::{self, ItemIdentity, ListEdit};
-use super::text;
+use super::{reference, text};
 use crate::json::print;
 use crate::json::value::{self, Scalar, WantedContent};
 use crate::json::view::ViewValue;
@@ -72,6 +72,7 @@ impl Rebase {
         }
         let (Some(edited), Some(present)) = (edited, present) else { return edited.or(present).cloned() };
         Some(match (base, edited, present) {
+            _ if replaces_file(base, edited, present) => edited.clone(),
             (Some(WantedContent::Map(base)), WantedContent::Map(edited), WantedContent::Map(present)) => {
                 WantedContent::Map(self.fields(base, edited, present))
             }
@@ -159,6 +160,15 @@ impl Rebase {
         }
         text
     }
+}
+
+/// Returns whether the client has put a file where the present content has another one. Their members must not mix.
+fn replaces_file(base: Option<&WantedContent>, edited: &WantedContent, present: &WantedContent) -> bool {
+    let [base, edited, present] = [base, Some(edited), Some(present)].map(|value| match value {
+        Some(WantedContent::Map(fields)) => reference::hash(fields),
+        _ => None,
+    });
+    edited.is_some() && present.is_some() && edited != base && edited != present
 }
 
 /// Where an element of a merged list comes from.

@@ -5,6 +5,7 @@
 use std::collections::BTreeMap;
 
 use super::list::ListEdit;
+use super::reference;
 use crate::json::value::{self, Scalar, WantedContent};
 
 /// Most deletions in one edit of a list. For more, the whole list is replaced, because each deletion slows down the next ones in
@@ -48,6 +49,13 @@ pub(crate) trait DiffTarget<'a> {
 
     fn replace(&mut self, slot: Self::Slot, want: &'a WantedContent) -> Result<(), Self::Error>;
 
+    /// Writes an empty map over a value, and then the [members](reference::members) of a reference.
+    fn replace_reference(
+        &mut self,
+        slot: Self::Slot,
+        want: &'a BTreeMap<String, WantedContent>,
+    ) -> Result<(), Self::Error>;
+
     fn delete(&mut self, slot: Self::Slot) -> Result<(), Self::Error>;
 
     fn increment(&mut self, slot: Self::Slot, by: i64) -> Result<(), Self::Error>;
@@ -77,14 +85,23 @@ pub(crate) fn map<'a, T: DiffTarget<'a>>(
     Ok(())
 }
 
-/// Makes a value equal to `want`. It is replaced if the type or a scalar changes, or if the edit deletes too much at once.
+/// Makes a value equal to `want`. It is replaced if the type, a scalar or a file changes, or if the edit deletes too much at once.
 fn change<'a, T: DiffTarget<'a>>(
     target: &mut T,
     slot: T::Slot,
     want: &'a WantedContent,
 ) -> Result<(), T::Error> {
     let is_done = match (T::shape(slot), want) {
-        (ValueShape::Map(have), WantedContent::Map(want)) => return map(target, have, want),
+        (ValueShape::Map(have), WantedContent::Map(want)) => {
+            let is_other_file = reference::hash(want).is_some_and(|want| {
+                matches!(T::field(have, reference::HASH).map(T::shape), Some(ValueShape::Scalar(have)) if have != want)
+            });
+            return if is_other_file {
+                target.replace_reference(slot, want)
+            } else {
+                map(target, have, want)
+            };
+        }
         (ValueShape::List(have), WantedContent::List(want)) => list(target, have, want)?,
         (ValueShape::Text, WantedContent::Text(want)) => target.edit_text(slot, want)?,
         (ValueShape::Scalar(Scalar::Counter(have)), WantedContent::Scalar(Scalar::Counter(want))) => {

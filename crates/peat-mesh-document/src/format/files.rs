@@ -43,6 +43,13 @@ pub fn continues(bytes: &[u8], heads: &Heads) -> bool {
     })
 }
 
+/// Returns whether one of these single changes may [hold files](crate::MoveNote::held).
+#[must_use]
+pub fn may_hold_files(bytes: &[u8]) -> bool {
+    let word = crate::move_note::HOLDS.as_bytes();
+    bytes.windows(word.len()).any(|window| window == word)
+}
+
 /// Returns `false` if these are single changes that resolve no conflict.
 #[must_use]
 pub fn may_resolve(bytes: &[u8]) -> bool {

@@ -7,6 +7,7 @@ mod creator;
 mod follow_up;
 mod history;
 mod sync;
+mod writes;
 
 use automerge::transaction::CommitOptions;
 use automerge::{ActorId, Automerge, AutomergeError, ChangeHash, ChangeMetadata, ReadDoc};
@@ -18,6 +19,7 @@ pub use self::creator::Creator;
 pub use self::history::PastChange;
 pub(crate) use self::sync::LargeMerge;
 pub use self::sync::Merged;
+pub use self::writes::PastWrite;
 use super::op_set::OpSet;
 use super::reading::{check_history, read};
 use super::{FastPath, seconds};

@@ -162,6 +162,47 @@ fn files_are_those_that_conflicts_name() {
 }
 
 #[test]
+fn one_of_two_files_wins_with_its_own_members_and_the_other_is_one_conflict() {
+    let draft = json!({"$blob": "d", "name": "report.pdf", "size": 1, "type": "application/pdf"});
+    let report = json!({"$blob": "r", "name": "report.pdf", "size": 2, "type": "application/pdf"});
+    let photo = json!({"$blob": "p", "name": "form.jpg", "size": 3, "type": "image/jpeg"});
+    let order = |file: &serde_json::Value| json!({ "file": file }).to_string();
+    for base in [order(&draft), "{}".to_owned()] {
+        for (office, truck) in [(&report, &photo), (&photo, &report)] {
+            let doc = apart(&base, &[&order(office)], &order(truck));
+            let (won, lost) =
+                if doc.to_json().unwrap() == order(office) { (office, truck) } else { (truck, office) };
+            assert_eq!(doc.to_json().unwrap(), order(won));
+            assert_eq!(listed(&doc), [format!("value doc.file={lost}")]);
+            for (is_used, file) in [(false, won), (true, lost)] {
+                let mut resolved = copy(&doc, 3);
+                resolve(&mut resolved, is_used);
+                assert_eq!((resolved.to_json().unwrap(), listed(&resolved)), (order(file), vec![]));
+            }
+        }
+    }
+}
+
+#[test]
+fn file_without_a_name_wins_with_its_own_size_and_type() {
+    let [named, bare] = [
+        r#"{"f":{"$blob":"n","name":"n","size":1,"type":"n"}}"#,
+        r#"{"f":{"$blob":"b","size":2,"type":"b"}}"#,
+    ];
+    for (office, truck) in [(named, bare), (bare, named)] {
+        let json = apart(r#"{"f":{"$blob":"d"}}"#, &[office], truck).to_json().unwrap();
+        assert!([named, &bare.replace(r#""size""#, r#""name":"n","size""#)].contains(&&*json), "{json}");
+    }
+}
+
+#[test]
+fn edit_of_an_earlier_content_brings_its_file_with_its_own_members() {
+    let [base, edited, present] = [("d", "a.pdf"), ("r", "a.pdf"), ("p", "b.jpg")]
+        .map(|(hash, name)| object(&json!({"file": {"$blob": hash, "name": name}}).to_string()));
+    assert_eq!(crate::rebase([&base, &edited, &present], false).unwrap(), edited);
+}
+
+#[test]
 fn value_names_each_version_that_has_a_part_of_it() {
     let doc = apart(r#"{"log":[]}"#, &[r#"{"log":["secret"]}"#, "{}"], r#"{"log":["mine"]}"#);
     let lost = doc.conflicts().unwrap().remove(0);

@@ -325,6 +325,22 @@ fn an_op_set_divides_large_edits_as_automerge_does() {
 }
 
 #[test]
+fn all_forms_replace_a_file_as_automerge_does() {
+    let order = |hash: &str| {
+        let file = json!({"$blob": hash, "name": "a.pdf", "size": 1, "pages": [1, 2]});
+        json!({"report": file, "photos": [{"$blob": hash, "name": "b.jpg"}]})
+    };
+    let mut doc = with(1, &order("a").to_string());
+    let mut op_set = OpSetDocument::load(&[doc.save()]).done().unwrap();
+    for want in [order("b"), order("c")] {
+        let mut state = HeadState::read(&mut copy(&doc, 9)).unwrap().unwrap();
+        op_set = write_both(&mut doc, op_set, &want, &Intent::at(5_000));
+        state.put(want.as_object().unwrap(), &actor(1), 5_000).unwrap();
+        assert_eq!((state.heads(), state.to_json()), (doc.heads(), want.to_string()));
+    }
+}
+
+#[test]
 fn an_op_set_reports_missing_changes() {
     let mut doc = with(1, r#"{"n":1}"#);
     let op_set = OpSetDocument::load(&[doc.save()]).done().unwrap();

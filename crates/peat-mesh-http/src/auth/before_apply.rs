@@ -15,7 +15,7 @@ pub(super) fn is_served(need: Need, caller: Option<&Node>, method: &Method, path
         _ if !is_admin => false,
         (_, "documents") => parts.next().is_none_or(|collection| collection.starts_with('_')),
         (_, "backup") => method.is_safe(),
-        (Need::Admin | Need::Fleet, _) | (_, "collections" | "blobs" | "nodes") => true,
+        (Need::Admin | Need::Fleet, _) | (_, "collections" | "blobs" | "uploads" | "nodes") => true,
         _ => false,
     }
 }

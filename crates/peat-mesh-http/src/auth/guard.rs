@@ -5,7 +5,7 @@
 //! origins cannot change data or open a WebSocket.
 
 use std::future::ready;
-use std::net::{Ipv4Addr, Ipv6Addr};
+use std::net::{Ipv4Addr, Ipv6Addr, SocketAddrV4};
 use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
@@ -16,13 +16,13 @@ use axum::http::uri::Authority;
 use axum::http::{HeaderMap, HeaderValue, Method, header};
 use axum::response::{IntoResponse, Response};
 use futures_util::future::{BoxFuture, Either, FutureExt, MapOk, TryFutureExt};
-use peat_mesh_runtime::NodeName;
 use reqwest::Url;
 use tower::util::MapResponse;
 use tower::{Layer, Service};
 use tower_http::cors::{AllowHeaders, AllowMethods, AllowOrigin, CorsLayer};
 
 use crate::error::ApiError;
+use crate::headers::tus;
 
 /// Longest host name, in bytes (RFC 1035).
 const HOST_BYTES_MAX: usize = 253;
@@ -48,8 +48,8 @@ pub(crate) struct Hosts {
 
 impl Hosts {
     /// Allows `localhost`, the host name of the node, and the names in the settings.
-    pub(crate) fn new(node: &NodeName, sites: &Sites) -> Self {
-        let own = node.as_str().rsplit('/').next().unwrap_or_default();
+    pub(crate) fn new(node: &str, sites: &Sites) -> Self {
+        let own = node.rsplit('/').next().unwrap_or_default();
         let all = ["localhost", "*.localhost", own].into_iter().chain(sites.hosts.iter().map(String::as_str));
         let normal = |name: &str| {
             let name = name.strip_prefix('*').unwrap_or(name);
@@ -61,6 +61,10 @@ impl Hosts {
 
     /// Returns whether `host`, which can have a port, is an IP address or one of the names.
     fn include(&self, host: &str) -> bool {
+        // The usual case needs no allocation.
+        if host.parse::<SocketAddrV4>().is_ok() {
+            return true;
+        }
         let Ok(authority) = host.parse::<Authority>() else { return false };
         let name = authority.host();
         // The parser accepts users before the host, and more after an address in brackets.
@@ -100,7 +104,11 @@ impl Hosts {
 
     /// Returns whether pages of this origin can use the API.
     fn allow_origin(&self, origin: &[u8]) -> bool {
-        self.origins.iter().any(|allowed| allowed.as_bytes().eq_ignore_ascii_case(origin))
+        let origin = String::from_utf8_lossy(origin).to_ascii_lowercase();
+        self.origins.iter().any(|allowed| match allowed.split_once("://*.") {
+            Some((scheme, parent)) => subdomain(&origin, scheme, parent).is_some_and(are_labels),
+            None => *allowed == origin,
+        })
     }
 
     /// Refuses a request of a page of another origin. Only browsers send `Origin`.
@@ -135,6 +143,13 @@ impl Hosts {
                 super::WARNING,
                 crate::headers::CHANGED,
                 crate::headers::END,
+                tus::RESUMABLE,
+                tus::VERSION,
+                tus::OFFSET,
+                tus::LENGTH,
+                tus::METADATA,
+                tus::EXPIRES,
+                tus::BLOB,
             ])
             .max_age(Duration::from_secs(PERMISSION_SECS))
     }
@@ -175,7 +190,15 @@ where
             return Either::Right(ready(Ok(error.into_response())).boxed());
         }
         let plain: fn(S::Response) -> Response = IntoResponse::into_response;
-        if request.headers().contains_key(header::ORIGIN) || request.method() == Method::OPTIONS {
+        let needs_cors = match *request.method() {
+            // The layer of CORS would answer the request with which a client of tus asks for the version.
+            Method::OPTIONS if request.uri().path() == "/api/v1/uploads" => {
+                request.headers().contains_key(header::ACCESS_CONTROL_REQUEST_METHOD)
+            }
+            Method::OPTIONS => true,
+            _ => request.headers().contains_key(header::ORIGIN),
+        };
+        if needs_cors {
             let mut cors = self.cors.layer(MapResponse::new(self.inner.clone(), plain));
             return Either::Right(cors.call(request).boxed());
         }
@@ -191,6 +214,18 @@ fn varying(response: impl IntoResponse) -> Response {
     response
 }
 
+/// Returns the part of an origin between a scheme and a parent domain, which can have a port.
+fn subdomain<'a>(origin: &'a str, scheme: &str, parent: &str) -> Option<&'a str> {
+    origin.strip_prefix(scheme)?.strip_prefix("://")?.strip_suffix(parent)?.strip_suffix('.')
+}
+
+/// Returns whether a text is labels of a host name, with dots between them.
+fn are_labels(text: &str) -> bool {
+    let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_');
+    text.len() <= HOST_BYTES_MAX
+        && text.split('.').all(|label| !label.is_empty() && label.bytes().all(is_allowed))
+}
+
 /// Checks an entry of `PEAT_HTTP_HOSTS`.
 ///
 /// # Errors
@@ -198,10 +233,7 @@ fn varying(response: impl IntoResponse) -> Response {
 pub(crate) fn check_host(name: &str) -> Result<(), String> {
     let host = name.strip_prefix("*.").unwrap_or(name);
     let host = host.strip_suffix('.').unwrap_or(host);
-    let is_label = |label: &str| {
-        !label.is_empty() && label.bytes().all(|b| b.is_ascii_alphanumeric() || matches!(b, b'-' | b'_'))
-    };
-    match host.len() <= HOST_BYTES_MAX && host.split('.').all(is_label) {
+    match are_labels(host) {
         true => Ok(()),
         false => Err(format!("{name:?} is not a host name without scheme and port")),
     }
@@ -210,15 +242,22 @@ pub(crate) fn check_host(name: &str) -> Result<(), String> {
 /// Checks an entry of `PEAT_HTTP_ORIGINS`.
 ///
 /// # Errors
-/// The reason, when the entry is not what browsers send as `Origin`.
+/// The reason, when the entry is not what browsers send as `Origin`, with an optional `*.` before the host.
 pub(crate) fn check_origin(origin: &str) -> Result<(), String> {
-    let url = Url::parse(origin).ok().filter(|url| matches!(url.scheme(), "http" | "https"));
+    let parent = origin.replacen("://*.", "://", 1);
+    let url = Url::parse(&parent).ok().filter(|url| matches!(url.scheme(), "http" | "https"));
     let url = url.ok_or_else(|| format!("{origin:?} is not a scheme and a host"))?;
-    if origin.contains('*') {
-        return Err(format!("{origin:?} can never match: name each site, without *"));
+    let has_star = parent != origin;
+    // Anyone can register a name under a single label.
+    if parent.contains('*')
+        || has_star && !url.domain().is_some_and(|name| name.trim_end_matches('.').contains('.'))
+    {
+        return Err(format!(
+            "{origin:?} needs its * before a domain of at least two labels, as in https://*.example.org"
+        ));
     }
     url.domain().map_or(Ok(()), check_host)?;
-    match url.origin().ascii_serialization() {
+    match url.origin().ascii_serialization().replacen("://", if has_star { "://*." } else { "://" }, 1) {
         sent if sent.eq_ignore_ascii_case(origin) => Ok(()),
         sent => Err(format!("{origin:?} is not a scheme and a host as browsers send them; write {sent}")),
     }
@@ -230,7 +269,7 @@ mod tests {
 
     fn hosts() -> Hosts {
         let hosts = ["mesh.example.", "*.Svc.example"].map(str::to_owned).to_vec();
-        Hosts::new(&NodeName::new("alpha/Vehicle-7").unwrap(), &Sites { hosts, ..Sites::default() })
+        Hosts::new("alpha/Vehicle-7", &Sites { hosts, ..Sites::default() })
     }
 
     #[test]
@@ -248,7 +287,13 @@ mod tests {
     #[test]
     fn origins_that_no_browser_sends_are_refused() {
         for (origin, hint) in [
-            ("https://*.example.org", "without *"),
+            ("https://*.org", "two labels"),
+            ("https://*.org.", "two labels"),
+            ("https://*", "two labels"),
+            ("https://*.10.0.0.1", "two labels"),
+            ("https://van-*.example.org", "two labels"),
+            ("https://*.*.example.org", "two labels"),
+            ("https://*.example.org:443", "write https://*.example.org"),
             ("https://a.example:443", "write https://a.example"),
             ("http://a.example:", "write http://a.example"),
             ("http://a.example:99999", "not a scheme and a host"),
@@ -257,6 +302,32 @@ mod tests {
             ("http://[0:0::1]:3000", "write http://[::1]:3000"),
         ] {
             assert!(check_origin(origin).unwrap_err().contains(hint), "{origin}");
+        }
+    }
+
+    #[test]
+    fn star_in_an_origin_stands_only_for_subdomains_with_its_scheme_and_port() {
+        let origins = ["https://*.Vans.example.org", "http://*.lab.example:8081"].map(str::to_owned).to_vec();
+        origins.iter().for_each(|origin| assert_eq!(check_origin(origin), Ok(())));
+        let hosts = Hosts::new("hub", &Sites { origins, ..Sites::default() });
+        for origin in
+            ["https://van-7.vans.example.org", "https://A.b.vans.example.org", "http://a.lab.example:8081"]
+        {
+            assert!(hosts.allow_origin(origin.as_bytes()), "{origin}");
+        }
+        for origin in [
+            "https://vans.example.org",
+            "https://.vans.example.org",
+            "https://*.vans.example.org",
+            "https://caravans.example.org",
+            "http://van-7.vans.example.org",
+            "https://van-7.vans.example.org:8443",
+            "https://van-7.vans.example.org.other.example",
+            "https://other.example/.vans.example.org",
+            "http://a.lab.example",
+            "null",
+        ] {
+            assert!(!hosts.allow_origin(origin.as_bytes()), "{origin}");
         }
     }
 

@@ -30,7 +30,7 @@ function Tokens() {
   };
   const state = token => token.revoked ? "revoked" : token.expires ? (token.expires * 1000 < Date.now() ? "expired" : `${token.renews ? "renews while it is used, " : ""}until ${moment(token.expires * 1000)}`) : "does not expire";
   const row = token => html`<tr><td>${token.name}</td><td><code>${token.rights}</code></td><td>${token.roles.join(", ")}</td><td>${state(token)}</td>
-    <td>${!token.revoked && html`<${Action} ask=${`Log ${token.name} out on all devices? Today's links and tokens stop working, and you can create new ones.`} run=${() => revoke(token, "?before=now")}>Log out everywhere<//> `}
+    <td>${!token.revoked && html`<${Action} ask=${`Log ${token.name} out in all browsers and apps? Today's links and tokens stop working, and you can create new ones.`} run=${() => revoke(token, "?before=now")}>Log out everywhere<//> `}
       ${!token.blocked && html`<${Action} ask=${`Revoke all tokens named ${token.name} for good? The name cannot be used again.`} run=${() => revoke(token)}>Revoke<//>`}</td></tr>`;
   return html`<section aria-label="Tokens"><h2>Tokens for people and programs</h2><${Problem} error=${error} />
     <${Table} label="List of tokens" heads=${["name", "rights", "roles", "state", ""]} rows=${found?.tokens.map(row)} />
@@ -43,9 +43,9 @@ function Tokens() {
       <${Select} label="For" options=${[["person", "a person, with a link"], ["program", "a program"]]} ...${field("holder")} />
       <${Input} label="Days" type="number" min="0.001" step="any" placeholder=${renewDays ? "30, from each renewal" : "does not expire"} ...${field("days")} />
       <${Input} label="Renews for days" type="number" min="0.001" step="any" placeholder=${renewDays ? `${renewDays}, while it is used` : "does not renew"} ...${field("renewDays")} /><//>
-    ${created && html`<div class="panel"><p role="status">This code or link logs a device in as ${created.name}. It is shown only once.</p><${LoginLink} ...${created} />
+    ${created && html`<div class="panel"><p role="status">Anyone who has this code or link can log in as ${created.name}. Pass it on now: it is shown only once.</p><${LoginLink} ...${created} />
       <details><summary>The token alone, for programs</summary>
-        ${created.renews && html`<p>It expires unless the program renews it. For a token that lasts, choose "a program" above.</p>`}<${Copyable} text=${created.token} /></details><p><button onClick=${() => setCreated()}>Hide</button></p></div>`}
+        ${created.renews && html`<p>This token expires unless its app renews it. For a token that lasts, choose "a program" above.</p>`}<${Copyable} text=${created.token} /></details><p><button onClick=${() => setCreated()}>Hide</button></p></div>`}
     <${Command} method="POST" path="/tokens" body=${{ ...body, name: body.name || "anna", rights: rights || "read=orders" }} /></section>`;
 }
 
@@ -54,14 +54,19 @@ function Rules() {
   const [draft, field, setDraft] = useDraft({ collection: "", read: "", write: "" });
   const body = Object.fromEntries(["read", "write"].filter(name => draft[name]).map(name => [name, draft[name]]));
   const save = async () => {
-    await call("PUT", `/rules/${encodeURIComponent(draft.collection)}`, body);
+    const path = `/rules/${encodeURIComponent(draft.collection)}`;
+    await call("PUT", path, body).catch(error => {
+      // Older nodes do not know a function of the rule.
+      if (error.status !== 409 || !confirm(`The node refuses: ${error.message}. Use force?`)) throw error;
+      return call("PUT", `${path}?force=true`, body);
+    });
     again();
   };
   return html`<section><h2>Rules</h2><${Problem} error=${error} />
     ${found?.rules.map(({ collection, rule }) => html`<div class="rule" key=${collection}><h3>${collection}</h3><dl>${Object.entries(rule ?? {}).filter(([, text]) => text).map(([kind, text]) => html`<dt>${kind}</dt><dd><code>${text}</code></dd>`)}</dl>
       <button onClick=${() => setDraft({ collection, read: rule?.read ?? "", write: rule?.write ?? "" })}>Edit</button>
       <${Action} ask=${`Delete the rule of ${collection}? Then rights alone decide.`} run=${async () => { await call("DELETE", `/rules/${encodeURIComponent(collection)}`); again(); }}>Delete<//></div>`)}
-    ${found?.rules.length === 0 && html`<p class="faint">No collection has a rule. The rights of a token decide alone.</p>`}
+    ${found?.rules.length === 0 && html`<p class="faint">No collection has a rule. So a token can use all documents of the collections that its rights name.</p>`}
     <div class="form"><${Input} label="Collection" placeholder="orders" ...${field("collection")} /><${Input} label="Read if" placeholder="doc.driver == auth.name" ...${field("read")} /><${Input} label="Write if" placeholder="new.driver == auth.name" ...${field("write")} />
       <div class="bar"><${Action} class="primary" run=${save}>Save rule<//></div></div>
     <${Command} method="PUT" path=${`/rules/${draft.collection || "orders"}`} body=${Object.keys(body).length ? body : { read: "doc.driver == auth.name" }} /></section>`;

@@ -12,6 +12,7 @@ import { Conflicts } from "./conflicts.js";
 import { Documents } from "./documents.js";
 import { Files } from "./files.js";
 import { Fleet } from "./fleet.js";
+import { Groups } from "./groups.js";
 import { Members } from "./members.js";
 import { Mesh } from "./mesh.js";
 import { NodeView } from "./node.js";
@@ -21,7 +22,7 @@ const DATA_VIEWS = { documents: ["Documents", Documents], files: ["Files", Files
 
 /** What a kind of user gets: views, of which the first is the default, and the path with the state of the mesh. */
 const ADMIN = {
-  views: { mesh: ["Mesh", Mesh], fleet: ["Fleet", Fleet], ...DATA_VIEWS, access: ["Access", Access], members: ["Members", Members], node: ["Node", NodeView] },
+  views: { mesh: ["Mesh", Mesh], fleet: ["Fleet", Fleet], groups: ["Groups", Groups], ...DATA_VIEWS, access: ["Access", Access], members: ["Members", Members], node: ["Node", NodeView] },
   statePath: "/sync",
   describe: sync => ({
     isGood: sync.in_sync,

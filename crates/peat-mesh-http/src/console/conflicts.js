@@ -65,14 +65,20 @@ export function DocumentConflicts({ collection, id, version, none }) {
       again();
     }
   };
+  const showFork = choice => html`<div class="conflict" key=${choice.id}><b>Moved twice</b>
+    <div><span class="faint">This copy</span><span>${id}</span>${found.rights.write && html`<${Action} run=${() => resolve(choice.keep)}>Keep both<//>`}</div>
+    <div><span class="faint">Other copy, by ${author(choice)}, ${moment(choice.at)}</span><a href=${documentLink(collection, choice.value)}>${choice.value}</a>
+      ${found.rights.delete && html`<${Action} run=${() => resolve(choice.use)} ask=${`Delete ${id}, and keep ${choice.value}?`}>Keep only the other<//>`}</div></div>`;
   const show = choice => {
+    if (choice.kind === "forked") return showFork(choice);
     const isDelete = choice.kind === "deleted";
-    const note = { deleted: "An edit has brought it back", doubled: "The first copy in the list" }[choice.kind] ?? (choice.present === undefined && "Nothing");
+    const lost = choice.kind === "late" ? "Late work" : LOST[choice.kind] ?? LOST.value;
+    const note = { deleted: choice.from ? "It has moved meanwhile" : "An edit has brought it back", doubled: "The first copy in the list" }[choice.kind] ?? (choice.present === undefined && "Nothing");
     return html`<div class="conflict" key=${choice.id}><b>${isDelete ? "Whole document" : choice.field.slice("doc.".length)}</b>
       <div><span class="faint">Present value</span>${note ? html`<span>${note}</span>` : html`<${Choice} value=${choice.present} />`}
         ${found.rights.write && html`<${Action} run=${() => resolve(choice.keep)}>Keep this<//>`}</div>
-      <div><span class="faint">${LOST[choice.kind] ?? LOST.value}, by ${author(choice)}, ${moment(choice.at)}</span>${!isDelete && html`<${Choice} value=${choice.value} />`}
-        ${found.rights.write && html`<${Action} run=${() => resolve(choice.use)}>${isDelete ? "Delete again" : "Use this instead"}<//>`}</div></div>`;
+      <div><span class="faint">${lost}${choice.from && ` for ${choice.from}`}, by ${author(choice)}, ${moment(choice.at)}</span>${!isDelete && html`<${Choice} value=${choice.value} />`}
+        ${found.rights.write && html`<${Action} run=${() => resolve(choice.use)}>${isDelete ? "Delete again" : choice.kind === "late" ? "Apply this" : "Use this instead"}<//>`}</div></div>`;
   };
   return html`<${Problem} error=${error} />${found.conflicts.length ? choices(found.document, found.conflicts).map(show) : html`<p class="faint">${none}</p>`}`;
 }
@@ -114,6 +120,6 @@ function ConflictSearch() {
 export function Conflicts() {
   const [turn, setTurn] = useState(0);
   return html`<div class="bar"><h1>Conflicts</h1><button onClick=${() => setTurn(turn + 1)}>Search again</button></div>
-    <p class="faint">When two people change a document without seeing each other's change, all nodes get the same result. What it lacks is kept here.</p>
+    <p class="faint">When two people change a document without seeing each other's change, both changes cannot always take effect. The change that has lost is kept here, for you to use or discard.</p>
     <${ConflictSearch} key=${turn} />`;
 }

@@ -2,6 +2,7 @@
 // @ts-check
 import { html, useState } from "./preact.js";
 import { call, query } from "./api.js";
+import { deviceLink } from "./device.js";
 import { useLoaded, usePoll } from "./hooks.js";
 import { Command, Problem, Select, Table, count, span } from "./parts.js";
 
@@ -11,6 +12,7 @@ import { Command, Problem, Select, Table, count, span } from "./parts.js";
  * @property {string} key
  * @property {"delivered" | "pending" | "unknown"} state
  * @property {boolean | null} has_document
+ * @property {string} [reason]
  * @property {boolean} connected
  * @property {number | null} last_contact_secs
  */
@@ -31,7 +33,8 @@ function describeContact({ connected, last_contact_secs }) {
 }
 
 /** @param {Device} device */
-const row = device => html`<tr key=${device.key}><td>${device.name}</td><td>${describeState(device)}</td><td>${describeContact(device)}</td></tr>`;
+const row = device => html`<tr key=${device.key}><td><a href=${deviceLink(device.key)}>${device.name}</a></td>
+  <td class="wrap">${describeState(device)}${device.reason && `: ${device.reason}`}</td><td>${describeContact(device)}</td></tr>`;
 
 /** @param {{ path: string }} properties */
 function Devices({ path }) {

@@ -9,12 +9,15 @@ import { DocumentConflicts } from "./conflicts.js";
 import { Delivery } from "./delivery.js";
 import { EraseDocument } from "./erase.js";
 import { Fields, NewField, Place } from "./fields.js";
+import { MoveDocument, MovedNotice } from "./move.js";
 import { usePrefix, withPrefix } from "./prefix.js";
+import { Replacements, useReplacements } from "./replaced.js";
+import { SchemaChoices } from "./schema.js";
 import { Value, changedFields, isObject, isSame, position, replaced } from "./values.js";
 
-const Content = ({ value, change, marked, examples }) => html`<${Fields} value=${value} change=${change} marked=${marked} />
+const Content = ({ value, change, marked, examples, named, children }) => html`<${Fields} value=${value} change=${change} marked=${marked} />
   ${position(value) && html`<${Place} label="the document" value=${value} change=${change} />`}
-  ${change && html`<${NewField} value=${value} change=${change} examples=${examples} />`}`;
+  ${children}${change && html`<${NewField} value=${value} change=${change} examples=${examples} named=${named} />`}`;
 
 /** `edits` has for each edited field the `base` that the person saw, and the new `value`. Other fields follow the node. */
 function DocumentForm({ path, stored: { document, changed }, edits, setEdits, save }) {
@@ -53,11 +56,13 @@ function Json({ raw, save }) {
 function History({ path, version, canRestore }) {
   const { items, error, more } = usePages(`${path}/history?limit=20`, "changes", { cursor: "before", version });
   const [shown, show] = useState();
+  const replacements = useReplacements(path, items, !more);
   const what = change => change.action === "delete" ? "deleted it" : `${change.restored ? "restored" : "changed"} ${change.fields.map(field => field.replace(/^doc\./, "")).join(", ") || "it"}`;
   return html`<${Problem} error=${error?.status !== 404 && error} /><ul class="events">${items.map(change => html`<li key=${change.version}><time>${moment(change.at)}</time>
       ${author(change)} ${what(change)}
       ${change.action !== "delete" && html`<span class="actions"><${Action} run=${async () => show({ ...await call("GET", `${path}?version=${change.version}`), of: change.version })}>View<//>
         ${canRestore && change.version !== version && html`<${Action} run=${() => call("POST", `${path}/restore?version=${change.version}`)}>Restore<//>`}</span>`}
+      <${Replacements} replacements=${replacements.get(change.version)} />
       ${shown?.of === change.version && html`<div class="panel form" role="group" aria-label="Older version"><${Content} value=${shown.document} /></div>`}</li>`)}</ul>
     ${more && html`<${Action} run=${more}>Show older changes<//>`}<${Command} path=${`${path}/history`} />`;
 }
@@ -76,6 +81,7 @@ export function Document({ collection, id, settings }) {
   const [tab, setTab] = useState("form");
   const [hasExpired, setExpired] = useState(false);
   const [erasures, setErasures] = useState(0);
+  const [isMoving, setMoving] = useState(false);
   const last = useRef();
   const [{ stored, rights } = {}, error, again] = useLoaded(async () => {
     const reading = text("GET", path).catch(error => { if (error.status !== 404) throw error; });
@@ -103,8 +109,11 @@ export function Document({ collection, id, settings }) {
   return html`<p><a href=${back}>← ${collection}</a></p>
     <div class="bar"><h1>${id}</h1>${stored && !save && html`<span class="faint">Read only</span>`}
       ${stored?.expires_at && html`<span class="behind">Expires ${moment(stored.expires_at)}</span>`}
+      ${stored && save && !isLatest && stored.document.moved_to == null && html`<button type="button" aria-expanded=${isMoving} onClick=${() => setMoving(!isMoving)}>Move</button>`}
       ${stored && rights.delete && html`<${Action} run=${remove} ask=${`Delete ${id} on all nodes? ${isLatest ? "It cannot be restored." : "Its history stays, so you can restore it."}`}>Delete<//>`}</div>
     <${Problem} error=${error} />
+    ${stored && isMoving && html`<${MoveDocument} collection=${collection} id=${id} close=${() => setMoving(false)} />`}
+    <${MovedNotice} collection=${collection} to=${stored?.document.moved_to} />
     ${rights && !stored && html`<p role="status">This document ${hasExpired ? "has expired" : "does not exist"}.</p>${!isLatest && history}`}
     ${stored && html`<${Delivery} path=${path} version=${stored.version} />`}
     ${stored && html`<div role="tablist" class="tabs">${Object.entries(TABS).map(([name, title]) => html`<button role="tab" aria-selected=${String(tab === name)} onClick=${() => setTab(name)}>${title}</button>`)}</div>
@@ -113,7 +122,7 @@ export function Document({ collection, id, settings }) {
       ${tab === "json" && html`<${Json} raw=${indent(rawDocument(stored.response))} save=${save} /><p class="faint">Version <code>${stored.version}</code></p><${Command} path=${path} />`}
       ${tab === "history" && history}
       ${tab === "nodes" && html`<h2>Nodes with this version</h2><${Replicas} path=${path} version=${stored.version} />
-        <h2>Conflicts</h2><${DocumentConflicts} collection=${collection} id=${id} version=${stored.version} none=${isLatest ? "This collection keeps no lost values." : "No concurrent edit has lost a value."} />
+        <h2>Conflicts</h2><${DocumentConflicts} collection=${collection} id=${id} version=${stored.version} none=${isLatest ? "This collection keeps no history, so the later edit wins, and no conflict is kept." : "No concurrent edit has lost a value."} />
         <${Command} path=${`${path}/sync`} /><${Command} path=${`${path}/conflicts`} />`}</div>`}
     ${rights && (!stored || tab === "history") && html`<${EraseDocument} collection=${collection} id=${id} exists=${Boolean(stored)} isLatest=${isLatest} done=${() => setErasures(erasures + 1)} />`}`;
 }
@@ -126,6 +135,7 @@ export function NewDocument({ collection, settings, examples, prefixes, close })
   const [value, change] = useState({});
   const [json, setJson] = useState();
   const [created, setCreated] = useState();
+  const [{ fields = [] } = {}] = useLoaded(() => call("GET", `/schemas/${encodeURIComponent(collection)}/fields`), [collection]);
   const save = async () => {
     const [id, body, parameters] = [withPrefix(prefix, draft.id.trim()), json ?? value, { ttl: draft.ttl.replaceAll(" ", "") }];
     const written = id ? await call("PUT", documentPath(collection, id) + query(parameters), body, { "if-none-match": "*" })
@@ -139,6 +149,6 @@ export function NewDocument({ collection, settings, examples, prefixes, close })
   return html`<section class="panel"><h2>New document</h2>${created && html`<p role="status">${created} is saved.</p>`}
     <${Form} submit="Create" run=${save} discard=${close}>${prefixInput}<${Input} label="Id" placeholder="generated" ...${field("id")} />
       ${settings?.history === "latest" && html`<${Input} label="Expires after" placeholder=${settings.ttl ?? "never, or such as 10m, 1h, 30d"} ...${field("ttl")} />`}
-      ${json === undefined ? html`<${Content} value=${value} change=${change} examples=${examples} /><div><button type="button" onClick=${() => setJson(JSON.stringify(value, null, 2))}>Edit as JSON</button></div>`
+      ${json === undefined ? html`<${Content} value=${value} change=${change} examples=${examples} named=${fields}><${SchemaChoices} fields=${fields} value=${value} change=${change} /><//><div><button type="button" onClick=${() => setJson(JSON.stringify(value, null, 2))}>Edit as JSON</button></div>`
         : html`<textarea aria-label="JSON" rows="8" spellcheck=${false} value=${json} onInput=${event => setJson(event.target.value)} />`}<//></section>`;
 }

@@ -6,8 +6,8 @@ import { useLoaded } from "./hooks.js";
 import { Action, Command, Form, Input, Problem, count, useDraft } from "./parts.js";
 import { useSession } from "./session.js";
 
-const FINAL = "This cannot be undone, and edits on devices that are offline are dropped. Backups keep the content.";
-const ONLY_DELETE = "This collection keeps no history, so this is only a delete with compaction: an edit on a device that is offline can bring the content back.";
+const FINAL = "This cannot be undone. Edits that offline devices and phones have not sent yet are dropped. Backups keep the content.";
+const ONLY_DELETE = "This collection keeps no history, so an erasure leaves no marker. An edit that someone has made offline can bring the content back.";
 
 /** @param {string} collection */
 const retentionPath = collection => `/retention/${encodeURIComponent(collection)}`;
@@ -35,9 +35,10 @@ export function EraseDocument({ collection, id, exists, isLatest, done }) {
   const [result, setResult] = useState("");
   /** @param {string} keep */
   const erase = async keep => {
-    const { absent_hubs } = await despiteOlderNodes(collection, force => call("POST", `${documentPath(collection, id)}/erase${query({ keep, force })}`), keep !== "");
-    const warning = keep && absent_hubs.length ? ` Edits that only these absent nodes have are dropped: ${absent_hubs.join(", ")}.` : "";
-    setResult(keep ? `The earlier versions are erased.${warning}` : "The document is erased.");
+    const { absent_hubs, other_ids } = await despiteOlderNodes(collection, force => call("POST", `${documentPath(collection, id)}/erase${query({ keep, force })}`), keep !== "");
+    const warning = keep && absent_hubs.length ? ` These nodes are away, so their unsent edits of it are dropped: ${absent_hubs.join(", ")}.` : "";
+    const copies = other_ids?.length ? ` It was moved, so these ids have its content, too: ${other_ids.join(", ")}.` : "";
+    setResult((keep ? `The earlier versions are erased.${warning}` : "The document is erased.") + copies);
     done();
   };
   return isAdmin && html`<div class="bar">
@@ -63,7 +64,7 @@ function RetentionForm({ collection, stored, close }) {
 /** @param {{ collection: string, close: () => void }} props */
 export function Retention({ collection, close }) {
   const [stored, error] = useLoaded(() => call("GET", retentionPath(collection)), [collection]);
-  return html`<section class="panel"><h2>Retention</h2><p>This also applies to the documents that exist already. The units are d, h, m for minutes, and s.</p>
+  return html`<section class="panel"><h2>Retention</h2><p>These ages also apply to existing documents. A deleted document can be restored until its history is purged. The units are d, h, m for minutes, and s.</p>
     <${Problem} error=${error} />${stored && html`<${RetentionForm} collection=${collection} stored=${stored} close=${close} />`}</section>`;
 }
 

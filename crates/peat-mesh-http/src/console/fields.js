@@ -24,6 +24,21 @@ const NEW_FIELDS = {
   file: ["Photo or file"],
 };
 
+/** Returns the kind of input for a field of a schema. */
+function schemaKind({ types, format, fields }) {
+  if (fields.some(({ name }) => name === "$blob")) return "file";
+  const kinds = { number: "number", integer: "number", string: { date: "date", "date-time": "$timestamp" }[format] ?? "text", boolean: "boolean", object: "object", array: "list" };
+  return Object.entries(kinds).find(([type]) => types.includes(type))?.[1] ?? (fields.length ? "object" : "text");
+}
+
+/** Returns the value with which a field of a schema begins. An object has its required fields, or all if none is. */
+function firstValue(field) {
+  const kind = schemaKind(field);
+  const inner = field.fields.filter(({ required }) => required || !field.fields.some(other => other.required));
+  const empty = () => kind === "list" ? [] : NEW_FIELDS[kind]?.[1]?.() ?? Object.fromEntries(inner.map(member => [member.name, firstValue(member)]));
+  return field.default ?? field.options.find(option => option !== null) ?? empty();
+}
+
 /** Addresses of uploaded files in this browser, by their reference. */
 const unsaved = new WeakMap();
 
@@ -148,22 +163,31 @@ export function Fields({ label, value, change, hidden = [], marked = [], isInLis
     ${members.length > limit && html`<div><button type="button" onClick=${() => setLimit(limit + INPUTS_COUNT_MAX)}>Show more of ${members.length.toLocaleString()}</button></div>`}`;
 }
 
-/** Adds a field to a document. `examples` are other documents, whose fields are offered. */
-export function NewField({ value, change, examples = [] }) {
+/** Adds a field to a document. `examples` are other documents, whose fields are offered after those `named` in the schema. */
+export function NewField({ value, change, examples = [], named = [] }) {
   const [typed, setTyped] = useState("");
   const [kind, setKind] = useState("text");
-  const offered = [...new Map(examples.flatMap(Object.entries))].filter(([name, example]) => !Object.hasOwn(value, name) && NEW_FIELDS[kindOf(example)]);
-  const button = (name, kind, title, example) => {
+  const known = new Map(examples.flatMap(Object.entries));
+  const fromSchema = named.filter(({ name }) => !Object.hasOwn(value, name)).sort((one, other) => other.required - one.required);
+  const offered = [...known].filter(([name, example]) => !Object.hasOwn(value, name) && NEW_FIELDS[kindOf(example)] && !named.some(field => field.name === name));
+  const button = (name, kind, title, example, field) => {
     const add = member => {
       change({ ...value, [name]: member });
       setTyped("");
     };
-    const first = () => position(example)?.steps.reduce((place, steps) => replaced(place, steps, 0), example) ?? NEW_FIELDS[kind][1]();
+    const first = () => field ? firstValue(field) : position(example)?.steps.reduce((place, steps) => replaced(place, steps, 0), example) ?? NEW_FIELDS[kind][1]();
     const disabled = !name || Object.hasOwn(value, name);
     return kind === "file" ? html`<${Upload} key=${title} disabled=${disabled} add=${withPreview(add)}>${title}<//>`
       : html`<button key=${title} type="button" disabled=${disabled} onClick=${() => add(first())}>${title}</button>`;
   };
-  return html`${offered.length > 0 && html`<div class="hints">${offered.slice(0, INPUTS_COUNT_MAX).map(([name, example]) => button(name, kindOf(example), `+ ${name}`, example))}</div>`}
+  const schemaButton = field => {
+    const [example, kind] = [known.get(field.name), schemaKind(field)];
+    const title = `+ ${field.name}${field.required ? " (required)" : ""}`;
+    // Other documents show what an object without named fields is.
+    const isVague = (kind === "object" || !field.types.length) && !field.fields.length && !field.options.length;
+    return isVague && NEW_FIELDS[kindOf(example)] ? button(field.name, kindOf(example), title, example) : button(field.name, kind, title, undefined, field);
+  };
+  return html`${offered.length + fromSchema.length > 0 && html`<div class="hints">${fromSchema.slice(0, INPUTS_COUNT_MAX).map(schemaButton)}${offered.slice(0, INPUTS_COUNT_MAX).map(([name, example]) => button(name, kindOf(example), `+ ${name}`, example))}</div>`}
     <div class="bar"><input aria-label="New field" placeholder="New field" size="12" autocapitalize="off" value=${typed} onInput=${event => setTyped(event.target.value)} />
       <select aria-label="Kind of the field" value=${kind} onChange=${event => setKind(event.target.value)}>${Object.entries(NEW_FIELDS).map(([kind, [title]]) => html`<option value=${kind}>${title}</option>`)}</select>
       ${button(typed.trim(), kind, "Add field")}</div>`;

@@ -1,6 +1,7 @@
 // The leaves of all hubs, in one table. The node searches, sorts and limits, because a fleet can have thousands of devices.
 import { html, useEffect, useState } from "./preact.js";
 import { call, query } from "./api.js";
+import { Device, GroupName, ago, deviceLink } from "./device.js";
 import { usePoll } from "./hooks.js";
 import { Action, Command, Finder, Problem, SortHead, count, size, span } from "./parts.js";
 import { useSession } from "./session.js";
@@ -15,11 +16,14 @@ const WARNINGS = {
   duplicate: "runs twice",
   over_share: "beyond its share",
   needs_upgrade: "needs an upgrade",
-  needs_invitation: "needs a new invitation",
+  needs_invitation: "needs a group or a new invitation",
+  refuses_writes: "refuses writes",
+  stranded_writes: "cannot deliver writes",
+  outdated: "lacks a change of its group",
+  not_renewed: "lacks the new secret",
 };
 const warning = name => WARNINGS[name] ?? name;
-
-const ago = seconds => seconds < 1 ? "now" : `${span(seconds)} ago`;
+const warnings = device => device.warnings.map(name => warning(name) + (name === "stranded_writes" && device.stranded ? ` in ${device.stranded.map(one => one.collection).join(" and ")}` : "")).join(", ");
 
 function syncState({ connected, in_sync, last_in_sync_secs, paused }) {
   if (paused) return `paused: ${paused.join(", ")}`;
@@ -47,10 +51,11 @@ function Ahead({ device: { name, key, ahead } }) {
 
 /** The title of each column, the field that sorts it, and the content of its cells. */
 const COLUMNS = [
-  ["device", "name", device => html`<span title=${`${device.name}, key ${device.key.slice(0, 10)}`}>${device.name}</span>`],
-  ["state", "connected", device => device.connected ? "✓ connected" : "off"],
+  ["device", "name", device => html`<a href=${deviceLink(device.key)} title=${`${device.name}, key ${device.key.slice(0, 10)}`}>${device.name}</a>`],
+  ["group", "group", device => html`<${GroupName} name=${device.group} />`],
+  ["state", "connected", device => device.state === "pending" ? html`<span class="behind">pending</span>` : (device.connected ? "✓ connected" : "off") + (device.inactive_key ? ", inactive key" : "")],
   ["hub", "hub", device => device.hub],
-  ["last contact", "last_contact_secs", device => device.last_contact_secs === null ? "never" : ago(device.last_contact_secs)],
+  ["last contact", "last_contact_secs", device => ago(device.last_contact_secs)],
   ["in sync", "in_sync", syncState],
   ["waiting", "waiting", device => device.waiting.toLocaleString()],
   ["to device", "bytes_sent", device => size(device.bytes_sent)],
@@ -58,7 +63,7 @@ const COLUMNS = [
   ["version", "version", device => device.version],
   ["clock", "clock_ahead_secs", clock],
   ["ahead", "ahead", device => html`<${Ahead} device=${device} />`],
-  ["warnings", "warnings", device => device.warnings && html`<span class="behind">${device.warnings.map(warning).join(", ")}</span>`],
+  ["warnings", "warnings", device => device.warnings && html`<span class="behind">${warnings(device)}</span>`],
 ];
 
 const summary = fleet => `${count(fleet.count, "device")}, ${fleet.connected.toLocaleString()} connected, ${fleet.in_sync.toLocaleString()} in sync`
@@ -72,7 +77,9 @@ export function FleetLink({ self }) {
   return fleet?.count > 0 && fleet.devices[0].name !== self && html`<p>The picture leaves out the <a href="#/fleet">fleet</a>: ${summary(fleet)}.</p>`;
 }
 
-export function Fleet() {
+export const Fleet = ({ path }) => path.length > 0 ? html`<${Device} key=${path.join("/")} id=${path.join("/")} />` : html`<${Devices} />`;
+
+function Devices() {
   const [text, setText] = useState("");
   const [view, setView] = useState({ search: "", order: "name", limit: PAGE_COUNT });
   const change = changes => setView(view => ({ ...view, ...changes }));
@@ -86,9 +93,9 @@ export function Fleet() {
   const row = device => html`<tr key=${device.key} class=${device.connected ? "" : "faint"}>${COLUMNS.map(([, , content]) => html`<td>${content(device)}</td>`)}</tr>`;
   return html`<h1>Fleet</h1><${Problem} error=${error} />
     ${fleet?.lost_settings?.map(lost => html`<${Problem} error=${lost} />`)}
-    ${fleet?.count === 0 && html`<p>This node knows no leaves. A leaf is a device that connects only to a hub: a node that has the secret. Invite one under <a href="#/members">Members</a> at a hub.</p>`}
+    ${fleet?.count === 0 && html`<p>This node knows no leaves. A leaf is a device that connects only to a hub: a node that has the secret. To invite one, <a href="#/groups">create a group</a> at a hub.</p>`}
     ${fleet?.count > 0 && html`<p>${summary(fleet)}.</p>
-      <${Finder} label="Find a device" placeholder="Name, hub, version or key" text=${text} set=${setText} shown=${fleet.devices.length} matches=${fleet.matches} />`}
+      <${Finder} label="Find a device" placeholder="Name, group, hub, version or key" text=${text} set=${setText} shown=${fleet.devices.length} matches=${fleet.matches} />`}
     ${fleet?.devices.length > 0 && html`<div class="scroll" tabindex="0" role="region" aria-label="Devices"><table>
       <thead><tr>${COLUMNS.map(([title, field]) => html`<${SortHead} title=${title} field=${field} order=${view.order} sort=${order => change({ order, limit: PAGE_COUNT })} />`)}</tr></thead>
       <tbody>${fleet.devices.map(row)}</tbody></table></div>

@@ -41,7 +41,7 @@ export function Login({ error, hint, enter }) {
     ${providers.length > 0 && html`<div class="form">${stay}
       <div class="bar">${providers.map(({ name }) => html`<${Action} key=${name} class="primary" run=${() => startSignOn(name, remember)}>Log in with ${name}<//>`)}</div></div>
       <h2>With a link</h2>`}
-    <p>Scan your QR code with the camera of this device, or open your login link. You can also paste it here.</p>
+    <p>Scan your QR code with your camera, or open your login link. You can also paste it here.</p>
     <${Form} submit="Log in" run=${() => enter(tokenIn(pasted) ?? pasted, remember)}>
       <${Input} label="Login link or token" type="password" autocomplete="current-password" required value=${text} set=${setText} />
       ${!providers.length && stay}<//>

@@ -2,7 +2,9 @@
 import { html, useEffect, useState } from "./preact.js";
 import { call } from "./api.js";
 import { usePoll } from "./hooks.js";
-import { Action, Command, Finder, Form, Input, Problem, Secret, Select, Table, count, list, useDraft } from "./parts.js";
+import { Command, Finder, Form, Input, Problem, Select, Table, list, useDraft } from "./parts.js";
+import { Invitation } from "./placing.js";
+import { Revoke, RevokedNotice } from "./revoke.js";
 
 const KINDS = { invited: "invited", secret: "has the secret", revoked: "revoked", unknown: "not known here" };
 const collections = names => names.includes("*") ? "all" : names.join(", ") || "none";
@@ -13,8 +15,7 @@ const LONG_COUNT = 500;
 /** Shorter texts would find keys by chance. */
 const KEY_DIGITS_MIN = 6;
 const NAMES_COUNT_MAX = 10;
-const some = names => names.slice(0, NAMES_COUNT_MAX).join(", ") + (names.length > NAMES_COUNT_MAX ? ` and ${(names.length - NAMES_COUNT_MAX).toLocaleString()} more` : "");
-const membership = member => KINDS[member.kind] + (member.leaf ? ", leaf" : "");
+const membership = member => KINDS[member.kind] + (member.leaf ? ", leaf" : "") + (member.group && member.kind === "invited" ? ` in ${member.group}` : "");
 const LAYOUTS = [["", "automatic: a leaf if it has a prefix"], ["leaf", "leaf: only to a hub"], ["mesh", "mesh: also to other devices"]];
 
 function Invite({ again }) {
@@ -32,15 +33,15 @@ function Invite({ again }) {
     clear();
     again();
   };
-  return html`<section><h2>Invite a device</h2><p>Let a device also read the collections with history in which others change its documents. Otherwise, its writes can lose against theirs.</p>
+  return html`<section><h2>Invite a device</h2><p>The rights that you give here are fixed. To change them later without a visit, invite a leaf into one of your <a href="#/groups">groups</a> instead.</p>
+    <p>Let a device also read the collections with history in which others change its documents. Otherwise, its writes can lose against theirs.</p>
     <p>In its own collections, a device reads and writes only the ids with its name as their prefix, such as <code>vehicle-7</code> and <code>vehicle-7:4711</code>. A leaf learns nothing about other devices.</p>
     <${Form} submit="Invite" run=${invite}><${Input} label="Name" required placeholder="vehicle-7" ...${field("name")} />
       <${Input} label="Own collections" placeholder="optional: orders, positions" ...${field("own")} />
       <${Input} label="Reads (* is all)" placeholder="nothing" ...${field("read")} value=${read} /><${Input} label="Writes (* is all)" placeholder="nothing" ...${field("write")} value=${write} />
       <${Select} label="Connects as" options=${LAYOUTS} ...${field("layout")} />
       <${Input} label="First peers" placeholder="optional: depot@host:11204" ...${field("peers")} /><//>
-    ${invited && html`<div class="panel"><p role="status">Give this to ${invited.name} as <code>PEAT_FORMATION_SECRET</code>. It is shown only once, and any device that has it is this node.</p>
-      <${Secret} label=${`Invitation of ${invited.name}`} text=${invited.invitation} /><p><button onClick=${() => setInvited()}>Hide</button></p></div>`}
+    <${Invitation} invited=${invited} hide=${() => setInvited()} />
     <${Command} method="POST" path="/members/invite" body=${{ ...body, name: body.name || "vehicle-7" }} /></section>`;
 }
 
@@ -57,19 +58,14 @@ export function Members() {
     || `${member.name} ${membership(member)}`.toLowerCase().includes(wanted)) ?? [];
   const shown = matches.slice(0, limit);
   const [result, setResult] = useState();
-  const revoke = async member => {
-    setResult({ name: member.name, ...await call("POST", "/members/revoke", { key: member.key }) });
-    again();
-  };
+  const revoked = outcome => { setResult(outcome); again(); };
+  const otherKeys = member => found.members.filter(other => other.name === member.name && other.kind === "invited" && other !== member).map(other => other.key);
   const row = member => html`<tr key=${member.key}><td>${member.name}</td>
-    <td>${found.can_sign && member.kind === "invited" && html`<${Action} ask=${`Lock ${member.name} out for good?`} run=${() => revoke(member)}>Revoke<//>`}</td>
+    <td>${found.can_sign && member.kind === "invited" && html`<${Revoke} name=${member.name} endpoint=${member.key} others=${otherKeys(member)} done=${revoked} />`}</td>
     <td class=${member.kind === "revoked" ? "behind" : ""}>${membership(member)}</td><td>${member.reachable ? "✓ connected" : "not connected"}</td>
     ${[member.read, member.write].map(names => html`<td class="wrap">${["invited", "secret"].includes(member.kind) && collections(names)}</td>`)}<td><code>${member.key.slice(0, 10)}</code></td></tr>`;
   return html`<h1>Members</h1><${Problem} error=${error} />
-    ${result && html`<p class="notice" role="status">${result.name} is revoked on this node${result.reachable > 0 && `, which passes that on to ${count(result.reachable, "connected node")}`}.
-      ${result.unreachable.length > 0 && ` These still accept it until they connect again: ${some(result.unreachable)}.`}
-      ${result.not_sent.length > 0 && ` Not sent to ${some(result.not_sent)}: older versions do not pass it on. Upgrade those, or revoke it behind them, too.`}
-      ${result.remaining.map(reason => html` <strong>Not locked out: ${reason}.</strong>`)}</p>`}
+    <${RevokedNotice} result=${result} />
     ${found?.members.length > NAMES_COUNT_MAX && html`<${Finder} label="Find a member" placeholder="Name, membership or key" text=${text} set=${text => { setText(text); setLimit(PAGE_COUNT); }}
       shown=${shown.length} matches=${matches.length} />`}
     <${Table} label="Members" heads=${["name", "", "membership", "state", "reads", "writes", "key"]} rows=${shown.map(row)} />

@@ -3,7 +3,7 @@
 import { html, useState } from "./preact.js";
 import { call, documentLink, query } from "./api.js";
 import { useLoaded } from "./hooks.js";
-import { Action, Command, Form, Problem, Table, count } from "./parts.js";
+import { Action, Command, Form, Problem, Select, Table, count } from "./parts.js";
 
 const EXAMPLE = { required: ["name"], properties: { name: { type: "string" } } };
 /** The search stops when it has this many documents. */
@@ -11,6 +11,20 @@ const UNFIT_COUNT_MAX = 100;
 
 /** @typedef {{ id: string, violations: { path: string, message: string }[] }} UnfitDocument */
 /** @typedef {{ documents: UnfitDocument[], checked: number, next: string | null }} UnfitPage */
+
+/** @typedef {{ name: string, options: unknown[] }} SchemaField */
+
+/**
+ * Offers the values that the schema lists for the fields of a new document.
+ * @param {{ fields: SchemaField[], value: Record<string, unknown>, change: (value: object) => void }} properties
+ */
+export function SchemaChoices({ fields, value, change }) {
+  return fields.filter(({ name, options }) => options.length > 1 && Object.hasOwn(value, name)).map(({ name, options }) => {
+    const titled = options.map(option => [JSON.stringify(option), typeof option === "string" ? option : JSON.stringify(option)]);
+    return html`<${Select} key=${name} label=${`Choices for ${name}`} options=${titled} value=${JSON.stringify(value[name])}
+      set=${(/** @type {string} */ json) => change({ ...value, [name]: JSON.parse(json) })} />`;
+  });
+}
 
 /** @param {{ collection: string, path: string }} properties */
 function Unfit({ collection, path }) {
@@ -40,20 +54,24 @@ export function Schema({ collection }) {
   const [listed, error, again] = useLoaded(() => call("GET", "/schemas"), []);
   const [edited, edit] = useState(/** @type {string | undefined} */ (undefined));
   const [checks, setChecks] = useState(0);
-  const stored = listed?.schemas.find((/** @type {{ collection: string }} */ entry) => entry.collection === collection)?.schema;
+  // Only the response to a save can name a repeated key.
+  const [saved, setSaved] = useState(/** @type {{ warnings?: string[] } | undefined} */ (undefined));
+  const found = listed?.schemas.find((/** @type {{ collection: string }} */ entry) => entry.collection === collection);
+  const stored = found?.schema;
   /** @type {(method: string, body?: string) => Promise<void>} */
   const send = async (method, body) => {
-    await call(method, path, body);
+    setSaved(await call(method, path, body));
     await again();
     edit(undefined);
     setChecks(0);
   };
   return html`<section class="panel"><h2>Schema</h2><${Problem} error=${error} />
-    <p class="faint">Nodes refuse a write that adds a violation of this JSON Schema. Stored documents stay.</p>
+    <p class="faint">Nodes refuse writes that break this JSON Schema. A stored document that breaks it stays, and can be edited as long as the edit breaks nothing more.</p>
     ${listed && html`<${Form} submit=${edited !== undefined && "Save schema"} run=${() => send("PUT", edited)} discard=${() => edit(undefined)}>
       <textarea aria-label="JSON Schema" rows="12" spellcheck=${false} placeholder=${JSON.stringify(EXAMPLE)} value=${edited ?? (stored ? JSON.stringify(stored, null, 2) : "")}
         onInput=${(/** @type {{ target: HTMLTextAreaElement }} */ event) => edit(event.target.value)} /><//>`}
-    ${stored && html`<p class="bar"><button onClick=${() => setChecks(checks + 1)}>Check documents</button>
+    ${(saved ?? found)?.warnings?.map((/** @type {string} */ warning) => html`<p class="notice" role="alert" key=${warning}>${warning}</p>`)}
+    ${stored && html`<p class="bar">${found.lenient && html`<${Action} run=${() => send("PUT", JSON.stringify(stored))}>Set again<//>`}<button onClick=${() => setChecks(checks + 1)}>Check documents</button>
       <${Action} ask=${`Delete the schema of ${collection}?`} run=${() => send("DELETE")}>Delete schema<//></p>`}
     ${stored && checks > 0 && html`<${Unfit} key=${checks} collection=${collection} path=${path} />`}
     <${Command} method="PUT" path=${path} body=${stored ?? EXAMPLE} /></section>`;

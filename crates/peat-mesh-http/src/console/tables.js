@@ -33,6 +33,7 @@ function Reading({ preview, chosen, choose }) {
       select("Quotes", "quotes", [AUTOMATIC, ["true", "enclose fields"], ["false", "plain characters"]], restart),
       select("Encoding", "encoding", [found(!chosen.encoding && preview?.encoding), ...ENCODINGS.map(name => [name, name])], restart)]}
     ${["csv", "xlsx"].includes(format) && [html`<${Input} label="Line of the header" type="number" min="0" placeholder=${`${preview?.header ?? 0} (0 is none)`} value=${chosen.header ?? ""} set=${restart("header")} />`,
+      html`<${Input} label="First line with data" type="number" min="1" placeholder="automatic" value=${chosen.start ?? ""} set=${keep("start")} />`,
       html`<${Input} label="First line of the footer" type="number" min="0" placeholder="automatic (0 is none)" value=${chosen.footer ?? ""} set=${keep("footer")} />`,
       select("Numbers", "decimal", [AUTOMATIC, [".", "1,234.5"], [",", "1.234,5"]], keep), select("Dates", "dates", [AUTOMATIC, ["dmy", "day first"], ["mdy", "month first"]], keep)]}`;
 }
@@ -50,7 +51,7 @@ function Columns({ preview, chosen, choose }) {
 
 function Preview({ collection, file, finish }) {
   const [chosen, choose] = useState({});
-  const [preview, error] = useLoaded(async signal => ({ ...await send("/import/preview", chosen, file, signal), chosen }), [chosen]);
+  const [preview, error] = useLoaded(async signal => ({ ...await send("/import/preview", { collection, ...chosen }, file, signal), chosen }), [chosen]);
   if (!preview && !error) return html`<p role="status">Reading ${file.name}…</p>`;
   const isExport = preview?.format === "export";
   const run = async () => {

@@ -1,6 +1,6 @@
 //! The JSON for the delivery of a document to the devices of a fleet.
 
-use peat_mesh_runtime::DocumentDelivery;
+use peat_mesh_runtime::{DocumentDelivery, PendingCause, StrandedWrites};
 use serde::Serialize;
 use utoipa::ToSchema;
 
@@ -33,6 +33,13 @@ pub(crate) struct DeviceDelivery {
     key: String,
     /// `delivered`, `pending` or `unknown`.
     state: &'static str,
+    /// Only if pending: `not_taken`, `paused`, `policy`, `no_space`, `needs_upgrade`, `off`, `over_share`, `file_missing` or
+    /// `in_transit`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    cause: Option<&'static str>,
+    /// The cause, for people.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    reason: Option<&'static str>,
     /// Null if that is not known.
     has_document: Option<bool>,
     /// Null if that is not known. True for a document without files.
@@ -66,11 +73,26 @@ impl From<&peat_mesh_runtime::DeviceDelivery> for DeviceDelivery {
             name: device.name.to_string(),
             key: device.key.to_string(),
             state: device.state.as_str(),
+            cause: device.cause.map(PendingCause::as_str),
+            reason: device.cause.map(PendingCause::message),
             has_document: device.has_document,
             has_files: device.has_files,
             connected: device.is_connected,
             hub: device.hub.as_ref().map(ToString::to_string),
             last_contact_secs: device.last_contact.map(|age| age.as_secs()),
         }
+    }
+}
+
+/// Documents that a leaf has written, that no hub has confirmed, and that its invitation no longer lets it send.
+#[derive(Debug, Serialize, ToSchema)]
+pub(crate) struct StrandedCollection {
+    collection: String,
+    documents: u64,
+}
+
+impl From<StrandedWrites> for StrandedCollection {
+    fn from(StrandedWrites { collection, documents, .. }: StrandedWrites) -> Self {
+        Self { collection, documents }
     }
 }

@@ -52,6 +52,9 @@ pub(crate) struct Page {
     /// Only with `explain`.
     #[schema(nullable = false)]
     explain: Option<Explanation>,
+    /// If no document matches: likely mistakes in the filter, with their remedies. Missing if there are none.
+    #[schema(required = false)]
+    notes: Vec<String>,
     documents: Vec<PageItem>,
 }
 
@@ -129,7 +132,7 @@ pub(crate) struct Pointer(String);
 #[serde(untagged)]
 #[schema(example = json!({"fields": ["doc.country", "doc.elevation_ft"]}))]
 pub(crate) enum IndexDefinition {
-    /// For comparisons of these fields, the first ones by equality.
+    /// For comparisons of these fields, the first ones by equality. A field can be `timestamp(doc.at)`.
     Fields {
         #[schema(min_items = 1, max_items = 4)]
         fields: Vec<String>,

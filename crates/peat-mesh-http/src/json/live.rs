@@ -41,6 +41,9 @@ pub(crate) struct LiveChange<'a> {
     id: Option<&'a str>,
     #[serde(skip_serializing_if = "Option::is_none")]
     version: Option<String>,
+    /// Only with `order` or `limit`. Remove the document from your list if you have it, and then insert it at this index.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    index: Option<usize>,
     /// The version that this node had before. Missing for new documents and past changes.
     #[serde(skip_serializing_if = "Option::is_none")]
     previous: Option<String>,
@@ -70,6 +73,7 @@ impl<'a> LiveChange<'a> {
             collection: doc.map(DocId::collection),
             id: doc.map(DocId::key),
             version: None,
+            index: None,
             previous: None,
             origin: None,
             by: None,
@@ -83,7 +87,7 @@ impl<'a> LiveChange<'a> {
             Origin::Peer(name) => name.as_str(),
         });
         let previous = document.previous.as_ref().map(ToString::to_string);
-        Self { version: Some(document.version.to_string()), previous, origin, ..self }
+        Self { version: Some(document.version.to_string()), index: document.index, previous, origin, ..self }
     }
 
     pub(crate) fn with_expiry(self, expired: bool) -> Self {

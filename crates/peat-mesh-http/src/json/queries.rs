@@ -28,6 +28,9 @@ pub(crate) struct Aggregated<'a> {
     /// Only with `explain`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) explain: Option<Explanation>,
+    /// If no document matches: likely mistakes in the filter, with their remedies. Missing if there are none.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(crate) notes: Vec<String>,
 }
 
 /// The result of a delete by a filter.
@@ -42,6 +45,9 @@ pub(crate) struct Deleted<'a> {
     /// The first 100 of them.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) ids: Option<Vec<&'a str>>,
+    /// If no document matches: likely mistakes in the filter, with their remedies. Missing if there are none.
+    #[serde(skip_serializing_if = "<[_]>::is_empty")]
+    pub(crate) notes: &'a [String],
     #[serde(flatten)]
     #[schema(value_type = Late)]
     pub(crate) late: Option<Late>,
@@ -118,7 +124,7 @@ pub(crate) struct Conflicts<'a> {
 pub(crate) struct Conflict {
     /// The name with which the conflict is resolved.
     pub(crate) id: String,
-    /// `value`, `moved`, `removed`, `deleted` or `doubled`.
+    /// `value`, `moved`, `removed`, `deleted` or `doubled`. A moved document can also have `late` and `forked`.
     pub(crate) kind: &'static str,
     pub(crate) field: String,
     /// The value that lost against a concurrent write. Null for an undone delete.
@@ -130,6 +136,14 @@ pub(crate) struct Conflict {
     pub(crate) by: Option<String>,
     pub(crate) at: String,
     pub(crate) version: String,
+    /// For a conflict of a moved document, the id that has got the write. `version` belongs to that id.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub(crate) from: Option<String>,
+    /// For late work, the value that its writer has changed. Missing if the field is new.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = Option<Value>)]
+    pub(crate) previous: Option<Box<serde_json::value::RawValue>>,
 }
 
 /// The results of a batch.

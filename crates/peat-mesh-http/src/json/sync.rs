@@ -11,6 +11,7 @@ use peat_mesh_runtime::{
 use serde::Serialize;
 use utoipa::ToSchema;
 
+use super::delivery::StrandedCollection;
 use super::dropped::DroppedWrites;
 use super::peers::{FarLoad, distance};
 
@@ -34,6 +35,10 @@ pub(crate) struct Sync {
     /// Only present if there are some. Does not affect `in_sync`.
     #[serde(skip_serializing_if = "Option::is_none")]
     dropped_writes: Option<DroppedWrites>,
+    /// Writes that this leaf can no longer deliver. Only present if there are some. Does not affect `in_sync`.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    #[schema(required = false)]
+    stranded: Vec<StrandedCollection>,
     peers: Vec<PeerSync>,
     quarantined: Vec<QuarantinedDocument>,
     /// Does not affect `in_sync`. Null if the store cannot be read.
@@ -279,6 +284,8 @@ impl Sync {
         if let Some(ahead @ 1..) = ahead {
             summary.push_str(&format!("; ahead of the hub by {}", count(ahead, "document")));
         }
+        let stranded = node.stranded_writes();
+        summary.extend(stranded.iter().map(|writes| format!("; {writes}")));
         let failure = if status.is_in_sync { "blobs not delivered" } else { "not in sync" };
         let late = || Timeout::new(format!("{failure} after {waited_ms} ms: {summary}"));
         let quarantined = node.quarantined();
@@ -292,6 +299,7 @@ impl Sync {
             connected: status.peers.iter().filter(|peer| peer.is_connected()).count(),
             peers: status.peers.iter().map(|peer| PeerSync::new(node, peer)).collect(),
             dropped_writes: DroppedWrites::of(node),
+            stranded: stranded.into_iter().map(Into::into).collect(),
             quarantined: quarantined.iter().map(|one| QuarantinedDocument::new(node, one)).collect(),
             blobs: blobs.map(Into::into),
             undelivered_blobs: undelivered.map(Into::into),

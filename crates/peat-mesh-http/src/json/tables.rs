@@ -34,7 +34,7 @@ pub(crate) struct ImportPreview {
     notes: Vec<String>,
     /// What has several meanings. The import fails until parameters answer all of these.
     questions: Vec<String>,
-    /// Number of rows that give no document.
+    /// Number of rows that give no document, or one that the schema refuses.
     failed: u64,
     /// The first of these rows.
     errors: Vec<ImportError>,
@@ -60,10 +60,12 @@ struct PreviewDocument {
 }
 
 impl ImportPreview {
-    pub(crate) fn new(table: &ImportTable) -> Self {
+    /// `check` gets the id and the JSON of each row.
+    pub(crate) fn new(table: &ImportTable, check: impl Fn(&str, &str) -> Result<(), ApiError>) -> Self {
         let (facts, mut report, mut documents) = (table.facts.clone(), Import::default(), Vec::new());
         for (line, row) in RowDocuments::new(table).take_while(|_| facts.format != TableFormat::Export) {
-            match row {
+            match row.map_err(ApiError::Refused).and_then(|(id, json)| check(&id, &json).map(|()| (id, json)))
+            {
                 Ok((id, json))
                     if documents.len() < DOCUMENTS_COUNT_MAX && json.len() <= DOCUMENT_BYTES_MAX =>
                 {
@@ -74,7 +76,7 @@ impl ImportPreview {
                     }));
                 }
                 Ok(_) => {}
-                Err(reason) => report.fail(line, &ApiError::Refused(reason)),
+                Err(error) => report.fail(line, &error),
             }
         }
         let columns = table.summaries().map(|column| PreviewColumn {

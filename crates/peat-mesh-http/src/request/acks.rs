@@ -3,14 +3,14 @@
 use std::time::Duration;
 
 use axum::Json;
-use axum::http::{StatusCode, header};
+use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use peat_mesh_runtime::{DocId, Node, Receipt, Write, WriteError};
 use utoipa::IntoParams;
 
 use super::number;
 use crate::error::ApiError;
-use crate::headers::CHANGED;
+use crate::headers::{CHANGED, EntityTag};
 use crate::json;
 
 /// Maximum number of nodes for which a write can wait.
@@ -52,21 +52,25 @@ impl WriteConcern {
 
     /// Writes, and returns the response: the new version, and the nodes that have the write if the client asked for them.
     pub(crate) async fn write(&self, node: &Node, doc: &DocId, write: Write) -> Result<Response, ApiError> {
-        let receipt = self.run(write).await?;
+        Ok(self.written(node, doc, &self.run(write).await?))
+    }
+
+    /// Returns the response for a write that has happened.
+    pub(crate) fn written(&self, node: &Node, doc: &DocId, receipt: &Receipt) -> Response {
         let success = if receipt.created { StatusCode::CREATED } else { StatusCode::OK };
         let unchanged = (!receipt.changed).then_some([(CHANGED, "false")]);
         if self.is_requested {
-            return Ok((unchanged, self.response(node, doc, &receipt, success)).into_response());
+            return (unchanged, self.response(node, doc, receipt, success)).into_response();
         }
-        let version = receipt.version.to_string();
-        let etag = [(header::ETAG, format!("\"{version}\""))];
-        let body = json::Written {
+        let tag = EntityTag::of(&receipt.version);
+        let body = Json(json::Written {
             collection: doc.collection(),
             id: doc.key(),
-            version: &version,
+            version: tag.version(),
             expires_at: json::deadline(receipt.expires_at),
-        };
-        Ok((success, etag, unchanged, Json(body)).into_response())
+        })
+        .into_response();
+        (success, tag.into_header(), unchanged, body).into_response()
     }
 
     /// Deletes, and returns the response.
@@ -93,7 +97,7 @@ impl WriteConcern {
         receipt: &Receipt,
         success: StatusCode,
     ) -> Response {
-        let etag = [(header::ETAG, format!("\"{}\"", receipt.version))];
+        let etag = EntityTag::of(&receipt.version).into_header();
         let body = json::Acknowledged::new(doc, receipt, self.nodes);
         if receipt.replicas.len() >= self.nodes {
             return (success, etag, Json(body)).into_response();

@@ -32,6 +32,10 @@ pub(crate) fn layer() -> (RequestFilter, CompressionLayer<impl Predicate>) {
 /// Removes all codings but gzip from `Accept-Encoding`. If a client refuses both gzip and plain content, the compressor would
 /// replace the status by 406, also that of a write which is on disk.
 fn with_only_gzip(mut request: Request) -> Request {
+    // An entry would copy the headers.
+    if !request.headers().contains_key(header::ACCEPT_ENCODING) {
+        return request;
+    }
     let header::Entry::Occupied(mut accepted) = request.headers_mut().entry(header::ACCEPT_ENCODING) else {
         return request;
     };

@@ -1,44 +1,40 @@
 //! Routes for blobs. Uploads and downloads are streamed, so memory use does not depend on the size of a blob.
 
+mod form;
+mod link;
 mod range;
+pub(super) mod receiving;
 
 use std::io;
 use std::ops::Range;
-use std::time::Duration;
 
 use axum::Json;
 use axum::body::{Body, Bytes};
-use axum::http::{HeaderMap, HeaderName, HeaderValue, StatusCode, header};
+use axum::http::{HeaderMap, HeaderName, HeaderValue, StatusCode, Uri, header};
 use axum::response::{IntoResponse, Response};
 use futures_util::{StreamExt, stream};
 use peat_mesh_runtime::{Blob, BlobError, BlobHash, BlobState, Content, Node};
-use tokio::sync::mpsc;
 
+use self::link::FileLink;
 use self::range::requested_range;
 use super::documents::is_known;
 use crate::auth::Caller;
-use crate::clients::limiter::Permit;
 use crate::error::ApiError;
+use crate::headers::media_type;
 use crate::json;
-use crate::limits::BODY_STALL_SECS_MAX;
 use crate::request::{Named, Params, hash, number};
 use crate::response::annotations::Fails;
 use crate::response::fail_when;
 use crate::state::AppState;
 
-/// How long an upload waits for others to finish, in seconds.
-const UPLOAD_WAIT_SECS_MAX: u64 = 30;
-/// Pieces of an upload that can wait for the store. Each has up to 64 KiB.
-const PIECES_COUNT_MAX: usize = 8;
 /// Blobs of a page if the client sets no limit.
 const PAGE_BLOBS_DEFAULT: u64 = 100;
 /// Maximum number of blobs of a page.
 const PAGE_BLOBS_MAX: u64 = 1000;
 
 const DOWNLOADS_BUSY: ApiError = ApiError::Busy { what: "blob downloads" };
-const UPLOADS_BUSY: ApiError = ApiError::Busy { what: "blob uploads" };
 
-/// Stores a file or any other bytes.
+/// Stores a file or any other bytes. Of a form (`multipart/form-data`), it stores the one file.
 #[utoipa::path(
     post, path = "/api/v1/blobs", tag = "Blobs", operation_id = "add_blob",
     request_body(content_type = "application/octet-stream"),
@@ -50,54 +46,25 @@ const UPLOADS_BUSY: ApiError = ApiError::Busy { what: "blob uploads" };
         Fails<408, 507>,
     ),
 )]
-pub(crate) async fn add(app: AppState, headers: HeaderMap, body: Body) -> Result<Response, ApiError> {
-    let permit = app.uploads.take_within(app.client(), Duration::from_secs(UPLOAD_WAIT_SECS_MAX));
-    let permit = permit.await.ok_or(UPLOADS_BUSY)?;
+pub(crate) async fn add(
+    app: AppState,
+    uri: Uri,
+    headers: HeaderMap,
+    body: Body,
+) -> Result<Response, ApiError> {
+    receiving::check_whole(&headers, uri.query())?;
+    let pieces = match media_type(&headers).as_str() {
+        "multipart/form-data" => form::file_of(&headers, body)?.boxed(),
+        _ => receiving::pieces(body).boxed(),
+    };
+    // The size only reserves space, so that of a whole form will do.
     let length = headers.get(header::CONTENT_LENGTH).and_then(|value| value.to_str().ok());
     let size = length.and_then(|text| text.parse().ok());
-    let (pieces, content) = mpsc::channel(PIECES_COUNT_MAX);
-    let (forwarded, added) =
-        tokio::join!(forward(body, pieces, &permit), app.node.blobs().add(content, size));
-    forwarded?;
+    let added = receiving::receive(&app, pieces, |content| app.node.blobs().add(content, size)).await?;
     let (blob, is_new) = added.map_err(|error| failed(&app.node, error))?;
     let status = if is_new { StatusCode::CREATED } else { StatusCode::OK };
     let etag = [(header::ETAG, etag(blob.hash))];
     Ok((status, etag, Json(json::Blob::from(blob))).into_response())
-}
-
-/// Sends the pieces of a body to the store, until the body ends or the store refuses the blob.
-async fn forward(
-    body: Body,
-    pieces: mpsc::Sender<io::Result<Bytes>>,
-    permit: &Permit,
-) -> Result<(), ApiError> {
-    let mut body = body.into_data_stream();
-    let stall = Duration::from_secs(BODY_STALL_SECS_MAX);
-    loop {
-        let next = tokio::select! {
-            next = tokio::time::timeout(stall, body.next()) => next,
-            () = pieces.closed() => return Ok(()),
-            () = permit.lost() => {
-                // Without an error, the store would keep the part as a blob.
-                let _ = pieces.send(Err(io::ErrorKind::ConnectionAborted.into())).await;
-                return Err(UPLOADS_BUSY);
-            }
-        };
-        let (piece, ended) = match next {
-            Ok(None) => return Ok(()),
-            Ok(Some(Ok(piece))) => (Ok(piece), Ok(())),
-            Ok(Some(Err(error))) => {
-                let reason = error.to_string();
-                (Err(io::Error::other(reason.clone())), Err(ApiError::BodyBroke(reason)))
-            }
-            Err(_) => (Err(io::ErrorKind::TimedOut.into()), Err(ApiError::BodyStalled)),
-        };
-        // The store has refused the blob and returns the cause.
-        if pieces.send(piece).await.is_err() {
-            return Ok(());
-        }
-        ended?;
-    }
 }
 
 /// Converts the error of a request, and logs it if the blob store has failed.
@@ -121,14 +88,16 @@ fn etag(hash: BlobHash) -> String {
     get, path = "/api/v1/blobs/{hash}", tag = "Blobs", operation_id = "get_blob",
     params(
         Named,
+        FileLink,
         ("Range" = Option<String>, Header, description = "One range, such as `bytes=0-1023`"),
         ("If-Range" = Option<String>, Header, description = "The hash in quotes: ignore `Range` if it is another one"),
         ("If-None-Match" = Option<String>, Header,
             description = "The hash in quotes, or `*` for a complete blob on this node"),
     ),
     responses(
-        (status = 200, description = "The content", content_type = "application/octet-stream"),
-        (status = 206, description = "The range of the content", content_type = "application/octet-stream",
+        (status = 200, description = "The content, with the `type` of the link if a browser may show that",
+            content(("application/octet-stream"), ("*/*"))),
+        (status = 206, description = "The range of the content", content(("application/octet-stream"), ("*/*")),
             headers(("Content-Range", description = "The range and the size, such as `bytes 0-1023/4096`"))),
         (status = 304, description = "The client has the blob"),
         Fails<404, 416, 502, 507>,
@@ -137,6 +106,7 @@ fn etag(hash: BlobHash) -> String {
 pub(crate) async fn read(
     app: AppState,
     Named(hash): Named,
+    link: FileLink,
     headers: HeaderMap,
 ) -> Result<Response, ApiError> {
     let etag = etag(hash);
@@ -146,14 +116,14 @@ pub(crate) async fn read(
         false => is_known(&headers, &etag),
     };
     if is_known {
-        return Ok((StatusCode::NOT_MODIFIED, [(header::ETAG, etag)]).into_response());
+        return Ok(link.describe((StatusCode::NOT_MODIFIED, [(header::ETAG, etag)]).into_response()));
     }
     let opened = app.node.blobs().open(hash).await;
     let reading = opened.map_err(|error| failed(&app.node, error))?;
     // Not earlier: while the node asks peers for a missing blob, other downloads can use the permit.
     let permit = app.downloads.take(app.client()).ok_or(DOWNLOADS_BUSY)?;
     let range = requested_range(&headers, &etag, reading.blob.size)?;
-    let mut response = head_of(reading.blob, range.as_ref());
+    let mut response = link.describe(head_of(reading.blob, range.as_ref()));
     let range = range.unwrap_or(0..reading.blob.size);
     let content = (reading.content)(range.clone());
     *response.body_mut() = fail_when(content_body(content, app.node, hash, range), async move {
@@ -179,7 +149,7 @@ async fn whole(node: &Node, hash: BlobHash) -> Result<Option<Blob>, ApiError> {
 /// Returns the headers of a blob that is complete on this node. Fetches nothing, and ignores `Range`.
 #[utoipa::path(
     head, path = "/api/v1/blobs/{hash}", tag = "Blobs", operation_id = "head_blob",
-    params(Named, ("If-None-Match" = Option<String>, Header, description = "The hash in quotes, or `*`")),
+    params(Named, FileLink, ("If-None-Match" = Option<String>, Header, description = "The hash in quotes, or `*`")),
     responses(
         (status = 200, description = "The blob is complete", headers(("Content-Length" = u64,
             description = "The size"))),
@@ -190,14 +160,15 @@ async fn whole(node: &Node, hash: BlobHash) -> Result<Option<Blob>, ApiError> {
 pub(crate) async fn head(
     Caller(node): Caller,
     Named(hash): Named,
+    link: FileLink,
     headers: HeaderMap,
 ) -> Result<Response, ApiError> {
     let etag = etag(hash);
     match whole(&node, hash).await? {
         Some(_) if is_known(&headers, &etag) => {
-            Ok((StatusCode::NOT_MODIFIED, [(header::ETAG, etag)]).into_response())
+            Ok(link.describe((StatusCode::NOT_MODIFIED, [(header::ETAG, etag)]).into_response()))
         }
-        Some(blob) => Ok(head_of(blob, None)),
+        Some(blob) => Ok(link.describe(head_of(blob, None))),
         None => Err(BlobError::NotHere { hash }.into()),
     }
 }

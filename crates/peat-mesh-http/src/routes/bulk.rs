@@ -2,7 +2,9 @@
 
 pub(crate) mod export;
 pub(crate) mod lines;
+mod pending;
 mod reflow;
+mod runs;
 pub(crate) mod tables;
 
 use axum::Json;
@@ -16,7 +18,8 @@ use serde_json::Value;
 use serde_json::value::RawValue;
 use utoipa::ToSchema;
 
-use self::lines::{LineGroup, Lines};
+use self::lines::Lines;
+use self::pending::{LineGroup, PendingLine};
 use super::documents::parse_version;
 use super::lookup;
 use crate::clients::limiter::Permit;
@@ -233,18 +236,17 @@ async fn commit(
 ) -> Result<(Vec<(u64, Result<(), ApiError>)>, LineGroup), ApiError> {
     let (mut numbers, mut writes, mut results) = (Vec::new(), Vec::new(), Vec::new());
     let mut group = group?;
-    for (line, write) in std::mem::take(&mut group.lines) {
+    for PendingLine { number: line, write, .. } in std::mem::take(&mut group.lines) {
         match write {
             Ok(write) => {
                 numbers.push(line);
-                writes.push(deadline.add_to(write));
+                writes.push(deadline.add_to(write.make()));
             }
             Err(error) => results.push((line, Err(error))),
         }
     }
     let written = node.batch(writes).independent().await.into_iter();
     results.extend(numbers.into_iter().zip(written.map(|result| result.map(drop).map_err(ApiError::from))));
-    results.sort_by_key(|(line, _)| *line);
     Ok((results, group))
 }
 
@@ -297,35 +299,44 @@ async fn commit_all(
     deadline: DeadlineParams,
     groups: impl Stream<Item = Result<LineGroup, ApiError>>,
 ) -> Result<json::Import, ApiError> {
-    let commits = groups.map(|group| commit(node.clone(), deadline, group));
+    let commits = runs::sorted(groups).map(|group| commit(node.clone(), deadline, group));
     let mut commits = std::pin::pin!(commits.buffered(GROUPS_COUNT_MAX));
-    let (mut report, mut last) = (json::Import::default(), 0);
+    // All lines before `next` are done. The failures of a sorted run wait for its end, so that the report has the first ones.
+    let (mut report, mut next, mut failures) = (json::Import::default(), 1, Vec::new());
     loop {
         let results = tokio::select! {
             biased;
             results = commits.next() => results,
-            () = permit.lost() => return Err(ApiError::Import { line: last + 1, error: Box::new(BUSY) }),
+            () = permit.lost() => return Err(ApiError::Import { line: next, error: Box::new(BUSY) }),
         };
         let Some(results) = results else { break };
         // Lines that all fail wait for no commit.
         tokio::task::coop::consume_budget().await;
-        let (results, LineGroup { expired_count, lasting, .. }) = results?;
+        let (mut results, LineGroup { expired_count, lasting, postponed, .. }) = results?;
         lasting.iter().for_each(|collection| report.warn_of_lost_deadlines(collection));
         if expired_count > 0 {
             *report.expired.get_or_insert_default() += expired_count;
         }
+        results.sort_by_key(|(line, _)| *line);
         for (line, result) in results {
-            last = line;
+            next = next.max(line + 1);
             match result {
                 Ok(()) => report.imported += 1,
                 // Nothing more can be written, so the client needs the line at which to continue.
                 Err(error @ (ApiError::Store(_) | ApiError::Stopping)) => {
-                    return Err(ApiError::Import { line, error: Box::new(error) });
+                    return Err(ApiError::Import {
+                        line: postponed.unwrap_or(line).min(line),
+                        error: Box::new(error),
+                    });
                 }
-                Err(error) => {
-                    report.fail(line, &error);
-                }
+                Err(error) => failures.push((line, error)),
             }
+        }
+        if let Some(line) = postponed {
+            next = line;
+        } else {
+            failures.sort_by_key(|(line, _)| *line);
+            failures.drain(..).for_each(|(line, error)| report.fail(line, &error));
         }
     }
     Ok(report)

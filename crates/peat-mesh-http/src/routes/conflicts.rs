@@ -57,13 +57,14 @@ struct ConflictPage {
 #[schema(example = json!({"use": ["5f2ab81c09d3e674"]}))]
 struct ConflictChoices {
     /// Their values come back. An undone delete deletes the document, and a doubled item gives its content to the first copy.
+    /// Late work applies only its difference, and a forked move deletes this copy.
     #[serde(rename = "use")]
     used: Vec<String>,
     /// Their values stay only in the history.
     discard: Vec<String>,
 }
 
-/// Lists values that lost against concurrent writes.
+/// Lists values that lost against concurrent writes, and work that has arrived for an old id of the document.
 #[utoipa::path(
     get, path = "/api/v1/documents/{collection}/{id}/conflicts", tag = "Versions", operation_id = "get_conflicts",
     params(DocumentInPath),
@@ -91,6 +92,8 @@ fn shown_conflict(conflict: peat_mesh_runtime::FieldConflict) -> json::Conflict 
         by: conflict.by,
         at: moment(conflict.at),
         version: conflict.version.to_string(),
+        from: conflict.from,
+        previous: conflict.previous_json.and_then(|json| RawValue::from_string(json).ok()),
     }
 }
 
@@ -173,7 +176,11 @@ pub(crate) async fn list(
     for id in &ids {
         match collection.conflicts(id).await {
             Ok(Some(conflicts)) if !conflicts.is_empty() => {
-                bytes += conflicts.iter().map(|conflict| conflict.json.len()).sum::<usize>();
+                bytes += conflicts
+                    .iter()
+                    .flat_map(|one| one.previous_json.iter().chain([&one.json]))
+                    .map(String::len)
+                    .sum::<usize>();
                 let conflicts = conflicts.into_iter().map(shown_conflict).collect();
                 page.documents.push(ConflictedDocument { id: id.to_owned(), conflicts });
             }

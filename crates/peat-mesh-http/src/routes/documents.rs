@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use axum::Json;
 use axum::body::{Body, Bytes};
+use axum::extract::Request;
 use axum::http::{HeaderMap, HeaderName, HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use peat_mesh_core::limits;
@@ -16,7 +17,7 @@ use uuid::Uuid;
 use crate::auth::Caller;
 use crate::clients::repeats::{KeyHeader, key_of, with_key};
 use crate::error::ApiError;
-use crate::headers::media_type;
+use crate::headers::{EntityTag, media_type};
 use crate::json;
 use crate::request::acks::WriteConcern;
 use crate::request::deadlines::DeadlineParams;
@@ -72,8 +73,10 @@ pub(crate) async fn read(
     Caller(node): Caller,
     DocumentInPath(doc): DocumentInPath,
     params: Params,
-    headers: HeaderMap,
+    request: Request,
 ) -> Result<Response, ApiError> {
+    // The extractor for headers would copy them.
+    let headers = request.into_parts().0.headers;
     let [version, conflicts] = params.only(["version", "conflicts"])?;
     let conflicts = flag("conflicts", conflicts)?;
     if conflicts && version.is_some() {
@@ -88,14 +91,13 @@ pub(crate) async fn read(
     let Some(document) = collection.get_json(doc.key()).await? else {
         return Err(ApiError::NoDocument { doc });
     };
-    let version = document.version().to_string();
-    let tag = format!("\"{version}\"");
-    let etag = [(header::ETAG, tag.clone())];
-    if is_known(&headers, &tag) {
-        return Ok((StatusCode::NOT_MODIFIED, etag).into_response());
+    let tag = EntityTag::of(document.version());
+    if is_known(&headers, tag.version()) {
+        return Ok((StatusCode::NOT_MODIFIED, tag.into_header()).into_response());
     }
     let flag = super::conflicts::conflict_flag(conflicts, &collection, doc.key()).await?;
-    Ok((etag, [JSON], json::document(&doc, &version, document.expires_at(), flag, &document)).into_response())
+    let body = json::document(&doc, tag.version(), document.expires_at(), flag, &document);
+    Ok((tag.into_header(), [JSON], body).into_response())
 }
 
 /// Returns the version in an entity tag. Proxies that compress turn `"x"` into `W/"x"` or `"x-gzip"`.
@@ -108,6 +110,15 @@ fn untagged(tag: &str) -> &str {
 /// Parses the version of a document, or its entity tag.
 pub(crate) fn parse_version(name: &str, text: &str) -> Result<Version, ApiError> {
     untagged(text).parse().map_err(|error| ApiError::Malformed(format!("{name} is {error}")))
+}
+
+/// Returns all entries of `If-Match`, also empty and damaged ones, so that none of these lets a request pass without its condition.
+pub(super) fn if_match_tags(headers: &HeaderMap) -> Vec<String> {
+    let mut tags = Vec::new();
+    for value in headers.get_all(header::IF_MATCH) {
+        tags.extend(String::from_utf8_lossy(value.as_bytes()).split(',').map(|tag| tag.trim().to_owned()));
+    }
+    tags
 }
 
 /// Returns whether `If-None-Match` has this version. The header is `*`, or a list of tags, which can be weak.

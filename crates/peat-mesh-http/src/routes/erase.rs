@@ -1,7 +1,7 @@
 //! Routes that erase a document, or all documents of a collection.
 
 use axum::Json;
-use axum::http::{HeaderMap, StatusCode, header};
+use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
 use peat_mesh_runtime::{Collection, OlderNodes, WriteError};
 use serde::Serialize;
@@ -9,7 +9,7 @@ use serde_json::Value;
 use utoipa::{IntoParams, ToSchema};
 
 use super::collections::HistoryKind;
-use super::documents::parse_version;
+use super::documents::{if_match_tags, parse_version};
 use crate::auth::Caller;
 use crate::error::ApiError;
 use crate::json;
@@ -46,6 +46,9 @@ struct ErasedDocument {
     older_nodes: Vec<String>,
     /// Known nodes without limited rights that this node does not reach. Their edits that it lacks are dropped.
     absent_hubs: Vec<String>,
+    /// The earlier and later ids of a moved document. They keep their copy of the content until you erase them, too. Null if a
+    /// history could not be read.
+    other_ids: Option<Vec<String>>,
 }
 
 #[derive(Serialize, ToSchema)]
@@ -104,12 +107,19 @@ pub(crate) async fn document(
         Some("current") => erase = erase.keep_current(),
         Some(other) => return Err(ApiError::Malformed(format!("keep can only be current, not {other:?}"))),
     }
-    for value in headers.get_all(header::IF_MATCH) {
-        for tag in String::from_utf8_lossy(value.as_bytes()).split(',') {
-            erase = erase.if_version(parse_version("If-Match", tag.trim())?);
-        }
+    for tag in if_match_tags(&headers) {
+        erase = erase.if_version(parse_version("If-Match", &tag)?);
     }
-    let receipt = match erase.replicas(acks.nodes).timeout(acks.timeout).await {
+    // The erasure removes the links. A history that cannot be read must not prevent it.
+    let other_ids = collection.other_ids(doc.key()).await.ok();
+    let erased = erase.replicas(acks.nodes).timeout(acks.timeout).await;
+    // A client that gets 504, or no answer, cannot ask again.
+    if let (Ok(_) | Err(WriteError::Unreplicated { .. }), Some(ids @ [_, ..])) =
+        (&erased, other_ids.as_deref())
+    {
+        tracing::info!(%doc, other_ids = ids.join(" "), "The erased document has copies under other ids");
+    }
+    let receipt = match erased {
         Err(WriteError::Unreplicated { receipt, .. }) => {
             return Ok(acks.response(&node, &doc, &receipt, StatusCode::OK));
         }
@@ -125,6 +135,7 @@ pub(crate) async fn document(
         history: collection.settings()?.history.into(),
         older_nodes: older_nodes(&collection)?,
         absent_hubs: absent_hubs(&collection)?,
+        other_ids,
     };
     Ok(Json(body).into_response())
 }

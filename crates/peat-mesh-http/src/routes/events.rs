@@ -28,10 +28,10 @@ pub(crate) const KEEP_ALIVE_SECS: u64 = 15;
 
 /// Streams changes of documents and of the formation, or the results of a live query.
 ///
-/// `data` is a `Change`, and a `LiveChange` with `filter` or `snapshot`. Other events have a type: `resync`, `node`, `partition`,
-/// `healed`, `live` and `reset`. After `reset`, the client must discard its documents, and gets all of them again.
+/// `data` is a `Change`, and a `LiveChange` with `filter`, `snapshot`, `order` or `limit`. Other events have a type: `resync`, `node`,
+/// `partition`, `healed`, `live` and `reset`. After `reset`, the client must discard its documents, and gets all of them again.
 ///
-/// `id` is a cursor. Without `filter` and `snapshot`, it is the `seq` if the client has sent a number as its position.
+/// `id` is a cursor. Outside a live query, it is the `seq` if the client has sent a number as its position.
 #[utoipa::path(
     get, path = "/api/v1/events", tag = "Events", operation_id = "watch_events",
     params(
@@ -40,6 +40,10 @@ pub(crate) const KEEP_ALIVE_SECS: u64 = 15;
         ("snapshot" = inline(Option<SnapshotChoice>), Query,
             description = "Whether to begin with all documents that match. `versions`: only with their ids and versions. \
                 `never`: not even after `reset`"),
+        ("order" = Option<String>, Query, example = "-doc.at",
+            description = "Keep only the first documents in this order. Events then have their `index`"),
+        ("limit" = Option<u64>, Query, minimum = 1, maximum = 1000,
+            description = "Keep only this many documents. With `order`, the default is 100"),
         ("conflicts" = Option<bool>, Query, description = "Whether to add `has_conflicts` in a live query"),
         ("Last-Event-ID" = Option<String>, Header,
             description = "The last event that the client has. Overrides `since`"),
@@ -61,8 +65,8 @@ pub(crate) async fn events(app: AppState, params: Params, headers: HeaderMap) ->
             let rest = stream::unfold(reader, async |mut reader| Some((reader.next().await?, reader)));
             (start.chain(rest).boxed(), permit)
         }
-        EventsQuery::Live { collection, filter, start, since, conflicts } => {
-            let live = open(&node, &collection, filter, start, since, conflicts).await?;
+        EventsQuery::Live { collection, filter, start, window, since, conflicts } => {
+            let live = open(&node, &collection, filter, start, window, since, conflicts).await?;
             let next = async |mut live| Some((next(&mut live).await?, live));
             (stream::unfold(live, next).boxed(), app.stream(&node)?)
         }

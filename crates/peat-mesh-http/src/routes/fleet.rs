@@ -13,13 +13,14 @@ use utoipa::ToSchema;
 
 use crate::auth::Caller;
 use crate::error::ApiError;
+use crate::json::StrandedCollection;
 use crate::request::{Params, number, read_json};
 use crate::response::annotations::Fails;
 use crate::state::AppState;
 
 #[derive(Serialize, ToSchema)]
 pub(crate) struct ListedFleet {
-    /// Number of leaves that are not revoked.
+    /// Number of leaves that are not revoked, with the pending devices.
     count: usize,
     /// How many of them are connected to a hub.
     connected: usize,
@@ -76,10 +77,16 @@ impl LostSetting {
 
 /// A leaf, as its last hub has reported. Fields are null if it has never connected.
 #[derive(Serialize, ToSchema)]
-struct FleetDevice {
+pub(super) struct FleetDevice {
     name: String,
     /// The endpoint id.
     key: String,
+    /// `in_sync`, `syncing`, `paused`, `off`, `invited` if it has never connected, or `pending` if it waits for approval.
+    state: &'static str,
+    /// Only present if it is in a group. For a pending device, the group of its enrollment line.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(required = false, nullable = false)]
+    group: Option<String>,
     hub: Option<String>,
     connected: bool,
     /// Whether it is connected, and each end has all that it may get from the other.
@@ -102,10 +109,19 @@ struct FleetDevice {
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[schema(required = false)]
     paused: Vec<String>,
-    /// `duplicate`, `over_share`, `needs_upgrade` or `needs_invitation`. Only present if there are any.
+    /// `duplicate`, `over_share`, `needs_upgrade`, `needs_invitation`, `refuses_writes`, `stranded_writes`, `outdated` or
+    /// `not_renewed`. Only present if there are any.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[schema(required = false)]
     warnings: Vec<&'static str>,
+    /// Up to 16 collections in which it has writes that it can no longer deliver. Only present if there are any.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    #[schema(required = false)]
+    stranded: Vec<StrandedCollection>,
+    /// Only present, and true, if another key of this name has connected later. That one counts in deliveries and metrics.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    #[schema(required = false)]
+    inactive_key: bool,
 }
 
 impl From<LeafStatus> for FleetDevice {
@@ -114,6 +130,8 @@ impl From<LeafStatus> for FleetDevice {
         Self {
             name: leaf.name.to_string(),
             key: leaf.key.to_string(),
+            state: leaf.state().as_str(),
+            group: leaf.group.map(|group| group.to_string()),
             hub: leaf.hub.map(|hub| hub.to_string()),
             connected: leaf.is_connected,
             in_sync: leaf.is_in_sync,
@@ -127,6 +145,8 @@ impl From<LeafStatus> for FleetDevice {
             ahead: leaf.ahead,
             warnings: leaf.warnings.iter().map(|warning| warning.as_str()).collect(),
             paused: paused.into_iter().map(str::to_owned).collect(),
+            stranded: leaf.stranded.into_iter().map(Into::into).collect(),
+            inactive_key: leaf.is_inactive_key,
         }
     }
 }
@@ -134,9 +154,10 @@ impl From<LeafStatus> for FleetDevice {
 impl FleetDevice {
     /// `text` is in lower case. Only a longer text finds a key, because most keys have any short number.
     fn matches(&self, text: &str) -> bool {
-        let mut names = [&self.name].into_iter().chain(&self.hub).chain(&self.version);
+        let mut names = [&self.name].into_iter().chain(&self.group).chain(&self.hub).chain(&self.version);
         names.any(|name| name.to_lowercase().contains(text))
             || self.warnings.contains(&text)
+            || text == "pending" && self.state == text
             || text.len() >= KEY_DIGITS_MIN && self.key.contains(text)
     }
 }
@@ -147,9 +168,10 @@ const KEY_DIGITS_MIN: usize = 6;
 type DeviceOrder = fn(&FleetDevice, &FleetDevice) -> Ordering;
 
 /// The fields to sort by. "Never" is the longest time ago.
-const ORDERS: [(&str, DeviceOrder); 14] = [
+const ORDERS: [(&str, DeviceOrder); 15] = [
     ("name", |a, b| a.name.cmp(&b.name)),
     ("key", |a, b| a.key.cmp(&b.key)),
+    ("group", |a, b| a.group.cmp(&b.group)),
     ("hub", |a, b| a.hub.cmp(&b.hub)),
     ("connected", |a, b| a.connected.cmp(&b.connected)),
     ("in_sync", |a, b| a.in_sync.cmp(&b.in_sync)),
@@ -174,7 +196,7 @@ fn by_age(a: Option<u64>, b: Option<u64>) -> Ordering {
 #[utoipa::path(
     get, path = "/api/v1/fleet", tag = "Status", operation_id = "list_fleet",
     params(
-        ("search" = Option<String>, Query, description = "A part of the name, hub or version, a warning, or 6 digits of the key"),
+        ("search" = Option<String>, Query, description = "A part of the name, group, hub or version, a warning, `pending`, or 6 digits of the key"),
         ("order" = Option<String>, Query, example = "-last_contact_secs",
             description = "A field of a device. A minus sign reverses the order. The default is `name`."),
         ("limit" = Option<u64>, Query, description = "Maximum number of devices. The default is all.", maximum = 100_000),

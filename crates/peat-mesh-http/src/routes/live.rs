@@ -6,7 +6,7 @@ use serde::Deserialize;
 use serde_json::Value;
 use utoipa::{IntoParams, ToSchema};
 
-use super::queries::{checked_prefix, filter, with_prefix};
+use super::queries::{PAGE_DOCUMENTS_MAX, checked_prefix, filter, with_prefix};
 use crate::error::ApiError;
 use crate::json;
 use crate::request::{Params, number};
@@ -107,7 +107,7 @@ fn truth(name: &str, text: Option<&str>) -> Result<Option<bool>, ApiError> {
     text.map(|text| crate::request::flag(name, Some(text.to_owned()))).transpose()
 }
 
-/// What `/events` sends: changes, or a live query with `?filter=` or `?snapshot=`.
+/// What `/events` sends: changes, or a live query with `filter`, `snapshot`, `order` or `limit`.
 #[derive(Debug)]
 pub(crate) enum EventsQuery {
     Changes(ChangesQuery),
@@ -115,6 +115,7 @@ pub(crate) enum EventsQuery {
         collection: String,
         filter: Option<Filter>,
         start: LiveStart,
+        window: Option<WantedWindow>,
         since: Option<ClientPosition>,
         conflicts: bool,
     },
@@ -124,13 +125,24 @@ impl EventsQuery {
     /// Reads the parameters. `last_event` is the position of a client that reconnects, which overrides `since`.
     pub(crate) fn new(mut params: Params, last_event: Option<ClientPosition>) -> Result<Self, ApiError> {
         let args = params.take_args();
-        let [collection, prefix, since, text, snapshot, include, conflicts] =
-            params.only(["collection", "prefix", "since", "filter", "snapshot", "include", "conflicts"])?;
+        let [collection, prefix, since, text, snapshot, include, conflicts, order, limit] = params.only([
+            "collection",
+            "prefix",
+            "since",
+            "filter",
+            "snapshot",
+            "include",
+            "conflicts",
+            "order",
+            "limit",
+        ])?;
         let conflicts = crate::request::flag("conflicts", conflicts)?;
         let (filter, snapshot) =
             (filter(text, args)?, snapshot.as_deref().map(LiveStart::parse).transpose()?);
         let mut changes = ChangesQuery::from(collection, prefix, since.as_deref(), include.as_deref())?;
         changes.since = last_event.or(changes.since);
+        let window = WantedWindow::new(order, limit.as_deref(), snapshot)?;
+        let snapshot = snapshot.or(window.as_ref().map(|_| LiveStart::Documents));
         if filter.is_none() && snapshot.is_none() {
             let error = "conflicts is only for live queries; add a filter or snapshot";
             return if conflicts {
@@ -140,18 +152,46 @@ impl EventsQuery {
             };
         }
         if include.is_some() {
-            let error = "include is only for streams without filter and snapshot";
+            let error = "include is only for streams without filter, snapshot, order and limit";
             return Err(ApiError::Malformed(error.to_owned()));
         }
-        let missing = "a filter or snapshot needs a collection, as in collection=airports";
+        let missing = "a live query needs a collection, as in collection=airports";
         let collection = changes.collection.ok_or_else(|| ApiError::Malformed(missing.to_owned()))?;
         Ok(Self::Live {
             collection,
             filter: with_prefix(filter, changes.prefix)?,
             start: snapshot.unwrap_or(LiveStart::Nothing),
+            window,
             since: changes.since,
             conflicts,
         })
+    }
+}
+
+/// The parameters `order` and `limit` of a live query.
+#[derive(Debug)]
+pub(crate) struct WantedWindow {
+    order: Option<String>,
+    limit: Option<usize>,
+}
+
+impl WantedWindow {
+    /// Returns `None` for a query over the whole result.
+    pub(crate) fn new(
+        order: Option<String>,
+        limit: Option<&str>,
+        start: Option<LiveStart>,
+    ) -> Result<Option<Self>, ApiError> {
+        if order.is_none() && limit.is_none() {
+            return Ok(None);
+        }
+        if start.is_some_and(|start| start != LiveStart::Documents) {
+            let error =
+                "a live query with order or limit always begins with its documents; leave out snapshot";
+            return Err(ApiError::Malformed(error.to_owned()));
+        }
+        let limit = limit.map(|text| number("limit", text, 1, PAGE_DOCUMENTS_MAX)).transpose()?;
+        Ok(Some(Self { order, limit: limit.map(|limit| limit as usize) }))
     }
 }
 
@@ -201,7 +241,6 @@ pub(crate) struct LiveFeed {
     is_ready: bool,
     /// Whether `live` would go on with a snapshot that the client does not want.
     must_reopen: bool,
-    wants_conflicts: bool,
     /// That of the last event.
     flag: json::ConflictFlag,
     /// Those of the document in the last event.
@@ -216,13 +255,24 @@ struct LiveSource {
     collection: String,
     filter: Option<Filter>,
     start: LiveStart,
+    window: Option<WantedWindow>,
+    wants_conflicts: bool,
 }
 
 impl LiveSource {
     async fn open(&self, since: Option<ClientPosition>) -> Result<Live, ApiError> {
-        let mut request = self.node.collection::<Value>(&self.collection)?.watch();
+        let mut request =
+            self.node.collection::<Value>(&self.collection)?.watch().with_late_work(self.wants_conflicts);
         if let Some(filter) = &self.filter {
             request = request.filter(filter.clone());
+        }
+        if let Some(WantedWindow { order, limit }) = &self.window {
+            if let Some(order) = order {
+                request = request.order(order);
+            }
+            if let Some(limit) = limit {
+                request = request.limit(*limit);
+            }
         }
         if matches!(self.start, LiveStart::Nothing | LiveStart::Never) {
             request = request.without_snapshot();
@@ -248,7 +298,9 @@ impl LiveFeed {
             self.held = self.live.next().await?;
         }
         self.flag = match &self.held {
-            Some(LiveEvent::Enter(document, _) | LiveEvent::Update(document, _)) if self.wants_conflicts => {
+            Some(LiveEvent::Enter(document, _) | LiveEvent::Update(document, _))
+                if self.source.wants_conflicts =>
+            {
                 let collection = self.source.node.collection::<Value>(&self.source.collection)?;
                 super::conflicts::conflict_flag(true, &collection, document.doc.key()).await?
             }
@@ -288,16 +340,23 @@ pub(crate) async fn open(
     collection: &str,
     filter: Option<Filter>,
     start: LiveStart,
+    window: Option<WantedWindow>,
     since: Option<ClientPosition>,
     wants_conflicts: bool,
 ) -> Result<LiveFeed, ApiError> {
-    let source = LiveSource { node: node.clone(), collection: collection.to_owned(), filter, start };
+    let source = LiveSource {
+        node: node.clone(),
+        collection: collection.to_owned(),
+        filter,
+        start,
+        window,
+        wants_conflicts,
+    };
     Ok(LiveFeed {
         live: source.open(since).await?,
         source,
         is_ready: false,
         must_reopen: false,
-        wants_conflicts,
         flag: None,
         markers: Vec::new(),
         held: None,

@@ -7,13 +7,16 @@ use axum::body::Body;
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
 use peat_mesh_runtime::{
-    DocId, MemberError, MemberInfo, MemberKind, MemberRecord, MemberRights, MemberSelection, Node, NodeName,
+    AffectedEnrollment, DocId, Invitation, MemberError, MemberInfo, MemberKind, MemberRecord, MemberRights,
+    MemberSelection, Node, NodeName, RevokeOptions,
 };
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
+use super::groups::PlacedLeaf;
 use crate::error::ApiError;
-use crate::request::{Params, read_json};
+use crate::request::deadlines::parse_time;
+use crate::request::{Params, flag, read_json};
 use crate::response::annotations::Fails;
 use crate::state::AppState;
 
@@ -39,6 +42,12 @@ struct ListedMember {
     write: Vec<String>,
     /// Whether the node is a leaf, which connects to one hub and knows no other device.
     leaf: bool,
+    /// The group of a leaf, whose rights `read` and `write` show. Missing without one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    group: Option<String>,
+    /// The enrollment key with which a leaf has joined. Missing if it came with an invitation.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    enrollment: Option<String>,
     reachable: bool,
     /// The ids of the secrets that the node has, or of the one that has signed its invitation. Empty if they are not known here.
     secrets: Vec<String>,
@@ -58,6 +67,8 @@ impl From<MemberInfo> for ListedMember {
             read: names(member.rights.read()),
             write: names(member.rights.write()),
             leaf: member.rights.is_leaf(),
+            group: member.group.map(|group| group.to_string()),
+            enrollment: member.enrollment.map(|key| key.to_string()),
             reachable: member.is_reachable,
             secrets: member.secrets,
             revocations: member.revocations.iter().map(ToString::to_string).collect(),
@@ -65,12 +76,14 @@ impl From<MemberInfo> for ListedMember {
     }
 }
 
-/// A node to invite. Without `own`, `read` and `write`, it has no limits.
+/// A node to invite. Without `group`, `own`, `read` and `write`, it has no limits.
 #[derive(Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 #[schema(example = json!({"name": "vehicle-7", "read": ["maps"], "write": ["tracks"]}))]
 struct NewMember {
     name: String,
+    /// The group from which the leaf has its rights and peers, now and later. Excludes the other fields.
+    group: Option<String>,
     /// The collections in which the node reads and writes the ids with its name as their prefix.
     own: Option<Vec<String>>,
     /// What the node receives: `collection` or `collection/prefix`. `*` stands for all.
@@ -99,8 +112,14 @@ struct InvitedMember {
 struct MembersToRevoke {
     /// A name, or `<cluster>/*`.
     name: Option<String>,
-    /// At least 10 hex digits of one key.
+    /// At least 10 hex digits of one key. It can also be an enrollment key, or that of a pending device.
     key: Option<String>,
+    /// Whether the enrollment keys of these devices stay valid. By default they are revoked, because a thief has the line.
+    #[serde(default)]
+    keep_enrollment: bool,
+    /// Also revokes the devices that have joined with these enrollment keys at this time or later.
+    #[schema(format = DateTime)]
+    enrolled_since: Option<String>,
 }
 
 /// Records that were signed elsewhere.
@@ -118,8 +137,18 @@ struct RevokedKey {
     key: String,
 }
 
+/// An enrollment key that a revoked device has had, or that was revoked itself.
+#[derive(Serialize, ToSchema)]
+struct KeyOfLine {
+    key: String,
+    revoked: bool,
+    /// Up to 10 devices that have joined with it and are still members, the latest one first. A thief can have enrolled them.
+    latest: Vec<PlacedLeaf>,
+}
+
 #[derive(Serialize, ToSchema)]
 struct MemberListChange {
+    /// The keys of devices.
     revoked: BTreeSet<RevokedKey>,
     /// The revocations as lines for the secret file.
     lines: Vec<String>,
@@ -131,9 +160,18 @@ struct MemberListChange {
     not_sent: BTreeSet<String>,
     /// Why keys of the selected names are still members. These nodes are locked out only if this is empty.
     remaining: Vec<String>,
+    /// The enrollment keys of these devices. `lines` also has their revocations. Only present if there are any.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    #[schema(required = false)]
+    enrollments: Vec<KeyOfLine>,
 }
 
-fn changed(node: &Node, mut records: Vec<MemberRecord>, remaining: &[MemberError]) -> Response {
+fn changed(
+    node: &Node,
+    mut records: Vec<MemberRecord>,
+    remaining: &[MemberError],
+    enrollments: Vec<AffectedEnrollment>,
+) -> MemberListChange {
     records.retain(|record| record.kind() == MemberKind::Revoked);
     let key =
         |record: &MemberRecord| RevokedKey { name: record.name().to_string(), key: record.key().to_string() };
@@ -145,15 +183,23 @@ fn changed(node: &Node, mut records: Vec<MemberRecord>, remaining: &[MemberError
         others.iter().filter(|member| is_wanted(member)).map(|member| member.name.to_string()).collect()
     };
     let (reachable, sent) = (names(|member| member.is_reachable), names(|member| member.gets_records));
-    let change = MemberListChange {
-        revoked: records.iter().map(key).collect(),
+    MemberListChange {
+        revoked: records
+            .iter()
+            .filter(|it| enrollments.iter().all(|line| line.key != it.key()))
+            .map(key)
+            .collect(),
         lines: records.iter().map(ToString::to_string).collect(),
         reachable: sent.len(),
         unreachable: &names(|_| true) - &reachable,
         not_sent: &reachable - &sent,
         remaining: remaining.iter().map(ToString::to_string).collect(),
-    };
-    Json(change).into_response()
+        enrollments: Vec::from_iter(enrollments.into_iter().map(|line| KeyOfLine {
+            key: line.key.to_string(),
+            revoked: line.is_revoked,
+            latest: line.latest.into_iter().map(PlacedLeaf::from).collect(),
+        })),
+    }
 }
 
 /// A document whose history on this node wins.
@@ -194,7 +240,7 @@ pub(crate) async fn add(
     let records =
         records.ok_or_else(|| ApiError::Malformed("a record is incomplete or was changed".to_owned()))?;
     app.node.add_members(records.clone()).await?;
-    Ok(changed(&app.node, records, &[]))
+    Ok(Json(changed(&app.node, records, &[], Vec::new())).into_response())
 }
 
 /// Invites a node.
@@ -202,7 +248,7 @@ pub(crate) async fn add(
     post, path = "/api/v1/members/invite", tag = "Access", operation_id = "invite_member", request_body = NewMember,
     responses(
         (status = 200, description = "The invitation. It cannot be read again", body = InvitedMember),
-        Fails<408, 409, 413, 415, 507>,
+        Fails<404, 408, 409, 413, 415, 507>,
     ),
 )]
 pub(crate) async fn invite(
@@ -212,9 +258,21 @@ pub(crate) async fn invite(
     body: Body,
 ) -> Result<Response, ApiError> {
     let [] = params.only([])?;
-    let NewMember { name, own, read, write, leaf, peers } =
+    let NewMember { name, group, own, read, write, leaf, peers } =
         read_json(&app, &headers, body, "a member").await?;
     let device = NodeName::new(&name)?;
+    let answer = |invitation: Invitation| {
+        let (key, invitation) = (invitation.record().key().to_string(), invitation.to_text().to_string());
+        Json(InvitedMember { name, key, invitation }).into_response()
+    };
+    if let Some(group) = group {
+        if [own, read, write].iter().any(Option::is_some) || leaf.is_some() || !peers.is_empty() {
+            return Err(ApiError::Malformed(
+                "a leaf in a group has the rights and peers of that group".to_owned(),
+            ));
+        }
+        return Ok(answer(app.node.invite_into(&device, &group).await?));
+    }
     let rights = match (read, write) {
         (None, None) if own.is_none() => Ok(MemberRights::ALL),
         (read, write) => {
@@ -224,14 +282,13 @@ pub(crate) async fn invite(
     let rights = rights.and_then(|rights| rights.own(&own.unwrap_or_default().join(","), &device));
     let rights = rights.map_err(|error| ApiError::Member(error.into()))?;
     let is_leaf = leaf.unwrap_or(rights.is_leaf());
-    let invitation = app.node.invite(&device, rights.leaf(is_leaf), &peers.join(",")).await?;
-    let (key, invitation) = (invitation.record().key().to_string(), invitation.to_text().to_string());
-    Ok(Json(InvitedMember { name, key, invitation }).into_response())
+    Ok(answer(app.node.invite(&device, rights.leaf(is_leaf), &peers.join(",")).await?))
 }
 
 /// Revokes invitations for good. All connected nodes disconnect these keys within a second.
 #[utoipa::path(
     post, path = "/api/v1/members/revoke", tag = "Access", operation_id = "revoke_members", request_body = MembersToRevoke,
+    params(("dry_run" = Option<bool>, Query, description = "List what would be revoked, without `lines`, and change nothing")),
     responses(
         (status = 200, description = "The revocations are stored. Check `remaining`", body = MemberListChange),
         Fails<404, 408, 409, 413, 415, 507>,
@@ -243,10 +300,21 @@ pub(crate) async fn revoke(
     headers: HeaderMap,
     body: Body,
 ) -> Result<Response, ApiError> {
-    let [] = params.only([])?;
-    let MembersToRevoke { name, key } = read_json(&app, &headers, body, "a name or a key").await?;
-    let done = app.node.revoke(MemberSelection { name: name.as_deref(), key: key.as_deref() }).await?;
-    Ok(changed(&app.node, done.records, &done.remaining))
+    let [dry_run] = params.only(["dry_run"])?;
+    let is_dry_run = flag("dry_run", dry_run)?;
+    let MembersToRevoke { name, key, keep_enrollment, enrolled_since } =
+        read_json(&app, &headers, body, "a name or a key").await?;
+    let wrong_time =
+        |_| ApiError::Malformed("enrolled_since must be a time such as 2030-01-31T08:00:00Z".to_owned());
+    let since = enrolled_since.as_deref().map(parse_time).transpose().map_err(wrong_time)?;
+    let options = RevokeOptions::default().keep_enrollment(keep_enrollment).enrolled_since(since);
+    let selection = MemberSelection { name: name.as_deref(), key: key.as_deref() };
+    let done = app.node.revoke_with(selection, options.dry_run(is_dry_run)).await?;
+    let mut change = changed(&app.node, done.records, &done.remaining, done.enrollments);
+    if is_dry_run {
+        change.lines.clear();
+    }
+    Ok(Json(change).into_response())
 }
 
 /// Makes all nodes take this node's history of a document where theirs contradicts it.

@@ -1,10 +1,14 @@
 //! Metrics in the text formats of Prometheus and OpenMetrics. All values are read when they are scraped.
 
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+
 use axum::extract::State;
 use axum::http::{HeaderMap, header};
 use axum::response::{IntoResponse, Response};
 use peat_mesh_runtime::{
-    BlobCounts, BlobRisks, ClockStatus, LeafWarning, Node, NodeState, PeerState, PeerStatus, Status, Topology,
+    BlobCounts, BlobRisks, ClockStatus, LeafState, LeafStatus, LeafWarning, Node, NodeState, PeerState,
+    PeerStatus, Status, Topology,
 };
 use prometheus_client::encoding::{EncodeLabelSet, prometheus_text, text as open_metrics};
 use prometheus_client::metrics::counter::{ConstCounter, Counter};
@@ -49,6 +53,19 @@ struct WarningLabel {
 struct DeviceLabel {
     device: String,
 }
+
+/// What devices are counted by.
+#[derive(Debug, Clone, PartialEq, Eq, Hash, EncodeLabelSet)]
+struct FleetLabels {
+    state: &'static str,
+    /// Empty for devices without a group.
+    group: String,
+}
+
+/// Most groups that a metric names. The smaller ones count as [`OTHER_GROUPS`].
+const GROUPS_COUNT_MAX: usize = 50;
+/// No group can have this name.
+const OTHER_GROUPS: &str = "*";
 
 /// Most devices that a metric names. Each is a series of its own.
 const DEVICES_COUNT_MAX: usize = 100;
@@ -171,6 +188,43 @@ fn fleet(node: &Node, status: &Status, registry: &mut Registry) {
         over_share.get_or_create(&DeviceLabel { device: leaf.name.to_string() }).set(1);
     }
     registry.register("fleet_over_share", "At a hub: 1 for each device that is over its share", over_share);
+    devices(fleet, registry);
+}
+
+/// Counts each name once, so that the old key of a working device raises no alert.
+fn devices(mut fleet: Vec<LeafStatus>, registry: &mut Registry) {
+    fleet.retain(|leaf| !leaf.is_inactive_key);
+    let counts = Family::<FleetLabels, Gauge>::default();
+    let mut sizes = BTreeMap::<&str, usize>::new();
+    for group in fleet.iter().filter_map(|leaf| leaf.group.as_ref()) {
+        *sizes.entry(group.as_str()).or_default() += 1;
+    }
+    let mut named = Vec::from_iter(sizes.keys().copied());
+    named.sort_by_key(|group| Reverse(sizes.get(group)));
+    named.truncate(GROUPS_COUNT_MAX);
+    named.push("");
+    let labels =
+        |state: LeafState, group: &str| FleetLabels { state: state.as_str(), group: group.to_owned() };
+    for group in &named {
+        LeafState::ALL.iter().for_each(|state| _ = counts.get_or_create(&labels(*state, group)).set(0));
+    }
+    for leaf in &fleet {
+        let group = leaf.group.as_ref().map_or("", |group| group.as_str());
+        counts
+            .get_or_create(&labels(leaf.state(), if named.contains(&group) { group } else { OTHER_GROUPS }))
+            .inc();
+    }
+    registry.register("fleet_devices", "At a hub: devices by state and group", counts);
+    fleet.retain(|leaf| leaf.state() == LeafState::Off);
+    fleet.sort_by_key(|leaf| Reverse(leaf.last_contact));
+    let silent = Family::<DeviceLabel, Gauge>::default();
+    silent.get_or_create(&DeviceLabel { device: String::new() }).set(0);
+    for leaf in fleet.iter().take(DEVICES_COUNT_MAX) {
+        let secs = leaf.last_contact.unwrap_or_default().as_secs();
+        silent.get_or_create(&DeviceLabel { device: leaf.name.to_string() }).set(secs as i64);
+    }
+    let help = "At a hub: time since the last contact, for the devices that have been off longest";
+    registry.register_with_unit("fleet_silent", help, Unit::Seconds, silent);
 }
 
 fn formation(topology: &Topology, registry: &mut Registry) {

@@ -26,7 +26,7 @@ use crate::state::AppState;
 /// Documents of a page if the client sets no limit.
 const PAGE_DOCUMENTS_DEFAULT: u64 = 100;
 /// Maximum number of documents of a page.
-const PAGE_DOCUMENTS_MAX: u64 = 1000;
+pub(crate) const PAGE_DOCUMENTS_MAX: u64 = 1000;
 /// Most ids that the dry run of a delete returns.
 const DRY_RUN_IDS_COUNT_MAX: usize = 100;
 /// How often a delete by a filter reads the documents again that have changed in the meantime.
@@ -54,10 +54,11 @@ struct QueryRequest {
     #[param(ignore)]
     #[schema(value_type = Object)]
     args: Map<String, Value>,
-    /// Fields to sort by, such as `-doc.runways,id`. A minus sign reverses the order. The default is `id`.
+    /// Fields to sort by, such as `-doc.runways,id`. A minus sign reverses the order. The default is `id`. A field can be
+    /// `timestamp(doc.at)`. With `aggregate`, the parts of `aggregate` and `group` to sort the groups by, such as `-count`.
     #[param(example = "-doc.runways,id")]
     order: Option<String>,
-    /// Maximum number of documents. The default is 100.
+    /// Maximum number of documents. The default is 100. With `aggregate`, that of groups, and the default is all.
     #[param(minimum = 1, maximum = 1000)]
     #[schema(minimum = 1, maximum = 1000)]
     limit: Option<u64>,
@@ -66,9 +67,11 @@ struct QueryRequest {
     /// The fields to return, such as `doc.name,doc.position.h`.
     #[param(example = "doc.name")]
     fields: Option<String>,
-    /// Functions to calculate instead of returning documents: `count,sum(doc.x),avg(doc.x),min(doc.x),max(doc.x)`.
+    /// Functions to calculate instead of returning documents: `count,sum(doc.x),avg(doc.x),min(doc.x),max(doc.x)`. They look into
+    /// lists, as in `sum(doc.lines.qty)`.
     aggregate: Option<String>,
-    /// Fields to group by. Only with `aggregate`.
+    /// What to group by: fields, `prefix`, `timestamp(doc.at)`, or the `hour`, `day`, `week` or `month` of a time, as in
+    /// `day(doc.at, 'Europe/Berlin')`. Only with `aggregate`.
     group: Option<String>,
     /// Whether to return the used index, and how many documents were read.
     #[serde(default)]
@@ -191,9 +194,8 @@ async fn run(node: &Node, query: QueryRequest) -> Result<Response, ApiError> {
     let filter = with_prefix(filter(query.filter, args)?, query.prefix)?;
     let documents = node.collection::<Value>(&collection)?;
     if let Some(functions) = aggregate {
-        if order.is_some() || limit.is_some() || after.is_some() || fields.is_some() || query.total {
-            let error =
-                "an aggregate returns no documents, so order, limit, after, fields and total cannot be set";
+        if after.is_some() || fields.is_some() || query.total {
+            let error = "an aggregate returns no documents, so after, fields and total cannot be set";
             return Err(ApiError::Malformed(error.to_owned()));
         }
         let mut request = documents.aggregate(functions);
@@ -203,11 +205,21 @@ async fn run(node: &Node, query: QueryRequest) -> Result<Response, ApiError> {
         if let Some(group) = group {
             request = request.group(group);
         }
+        if let Some(order) = order {
+            request = request.order(order);
+        }
+        if let Some(limit) = limit {
+            request = request.limit(usize::try_from(limit).unwrap_or(usize::MAX));
+        }
         let found = request.await?;
         let explain = explanation(explain, found.explanation)?;
-        return Ok(
-            Json(json::Aggregated { collection: &collection, groups: found.groups, explain }).into_response()
-        );
+        return Ok(Json(json::Aggregated {
+            collection: &collection,
+            groups: found.groups,
+            explain,
+            notes: found.notes,
+        })
+        .into_response());
     }
     if group.is_some() {
         return Err(ApiError::Malformed("group is only for aggregate, such as aggregate=count".to_owned()));
@@ -239,7 +251,8 @@ async fn run(node: &Node, query: QueryRequest) -> Result<Response, ApiError> {
         fields.is_some() && page.documents.iter().any(|json| json.len() > limits::SMALL_READ_BYTES_MAX);
     let text = move || {
         let (count, total, next) = (page.count, page.total, page.next.as_deref());
-        let head = json::PageHead { collection: &collection, count, total, next, explain };
+        let head =
+            json::PageHead { collection: &collection, count, total, next, explain, notes: &page.notes };
         json::page(&head, &page.documents, &flags, fields.as_ref())
     };
     let text = match takes_long {
@@ -309,6 +322,7 @@ pub(crate) async fn delete(
             collection: &collection,
             matched: page.total,
             ids,
+            notes: &page.notes,
             ..Default::default()
         })
         .into_response());
@@ -359,7 +373,9 @@ pub(crate) async fn delete(
                     key.remember(request.as_bytes(), deleted);
                 }
                 let status = if late.is_some() { StatusCode::GATEWAY_TIMEOUT } else { StatusCode::OK };
-                let body = json::Deleted { collection: &collection, deleted, late, ..Default::default() };
+                let notes = if deleted == 0 { &page.notes[..] } else { &[] };
+                let body =
+                    json::Deleted { collection: &collection, deleted, late, notes, ..Default::default() };
                 return Ok((status, Json(body)).into_response());
             }
         }

@@ -11,7 +11,7 @@ use utoipa::ToSchema;
 
 use crate::auth::Caller;
 use crate::error::ApiError;
-use crate::request::{CollectionInPath, Params, read_json};
+use crate::request::{CollectionInPath, Params, flag, read_json};
 use crate::response::annotations::Fails;
 use crate::state::AppState;
 
@@ -124,11 +124,17 @@ pub(crate) async fn read(
 
 /// Sets the rule of a collection on all nodes.
 #[utoipa::path(
-    put, path = "/api/v1/rules/{collection}", tag = "Access", operation_id = "put_rule", params(CollectionInPath),
+    put, path = "/api/v1/rules/{collection}", tag = "Access", operation_id = "put_rule",
+    params(
+        CollectionInPath,
+        ("force" = Option<bool>, Query, description = "Set a rule with a macro or `matches` although nodes before version 0.5 \
+            are known. Until their upgrade, they deny everything in the collection to all but admins"),
+        ("dry_run" = Option<bool>, Query, description = "Check the request, and change nothing"),
+    ),
     request_body = RuleBody,
     responses(
         (status = 200, description = "The rule applies now on this node", body = CollectionRule),
-        Fails<408, 413, 415, 507>,
+        Fails<408, 409, 413, 415, 507>,
     ),
 )]
 pub(crate) async fn write(
@@ -138,9 +144,17 @@ pub(crate) async fn write(
     headers: HeaderMap,
     body: Body,
 ) -> Result<Response, ApiError> {
-    let [] = params.only([])?;
+    let [force, dry_run] = params.only(["force", "dry_run"])?;
+    let (is_forced, is_dry_run) = (flag("force", force)?, flag("dry_run", dry_run)?);
     let rule: Value = read_json(&app, &headers, body, "a rule").await?;
-    app.node.collection::<Value>(&collection)?.set_rule(&rule).await?;
+    let documents = app.node.collection::<Value>(&collection)?;
+    match documents.check_rule(&rule) {
+        Err(peat_mesh_runtime::WriteError::RuleTooNew { .. }) if is_forced => {}
+        checked => checked?,
+    }
+    if !is_dry_run {
+        documents.set_rule_by_force(&rule).await?;
+    }
     Ok(Json(CollectionRule { collection: &collection, rule }).into_response())
 }
 

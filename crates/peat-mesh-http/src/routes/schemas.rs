@@ -4,14 +4,16 @@ use axum::Json;
 use axum::body::Body;
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
-use peat_mesh_runtime::{UnfitDocument, WriteError};
+use peat_mesh_runtime::checks::{SchemaChoices, SchemaField, SchemaReview, repeated_key};
+use peat_mesh_runtime::{Node, UnfitDocument, WriteError};
 use serde::Serialize;
 use serde_json::Value;
+use tokio::task::spawn_blocking;
 use utoipa::ToSchema;
 
 use crate::auth::Caller;
 use crate::error::ApiError;
-use crate::request::{CollectionInPath, Params, read_json};
+use crate::request::{CollectionInPath, Params, flag, read_text};
 use crate::response::annotations::Fails;
 use crate::state::AppState;
 use crate::violations::ViolationJson;
@@ -21,6 +23,61 @@ struct CollectionSchema {
     collection: String,
     #[schema(value_type = Object)]
     schema: Value,
+    /// The parts of the schema that check nothing, for people. Missing if there are none.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    warnings: Vec<String>,
+    /// True if the schema has its meaning from version 0.4, and would refuse more if it were set again. Otherwise, it is missing.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    lenient: Option<bool>,
+}
+
+impl CollectionSchema {
+    fn new(collection: String, schema: Value, review: SchemaReview, is_strict: bool) -> Self {
+        let lenient = (review.has_become_stricter && !is_strict).then_some(true);
+        let mut warnings = review.warnings;
+        warnings.extend(lenient.map(|_| SchemaReview::LENIENT.to_owned()));
+        Self { collection, schema, warnings, lenient }
+    }
+
+    async fn stored(node: &Node, collection: String, schema: Value) -> Result<Self, ApiError> {
+        let is_strict = node.collection::<Value>(&collection)?.has_strict_schema();
+        let reviewed = spawn_blocking(move || {
+            let review = SchemaReview::new(&schema);
+            Self::new(collection, schema, review, is_strict)
+        });
+        reviewed.await.map_err(|_| ApiError::Stopping)
+    }
+}
+
+#[derive(Serialize, ToSchema)]
+struct SchemaFieldList {
+    collection: String,
+    /// Sorted by name. Empty if there is no schema, or if the client may not write to the collection.
+    fields: Vec<SchemaFieldEntry>,
+}
+
+#[derive(Serialize, ToSchema)]
+struct SchemaFieldEntry {
+    name: String,
+    /// The types that the schema names for the field, such as `string` and `null`.
+    types: Vec<String>,
+    format: Option<String>,
+    /// The values in `enum` and `const`.
+    options: Vec<Value>,
+    default: Option<Value>,
+    /// Whether each alternative of the schema requires the field.
+    required: bool,
+    /// The fields of an object in the document itself. Empty for deeper objects.
+    #[schema(no_recursion)]
+    fields: Vec<SchemaFieldEntry>,
+}
+
+impl SchemaFieldEntry {
+    fn new(field: SchemaField) -> Self {
+        let SchemaField { name, types, format, options, default, is_required, fields } = field;
+        let fields = fields.into_iter().map(Self::new).collect();
+        Self { name, types, format, options, default, required: is_required, fields }
+    }
 }
 
 #[derive(Serialize, ToSchema)]
@@ -52,8 +109,11 @@ struct UnfitEntry {
 )]
 pub(crate) async fn list(Caller(node): Caller, params: Params) -> Result<Response, ApiError> {
     let [] = params.only([])?;
-    let all = node.schemas()?.into_iter().map(|(collection, schema)| CollectionSchema { collection, schema });
-    Ok(Json(SchemaList { schemas: all.collect() }).into_response())
+    let mut schemas = Vec::new();
+    for (collection, schema) in node.schemas()? {
+        schemas.push(CollectionSchema::stored(&node, collection, schema).await?);
+    }
+    Ok(Json(SchemaList { schemas }).into_response())
 }
 
 /// Returns the schema of a collection.
@@ -69,16 +129,23 @@ pub(crate) async fn read(
     let [] = params.only([])?;
     let schema = node.collection::<Value>(&collection)?.schema()?;
     let schema = schema.ok_or_else(|| ApiError::NoSchema(collection.clone()))?;
-    Ok(Json(CollectionSchema { collection, schema }).into_response())
+    Ok(Json(CollectionSchema::stored(&node, collection, schema).await?).into_response())
 }
 
 /// Sets the JSON Schema of a collection on all nodes. Stored documents stay as they are.
 #[utoipa::path(
-    put, path = "/api/v1/schemas/{collection}", tag = "Schemas", operation_id = "put_schema", params(CollectionInPath),
+    put, path = "/api/v1/schemas/{collection}", tag = "Schemas", operation_id = "put_schema",
+    params(
+        CollectionInPath,
+        ("force" = Option<bool>, Query, description = "Set a schema with a lookaround in a pattern although nodes before version 0.5 \
+            are known. Until their upgrade, they ignore the whole schema"),
+        ("lenient" = Option<bool>, Query, description = "Give the schema its meaning from version 0.4, as for a restore"),
+        ("dry_run" = Option<bool>, Query, description = "Check the request, and change nothing"),
+    ),
     request_body(content = Object, example = json!({"properties": {"qty": {"type": "integer", "minimum": 1}}})),
     responses(
         (status = 200, description = "The schema applies now on this node", body = CollectionSchema),
-        Fails<408, 413, 415, 507>,
+        Fails<408, 409, 413, 415, 507>,
     ),
 )]
 pub(crate) async fn write(
@@ -88,10 +155,38 @@ pub(crate) async fn write(
     headers: HeaderMap,
     body: Body,
 ) -> Result<Response, ApiError> {
+    let [force, lenient, dry_run] = params.only(["force", "lenient", "dry_run"])?;
+    let choices = SchemaChoices {
+        is_forced: flag("force", force)?,
+        is_lenient: flag("lenient", lenient)?,
+        is_dry_run: flag("dry_run", dry_run)?,
+    };
+    let incoming = read_text(&app, &headers, body).await?;
+    let schema: Value = serde_json::from_slice(&incoming.text)
+        .map_err(|error| ApiError::Malformed(format!("expected a JSON Schema: {error}")))?;
+    let (_, mut review) =
+        app.node.collection::<Value>(&collection)?.set_schema_with(&schema, choices).await?;
+    review.warnings.extend(
+        repeated_key(&incoming.text).map(|key| format!("{key}, of which only the last value counts")),
+    );
+    Ok(Json(CollectionSchema::new(collection, schema, review, !choices.is_lenient)).into_response())
+}
+
+/// Lists the fields that the schema of a collection names, for a form. Needs only the right to write to the collection.
+#[utoipa::path(
+    get, path = "/api/v1/schemas/{collection}/fields", tag = "Schemas", operation_id = "list_schema_fields", params(CollectionInPath),
+    responses((status = 200, description = "The fields", body = SchemaFieldList)),
+)]
+pub(crate) async fn fields(
+    Caller(node): Caller,
+    CollectionInPath(collection): CollectionInPath,
+    params: Params,
+) -> Result<Response, ApiError> {
     let [] = params.only([])?;
-    let schema: Value = read_json(&app, &headers, body, "a JSON Schema").await?;
-    app.node.collection::<Value>(&collection)?.set_schema(&schema).await?;
-    Ok(Json(CollectionSchema { collection, schema }).into_response())
+    let schema = node.collection::<Value>(&collection)?.active_schema().await?;
+    let fields =
+        schema.iter().flat_map(|schema| schema.0.fields()).cloned().map(SchemaFieldEntry::new).collect();
+    Ok(Json(SchemaFieldList { collection, fields }).into_response())
 }
 
 /// Deletes the schema of a collection.

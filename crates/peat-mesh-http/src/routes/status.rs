@@ -27,9 +27,10 @@ const WAIT_MS_MAX: u64 = 300_000;
 /// Reports whether the node needs a restart.
 #[utoipa::path(
     get, path = "/api/v1/health", tag = "Status", operation_id = "get_health",
+    params(("starting" = Option<String>, Query, pattern = "^ok$", description = "With `ok`, a long start gets 200 while it makes progress. For probes that would end the node.")),
     responses(
         (status = 200, description = "The node works", body = json::Health),
-        (status = 503, description = "The node needs a restart", body = json::Health),
+        (status = 503, description = "The node needs a restart, or is still starting", body = json::Health),
     ),
 )]
 pub(crate) async fn health(State(node): State<Node>) -> Response {

@@ -1,5 +1,6 @@
 //! Gives each column one type, from all its cells, and converts cells to JSON.
 
+use std::collections::BTreeMap;
 use std::ops::Range;
 
 use serde::de::IgnoredAny;
@@ -38,8 +39,10 @@ pub(crate) enum ColumnType {
 pub(super) struct TableColumn {
     pub(super) name: String,
     pub(super) kind: ColumnType,
-    /// Whether a person has chosen the type.
+    /// Whether a person or the schema has chosen the type.
     is_chosen: bool,
+    /// Whether the schema has. Then it also judges the cells that do not have the type, since it can allow several.
+    is_fitted: bool,
     /// Whether a guessed type can give different cells the same value.
     pub(super) can_collide: bool,
     decimal: char,
@@ -54,7 +57,9 @@ impl TableColumn {
         let number = || numbers::parse(text, if cell.kind == CellKind::Json { '.' } else { self.decimal });
         let (json, expected) = match (self.kind, cell.kind) {
             (_, CellKind::Json) if !self.is_chosen || text == "null" => return Ok(text.to_owned()),
-            (ColumnType::Text, CellKind::Untyped) if !self.is_chosen => return Ok(quoted(text)),
+            (ColumnType::Text, CellKind::Untyped) if !self.is_chosen || self.is_fitted => {
+                return Ok(quoted(text));
+            }
             (ColumnType::Text | ColumnType::Skip, _) => return Ok(quoted(cell.text)),
             (_, CellKind::Text | CellKind::Date) if !self.is_chosen => return Ok(quoted(cell.text)),
             (ColumnType::Number, _) => (number().map(|number| number.to_string()), "a number"),
@@ -76,7 +81,8 @@ impl TableColumn {
             ),
             (ColumnType::Json, _) => (is_json(text).then(|| text.to_owned()), "JSON"),
         };
-        json.ok_or_else(|| {
+        let unconverted = || if cell.kind == CellKind::Json { text.to_owned() } else { quoted(text) };
+        json.or_else(|| self.is_fitted.then(unconverted)).ok_or_else(|| {
             format!("column {:?} has {:?}, which is not {expected}", self.name, shortened(text))
         })
     }
@@ -136,6 +142,7 @@ struct ColumnProfile<'a> {
     /// Whether a cell is anything but a code with points, such as `555.123.456`.
     has_other_than_codes: bool,
     chosen: Option<ColumnType>,
+    is_fitted: bool,
     numbers: TwoReadings<'a>,
     dates: TwoReadings<'a>,
     /// The first cell that would lose digits as a number, date or time.
@@ -286,25 +293,30 @@ impl<'a> ColumnProfile<'a> {
         }
         let can_collide =
             self.has_untyped && !is_chosen && !matches!(kind, ColumnType::Text | ColumnType::Json);
-        TableColumn { name, kind, is_chosen, can_collide, decimal, order }
+        TableColumn { name, kind, is_chosen, is_fitted: self.is_fitted, can_collide, decimal, order }
     }
 }
 
-/// Returns the columns of these rows. `id` is the one with the ids.
+/// Returns the columns of these rows. `id` is the one with the ids, and `fitted` has the types that the schema needs.
 pub(super) fn decide(
     grid: &Grid,
     rows: Range<usize>,
     names: Vec<String>,
     id: Option<usize>,
     choices: &TableChoices,
+    fitted: &BTreeMap<usize, ColumnType>,
     facts: &mut TableFacts,
 ) -> Result<Vec<TableColumn>, TableError> {
     let mut profiles = vec![ColumnProfile::default(); names.len()];
     if let Some(id) = id.filter(|id| is_id_name(&names[*id])) {
         profiles[id].chosen = Some(ColumnType::Text);
     }
+    for (column, kind) in fitted {
+        (profiles[*column].chosen, profiles[*column].is_fitted) = (Some(*kind), true);
+    }
     for (name, kind) in &choices.types {
-        profiles[position(&names, name, "column")?].chosen = Some(*kind);
+        let profile = &mut profiles[position(&names, name, "column")?];
+        (profile.chosen, profile.is_fitted) = (Some(*kind), false);
     }
     let has_commas = facts.delimiter == Some(b',');
     // A row with too many fields fails, and says nothing about the columns.

@@ -7,6 +7,7 @@ use csv::{ByteRecord, Position, Reader, ReaderBuilder, StringRecord};
 
 use super::grid::{COLUMNS_COUNT_MAX, CellKind, Grid, LineCounter, ROWS_COUNT_MAX, TOO_WIDE};
 use super::marks::unmarked;
+use super::preamble::is_comment;
 use super::{TableChoices, TableError, TableFacts, invalid, listed};
 
 /// Of delimiters that fit equally many rows, the last one is taken, because it is the rarest within a field.
@@ -170,8 +171,23 @@ fn joined_rows(text: &[u8], delimiter: u8) -> JoinedRows {
     joined
 }
 
+/// Returns a text from the last of the comments at its start, which can be the header. The others can outnumber the rows.
+fn from_last_comment(text: &[u8]) -> &[u8] {
+    let (mut start, mut last) = (0, 0);
+    for line in text.split_inclusive(is_line_end) {
+        if is_comment(line) {
+            last = start;
+        } else if !line.trim_ascii().is_empty() {
+            return &text[last..];
+        }
+        start += line.len();
+    }
+    text
+}
+
 /// Returns the delimiter with which the most rows have the same number of fields.
 fn likely_delimiter(text: &[u8], choices: &TableChoices, facts: &mut TableFacts) -> u8 {
+    let text = from_last_comment(text);
     let sample = &text[..text.len().min(SAMPLE_BYTES)];
     let fit = |delimiter: u8, has_quotes: bool| {
         let widths: Vec<usize> = reader(sample, delimiter, has_quotes)

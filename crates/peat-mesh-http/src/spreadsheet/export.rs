@@ -28,6 +28,13 @@ fn too_wide<T>() -> Result<T, TableError> {
     ))
 }
 
+/// Returns whether a file has the marks of an export: the byte order mark, and sorted columns after the id.
+pub(super) fn can_have_written(file: &[u8], names: &[String]) -> bool {
+    let is_in_order =
+        matches!(names, [id, fields @ ..] if ["id", "_id"].contains(&id.as_str()) && fields.is_sorted());
+    is_in_order && file.starts_with("\u{feff}".as_bytes())
+}
+
 /// A document is an object, so only the number of its members can be wrong.
 fn members(json: &str) -> Result<RawMembers<'_>, TableError> {
     raw_members(json).or_else(|_| too_wide())

@@ -6,11 +6,12 @@ use std::ops::Range;
 use super::dates::DateOrder;
 use super::grid::{CellKind, Grid, GridCell, LineCounter};
 use super::{
-    TableChoices, TableError, TableFacts, TableFormat, dates, footer, invalid, listed, numbers, shortened,
+    TableChoices, TableError, TableFacts, TableFormat, dates, footer, invalid, listed, numbers, preamble,
+    shortened,
 };
 
 /// Rows at the start that decide where the header is.
-const SAMPLE_ROWS_COUNT: usize = 100;
+pub(super) const SAMPLE_ROWS_COUNT: usize = 100;
 /// Longest name of a column, in bytes. Each document repeats it.
 const NAME_BYTES_MAX: usize = 1024;
 /// Numbers that are usual as names of columns.
@@ -40,13 +41,7 @@ pub(super) fn find(
     };
     facts.header = Some(header.map_or(0, |row| grid.line(row)));
     let mut rows = header.map_or(0, |row| row + 1)..grid.rows_count();
-    if choices.header.is_none() && begins_with_units(grid, &rows) {
-        facts.notes.push(format!(
-            "line {} has units, and is left out; set header to import it",
-            grid.line(rows.start)
-        ));
-        rows.start += 1;
-    }
+    rows.start = preamble::data_start(grid, &rows, choices, facts)?;
     rows.end = footer::start(grid, &rows, choices, facts)?;
     let width = match header {
         // A longer row has a delimiter in a text, which has shifted its values.
@@ -105,17 +100,18 @@ pub(super) fn unnamed(column: usize) -> String {
 }
 
 fn likely_header(grid: &Grid, facts: &mut TableFacts) -> usize {
+    let first = preamble::first_row(grid, facts);
     let counts: Vec<usize> =
-        (0..grid.rows_count().min(SAMPLE_ROWS_COUNT)).map(|row| grid.cells(row).len()).collect();
-    let mut later = counts[counts.len() / 2..].to_vec();
+        (0..grid.rows_count().min(first + SAMPLE_ROWS_COUNT)).map(|row| grid.cells(row).len()).collect();
+    let mut later = counts[first.midpoint(counts.len())..].to_vec();
     later.sort_unstable();
     let usual = later[later.len() / 2];
     let has_values = |row: usize| has_values(grid, row);
     let is_after_gap = |row: usize| is_after_gap(grid, row, facts.format);
     // Details of an export can be as wide as a narrow table. Then an empty line is between them.
-    let start = (1..counts.len()).find(|row| is_after_gap(*row)).filter(|&row| {
-        let widest = counts[..row].iter().copied().max().unwrap_or(0);
-        !has_values(row) && (counts[row] > widest || counts[row] == widest && has_values(0))
+    let start = (first + 1..counts.len()).find(|row| is_after_gap(*row)).filter(|&row| {
+        let widest = counts[first..row].iter().copied().max().unwrap_or(0);
+        !has_values(row) && (counts[row] > widest || counts[row] == widest && has_values(first))
     });
     // A header can lack some names. Then values follow it, whereas names follow a title.
     let is_header = |&row: &usize| {
@@ -123,7 +119,7 @@ fn likely_header(grid: &Grid, facts: &mut TableFacts) -> usize {
         counts[row] >= usual
             || counts[row] * 2 > usual && !has_values(row) && next < counts.len() && has_values(next)
     };
-    let row = (start.unwrap_or(0)..counts.len()).find(is_header).unwrap_or(0);
+    let row = (start.unwrap_or(first)..counts.len()).find(is_header).unwrap_or(first);
     let line = grid.line(row);
     if let Some(cell) = grid.cells(row).find(|cell| is_like_data(grid, row, *cell)) {
         facts.questions.push(format!(
@@ -131,7 +127,7 @@ fn likely_header(grid: &Grid, facts: &mut TableFacts) -> usize {
             shortened(cell.text)
         ));
     } else if row > 0 {
-        match doubt_about_title(grid, row, facts.format) {
+        match (row > first).then(|| doubt_about_title(grid, first, row, facts.format)).flatten() {
             Some(question) => facts.questions.push(question),
             None => facts.notes.push(format!(
                 "line {line} is the header, and the lines above it are left out; set header to change that"
@@ -194,8 +190,8 @@ pub(super) fn is_after_gap(grid: &Grid, row: usize, format: TableFormat) -> bool
     grid.line(row) > grid.line(row - 1) + within + 1
 }
 
-/// Returns a question if the rows above a header can be the start of the table. Then this header would be data.
-fn doubt_about_title(grid: &Grid, header: usize, format: TableFormat) -> Option<String> {
+/// Returns a question if the rows from `first` to a header can be the start of the table. Then this header would be data.
+fn doubt_about_title(grid: &Grid, first: usize, header: usize, format: TableFormat) -> Option<String> {
     let (above, next, line) = (header - 1, header + 1, grid.line(header));
     let (count, full) = (grid.cells(above).len(), grid.cells(header).len());
     let either = |row: usize| {
@@ -205,10 +201,10 @@ fn doubt_about_title(grid: &Grid, header: usize, format: TableFormat) -> Option<
     let is_like_data = next == grid.rows_count() || !has_values(grid, next);
     if is_after_gap(grid, header, format) {
         // Details of an export are pairs of a label and a value.
-        return (is_like_data && full > 2 && grid.cells(0).len() >= full).then(|| either(0));
+        return (is_like_data && full > 2 && grid.cells(first).len() >= full).then(|| either(first));
     }
     let is_list = format == TableFormat::Csv
-        && (0..header).all(|row| grid.width(row) == 1)
+        && (first..header).all(|row| grid.width(row) == 1)
         && grid.cells(header).skip(1).all(|cell| cell.text.starts_with(' '));
     if is_list && is_like_data {
         return Some(format!(
@@ -225,16 +221,11 @@ fn doubt_about_title(grid: &Grid, header: usize, format: TableFormat) -> Option<
     (can_be_header && !has_label).then(|| either(above))
 }
 
-/// Returns whether the first row has nothing in the first column, and only words, each above numbers.
-fn begins_with_units(grid: &Grid, rows: &Range<usize>) -> bool {
-    let is_unit = |unit: GridCell<'_>| {
-        let below = rows.clone().skip(1).take(SAMPLE_ROWS_COUNT);
-        let mut below = below.filter_map(|row| grid.cell(row, unit.column)).peekable();
-        unit.column > 0 && !is_number(unit) && below.peek().is_some() && below.all(is_number)
-    };
-    rows.len() > 2 && grid.cells(rows.start).all(is_unit)
+/// Returns whether a cell is a number, a date or a time.
+pub(super) fn is_value(cell: GridCell<'_>) -> bool {
+    value_form(cell).is_some()
 }
 
-fn is_number(cell: GridCell<'_>) -> bool {
+pub(super) fn is_number(cell: GridCell<'_>) -> bool {
     ['.', ','].into_iter().any(|decimal| numbers::parse(cell.text.trim(), decimal).is_some())
 }

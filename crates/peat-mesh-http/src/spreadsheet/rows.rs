@@ -109,8 +109,8 @@ impl ImportTable {
         Some(whole.unwrap_or(cell.text).trim()).filter(|text| is_id && !text.is_empty())
     }
 
-    /// Returns the JSON of a row, without the column `left_out`. An empty cell gives no field.
-    fn json(&self, row: usize, left_out: Option<usize>) -> Result<String, String> {
+    /// Returns the JSON of a row, without the column `left_out`. An empty cell gives no field, unless the schema requires one.
+    pub(super) fn json(&self, row: usize, left_out: Option<usize>) -> Result<String, String> {
         let mut members = Vec::new();
         for cell in self.grid.cells(row).filter(|cell| Some(cell.column) != left_out) {
             let Some(column) = self.columns.get(cell.column) else {
@@ -124,6 +124,12 @@ impl ImportTable {
                 let is_kept = Some(cell.column) == self.id && self.is_compound_id(cell);
                 let json = if is_kept { cell.text.to_owned() } else { column.json(cell)? };
                 members.push(format!("{}:{json}", Value::from(column.name.as_str())));
+            }
+        }
+        for (column, value) in self.blanks.iter().filter(|(column, _)| self.is_blank(row, *column)) {
+            let column = &self.columns[*column];
+            if column.kind != ColumnType::Skip {
+                members.push(format!("{}:{value}", Value::from(column.name.as_str())));
             }
         }
         // Ids from the content do not depend on the order of the columns.
@@ -168,8 +174,8 @@ impl<'a> RowDocuments<'a> {
         let id = escaped(text);
         DocId::new("table", &id).map_err(|error| format!("{error}; {OTHER_IDS}"))?;
         let is_compound = table.grid.cell(row, column).is_some_and(|cell| table.is_compound_id(cell));
-        let json =
-            table.json(row, Some(column).filter(|_| is_id_name(name) && id == text && !is_compound))?;
+        let is_only_id = is_id_name(name) && id == text && !is_compound && !table.keeps_id;
+        let json = table.json(row, is_only_id.then_some(column))?;
         match self.seen.insert(digest(&id), table.grid.line(row)) {
             Some(line) => Err(format!("line {line} also has the id {id}; {OTHER_IDS}")),
             None => Ok((id, json)),

@@ -17,7 +17,7 @@ struct ImportedFile {
 }
 
 fn read_with(file: &str, choices: &TableChoices) -> Option<ImportedFile> {
-    let table = ImportTable::read(file.as_bytes(), choices).ok()?;
+    let table = ImportTable::read(file.as_bytes(), choices, None).ok()?;
     let (mut documents, mut errors) = (Vec::new(), Vec::new());
     for (line, row) in RowDocuments::new(&table) {
         match row {

@@ -63,3 +63,26 @@ async fn query_that_never_wants_a_snapshot_is_live_right_after_a_reset() {
     assert_eq!(next(&mut socket).await["document"], json!({"value": 2}));
     rig.stopping.cancel();
 }
+
+#[tokio::test]
+async fn query_with_a_limit_has_indexes_and_refuses_to_go_without_a_snapshot() {
+    let rig = Rig::new();
+    let (address, _server) = start(&rig, LONG).await;
+    rig.put("c/low", 1).await;
+    let mut socket = open(address, "?changes=false").await;
+    let mut subscribe =
+        json!({"type": "subscribe", "query": "q", "collection": "c", "order": "-doc.value", "limit": 1});
+    assert_eq!(ask(&mut socket, subscribe.clone()).await["index"], 0);
+    assert_eq!(next(&mut socket).await["action"], "live");
+    rig.put("c/high", 2).await;
+    for (action, id) in [("leave", json!("low")), ("enter", json!("high")), ("live", Value::Null)] {
+        let mut event = next(&mut socket).await;
+        while event["action"] == "position" {
+            event = next(&mut socket).await;
+        }
+        assert_eq!((&event["action"], &event["id"]), (&json!(action), &id));
+    }
+    subscribe["snapshot"] = "never".into();
+    assert_eq!(ask(&mut socket, subscribe).await["type"], "error");
+    rig.stopping.cancel();
+}

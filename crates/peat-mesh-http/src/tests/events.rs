@@ -191,6 +191,28 @@ async fn a_live_query_starts_with_the_present_documents() {
 }
 
 #[tokio::test]
+async fn live_query_with_a_limit_has_indexes_and_begins_again_after_a_break() {
+    let rig = Rig::new();
+    let (address, _server) = start(&rig, LONG).await;
+    for (id, value) in [("c/a", 1), ("c/b", 2), ("c/c", 3)] {
+        rig.put(id, value).await;
+    }
+    let query = "?collection=c&order=-doc.value&limit=2";
+    let mut client = open(address, query, "").await;
+    let (cursor, first) = event(&mut client).await;
+    assert_eq!([&first["action"], &first["id"], &first["index"]], [&json!("enter"), &json!("c"), &json!(0)]);
+    assert_eq!(event(&mut client).await.1["index"], 1);
+
+    rig.put("c/a", 4).await;
+    let mut client = open(address, query, &format!("last-event-id: {cursor}\r\n")).await;
+    assert!(!client.read_to("event: reset\n").await.contains("enter"));
+    assert_eq!(event(&mut client).await.1["id"], "a");
+    assert_eq!(event(&mut client).await.1["id"], "c");
+    client.read_to("event: live\n").await;
+    rig.stopping.cancel();
+}
+
+#[tokio::test]
 async fn a_slow_reader_of_a_live_query_misses_nothing() {
     let rig = Rig::new();
     let mut live = rig

@@ -79,6 +79,39 @@ async fn aggregates_return_no_documents() {
 }
 
 #[tokio::test]
+async fn groups_can_be_ordered_and_limited() {
+    let reply =
+        rig().await.get(&format!("{AIRPORTS}?aggregate=count&group=doc.country&order=-count&limit=2")).await;
+    assert_eq!(
+        reply.json()["groups"],
+        json!([{"doc.country": "DE", "count": 2}, {"doc.country": "CH", "count": 1}])
+    );
+}
+
+#[tokio::test]
+async fn only_an_empty_answer_has_notes() {
+    let rig = rig().await;
+    let wrong = format!("{AIRPORTS}?filter=doc.elevation_ft=='364'");
+    let notes = json!([
+        "doc.elevation_ft is a number in a document, but the filter has a text for it; write the value without quotes"
+    ]);
+    for more in ["", "&order=doc.name&total=true", "&aggregate=count"] {
+        assert_eq!(rig.get(&format!("{wrong}{more}")).await.json()["notes"], notes, "{more}");
+    }
+    for more in ["", "&dry_run=true"] {
+        assert_eq!(
+            rig.send(Request::delete(format!("{wrong}{more}")), "").await.json()["notes"],
+            notes,
+            "{more}"
+        );
+    }
+    for more in ["%7C%7Cid=='EDDM'", "%7C%7Cid=='EDDM'&aggregate=count", "&after=EDDF"] {
+        let reply = rig.get(&format!("{wrong}{more}")).await;
+        assert_eq!((reply.status, reply.json().get("notes")), (StatusCode::OK, None), "{more}");
+    }
+}
+
+#[tokio::test]
 async fn an_index_is_used_once_it_is_complete() {
     let rig = rig().await;
     let put =
@@ -133,7 +166,9 @@ async fn mistakes_in_a_query_are_explained() {
         ("args.b=1", "a filter, which is missing"),
         ("order=name", "expected fields, as in order=-doc.position.h,id"),
         ("fields=name", "expected fields, as in doc.name"),
-        ("aggregate=median(doc.a)", "expected up to 16 of count"),
+        ("aggregate=median(doc.a)", "expected count, sum(doc.x)"),
+        ("aggregate=count&order=doc.a", "expected a part of aggregate or group"),
+        ("aggregate=count&group=day(doc.a,%27Mars%27)", "unknown time zone"),
         ("group=doc.a", "group is only for aggregate"),
         ("explain=yes", "true or false"),
         ("after=a%2Fb", "after must be a document id"),

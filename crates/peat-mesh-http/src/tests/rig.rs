@@ -45,7 +45,10 @@ impl Rig {
 
     /// Creates a node. `agrees`: whether the connected peer confirms everything. If not, it never answers.
     pub(crate) fn with_peer(ready: bool, agrees: bool) -> Self {
-        let node = rig::Rig::with_peer(ready, agrees);
+        Self::of(rig::Rig::with_peer(ready, agrees))
+    }
+
+    pub(super) fn of(node: rig::Rig) -> Self {
         Self { app: AppState::new(node.node(), &sites(), HttpAccess::open()), node }
     }
 

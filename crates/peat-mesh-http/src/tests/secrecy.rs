@@ -2,6 +2,7 @@
 
 use axum::body::Body;
 use axum::http::{Request, header};
+use peat_mesh_runtime::internals::rig;
 use peat_mesh_runtime::{Rights, Token};
 use proptest::prelude::*;
 use serde_json::{Value, json};
@@ -26,7 +27,7 @@ enum Step {
     Ask(&'static str),
 }
 
-const REQUESTS: [&str; 17] = [
+const REQUESTS: [&str; 19] = [
     "documents",
     "documents/orders",
     "documents/orders?order=-doc.n,id&limit=2",
@@ -34,6 +35,8 @@ const REQUESTS: [&str; 17] = [
     "documents/orders?filter=!(doc.owner == 'anna')",
     "documents/orders?aggregate=count,sum(doc.n),max(doc.n)",
     "documents/orders?aggregate=count&group=doc.owner",
+    "documents/orders?filter=doc.secret == 'x'",
+    "documents/orders?filter=doc.n == 'x'&aggregate=count",
     "documents/orders?explain=true",
     "documents/orders/own1",
     "documents/orders/own1/history",
@@ -68,7 +71,8 @@ async fn ask(rig: &Rig, token: &str, path: &str) -> (u16, String) {
 async fn run(steps: Vec<Step>) {
     let token = Token::new("anna", "read=* write=orders".parse().unwrap()).unwrap();
     let token = secret().token_key().sign(&token);
-    let rigs = [Rig::new(), Rig::new()];
+    let now_ms = std::time::UNIX_EPOCH.elapsed().unwrap().as_millis() as u64;
+    let rigs = [(); 2].map(|()| Rig::of(rig::Rig::stopped_at(now_ms)));
     let put = async |rig: &Rig, id: String, document: Value| {
         let collection = rig.node().collection::<Value>("orders").unwrap();
         collection.put(&id, &document).await.unwrap();
@@ -144,7 +148,7 @@ async fn live_query_shows_only_what_the_rule_allows() {
 }
 
 #[tokio::test]
-async fn stream_continues_only_without_hidden_documents() {
+async fn stream_continues_only_if_no_document_has_become_hidden() {
     use peat_mesh_runtime::LiveEvent;
     let rig = Rig::new();
     let all = rig.node().collection::<Value>("orders").unwrap();
@@ -159,7 +163,7 @@ async fn stream_continues_only_without_hidden_documents() {
     let mut live = orders.watch().since_seq(seq).await.unwrap();
     let first = within(live.next()).await.unwrap().unwrap();
     assert!(matches!(first, LiveEvent::Update(document, _) if document.doc.key() == "1"));
-    all.put("2", &json!({ "owner": "ben" })).await.unwrap();
+    all.put("1", &json!({ "owner": "ben" })).await.unwrap();
     let mut live = orders.watch().since_seq(seq).await.unwrap();
     assert_eq!(within(live.next()).await.unwrap().unwrap(), LiveEvent::Reset);
     assert!(matches!(orders.changes().await, Err(peat_mesh_runtime::ReadError::OnlyLive(_))));

@@ -37,7 +37,7 @@ use self::fetches::Fetches;
 use self::references::References;
 use super::api::{BlobError, BlobHash};
 use super::fetch::Fetcher;
-use super::shares::account;
+use super::leaves::shares::account;
 use super::stored::room::DROPPED;
 use super::stored::{PINNED, StoredBlobs, UNREFERENCED, WHOLE};
 

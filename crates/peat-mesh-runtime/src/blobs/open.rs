@@ -14,7 +14,7 @@ use super::gc::references::References;
 use super::gc::{earlier_pins, marks};
 use super::stored::corruption::Corruption;
 use super::stored::{StoredBlobs, UNREFERENCED, leftovers};
-use super::{OpenedBlobs, files, recovery};
+use super::{OpenedBlobs, files, recovery, uploads};
 use crate::config::{Attachments, BlobLimits};
 use crate::files::private;
 
@@ -98,5 +98,13 @@ pub async fn open(
     let clock = marks::clock(&stored.files).await.map_err(broken)?;
     let references = References::new(documents, attachments, clock);
     let health = watch::Sender::default();
-    Ok(OpenedBlobs { stored: Arc::new(stored), references: Arc::new(references), repairs, health, limits })
+    let parts = uploads::find_parts(folder);
+    Ok(OpenedBlobs {
+        stored: Arc::new(stored),
+        references: Arc::new(references),
+        repairs,
+        health,
+        limits,
+        parts,
+    })
 }

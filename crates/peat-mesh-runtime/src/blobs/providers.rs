@@ -11,7 +11,7 @@ use peat_mesh_core::{EndpointId, NodeName};
 
 use super::api::BlobHash;
 use super::files::ALPN;
-use super::shares::BlobShares;
+use super::leaves::shares::BlobShares;
 
 /// Timeout for opening a stream. It expires when the peer allows no further stream.
 const STREAM: Duration = Duration::from_secs(10);

@@ -164,6 +164,14 @@ impl Quota {
         Ok(reservation)
     }
 
+    /// Counts bytes that are on the disk already, until the reservation is dropped.
+    pub(super) fn occupy(self: &Arc<Self>, bytes: u64) -> Reservation {
+        let bytes = in_blocks(bytes);
+        let mut taken = self.taken();
+        taken.reserved = taken.reserved.saturating_add(bytes);
+        Reservation { space: Arc::clone(self), bytes }
+    }
+
     /// Sets the size of a complete blob on this node.
     pub(super) fn keep(&self, hash: BlobHash, bytes: u64) {
         self.taken().set(hash, Some((bytes, KeptAs::Whole)));

@@ -32,8 +32,8 @@ use self::room::{ARRIVED, LeafRoom};
 use super::api::{Blob, BlobError, BlobHash, BlobPage, BlobState};
 use super::chunks;
 use super::files::{self, BlobFiles, BlobPiece, BlobReadError, ChunkRanges, StoredAmount};
+use super::leaves::shares::{BlobShares, SHARE};
 use super::quota::{Quota, Reservation, io_failed};
-use super::shares::{BlobShares, SHARE};
 
 pub(super) use super::files::{PINNED, WHOLE};
 

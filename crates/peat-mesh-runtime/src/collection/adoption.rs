@@ -124,7 +124,7 @@ impl Node {
 
     /// Returns whether this node knows which ids of a collection are free, as far as it may.
     fn may_adopt(&self, collection: &str, peers: &[PeerView]) -> bool {
-        let (rights, now_ms) = (&self.shared().members.rights, self.uptime().as_millis() as u64);
+        let (rights, now_ms) = (&self.shared().members.invited, self.uptime().as_millis() as u64);
         // The setting can be newer than the last reconciliation, so only a current verdict counts.
         let has_sent_all = |peer: &PeerView| {
             let is_idle = peer.sync.documents_to_receive + peer.documents_to_merge == 0;
@@ -144,7 +144,7 @@ impl Node {
     async fn adopt_own(&self, name: &str) -> Result<Adoption, Error> {
         let name = name.to_owned();
         let tag = self.endpoint_id().tag();
-        let rights = self.shared().members.rights.clone();
+        let rights = self.shared().members.invited.clone();
         let now_ms = self.now_ms().unsigned_abs();
         let mut adoption = Adoption::default();
         let begin = move |store: &dyn Store| AdoptionPass::begin(store, &name, tag, rights, now_ms);

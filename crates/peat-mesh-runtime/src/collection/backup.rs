@@ -3,17 +3,16 @@
 use std::sync::Arc;
 
 use peat_mesh_core::document::Marks;
+use peat_mesh_core::settings::SettingKind;
 use peat_mesh_core::store::{SavedDocument, Store, StoreError};
-use peat_mesh_core::write::{
-    CleanedHistory, DROPS, FormerKeys, WriteOp, WriteRequest, marks, without_forgeries,
-};
+use peat_mesh_core::write::{CleanedHistory, FormerKeys, WriteOp, WriteRequest, marks, without_forgeries};
 use peat_mesh_core::{DocId, latest};
 use tokio::sync::mpsc;
 use tracing::warn;
 
 use crate::error::{ReadError, WriteError};
+use crate::node::Node;
 use crate::node::publisher::Publisher;
-use crate::node::{APPLIED, Node};
 
 /// Pages that are read ahead.
 const PAGES_COUNT_MAX: usize = 2;
@@ -61,9 +60,7 @@ impl Node {
     /// When the caller is no admin, or the node has stopped.
     pub fn backup(&self) -> Result<Backup, ReadError> {
         self.check_admin()?;
-        // After a restore, an old order could remove the last copy of a document.
-        // And a file would count as applied, although the restore has kept other rules.
-        self.backup_of(|doc| ![DROPS, APPLIED].contains(&doc.collection()))
+        self.backup_of(|doc| SettingKind::of(doc.collection()).is_none_or(SettingKind::is_in_backups))
     }
 
     pub(crate) fn backup_of(

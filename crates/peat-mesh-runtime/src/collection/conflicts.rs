@@ -4,10 +4,12 @@ use std::collections::HashMap;
 use std::time::SystemTime;
 
 pub use peat_mesh_core::document::ConflictKind;
-use peat_mesh_core::document::{Conflict, Resolution};
-use peat_mesh_core::{DocId, NodeName, Version, read};
+use peat_mesh_core::document::{Conflict, Document as History, Resolution};
+use peat_mesh_core::moves::{LateAddition, MoveConflict};
+use peat_mesh_core::read::AnswerError;
+use peat_mesh_core::{DocId, NodeName, Version, limits, read};
 
-use super::past::time;
+use super::past::{PastReader, time};
 use super::{Collection, Write, in_time};
 use crate::error::{ReadError, WriteError};
 
@@ -31,11 +33,15 @@ pub struct FieldConflict {
     pub at: SystemTime,
     /// The version that the writer had after the write.
     pub version: Version,
+    /// For a conflict of a [moved](Collection::move_to) document, the id that has got the write. `version` belongs to that id.
+    pub from: Option<String>,
+    /// For late work, the JSON text of the value that its writer has changed; `None` if the field was missing.
+    pub previous_json: Option<String>,
 }
 
 impl<T> Collection<T> {
     /// Returns the conflicts of a document; `None` if it never existed. A conflict stays until it is [resolved](Collection::resolve),
-    /// or a write sets its field.
+    /// or a write sets its field. Late work for an old id of the document stays until it is resolved.
     ///
     /// # Errors
     /// When the document cannot be read.
@@ -43,8 +49,8 @@ impl<T> Collection<T> {
         if self.has_rows() {
             return Ok(self.get_json(id).await?.map(|_| Vec::new()));
         }
-        let bytes = |all: &Vec<Conflict>| all.iter().map(|one| one.field.len() + one.json.len()).sum();
-        let conflicts = self.past(id, |document, reader| reader.conflicts(document), bytes).await?;
+        let bytes = |(own, _): &Both| own.iter().map(|one| one.field.len() + one.json.len()).sum();
+        let Some((own, of_moves)) = self.past(id, both, bytes).await? else { return Ok(None) };
         let entry = |conflict: Conflict| FieldConflict {
             id: conflict.id(),
             kind: conflict.kind,
@@ -54,8 +60,23 @@ impl<T> Collection<T> {
             by: conflict.by.map(|author| author.as_str().to_owned()),
             at: time(conflict.at_ms),
             version: conflict.version,
+            from: None,
+            previous_json: None,
         };
-        Ok(conflicts.map(|conflicts| conflicts.into_iter().map(entry).collect()))
+        let move_entry = |conflict: MoveConflict| FieldConflict {
+            id: conflict.id(),
+            kind: conflict.kind,
+            field: conflict.field(),
+            json: conflict.json(),
+            previous_json: conflict.previous_json(),
+            node: conflict.node.and_then(|tag| self.node.name_of(tag)),
+            by: conflict.by.map(|author| author.as_str().to_owned()),
+            at: time(conflict.at_ms),
+            version: conflict.version,
+            from: Some(conflict.from),
+        };
+        let all = own.into_iter().map(entry).chain(of_moves.into_iter().map(move_entry));
+        Ok(Some(all.take(limits::CONFLICTS_COUNT_MAX).collect()))
     }
 
     /// Returns whether [`Collection::conflicts`] lists any, in less time.
@@ -70,19 +91,20 @@ impl<T> Collection<T> {
             return Ok(false);
         }
         let first = in_time(&self.node, move |store, _| Ok(read::conflicts(store, &doc, 1))).await?;
-        match first.map(|first| first.is_some_and(|first| !first.is_empty())) {
-            Ok(has_any) if !has_any || !is_restricted => Ok(has_any),
-            // The whole history applies the rule, or names the error.
+        match first.map(|first| first.map(|found| (!found.listed.is_empty(), found.has_moves))) {
+            Ok(None | Some((false, false))) => Ok(false),
+            Ok(Some((true, _))) if !is_restricted => Ok(true),
+            // The whole history applies the rule, leads to the other ids, or names the error.
             _ => {
-                let has_any =
-                    self.past(id, |document, reader| Ok(!reader.conflicts(document)?.is_empty()), |_| 0);
-                Ok(has_any.await?.unwrap_or_default())
+                let found = self.past(id, both, |_| 0).await?;
+                Ok(found.is_some_and(|(own, of_moves)| !own.is_empty() || !of_moves.is_empty()))
             }
         }
     }
 
     /// Returns the write that resolves the conflicts with these [ids](FieldConflict::id). It brings back the `used` values, and
     /// drops the `discarded` ones. To use an undone delete deletes the document, and to use a doubled item gives its content to the first copy.
+    /// To use late work applies only its difference, and to use a forked move deletes this copy.
     ///
     /// The write fails with [`WriteError::Unexpected`] if one of the conflicts is not listed.
     ///
@@ -94,34 +116,70 @@ impl<T> Collection<T> {
         let planned = self.past(
             id,
             move |document, reader| {
-                let all = reader.conflicts(document)?;
-                let mut by_id: HashMap<String, Vec<&Conflict>> = HashMap::new();
-                for conflict in &all {
-                    by_id.entry(conflict.id()).or_default().push(conflict);
-                }
-                let is_listed = choices.iter().flatten().all(|id| by_id.contains_key(id));
-                let [used, discarded] = choices
-                    .each_ref()
-                    .map(|ids| Vec::from_iter(ids.iter().filter_map(|id| by_id.remove(id)).flatten()));
-                let resolution = is_listed
-                    .then(|| Resolution::new(&document.to_json()?, &used, &discarded))
-                    .transpose()?;
-                Ok((!document.is_deleted()).then(|| (document.heads().version(), resolution)))
+                let version = (!document.is_deleted()).then(|| document.heads().version());
+                version.map(|version| Ok((version, plan(document, reader, &choices)?))).transpose()
             },
             |planned| {
-                planned.iter().filter_map(|(_, write)| write.as_ref()?.json.as_ref()).map(String::len).sum()
+                let writes = planned.iter().filter_map(|(_, writes)| writes.as_ref());
+                let texts =
+                    writes.flat_map(|(last, added)| added.iter().map(|one| &one.json).chain(&last.json));
+                texts.map(String::len).sum()
             },
         );
         let planned = if self.has_rows() { None } else { planned.await?.flatten() };
+        let edit = |json: String, base, marks| {
+            self.put_text(id, bytes::Bytes::from(json)).based_on(base).if_exists().resolving(marks)
+        };
         Ok(match planned {
             None => self.write(id, Err(WriteError::Unexpected { doc, current: None })),
             Some((version, None)) => {
                 self.write(id, Err(WriteError::Unexpected { doc, current: Some(version) }))
             }
-            Some((version, Some(Resolution { json: None, .. }))) => self.delete(id).based_on(version),
-            Some((version, Some(Resolution { json: Some(json), marks }))) => {
-                self.put_text(id, bytes::Bytes::from(json)).based_on(version).if_exists().resolving(marks)
+            Some((version, Some((Resolution { json: None, .. }, _)))) => self.delete(id).based_on(version),
+            Some((version, Some((Resolution { json: Some(json), marks }, added)))) => {
+                let add = |one: LateAddition| edit(one.json, one.base, one.marks).keyed(Some(one.key));
+                edit(json, version, marks).after(added.into_iter().map(add).collect())
             }
         })
     }
+}
+
+/// The conflicts in the history of a document, and those that follow from its moves.
+type Both = (Vec<Conflict>, Vec<MoveConflict>);
+
+fn both(document: &mut History, reader: &PastReader<'_>) -> Result<Both, AnswerError> {
+    let own = reader.conflicts(document)?;
+    let of_moves = document.has_moves().then(|| reader.linked(document, |all| all.conflicts()));
+    Ok((own, of_moves.transpose()?.unwrap_or_default()))
+}
+
+/// Returns the writes that use and discard the conflicts with these ids; `None` if one of them is not listed.
+fn plan(
+    document: &mut History,
+    reader: &PastReader<'_>,
+    choices: &[Vec<String>; 2],
+) -> Result<Option<(Resolution, Vec<LateAddition>)>, AnswerError> {
+    let (own, json) = (reader.conflicts(document)?, document.to_json()?);
+    reader.linked(document, |linked| {
+        let of_moves = linked.conflicts()?;
+        let mut by_id: HashMap<String, Vec<&Conflict>> = HashMap::new();
+        for conflict in &own {
+            by_id.entry(conflict.id()).or_default().push(conflict);
+        }
+        let move_ids = Vec::from_iter(of_moves.iter().map(MoveConflict::id));
+        if !choices.iter().flatten().all(|id| by_id.contains_key(id) || move_ids.contains(id)) {
+            return Ok(None);
+        }
+        let [used, discarded] = choices
+            .each_ref()
+            .map(|ids| Vec::from_iter(ids.iter().filter_map(|id| by_id.remove(id)).flatten()));
+        let mut resolution = Resolution::new(&json, &used, &discarded)?;
+        let [used, discarded] = choices.each_ref().map(|ids| {
+            Vec::from_iter(
+                of_moves.iter().zip(&move_ids).filter(|(_, id)| ids.contains(id)).map(|(one, _)| one),
+            )
+        });
+        let added = linked.resolve(&mut resolution, &used, &discarded)?;
+        Ok(Some((resolution, added)))
+    })
 }

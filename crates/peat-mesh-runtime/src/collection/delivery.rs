@@ -2,12 +2,13 @@
 
 use std::time::Duration;
 
-use peat_mesh_core::fleet::{AskedVersion, DeliveryState, KnownFleet};
+use peat_mesh_core::fleet::{AskedVersion, DeliveryState, KnownFleet, PendingCause};
 use peat_mesh_core::membership::MemberRecord;
 use peat_mesh_core::{DocId, EndpointId, NodeName, Version};
 use tokio::time::{Instant, timeout};
 
 use super::Collection;
+use crate::blobs::api::BlobHash;
 use crate::error::ReadError;
 use crate::node::{Node, invited_leaves};
 
@@ -25,7 +26,7 @@ pub struct DocumentDelivery {
     pub pending: usize,
     /// Number of the other leaves.
     pub unknown: usize,
-    /// All these leaves, ordered by name and key. Empty if [`Node::check_fleet`] fails.
+    /// All these leaves, ordered by name. Empty if [`Node::check_fleet`] fails.
     pub devices: Vec<DeviceDelivery>,
 }
 
@@ -35,10 +36,12 @@ pub struct DocumentDelivery {
 pub struct DeviceDelivery {
     /// The name of the device.
     pub name: NodeName,
-    /// The endpoint id of the device.
+    /// The endpoint id of the device. Of several keys with its name, this is the one that has connected last.
     pub key: EndpointId,
     /// The state of the document and its files together.
     pub state: DeliveryState,
+    /// Why the state is pending; `None` in other states.
+    pub cause: Option<PendingCause>,
     /// Whether it has the version; `None` if that is not known.
     pub has_document: Option<bool>,
     /// Whether it has all files of the version; `None` if that is not known. True if there are none.
@@ -68,7 +71,7 @@ impl<T> Collection<T> {
     }
 
     /// Works like [`Collection::delivery`] for one device, and waits for up to `within` until that has the newest version and its files.
-    /// The result has no device if no leaf of this name may read the document. Of several keys, that with the last contact counts.
+    /// The result has no device if no leaf of this name may read the document.
     ///
     /// # Errors
     /// When the caller cannot read the collection or see the fleet, the store cannot be read, or the node stops. A timeout is no error.
@@ -91,7 +94,13 @@ impl<T> Collection<T> {
                 asked = node.asked_version(&doc).await?;
             }
             let Some(asked) = &asked else { return Ok(None) };
-            let found = node.delivery(&known, &doc, asked, node.last_invitation(&known, device).iter());
+            let list = node.member_list();
+            let found = node.delivery(
+                &known,
+                &doc,
+                asked,
+                list.invitations_of(device).filter(|it| it.rights().is_leaf()),
+            );
             let left = within.saturating_sub(begun.elapsed());
             if found.pending + found.unknown == 0 || left.is_zero() {
                 return Ok(Some(found));
@@ -118,21 +127,7 @@ impl Node {
         self.read(move |store| AskedVersion::read(store, &doc)).await
     }
 
-    /// Returns the invitation with which a leaf has last connected, or any one of its name.
-    fn last_invitation(&self, known: &KnownFleet, device: &NodeName) -> Option<MemberRecord> {
-        let list = self.member_list();
-        let moment = self.fleet_moment();
-        let absence = |key| {
-            known
-                .leaf(key)
-                .map_or((true, Duration::MAX), |it| (!moment.is_connected(it), moment.last_contact(it)))
-        };
-        list.invitations_of(device)
-            .filter(|it| it.rights().is_leaf())
-            .min_by_key(|it| absence(it.key()))
-            .cloned()
-    }
-
+    /// Judges each name among these invitations by the key that has connected last.
     fn delivery<'a>(
         &self,
         known: &KnownFleet,
@@ -142,22 +137,32 @@ impl Node {
     ) -> DocumentDelivery {
         let moment = self.fleet_moment();
         let is_hub = self.can_invite();
+        let may_read = |record: &MemberRecord| record.rights().may_read_document(doc);
+        let mut leaves = Vec::from_iter(leaves.filter(|_| is_hub));
+        // Until a device connects, any of its keys can be the one that it has.
+        leaves.sort_by_cached_key(|it| {
+            (it.name().clone(), moment.absence(known.leaf(it.key())), !may_read(it), it.key())
+        });
+        leaves.dedup_by(|one, other| one.name() == other.name());
+        let blobs = self.shared().blob_store.as_ref();
+        let file_bytes = Vec::from_iter(asked.files.iter().map(|hash| blobs?.whole_size(BlobHash(*hash))));
         let mut devices = Vec::new();
-        for record in leaves.filter(|record| is_hub && record.rights().may_read_document(doc)) {
+        for record in leaves.into_iter().filter(|record| may_read(record)) {
             let leaf = known.leaf(record.key());
+            let is_connected = leaf.is_some_and(|leaf| moment.is_connected(leaf));
             let verdict = known.delivery(record.key(), asked);
             devices.push(DeviceDelivery {
                 name: record.name().clone(),
                 key: record.key(),
                 state: verdict.state(),
+                cause: known.pending_cause((record, is_connected), asked, &file_bytes),
                 has_document: verdict.has_document,
                 has_files: verdict.has_files,
                 hub: leaf.map(|leaf| leaf.report.hub.clone()),
-                is_connected: leaf.is_some_and(|leaf| moment.is_connected(leaf)),
+                is_connected,
                 last_contact: leaf.map(|leaf| moment.last_contact(leaf)),
             });
         }
-        devices.sort_by(|one, other| one.name.cmp(&other.name));
         let count = |state| devices.iter().filter(|device| device.state == state).count();
         DocumentDelivery {
             version: asked.version.clone(),

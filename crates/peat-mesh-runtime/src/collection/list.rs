@@ -1,12 +1,10 @@
 //! Queries: lists of documents, and what they add up to.
 
 use std::future::IntoFuture;
-use std::ops::ControlFlow;
 
 use futures_util::future::BoxFuture;
-use peat_mesh_core::id::row_keyspace;
 use peat_mesh_core::query::{
-    self, Aggregation, Explanation, MayContinue, Order, Query, Selection, Variables,
+    self, Aggregates, Aggregation, Explanation, MayContinue, Order, Query, Selection, Variables,
 };
 use peat_mesh_core::store::StoredDocument;
 use serde_json::{Map, Value};
@@ -17,7 +15,7 @@ use crate::error::ReadError;
 use crate::node::Node;
 
 /// Documents of a page if the caller sets no limit.
-const PAGE_DOCUMENTS_DEFAULT: usize = 100;
+pub(crate) const PAGE_DOCUMENTS_DEFAULT: usize = 100;
 
 /// A condition for documents in [CEL](https://cel.dev), such as `doc.country == 'DE' && doc.elevation_ft > 1000`.
 #[derive(Debug, Clone)]
@@ -74,6 +72,21 @@ pub(crate) fn both(readable: Readable, wanted: Option<query::Filter>) -> Option<
         (Some(readable), Some(wanted)) => Some(readable.and(wanted)),
         (readable, wanted) => readable.or(wanted),
     }
+}
+
+/// Returns the documents of a query, with a filter that collects notes for an empty answer.
+fn observed_selection(
+    node: &Node,
+    collection: &str,
+    readable: Readable,
+    wanted: Option<Filter>,
+) -> Result<Selection, ReadError> {
+    let visible = node.within_part(collection, readable);
+    let filter = match wanted {
+        Some(wanted) => Some(wanted.parse(node)?.observed_within(visible)),
+        None => visible,
+    };
+    Ok(Selection { collection: collection.to_owned(), filter })
 }
 
 /// Removes from an error what depends on documents that the caller cannot read.
@@ -158,7 +171,7 @@ impl<T> List<T> {
         self
     }
 
-    /// Sorts by fields, such as `-doc.position.h,id`. A minus sign reverses the order. The default is by id.
+    /// Sorts by fields, such as `-doc.position.h,id` or `timestamp(doc.at)`. A minus sign reverses the order. The default is by id.
     pub fn order(mut self, fields: impl Into<String>) -> Self {
         self.order = Some(fields.into());
         self
@@ -176,7 +189,7 @@ impl<T> List<T> {
         self
     }
 
-    /// Also counts the matches of all pages, for [`Page::total`]. With a filter, this reads all of them.
+    /// Also counts the matches of all pages, for [`Page::total`]. This reads all of them, unless their ids or an index decide.
     pub fn total(mut self) -> Self {
         self.has_total = true;
         self
@@ -187,58 +200,33 @@ impl<T> List<T> {
         let settings = node.shared().changes.current_settings();
         let readable = node.readable(&collection)?;
         let is_restricted = readable.is_some();
-        let filter = both(readable, filter.map(|filter| filter.parse(&node)).transpose()?);
+        let selection = observed_selection(&node, &collection, readable, filter)?;
         let order = order.as_deref().map(Order::parse).transpose()?.unwrap_or_default();
-        let selection =
-            Selection { collection: collection.clone(), filter: node.within_part(&collection, filter) };
         let part = Selection { collection: collection.clone(), filter: node.within_part(&collection, None) };
-        let keyspace = if node.shared().changes.has_rows(&collection) {
-            row_keyspace(&collection)
-        } else {
-            collection.clone()
-        };
         let query = Query { selection, order, after, limit };
         let read = move |store: &dyn peat_mesh_core::store::Store, may_continue: MayContinue<'_>| {
-            let count = match part.filter {
-                Some(_) => count_of(&part, store, may_continue)?,
-                None => store.list(&keyspace, None, 0)?.count,
-            };
+            // A caller whom a rule restricts does not get this number.
+            let count = if is_restricted { None } else { Some(part.count(store, may_continue)?.0) };
             let found = query.run(store, may_continue)?;
             let total = match has_total {
                 false => None,
                 true if query.after.is_none() && found.next.is_none() && limit > 0 => {
                     Some(found.documents.len() as u64)
                 }
-                true if query.selection.filter.is_none() => Some(count),
-                true => Some(count_of(&query.selection, store, may_continue)?),
+                true if query.selection.filter.is_none() => count,
+                true => Some(query.selection.count(store, may_continue)?.0),
             };
-            Ok((found, count, total))
+            let is_empty = found.documents.is_empty() && query.after.is_none() && limit > 0;
+            let notes = is_empty.then(|| query.selection.notes(store, &found.explanation, may_continue));
+            Ok((found, count, total, notes.unwrap_or_default()))
         };
-        let (found, count, total) = in_time(&node, read).await.map_err(|error| hide(is_restricted, error))?;
+        let (found, count, total, notes) =
+            in_time(&node, read).await.map_err(|error| hide(is_restricted, error))?;
         node.check_rule_since(&settings, &collection)?;
         let documents = found.documents.into_iter().map(convert).collect::<Result<_, _>>()?;
-        let (count, explanation) = (Some(count), Some(found.explanation));
-        Ok(Page {
-            documents,
-            next: found.next,
-            total,
-            count: count.filter(|_| !is_restricted),
-            explanation: explanation.filter(|_| !is_restricted),
-        })
+        let explanation = Some(found.explanation).filter(|_| !is_restricted);
+        Ok(Page { documents, next: found.next, total, notes, count, explanation })
     }
-}
-
-fn count_of(
-    selection: &Selection,
-    store: &dyn peat_mesh_core::store::Store,
-    may_continue: MayContinue<'_>,
-) -> Result<u64, query::QueryError> {
-    let mut count = 0;
-    selection.for_each(store, None, may_continue, &mut |_| {
-        count += 1;
-        ControlFlow::Continue(())
-    })?;
-    Ok(count)
 }
 
 impl<T: Send + 'static> IntoFuture for List<T> {
@@ -265,6 +253,9 @@ pub struct Page<T = Value> {
     pub total: Option<u64>,
     /// Which index was used, and how many documents were read. `None` like `count`.
     pub explanation: Option<Explanation>,
+    /// If no document matches: likely mistakes in the filter with their remedies, such as a text that is compared with a time.
+    /// They are for people, and their wording can change.
+    pub notes: Vec<String>,
 }
 
 /// Counts, sums and other values of documents, computed when this is awaited.
@@ -275,12 +266,22 @@ pub struct Aggregate {
     collection: String,
     functions: String,
     groups: Option<String>,
+    order: Option<String>,
+    limit: usize,
     filter: Option<Filter>,
 }
 
 impl Aggregate {
     pub(super) fn new(node: Node, collection: &str, functions: String) -> Self {
-        Self { node, collection: collection.to_owned(), functions, groups: None, filter: None }
+        Self {
+            node,
+            collection: collection.to_owned(),
+            functions,
+            groups: None,
+            order: None,
+            limit: usize::MAX,
+            filter: None,
+        }
     }
 
     /// Includes only documents that match a condition.
@@ -290,26 +291,47 @@ impl Aggregate {
     }
 
     /// Returns an object for each combination of values of these fields, such as `doc.country,doc.type`.
+    ///
+    /// A part can also be `prefix`, `timestamp(doc.at)`, or the `hour`, `day`, `week` or `month` of a time, as in
+    /// `day(doc.at, 'Europe/Berlin')`.
     pub fn group(mut self, fields: impl Into<String>) -> Self {
         self.groups = Some(fields.into());
         self
     }
 
+    /// Sorts the groups by some of their functions and fields, such as `-count,doc.country`. A minus sign reverses the order. The
+    /// default is by the fields.
+    pub fn order(mut self, parts: impl Into<String>) -> Self {
+        self.order = Some(parts.into());
+        self
+    }
+
+    /// Returns only the first groups. The default is all.
+    pub fn limit(mut self, groups: usize) -> Self {
+        self.limit = groups;
+        self
+    }
+
     async fn run(self) -> Result<Aggregated, ReadError> {
-        let aggregation = Aggregation::parse(&self.functions, self.groups.as_deref())?;
+        let mut aggregation = Aggregation::parse(&self.functions, self.groups.as_deref())?;
+        if let Some(order) = &self.order {
+            aggregation = aggregation.ordered(order)?;
+        }
         let settings = self.node.shared().changes.current_settings();
         let readable = self.node.readable(&self.collection)?;
         let is_restricted = readable.is_some();
-        let filter = both(readable, self.filter.map(|filter| filter.parse(&self.node)).transpose()?);
-        let filter = self.node.within_part(&self.collection, filter);
-        let selection = Selection { collection: self.collection.clone(), filter };
+        let selection = observed_selection(&self.node, &self.collection, readable, self.filter)?;
         let read = move |store: &dyn peat_mesh_core::store::Store, may_continue: MayContinue<'_>| {
-            aggregation.run(store, &selection, may_continue)
+            let found = aggregation.run(store, &selection, may_continue)?;
+            let notes = found.is_empty.then(|| selection.notes(store, &found.explanation, may_continue));
+            Ok((found, notes.unwrap_or_default()))
         };
         let read = in_time(&self.node, read).await;
-        let (groups, explanation) = read.map_err(|error| hide(is_restricted, error))?;
+        let (Aggregates { mut groups, explanation, .. }, notes) =
+            read.map_err(|error| hide(is_restricted, error))?;
         self.node.check_rule_since(&settings, &self.collection)?;
-        Ok(Aggregated { groups, explanation: Some(explanation).filter(|_| !is_restricted) })
+        groups.truncate(self.limit);
+        Ok(Aggregated { groups, explanation: Some(explanation).filter(|_| !is_restricted), notes })
     }
 }
 
@@ -330,4 +352,6 @@ pub struct Aggregated {
     pub groups: Vec<Value>,
     /// Which index was used, and how many documents were read. `None` if a rule can hide some of them from the caller.
     pub explanation: Option<Explanation>,
+    /// If no document matches: likely mistakes in the filter, as in [`Page::notes`].
+    pub notes: Vec<String>,
 }

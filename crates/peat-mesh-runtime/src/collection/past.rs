@@ -4,7 +4,9 @@ use std::cell::{Cell, RefCell};
 use std::time::{Duration, SystemTime};
 
 use peat_mesh_core::document::{Conflict, Document as History, DocumentError, PastChange};
+use peat_mesh_core::moves::{LinkedDocuments, MoveAccess};
 use peat_mesh_core::query::{MayContinue, QueryError, parse_path};
+use peat_mesh_core::read::AnswerError;
 use peat_mesh_core::store::{MemoryClaim, Store};
 use peat_mesh_core::write::WriteOp;
 use peat_mesh_core::{DocId, NodeName, Version, limits, panics, read};
@@ -57,8 +59,12 @@ impl<T> Collection<T> {
                 let bytes = |changes: &Vec<PastChange>| {
                     changes.iter().flat_map(|change| &change.fields).map(String::len).sum()
                 };
-                self.past(id, move |document, reader| reader.history(document, before.clone(), limit), bytes)
-                    .await?
+                self.past(
+                    id,
+                    move |document, reader| Ok(reader.history(document, before.clone(), limit)?),
+                    bytes,
+                )
+                .await?
             }
         };
         let entry = |change: PastChange| HistoryEntry {
@@ -98,25 +104,28 @@ impl<T> Collection<T> {
     pub(super) async fn past<R: Send + 'static>(
         &self,
         id: &str,
-        read_past: impl Fn(&mut History, &PastReader<'_>) -> Result<R, DocumentError> + Send + 'static,
+        read_past: impl Fn(&mut History, &PastReader<'_>) -> Result<R, AnswerError> + Send + 'static,
         bytes: fn(&R) -> usize,
     ) -> Result<Option<R>, ReadError> {
         let settings = self.node.shared().changes.current_settings();
         let (doc, readable) = (DocId::new(&self.name, id)?, self.node.readable(&self.name)?);
         self.node.check_part(&doc)?;
-        let address = doc.clone();
+        let (address, node) = (doc.clone(), self.node.detached());
         let corrupt = |reason: String| ReadError::Corrupt { doc: address.clone(), reason };
         let read = move |store: &dyn Store, may_continue: MayContinue<'_>| {
             let may_continue = RefCell::new(may_continue);
             let may_continue = || may_continue.borrow_mut()(0);
             let (readable, doc) = (readable.clone(), doc.clone());
-            let reader = PastReader { readable, doc, may_continue: &may_continue, is_over: Cell::new(false) };
+            let holds = |doc: &DocId| node.check_part(doc).is_ok();
+            let is_over = Cell::new(false);
+            let reader =
+                PastReader { store, holds: &holds, readable, doc, may_continue: &may_continue, is_over };
             let found = panics::caught(|| {
                 let found = read::with_history(store, &reader.doc, |document| {
                     let is_hidden = reader.is_restricted() && !reader.knows(document)?;
-                    (!is_hidden).then(|| read_past(document, &reader)).transpose()
+                    Ok((!is_hidden).then(|| read_past(document, &reader)))
                 });
-                let found = found?.flatten();
+                let found = found?.flatten().transpose()?;
                 store.claim(MemoryClaim::Kept(found.as_ref().map_or(0, bytes)))?;
                 Ok(found)
             });
@@ -129,8 +138,8 @@ impl<T> Collection<T> {
         self.node.check_rule_since(&settings, &self.name)?;
         match found {
             Ok(result) => Ok(result),
-            Err(read::AnswerError::Store(error)) => Err(error.into()),
-            Err(read::AnswerError::Document(DocumentError::UnknownVersion { version })) => {
+            Err(AnswerError::Store(error)) => Err(error.into()),
+            Err(AnswerError::Document(DocumentError::UnknownVersion { version })) => {
                 Err(ReadError::UnknownVersion { doc: DocId::new(&self.name, id)?, version })
             }
             Err(error) => Err(corrupt(error.to_string())),
@@ -140,6 +149,9 @@ impl<T> Collection<T> {
 
 /// What a caller can read of one document. If a rule applies, each old version must meet it, too.
 pub(super) struct PastReader<'a> {
+    store: &'a dyn Store,
+    /// Returns whether the invitation of this node covers a document.
+    holds: &'a dyn Fn(&DocId) -> bool,
     readable: Readable,
     doc: DocId,
     may_continue: &'a dyn Fn() -> bool,
@@ -153,11 +165,15 @@ impl PastReader<'_> {
     }
 
     fn can_read(&self, json: &str) -> bool {
+        self.can_read_as(&self.doc, json)
+    }
+
+    fn can_read_as(&self, doc: &DocId, json: &str) -> bool {
         let Some(readable) = &self.readable else { return true };
         // Old versions have to be built before they are checked, which also takes time.
         let is_over = self.is_over.get() || !(self.may_continue)();
         let shown =
-            if is_over { None } else { readable.matches_json_while(self.doc.key(), json, self.may_continue) };
+            if is_over { None } else { readable.matches_json_while(doc.key(), json, self.may_continue) };
         self.is_over.set(shown.is_none());
         shown.unwrap_or_default()
     }
@@ -203,6 +219,21 @@ impl PastReader<'_> {
         Ok(found)
     }
 
+    /// Lets `read` follow the moves of the document, with the rights of the caller for each id.
+    pub(super) fn linked<R>(
+        &self,
+        document: &mut History,
+        read: impl FnOnce(&mut LinkedDocuments<'_>) -> Result<R, AnswerError>,
+    ) -> Result<R, AnswerError> {
+        let can_read = |doc: &DocId, json: &str| (self.holds)(doc) && self.can_read_as(doc, json);
+        let may_continue = || {
+            self.is_over.set(self.is_over.get() || !(self.may_continue)());
+            !self.is_over.get()
+        };
+        let access = MoveAccess { can_read: &can_read, may_continue: &may_continue };
+        read(&mut LinkedDocuments::new(self.store, access, &self.doc, document)?)
+    }
+
     pub(super) fn conflicts(&self, document: &mut History) -> Result<Vec<Conflict>, DocumentError> {
         let mut conflicts = document.conflicts()?;
         if self.is_restricted() {
@@ -223,6 +254,7 @@ pub(super) fn time(at_ms: i64) -> SystemTime {
 mod tests {
     use peat_mesh_core::document::ActorId;
     use peat_mesh_core::query::{Filter, Variables};
+    use peat_mesh_core::store::MemoryStore;
     use serde_json::{Map, Value};
 
     use super::*;
@@ -241,8 +273,14 @@ mod tests {
             asked.get() <= 10
         };
         let doc = DocId::new("c", "x").unwrap();
-        let reader =
-            PastReader { readable: Some(rule), doc, may_continue: &may_continue, is_over: Cell::new(false) };
+        let reader = PastReader {
+            store: &MemoryStore::default(),
+            holds: &|_| true,
+            readable: Some(rule),
+            doc,
+            may_continue: &may_continue,
+            is_over: Cell::new(false),
+        };
         let found = reader.history(&mut document, None, 100).unwrap();
         assert_eq!((found.len(), asked.get(), reader.is_over.get()), (10, 11, true));
     }

@@ -42,7 +42,15 @@ impl<T> Collection<T> {
         policy: RetentionPolicy,
         older: OlderNodes,
     ) -> Result<bool, WriteError> {
-        match self.node.write(self.retention_request(policy, older).await?).await {
+        let request = self.retention_request(policy, older).await?;
+        if policy == RetentionPolicy::default()
+            && self.node.read_for_write(StoredRetention::load_all).await?.contains_key(&self.name)
+        {
+            // A hub that seals the policy again at the same time brings the document back.
+            let emptied = WriteOp::Put(StoredRetention::default().to_document());
+            self.node.write(WriteRequest::of_client(DocId::new(RETENTION, &self.name)?, emptied)).await?;
+        }
+        match self.node.write(request).await {
             Err(WriteError::NotFound(_)) => Ok(false),
             written => Ok(written?.seq.is_some()),
         }

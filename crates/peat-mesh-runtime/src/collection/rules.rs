@@ -25,8 +25,36 @@ impl<T> Collection<T> {
     /// a [`Node`](crate::Node) without a principal, are not restricted. Returns whether the rule is new or has changed.
     ///
     /// # Errors
-    /// When the rule is not valid, or cannot be written.
+    /// When the rule is not valid, or cannot be written. [`WriteError::RuleTooNew`] if it has a macro such as `exists`, or
+    /// `matches`, while a node before version 0.5 is known.
     pub async fn set_rule(&self, rule: &Value) -> Result<bool, WriteError> {
+        self.check_rule(rule)?;
+        self.set_rule_by_force(rule).await
+    }
+
+    /// Fails if [`set_rule`](Self::set_rule) would refuse a rule.
+    #[doc(hidden)]
+    pub fn check_rule(&self, rule: &Value) -> Result<(), WriteError> {
+        self.node.check_admin()?;
+        Rule::address(&self.name)?;
+        let settings = self.node.shared().changes.current_settings();
+        let present = settings.rules().get(&self.name).and_then(Option::as_ref);
+        // Under such a rule, older nodes deny everything already.
+        if !Rule::new(rule)?.needs_version_0_5() || present.is_some_and(Rule::needs_version_0_5) {
+            return Ok(());
+        }
+        match self.node.nodes_before_0_5(&self.name) {
+            nodes if nodes.is_empty() => Ok(()),
+            nodes => Err(WriteError::RuleTooNew { collection: self.name.clone(), nodes }),
+        }
+    }
+
+    /// Works like [`set_rule`](Self::set_rule), even if older nodes do not know a function of the rule. Until their upgrade, they
+    /// deny everything in this collection to all but admins.
+    ///
+    /// # Errors
+    /// When the rule is not valid, or cannot be written.
+    pub async fn set_rule_by_force(&self, rule: &Value) -> Result<bool, WriteError> {
         self.node.check_admin()?;
         let doc = Rule::address(&self.name)?;
         let work = WriteOp::Put(Rule::new(rule)?.to_document());

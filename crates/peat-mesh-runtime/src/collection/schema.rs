@@ -1,18 +1,18 @@
 //! The JSON Schema of a collection, and the documents that do not fit it.
 
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use peat_mesh_core::DocId;
-use peat_mesh_core::memory::{text_work_bytes, with_memory};
-use peat_mesh_core::schema::{SCHEMAS, SchemaCheck, SchemaViolation};
+use peat_mesh_core::schema::{SCHEMAS, SchemaViolation};
 use peat_mesh_core::write::{WriteOp, WriteRequest};
-use peat_mesh_schema::CompiledSchema;
+use peat_mesh_schema::{CompiledSchema, SchemaReview};
 use serde_json::{Map, Value};
 use tokio::task::spawn_blocking;
 
 use super::{Collection, Page};
 use crate::error::{ReadError, WriteError};
-use crate::node::schemas::SCHEMA_MEMBER;
+use crate::node::schemas::{ActiveSchema, SCHEMA_MEMBER, STRICT_MEMBER};
 
 /// Most documents that are checked for one page.
 const CHECKED_COUNT_MAX: usize = 1_000;
@@ -43,20 +43,71 @@ pub struct UnfitPage {
     pub next: Option<String>,
 }
 
+/// How a schema is set.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct SchemaChoices {
+    /// Whether older nodes may ignore it.
+    pub is_forced: bool,
+    /// Whether it keeps its meaning from version 0.4, as a restore or a copy needs.
+    pub is_lenient: bool,
+    /// Whether it is only checked.
+    pub is_dry_run: bool,
+}
+
 impl<T> Collection<T> {
     /// Sets a JSON Schema, such as `{"required":["name"]}`, on all nodes. A write that adds a violation then fails with
     /// [`WriteError::Unfit`]. Stored documents stay, and changes of peers are never refused. Returns whether the schema has changed.
     ///
     /// # Errors
-    /// When the caller is no admin, or the schema is not valid or cannot be written.
+    /// When the caller is no admin, or the schema is not valid or cannot be written. [`WriteError::SchemaTooNew`] if a pattern has a
+    /// lookahead or lookbehind while a node before version 0.5 is known.
     pub async fn set_schema(&self, schema: &Value) -> Result<bool, WriteError> {
+        Ok(self.set_schema_with(schema, SchemaChoices::default()).await?.0)
+    }
+
+    /// Works like [`set_schema`](Self::set_schema), even if older nodes do not know a pattern of the schema. Until their upgrade, they
+    /// ignore the whole schema.
+    ///
+    /// # Errors
+    /// When the caller is no admin, or the schema is not valid or cannot be written.
+    pub async fn set_schema_by_force(&self, schema: &Value) -> Result<bool, WriteError> {
+        Ok(self
+            .set_schema_with(schema, SchemaChoices { is_forced: true, ..SchemaChoices::default() })
+            .await?
+            .0)
+    }
+
+    /// Returns whether the schema has changed, and its review.
+    #[doc(hidden)]
+    pub async fn set_schema_with(
+        &self,
+        schema: &Value,
+        choices: SchemaChoices,
+    ) -> Result<(bool, SchemaReview), WriteError> {
         let doc = self.schema_address()?;
-        let copy = schema.clone();
-        spawn_blocking(move || CompiledSchema::new(&copy).map(drop))
-            .await
-            .map_err(|_| WriteError::Stopped)??;
-        let content = Map::from_iter([(SCHEMA_MEMBER.to_owned(), schema.to_string().into())]);
-        Ok(self.node.write(WriteRequest::of_client(doc, WriteOp::Put(content))).await?.seq.is_some())
+        let (copy, present) = (schema.clone(), self.node.shared().changes.schemas.get(&self.name));
+        let reviewed = spawn_blocking(move || {
+            CompiledSchema::new(&copy)?;
+            let is_ignored =
+                present.is_some_and(|present| SchemaReview::new(&present.to_json()).needs_version_0_5);
+            Ok::<_, WriteError>((SchemaReview::new(&copy), is_ignored))
+        });
+        let (review, is_ignored_already) = reviewed.await.map_err(|_| WriteError::Stopped)??;
+        if review.needs_version_0_5 && !is_ignored_already && !choices.is_forced {
+            let nodes = self.node.nodes_before_0_5(&self.name);
+            if !nodes.is_empty() {
+                return Err(WriteError::SchemaTooNew { collection: self.name.clone(), nodes });
+            }
+        }
+        if choices.is_dry_run {
+            return Ok((false, review));
+        }
+        let mut content = Map::from_iter([(SCHEMA_MEMBER.to_owned(), schema.to_string().into())]);
+        if review.has_become_stricter && !choices.is_lenient {
+            content.insert(STRICT_MEMBER.to_owned(), true.into());
+        }
+        let committed = self.node.write(WriteRequest::of_client(doc, WriteOp::Put(content))).await?;
+        Ok((committed.seq.is_some(), review))
     }
 
     /// Deletes the schema.
@@ -77,6 +128,20 @@ impl<T> Collection<T> {
         Ok(self.node.shared().changes.schemas.get(&self.name).map(|stored| stored.to_json()))
     }
 
+    /// Returns whether the schema has today's meaning, where version 0.4 has another.
+    #[doc(hidden)]
+    pub fn has_strict_schema(&self) -> bool {
+        self.node.shared().changes.schemas.get(&self.name).is_some_and(|stored| stored.is_strict())
+    }
+
+    /// Returns the schema that the writes of the caller must fit; `None` if there is none, or if the caller may not write.
+    #[doc(hidden)]
+    pub async fn active_schema(&self) -> Result<Option<Arc<ActiveSchema>>, ReadError> {
+        let stored = self.node.shared().changes.schemas.get(&self.name);
+        let Some(stored) = stored.filter(|_| self.node.writable(&self.name).is_ok()) else { return Ok(None) };
+        stored.compiled(&self.name).await.map_err(|_| ReadError::Stopped)
+    }
+
     /// Finds the documents of this node that do not fit the schema. `after` is [`UnfitPage::next`] of the page before. Returns `None`
     /// if there is no schema that this version can use.
     ///
@@ -89,7 +154,7 @@ impl<T> Collection<T> {
             return Ok(None);
         };
         let listed = self.list_json().after(after).limit(CHECKED_COUNT_MAX).await?;
-        spawn_blocking(move || Some(check(&*schema, listed))).await.map_err(|_| ReadError::Stopped)
+        spawn_blocking(move || Some(check(&schema, listed))).await.map_err(|_| ReadError::Stopped)
     }
 
     fn schema_address(&self) -> Result<DocId, WriteError> {
@@ -101,12 +166,11 @@ impl<T> Collection<T> {
     }
 }
 
-fn check(schema: &dyn SchemaCheck, listed: Page<String>) -> UnfitPage {
+fn check(schema: &ActiveSchema, listed: Page<String>) -> UnfitPage {
     let until = Instant::now() + PAGE_TIME_MAX;
     let mut page = UnfitPage { documents: Vec::new(), checked: 0, next: listed.next };
     for document in &listed.documents {
-        let json = document.as_str();
-        let violations = with_memory(text_work_bytes(json.as_bytes()), || schema.added(None, json));
+        let violations = schema.violations(None, document.as_str());
         if !violations.is_empty() {
             page.documents.push(UnfitDocument { id: document.id().to_owned(), violations });
         }

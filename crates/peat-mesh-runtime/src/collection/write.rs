@@ -7,7 +7,7 @@ use std::time::{Duration, Instant, SystemTime};
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use peat_mesh_core::access::{Denial, Guard};
-use peat_mesh_core::document::{self, IdempotencyKey};
+use peat_mesh_core::document::{self, IdempotencyKey, MoveNote};
 use peat_mesh_core::latest::{History, Lifetime, RowExpiry};
 use peat_mesh_core::store::Action;
 use peat_mesh_core::write::{Committed, Condition, EditBase, WriteOp, WriteOptions, WriteRequest};
@@ -62,6 +62,9 @@ pub struct Write {
     is_oversized: bool,
     /// The marks of the conflicts that the write resolves.
     resolved: Vec<String>,
+    moved: Option<MoveNote>,
+    /// Writes that come before this one in its commit. They fail together, unless a batch is independent.
+    preceding: Vec<Write>,
     /// Whether a document that exists counts as the result of this write.
     is_done_if_present: bool,
     replicas: usize,
@@ -85,6 +88,8 @@ impl Write {
             ignores_schema: false,
             is_oversized: false,
             resolved: Vec::new(),
+            moved: None,
+            preceding: Vec::new(),
             is_done_if_present: false,
             replicas: 1,
             timeout,
@@ -148,8 +153,10 @@ impl Write {
     /// Names the write, so that the caller can repeat it at any node. If the document has the write already, nothing changes, and the
     /// receipt has the version of that write. Another write of the document with this key fails with [`WriteError::KeyReused`].
     pub fn idempotency_key(self, key: impl AsRef<[u8]>) -> Self {
-        let caller = self.node.principal().and_then(|caller| caller.name()).unwrap_or_default();
-        let key = Some(IdempotencyKey::new(caller, key.as_ref()));
+        Self { key: Some(key_of(&self.node, key.as_ref())), ..self }
+    }
+
+    pub(super) fn keyed(self, key: Option<IdempotencyKey>) -> Self {
         Self { key, ..self }
     }
 
@@ -181,6 +188,14 @@ impl Write {
 
     pub(super) fn resolving(self, resolved: Vec<String>) -> Self {
         Self { resolved, ..self }
+    }
+
+    pub(super) fn moving(self, note: MoveNote) -> Self {
+        Self { moved: Some(note), ..self }
+    }
+
+    pub(super) fn after(self, preceding: Vec<Write>) -> Self {
+        Self { preceding, ..self }
     }
 
     /// Refuses a write whose result shows values to a caller without the right to read. `written` has the documents that the batch
@@ -229,6 +244,7 @@ impl Write {
             adopted: None,
             is_oversized: self.is_oversized,
             resolved: self.resolved,
+            moved: self.moved,
             blind_writers: Vec::new(),
         }))
     }
@@ -257,6 +273,11 @@ impl Write {
     }
 
     async fn run(mut self) -> Result<Receipt, WriteError> {
+        if !self.preceding.is_empty() {
+            let batch =
+                Batch::new(self.node.clone(), Vec::new()).replicas(self.replicas).timeout(self.timeout);
+            return joined(Batch { writes: vec![self], ..batch }.await);
+        }
         let (replicas, until) = (self.replicas, Instant::now() + self.timeout);
         let (node, memory) = (self.node.clone(), self.memory.take());
         let is_done_if_present = self.is_done_if_present;
@@ -273,6 +294,68 @@ impl Write {
         drop(memory);
         receipt(&node, doc, committed, replicas, until).await
     }
+}
+
+/// Returns the digest of the key that the caller has given to a write.
+pub(super) fn key_of(node: &Node, key: &[u8]) -> IdempotencyKey {
+    IdempotencyKey::new(node.principal().and_then(|caller| caller.name()).unwrap_or_default(), key)
+}
+
+/// Returns one result for writes that belong together: the cause of their failure, or the receipt of the last one, with the nodes of
+/// the write that has reached the fewest.
+pub(super) fn joined(
+    results: impl IntoIterator<Item = Result<Receipt, WriteError>>,
+) -> Result<Receipt, WriteError> {
+    let (mut all, mut required, mut canceled) = (None::<Receipt>, 0, None);
+    for result in results {
+        let mut receipt = match result {
+            Ok(receipt) => receipt,
+            Err(WriteError::Unreplicated { receipt, required: nodes }) => {
+                required = nodes;
+                receipt
+            }
+            Err(error @ WriteError::Canceled { .. }) => {
+                canceled = Some(error);
+                continue;
+            }
+            Err(error) => return Err(error),
+        };
+        if let Some(before) = all {
+            receipt.changed |= before.changed;
+            if before.replicas.len() < receipt.replicas.len() {
+                (receipt.replicas, receipt.missing_blobs) = (before.replicas, before.missing_blobs);
+            }
+        }
+        all = Some(receipt);
+    }
+    match all.ok_or(canceled.unwrap_or(WriteError::Stopped))? {
+        receipt if required > 0 => Err(WriteError::Unreplicated { receipt, required }),
+        receipt => Ok(receipt),
+    }
+}
+
+/// Returns the receipt for a repeat of the write that has made `version`, when enough nodes have the document.
+pub(super) async fn unchanged(
+    node: &Node,
+    doc: &DocId,
+    version: Version,
+    required: usize,
+    until: Instant,
+) -> Result<Receipt, WriteError> {
+    let store = node.shared().store().map_err(|_| WriteError::Stopped)?;
+    let record = store.record(doc).map_err(WriteError::Store)?;
+    drop(store);
+    let heads = record.ok_or_else(|| WriteError::NotFound(doc.clone()))?.heads;
+    let replicas = vec![node.name().clone()];
+    let receipt = Receipt {
+        version,
+        created: false,
+        changed: false,
+        expires_at: None,
+        replicas,
+        missing_blobs: Vec::new(),
+    };
+    until_confirmed(node, doc.clone(), heads, receipt, required, until).await
 }
 
 /// Returns the result of a write that leaves a document as it is.
@@ -397,7 +480,28 @@ impl Batch {
         self
     }
 
-    async fn run(self) -> Vec<Result<Receipt, WriteError>> {
+    /// Puts the preceding writes of each write before it, and joins their results again.
+    async fn run(mut self) -> Vec<Result<Receipt, WriteError>> {
+        if self.writes.iter().all(|write| write.preceding.is_empty()) {
+            return self.run_each().await;
+        }
+        let (mut counts, mut owners) = (Vec::new(), Vec::new());
+        for (owner, mut write) in std::mem::take(&mut self.writes).into_iter().enumerate() {
+            counts.push(write.preceding.len() + 1);
+            self.writes.append(&mut write.preceding);
+            self.writes.push(write);
+            owners.resize(self.writes.len(), owner);
+        }
+        let mut results = self.run_each().await.into_iter().map(|result| match result {
+            Err(WriteError::Canceled { failed }) => {
+                Err(WriteError::Canceled { failed: owners.get(failed).copied().unwrap_or(failed) })
+            }
+            result => result,
+        });
+        counts.into_iter().map(|count| joined(Vec::from_iter(results.by_ref().take(count)))).collect()
+    }
+
+    async fn run_each(self) -> Vec<Result<Receipt, WriteError>> {
         let Self { node, writes, is_atomic, replicas, timeout } = self;
         let until = Instant::now() + timeout;
         let (mut requests, mut unknown) = (Vec::with_capacity(writes.len()), None);

@@ -6,6 +6,7 @@ use std::sync::{Mutex, PoisonError};
 
 use peat_mesh_core::DocId;
 use peat_mesh_core::access::{Denial, for_each_setting};
+use peat_mesh_core::settings::SettingKind;
 use serde_json::{Map, Value, json};
 
 use super::Node;
@@ -14,7 +15,7 @@ use crate::error::{ReadError, WriteError};
 use crate::status::{CheckName, ReadinessCheck};
 
 /// The collection with an empty document for each file that a node has applied. The id is the hash.
-pub(crate) const APPLIED: &str = "_applied";
+const APPLIED: &str = SettingKind::Applied.collection();
 
 /// Whether HTTP clients and leaves wait for the settings of the file. Once open, it stays open.
 #[derive(Debug, Default)]

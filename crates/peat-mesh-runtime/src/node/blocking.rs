@@ -5,6 +5,7 @@
 use std::time::{Duration, Instant};
 
 use peat_mesh_core::access::{BLOCKED, BLOCKED_NAME, BY_PERSON, Principal, TokenCutoff, for_each_setting};
+use peat_mesh_core::settings::SettingKind;
 use peat_mesh_core::store::{Store, StoreError, StoredDocument};
 use peat_mesh_core::sync::io::WaitFor;
 use peat_mesh_core::{DocId, NodeName};
@@ -17,7 +18,7 @@ use crate::node::Node;
 use crate::tokens::CUTOFF_FEATURE;
 
 /// The collection with a document for each person who has logged in.
-const LOGINS: &str = "_logins";
+const LOGINS: &str = SettingKind::Login.collection();
 /// The member with the names of a person as one text, the newest first. Spaces separate them, and a tab stands for a space in a name.
 const NAMES: &str = "names";
 /// Most names of a person that are kept.

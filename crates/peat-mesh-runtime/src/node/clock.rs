@@ -21,6 +21,9 @@ pub(crate) struct NodeClock {
     pub(crate) state: watch::Sender<ClockState>,
     /// Tells the driver that the wall clock was set.
     pub(crate) stepped: Notify,
+    /// The only reading of a clock that a test has stopped.
+    #[cfg(any(test, feature = "internals"))]
+    pub(crate) stopped_at: Option<ClockReading>,
 }
 
 /// Returns a clock that also runs while the machine sleeps. [`Instant`] does not, so each sleep would look like a jump.
@@ -35,12 +38,23 @@ fn since_boot() -> Duration {
 impl Default for NodeClock {
     fn default() -> Self {
         let (state, stepped) = Default::default();
-        Self { started: Instant::now(), started_since_boot: since_boot(), state, stepped }
+        Self {
+            started: Instant::now(),
+            started_since_boot: since_boot(),
+            state,
+            stepped,
+            #[cfg(any(test, feature = "internals"))]
+            stopped_at: None,
+        }
     }
 }
 
 impl NodeClock {
     pub(crate) fn reading(&self) -> ClockReading {
+        #[cfg(any(test, feature = "internals"))]
+        if let Some(reading) = self.stopped_at {
+            return reading;
+        }
         loop {
             let before = since_boot();
             let wall = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();

@@ -4,10 +4,9 @@ use std::fmt;
 
 use peat_mesh_core::access::Denial;
 use peat_mesh_core::store::StoreError;
-use peat_mesh_core::write::DocumentWriter;
 use tokio::sync::{oneshot, watch};
 
-use super::{Node, WriterCommand};
+use super::{Node, NodeQueue, WriterCommand};
 use crate::error::WriteError;
 
 /// The result of [`Node::compact`].
@@ -107,7 +106,7 @@ impl CompactionHandle {
 }
 
 /// Short work for the writer thread.
-pub(crate) struct WriterStep(pub(crate) Box<dyn FnOnce(&mut DocumentWriter) + Send>);
+pub(crate) struct WriterStep(pub(crate) Box<dyn FnOnce(&mut NodeQueue) + Send>);
 
 impl fmt::Debug for WriterStep {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -173,7 +172,7 @@ impl Node {
     /// Works like [`Node::between_commits`], and lends the writer to `work`.
     pub(crate) async fn with_writer<T: Send + 'static>(
         &self,
-        work: impl FnOnce(&mut DocumentWriter) -> T + Send + 'static,
+        work: impl FnOnce(&mut NodeQueue) -> T + Send + 'static,
     ) -> Option<T> {
         let (reply, result) = oneshot::channel();
         let step = WriterStep(Box::new(move |writer| _ = reply.send(work(writer))));

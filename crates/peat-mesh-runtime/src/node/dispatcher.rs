@@ -19,6 +19,7 @@ use peat_mesh_core::query::{LiveAction, Selection};
 use peat_mesh_core::write::{ContentChange, JsonSnapshot};
 use tokio::sync::broadcast::error::RecvError;
 use tokio::sync::{broadcast, mpsc};
+use tokio::time::MissedTickBehavior;
 use tokio_util::sync::CancellationToken;
 
 use self::checker::Checker;
@@ -34,6 +35,9 @@ const LOG_TARGET: &str = "peat_mesh_runtime::node::hub";
 const EVENTS_COUNT_MAX: usize = 256;
 /// Interval in which streams get their position if no change concerns them, in seconds.
 const POSITION_EVERY_SECS: u64 = 10;
+/// Pause between two groups of streams that get their position, in milliseconds. Each position is a write to a socket, so all of
+/// them at once would hold up the requests and events of all clients.
+const POSITIONS_PAUSE_MS: u64 = 20;
 
 /// A change that is on disk, with the JSON of small documents.
 #[derive(Debug, Clone)]
@@ -122,6 +126,8 @@ struct RegisteredQuery {
     client: Arc<LiveClient>,
     /// The condition of a rule. The stream must not get the id of a document that it could not read before.
     readable: Readable,
+    /// The sequence number after which the writer notes the fields that this condition reads; `None` if it reads none.
+    noted_after: Option<u64>,
     /// `None` after the registration has ended.
     signals: Mutex<Option<mpsc::Sender<Signal>>>,
 }
@@ -178,6 +184,7 @@ impl Dispatcher {
         node: &Node,
         selection: Selection,
         readable: Readable,
+        noted_after: Option<u64>,
     ) -> Registration {
         let selection = Arc::new(selection);
         let (sender, signals) = mpsc::channel(EVENTS_COUNT_MAX);
@@ -190,7 +197,8 @@ impl Dispatcher {
         let client = registry.client(node.client.as_ref());
         registry.last_number += 1;
         let number = registry.last_number;
-        let stream = RegisteredQuery { selection, client, readable, signals: Mutex::new(Some(sender)) };
+        let stream =
+            RegisteredQuery { selection, client, readable, noted_after, signals: Mutex::new(Some(sender)) };
         registry.added.insert(number, Arc::new(stream));
         Registration { dispatcher: Arc::clone(self), number, signals }
     }
@@ -229,6 +237,8 @@ async fn check_all(
     stopping: CancellationToken,
 ) {
     let mut position = tokio::time::interval(Duration::from_secs(POSITION_EVERY_SECS));
+    let mut next_group = tokio::time::interval(Duration::from_millis(POSITIONS_PAUSE_MS));
+    next_group.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
         tokio::select! {
             biased;
@@ -252,7 +262,8 @@ async fn check_all(
                 Err(RecvError::Lagged(_)) => checker.reset(),
                 Err(RecvError::Closed) => return,
             },
-            _ = position.tick() => checker.publish_position(),
+            _ = position.tick() => checker.begin_positions(),
+            _ = next_group.tick(), if checker.owes_positions() => checker.send_positions(),
         }
         checker.balance(changes.len());
     }

@@ -6,11 +6,11 @@ use std::time::{Duration, Instant};
 
 use peat_mesh_core::access::Denial;
 use peat_mesh_core::fleet::{KnownFleet, KnownLeaf, ShardedMap, WaitingDocuments};
-use peat_mesh_core::membership::{MemberKind, MemberList, MemberRecord};
+use peat_mesh_core::membership::{MemberKind, MemberList, MemberRecord, PendingReason};
 use peat_mesh_core::presence::NodeState;
 use peat_mesh_core::required::RequiredSetting;
 use peat_mesh_core::sync::{PeerView, REPORT_EVERY_MS};
-use peat_mesh_core::wire::{LeafReport, LeafWarning};
+use peat_mesh_core::wire::{LeafReport, LeafWarning, StrandedWrites};
 use peat_mesh_core::{EndpointId, NodeName};
 
 use super::Node;
@@ -64,6 +64,23 @@ impl FleetMoment {
         };
         report.is_connected && (leaf.is_own || is_current())
     }
+
+    /// Orders the keys of one name: the key that counts has the least value. Of those that are connected, it has connected last.
+    pub(crate) fn absence(&self, leaf: Option<&KnownLeaf>) -> (bool, Duration) {
+        let Some(leaf) = leaf else { return (true, Duration::MAX) };
+        let is_connected = self.is_connected(leaf);
+        // The last contacts of two connected keys would take turns.
+        match leaf
+            .report
+            .details
+            .as_ref()
+            .and_then(|details| details.sessions.first())
+            .filter(|_| is_connected)
+        {
+            Some(session) => (false, Duration::from_millis(self.now_ms.saturating_sub(session.began_ms))),
+            None => (!is_connected, self.last_contact(leaf)),
+        }
+    }
 }
 
 /// Returns the invitation of each leaf that is not revoked, ordered by key.
@@ -90,6 +107,10 @@ pub struct LeafStatus {
     pub name: NodeName,
     /// The endpoint id of the device.
     pub key: EndpointId,
+    /// Its group. For a pending device, that of its enrollment line.
+    pub group: Option<NodeName>,
+    /// Why it waits for an admin; `None` for a member. Only the hubs that it has asked list it.
+    pub pending: Option<PendingReason>,
     /// Its hub; `None` if it has never connected.
     pub hub: Option<NodeName>,
     /// Whether it is connected to that hub.
@@ -118,6 +139,62 @@ pub struct LeafStatus {
     pub clock_ahead_secs: Option<i64>,
     /// What needs an operator.
     pub warnings: Vec<LeafWarning>,
+    /// Up to 16 collections in which it has writes that it can no longer deliver.
+    pub stranded: Vec<StrandedWrites>,
+    /// Whether another key of its name has connected later, and so counts in deliveries and metrics. This key can still sync.
+    pub is_inactive_key: bool,
+}
+
+/// The state of a device in one word.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum LeafState {
+    /// It is connected and in sync.
+    InSync,
+    /// It is connected, and documents are on their way.
+    Syncing,
+    /// It is connected, and a collection waits for a setting that the hubs have lost.
+    Paused,
+    /// It is not connected.
+    Off,
+    /// It has never connected.
+    Invited,
+    /// It has asked to enroll, and waits for an admin.
+    Pending,
+}
+
+impl LeafState {
+    /// All states.
+    pub const ALL: &[Self] =
+        &[Self::InSync, Self::Syncing, Self::Paused, Self::Off, Self::Invited, Self::Pending];
+
+    /// Returns the name in the HTTP API and in metrics.
+    #[must_use]
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::InSync => "in_sync",
+            Self::Syncing => "syncing",
+            Self::Paused => "paused",
+            Self::Off => "off",
+            Self::Invited => "invited",
+            Self::Pending => "pending",
+        }
+    }
+}
+
+impl LeafStatus {
+    /// Returns the state of the device in one word.
+    #[must_use]
+    pub fn state(&self) -> LeafState {
+        match (self.is_connected, self.is_in_sync) {
+            _ if self.pending.is_some() => LeafState::Pending,
+            _ if self.hub.is_none() => LeafState::Invited,
+            (false, _) => LeafState::Off,
+            _ if !self.lost_settings.is_empty() => LeafState::Paused,
+            (_, false) => LeafState::Syncing,
+            _ => LeafState::InSync,
+        }
+    }
 }
 
 impl Node {
@@ -159,7 +236,8 @@ impl Node {
         }
     }
 
-    /// Returns all leaves that are not revoked, ordered by name. Each hub has the same list, and other nodes an empty one.
+    /// Returns all leaves that are not revoked, and the pending devices, ordered by name. Each hub has the same leaves, and other nodes
+    /// an empty list.
     ///
     /// If a device is off, this reads the list of changes in the store. With many documents, call it on a thread that may block.
     #[must_use]
@@ -231,19 +309,17 @@ impl Node {
         // The report of a device that is off can be older than the remedy.
         let mut lost = BTreeSet::from_iter(known.reports().flat_map(|report| &report.lost_settings));
         lost.retain(|setting| self.lacks_trace(setting));
-        let invited = invited_leaves(&list).map(|record| (record.name(), record.key(), None));
-        let former =
-            former_leaves(&list, &known).map(|it| (&it.name, it.key, Some(LeafWarning::NeedsInvitation)));
-        let mut fleet = Vec::new();
-        for (name, key, warning) in invited.chain(former) {
+        let row = |name: &NodeName, key| {
             let leaf = known.leaf(key);
             let report = leaf.map(|leaf| &leaf.report);
             let is_connected = leaf.is_some_and(|leaf| moment.is_connected(leaf));
             let mut version = report.into_iter().flat_map(|report| report.version.as_str().split('+'));
             let reported = report.into_iter().flat_map(|report| &report.lost_settings);
-            fleet.push(LeafStatus {
+            LeafStatus {
                 name: name.clone(),
                 key,
+                group: list.place(key).map(|place| place.group.clone()),
+                pending: None,
                 hub: report.map(|report| report.hub.clone()),
                 is_connected,
                 is_in_sync: is_connected && report.is_some_and(|report| report.is_in_sync),
@@ -259,13 +335,38 @@ impl Node {
                 version: version.next().filter(|version| !version.is_empty()).map(str::to_owned),
                 features: version.map(str::to_owned).collect(),
                 clock_ahead_secs: report.and_then(|report| report.clock_ahead_secs),
-                warnings: report
-                    .into_iter()
-                    .flat_map(|report| report.warnings.iter())
-                    .chain(warning)
-                    .collect(),
-            });
+                warnings: report.into_iter().flat_map(|report| report.warnings.iter()).collect(),
+                stranded: report
+                    .and_then(LeafReport::health)
+                    .map(|it| it.stranded.clone())
+                    .unwrap_or_default(),
+                is_inactive_key: true,
+            }
+        };
+        let mut fleet = Vec::from_iter(invited_leaves(&list).map(|record| row(record.name(), record.key())));
+        for report in former_leaves(&list, &known) {
+            let mut leaf = row(&report.name, report.key);
+            leaf.warnings.push(LeafWarning::NeedsInvitation);
+            fleet.push(leaf);
         }
+        fleet.sort_by(|one, other| one.name.cmp(&other.name));
+        // Without groups, `needs_invitation` keeps its released meaning: the secret of the device has ended.
+        let has_groups = list.groups().next().is_some();
+        for keys in fleet.chunk_by_mut(|one, other| one.name == other.name) {
+            if let Some(last) = keys.iter_mut().min_by_key(|leaf| moment.absence(known.leaf(leaf.key))) {
+                last.is_inactive_key = false;
+                if has_groups && list.invitation(last.key).is_some() {
+                    last.warnings.extend(list.renewal_warnings(last.key));
+                }
+            }
+        }
+        // Anyone can claim a name, so a pending device is never one of the keys of a member.
+        fleet.extend(self.waiting_devices().into_iter().map(|device| LeafStatus {
+            group: Some(device.group),
+            pending: Some(device.reason),
+            is_inactive_key: false,
+            ..row(&device.name, device.key)
+        }));
         fleet.sort_by(|one, other| one.name.cmp(&other.name));
         fleet
     }

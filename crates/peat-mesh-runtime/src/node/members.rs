@@ -4,7 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use peat_mesh_core::access::Denial;
-use peat_mesh_core::membership::{Invitation, MemberKind, MemberList, MemberRecord, MemberRights, SignError};
+use peat_mesh_core::membership::{
+    GroupError, Invitation, ListRecord, MemberKind, MemberList, MemberRecord, MemberRights, PendingDevices,
+    SignError,
+};
 use peat_mesh_core::presence::{LinkState, NodeState, NodeView, Topology};
 use peat_mesh_core::scope::PeerPattern;
 use peat_mesh_core::write::choose_history;
@@ -13,17 +16,22 @@ use tokio::sync::{mpsc, watch};
 
 use crate::error::WriteError;
 use crate::identity::FormationSecret;
-use crate::node::Node;
+use crate::node::{AffectedEnrollment, Node, RevokeOptions};
+use crate::tokens::TokenKey;
 
 /// Fewest hex digits that select a key.
-const KEY_DIGITS_MIN: usize = 10;
+pub(super) const KEY_DIGITS_MIN: usize = 10;
 
 /// The way to the member list of a running node.
 pub(crate) struct MemberHandle {
     pub(crate) secret: FormationSecret,
-    /// The rights of this node.
+    /// What the clients of this node may do.
     pub(crate) rights: MemberRights,
-    pub(crate) additions: mpsc::Sender<Vec<MemberRecord>>,
+    /// What this node hands in. A leaf in a group also has its former write rights here.
+    pub(crate) invited: MemberRights,
+    pub(crate) pending: watch::Receiver<Arc<PendingDevices>>,
+    pub(crate) news: watch::Receiver<LeafNews>,
+    pub(crate) additions: mpsc::Sender<Vec<ListRecord>>,
     pub(crate) list: watch::Receiver<Arc<MemberList>>,
     pub(crate) stored: watch::Receiver<StoredMembers>,
 }
@@ -37,10 +45,21 @@ impl MemberHandle {
             secret,
             list,
             rights: MemberRights::ALL,
+            invited: MemberRights::ALL,
+            pending: watch::channel(Arc::default()).1,
+            news: watch::channel(LeafNews::default()).1,
             additions: mpsc::channel(1).0,
             stored: watch::channel(stored).1,
         }
     }
+}
+
+/// What hubs have told this leaf since its start.
+#[derive(Debug, Default)]
+pub(crate) struct LeafNews {
+    /// Also accepts the tokens of all secrets that the hubs trust. `None` unless this node is a leaf.
+    pub(crate) token_key: Option<TokenKey>,
+    pub(crate) must_restart: bool,
 }
 
 /// The member list after the last attempt to store it.
@@ -61,14 +80,18 @@ pub struct MemberInfo {
     /// Whether the node has the secret or an invitation, or is revoked. `None` if this node cannot tell: a node with an older
     /// version or with another secret is between the two.
     pub kind: Option<MemberKind>,
-    /// The collections that the node receives and may write. Empty if the kind is not known.
+    /// The collections that the node receives and may write; for a leaf in a group, those of the group. Empty if the kind is not known.
     pub rights: MemberRights,
+    /// The group of a leaf.
+    pub group: Option<NodeName>,
+    /// The enrollment key with which a leaf has joined.
+    pub enrollment: Option<EndpointId>,
     /// Whether a chain of links leads to the node.
     pub is_reachable: bool,
     /// Whether such a chain has no node with an older version. Only then the node gets the member list of this node.
     pub gets_records: bool,
     /// The [ids](FormationSecret::ids) of the secrets that the node has, as far as this node knows them. For an invited key, the
-    /// id of the secret that has signed the invitation.
+    /// id of the secret that has signed the invitation; for a leaf in a group, of the one with which it has last connected.
     pub secrets: Vec<String>,
     /// The signed revocations of the key, one for each secret. Empty unless the key is revoked.
     pub revocations: Vec<MemberRecord>,
@@ -91,6 +114,8 @@ pub struct Revocation {
     pub records: Vec<MemberRecord>,
     /// Why keys of the selected names are still members. **These nodes are locked out only if this is empty.**
     pub remaining: Vec<MemberError>,
+    /// The enrollment keys of the revoked devices. `records` also has their revocations.
+    pub enrollments: Vec<AffectedEnrollment>,
 }
 
 /// Why the member list was not changed.
@@ -103,6 +128,29 @@ pub enum MemberError {
     /// The record cannot be signed.
     #[error(transparent)]
     Sign(#[from] SignError),
+    /// A group, a place in one, or an enrollment cannot be signed.
+    #[error(transparent)]
+    Group(#[from] GroupError),
+    /// A change of a group gives its devices more rights, and [is not confirmed](crate::GroupChange::confirm).
+    #[error("this gives wider rights to the devices of the group ({devices_count} now), so confirm it: {}", .wider.join(", "))]
+    Unconfirmed {
+        /// The rights that they gain.
+        wider: Vec<String>,
+        /// The number of devices.
+        devices_count: usize,
+    },
+    /// The order is likely a slip, for this reason. With force, it is carried out.
+    #[error("{0}. To go on anyway, use force")]
+    NeedsForce(String),
+    /// The order cannot be carried out, for this reason.
+    #[error("{0}")]
+    Refused(String),
+    /// A name, key or id in the order matches nothing.
+    #[error("{0}")]
+    NoMatch(String),
+    /// A line is no record.
+    #[error("a record is incomplete or was changed")]
+    Damaged,
     /// The selection is not valid.
     #[error("give the name of a node, <cluster>/*, or at least {KEY_DIGITS_MIN} hex digits of a key")]
     Selection,
@@ -179,6 +227,7 @@ impl MemberSelection<'_> {
         Ok(Revocation {
             records: records.collect::<Result<Vec<_>, _>>()?.concat(),
             remaining: others.into_iter().map(|(.., error)| error).collect(),
+            enrollments: Vec::new(),
         })
     }
 }
@@ -240,6 +289,8 @@ impl Node {
             key,
             kind,
             rights,
+            group: list.place(key).map(|place| place.group.clone()),
+            enrollment: list.place(key).and_then(|place| Some(place.enrolled?.0)),
             is_reachable: reachable.contains(&key),
             gets_records: informed.contains(&key),
             secrets,
@@ -258,6 +309,13 @@ impl Node {
                     MemberInfo { revocations, ..member(record.name(), key, Some(kind), rights, secrets) },
                 );
             }
+        }
+        for member in members.values_mut().filter(|member| member.kind == Some(MemberKind::Invited)) {
+            let Some((_, group)) = list.group_of(member.key) else { continue };
+            // The record also has former write rights, and each secret signs one, whether the leaf has got it or not.
+            member.rights = group.rights(&member.name);
+            let confirmed = list.holding(member.key).and_then(|holding| holding.confirmed);
+            member.secrets = Vec::from_iter(confirmed.map(|it| it.secret.to_string()));
         }
         let invited = topology.nodes.iter().filter(|node| members.contains_key(&node.node));
         let invited_ms: BTreeMap<&NodeName, i64> =
@@ -342,21 +400,12 @@ impl Node {
     }
 
     /// Revokes invitations for good. All connected nodes disconnect these keys within a second. Check [`Revocation::remaining`].
+    /// If a device has enrolled, the key of its line is revoked, too: see [`Node::revoke_with`].
     ///
     /// # Errors
     /// When the caller is no admin, this node has no secret, or no invitation is selected.
     pub async fn revoke(&self, selection: MemberSelection<'_>) -> Result<Revocation, MemberError> {
-        self.check_admin()?;
-        let members = self.members().into_iter().map(|member| (member.name, member.key, member.kind));
-        let list = self.member_list();
-        let known = self.shared.fleet.borrow().known.clone();
-        // So a scrapped device of an earlier secret can leave the fleet view.
-        let former = super::fleet::former_leaves(&list, &known)
-            .map(|it| (it.name.clone(), it.key, Some(MemberKind::Invited)));
-        let former = Vec::from_iter(former);
-        let revocation = selection.revoke(&self.shared.members.secret, members.chain(former))?;
-        self.add_members(revocation.records.clone()).await?;
-        Ok(revocation)
+        self.revoke_with(selection, RevokeOptions::default()).await
     }
 
     /// Adds records that were signed elsewhere, and waits until they are on disk.
@@ -365,8 +414,7 @@ impl Node {
     /// When the caller is no admin, or a key has no record of a trusted secret.
     pub async fn add_members(&self, records: Vec<MemberRecord>) -> Result<(), MemberError> {
         self.check_admin()?;
-        let handle = &self.shared.members;
-        let secret = handle.secret.clone();
+        let secret = self.shared.members.secret.clone();
         let check = move || records.into_iter().partition(|record| secret.keyring().trusts(record));
         let (trusted, others): (Vec<_>, Vec<_>) =
             tokio::task::spawn_blocking(check).await.map_err(|_| MemberError::Stopped)?;
@@ -375,9 +423,16 @@ impl Node {
         if let Some(other) = others.iter().find(|other| !keys.contains(&other.key())) {
             return Err(MemberError::Untrusted(other.name().clone()));
         }
+        self.add_records(trusted.into_iter().map(Into::into).collect()).await
+    }
+
+    /// Adds records that a trusted secret has signed, and waits until they are on disk.
+    pub(crate) async fn add_records(&self, trusted: Vec<ListRecord>) -> Result<(), MemberError> {
+        let handle = &self.shared.members;
         handle.additions.send(trusted.clone()).await.map_err(|_| MemberError::Stopped)?;
         let mut stored = handle.stored.clone();
-        let stored = stored.wait_for(|stored| !trusted.iter().any(|record| stored.list.lacks(record))).await;
+        let stored =
+            stored.wait_for(|stored| !trusted.iter().any(|record| stored.list.lacks_any(record))).await;
         stored
             .map_err(|_| MemberError::Stopped)?
             .failure
@@ -397,6 +452,15 @@ impl Node {
         let record = self.read_for_write(move |store| store.record(&wanted)).await?;
         let heads = record.ok_or_else(|| WriteError::NotFound(doc.clone()))?.heads;
         self.write(choose_history(doc, self.name(), &heads)?).await.map(drop)
+    }
+
+    /// Waits until a hub has given this leaf other rights, secrets or addresses, which are on disk but need a new start. Then call
+    /// [`Node::shutdown`], and start a node with the same settings. Until then, this node goes on with its earlier invitation, and a
+    /// device that has just enrolled does not sync. Never returns on other nodes.
+    pub async fn renewed(&self) {
+        if self.shared.members.news.clone().wait_for(|news| news.must_restart).await.is_err() {
+            std::future::pending().await
+        }
     }
 
     /// Checks that peers take changes of a collection from this node.

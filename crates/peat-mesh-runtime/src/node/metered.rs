@@ -9,8 +9,9 @@ use peat_mesh_core::DocId;
 use peat_mesh_core::heads::Heads;
 use peat_mesh_core::limits::{LARGE_WORK_BYTES_MIN, SMALL_READ_BYTES_MAX};
 use peat_mesh_core::store::{
-    BuildStep, DocWrite, DocumentChange, DocumentMeta, IndexRange, IndexRow, IndexState, MemoryClaim,
-    Removal, SavedDocument, Store, StoreError, StoredDocument, StoredPage, StoredPlain, StoredRow,
+    BatchSize, BuildStep, Direction, DocWrite, DocumentChange, DocumentMeta, IdRange, IndexRange, IndexRow,
+    IndexState, MemoryClaim, Removal, SavedDocument, Store, StoreError, StoredBatch, StoredDocument,
+    StoredPage, StoredPlain, StoredRow,
 };
 
 use super::budget::Lease;
@@ -105,8 +106,27 @@ impl Store for MeteredStore<'_> {
         if limit == 0 || collection.starts_with('_') {
             return self.store.list(collection, after, limit);
         }
-        let bytes = |page: &StoredPage| page.documents.iter().map(|stored| stored.json.len()).sum();
-        self.copy(|| self.store.list_within(collection, after, limit, PAGE_BYTES_TARGET), bytes)
+        let mut range = IdRange::all();
+        if let Some(after) = after {
+            range.pass(IdRange::only(after), Direction::Forward);
+        }
+        let size = BatchSize { count_max: limit, bytes_target: PAGE_BYTES_TARGET };
+        let StoredBatch { documents, has_more } =
+            self.documents_in(collection, &range, Direction::Forward, size)?;
+        let next = documents.last().filter(|_| has_more).map(|last| last.doc.key().to_owned());
+        Ok(StoredPage { count: self.store.list(collection, None, 0)?.count, documents, next })
+    }
+
+    fn documents_in(
+        &self,
+        collection: &str,
+        range: &IdRange,
+        direction: Direction,
+        size: BatchSize,
+    ) -> Result<StoredBatch, StoreError> {
+        let size = BatchSize { bytes_target: size.bytes_target.min(PAGE_BYTES_TARGET), ..size };
+        let bytes = |batch: &StoredBatch| batch.documents.iter().map(|stored| stored.json.len()).sum();
+        self.copy(|| self.store.documents_in(collection, range, direction, size), bytes)
     }
 
     fn claim(&self, claim: MemoryClaim) -> Result<(), StoreError> {
@@ -143,6 +163,8 @@ impl Store for MeteredStore<'_> {
         fn sync_checkpoints() -> Vec<(String, Vec<u8>)>;
         fn remember(keyspace: &str, checkpoints: &[u8]) -> ();
         fn index_rows(index: &str, range: &IndexRange, limit: usize) -> Vec<IndexRow>;
+        fn index_rows_backward(index: &str, range: &IndexRange, limit: usize) -> Vec<IndexRow>;
+        fn ids_in(collection: &str, range: &IdRange, direction: Direction, limit: usize) -> Vec<DocId>;
         fn index_states() -> Vec<IndexState>;
         fn build_index(step: &BuildStep) -> ();
     }

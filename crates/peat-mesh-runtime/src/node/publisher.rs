@@ -8,10 +8,11 @@ use peat_mesh_core::access::{AccessSettings, add_local_setting, for_each_setting
 use peat_mesh_core::gaps::Gaps;
 use peat_mesh_core::id::row_keyspace;
 use peat_mesh_core::latest::{CollectionSettings, SETTINGS};
-use peat_mesh_core::retention::RETENTION;
-use peat_mesh_core::schema::SCHEMAS;
+use peat_mesh_core::query::EarlierFields;
+use peat_mesh_core::settings::SettingKind;
 use peat_mesh_core::store::{Origin, Store, StoreError};
 use peat_mesh_core::take::Take;
+use peat_mesh_core::write::DocumentWriter;
 use tokio::sync::{Notify, broadcast, watch};
 
 use crate::node::dispatcher::CommittedChange;
@@ -31,6 +32,8 @@ pub(crate) struct Publisher {
     /// Held from a read of the access settings until they apply, so that older ones never replace newer ones.
     loading: Mutex<()>,
     pub(crate) erasures: ErasureLog,
+    /// The writer must get this, too.
+    pub(crate) earlier: Arc<EarlierFields>,
     pub(super) retention_changed: Notify,
     /// The collections without history.
     latest: watch::Sender<BTreeMap<String, CollectionSettings>>,
@@ -38,8 +41,8 @@ pub(crate) struct Publisher {
 }
 
 impl Publisher {
-    /// Keeps up to `changes_count` changes for slow streams.
-    pub(crate) fn new(store: &dyn Store, changes_count: usize) -> Self {
+    /// Returns the publisher for the commits of a writer. It keeps up to `changes_count` changes for slow streams.
+    pub(crate) fn new(store: &dyn Store, writer: &DocumentWriter, changes_count: usize) -> Self {
         let settings = watch::Sender::new(Arc::new(load(store)));
         let (taken, latest) = Default::default();
         let publisher = Self {
@@ -48,9 +51,10 @@ impl Publisher {
             revoked: watch::Sender::default(),
             taken,
             erasures: ErasureLog::load(store),
+            earlier: Arc::clone(writer.earlier_fields()),
             retention_changed: Notify::new(),
             latest,
-            gaps: watch::Sender::default(),
+            gaps: watch::Sender::new(Arc::clone(writer.gaps())),
             aside_warning: Once::new(),
             schemas: KnownSchemas::default(),
             loading: Mutex::default(),
@@ -191,23 +195,29 @@ impl Publisher {
         self.settings.send_modify(|_| {});
     }
 
+    /// Updates what the node keeps in memory of the settings of this kind.
+    fn apply(&self, store: &dyn Store, kind: SettingKind) {
+        use SettingKind::*;
+        match kind {
+            Rule | Block => {
+                let _loading = self.loading.lock().unwrap_or_else(PoisonError::into_inner);
+                self.load_access(store);
+            }
+            Latest => self.load_collections(store),
+            Schema => self.schemas.load(store),
+            Retention => self.retention_changed.notify_one(),
+            Index | Token | Login | Repair | FormerKey | Drop | Applied => {}
+        }
+    }
+
     /// Reports the changes of a commit. From then on, new settings apply.
     pub(crate) fn publish(&self, store: &dyn Store, changes: Vec<CommittedChange>) {
-        if changes.iter().any(|committed| AccessSettings::depend_on(committed.change.doc.collection())) {
-            let _loading = self.loading.lock().unwrap_or_else(PoisonError::into_inner);
-            self.load_access(store);
-        }
-        if changes.iter().any(|committed| committed.change.doc.keyspace() == SETTINGS) {
-            self.load_collections(store);
-        }
-        if changes.iter().any(|committed| committed.change.doc.keyspace() == SCHEMAS) {
-            self.schemas.load(store);
+        let kinds = changes.iter().filter_map(|committed| SettingKind::of(committed.change.doc.keyspace()));
+        for kind in kinds.collect::<BTreeSet<_>>() {
+            self.apply(store, kind);
         }
         for change in changes {
             self.erasures.note(&change);
-            if change.change.doc.keyspace() == RETENTION {
-                self.retention_changed.notify_one();
-            }
             if !change.change.doc.is_row() && self.is_aside(&change.change.doc) {
                 self.warn_of_aside(change.change.doc.collection());
                 // Wakes the adoption for a write that was under way when the setting arrived.

@@ -4,9 +4,11 @@ use std::collections::BTreeSet;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-use peat_mesh_core::retention::{RetentionJob, RetentionWalk, StoredRetention};
+use peat_mesh_core::DocId;
+use peat_mesh_core::retention::{RETENTION, RetentionJob, RetentionWalk, StoredRetention};
 use peat_mesh_core::store::{Action, Store, StoreError};
 use peat_mesh_core::sync::{PeerState, PeerView, SyncVerdict};
+use peat_mesh_core::write::{self, WriteOp, WriteRequest};
 use tokio::sync::Semaphore;
 use tracing::{info, warn};
 
@@ -115,6 +117,7 @@ impl Node {
         }
         let _turn = self.shared.retention.turn.acquire().await;
         self.note_time().await?;
+        self.seal_again().await?;
         let mut documents = 0;
         // Each page reads the policies again, so that an admin can stop a mistake.
         while self.may_walk()
@@ -126,21 +129,15 @@ impl Node {
         {
             let outcomes =
                 if requests.is_empty() { Vec::new() } else { self.write_group(requests, false).await? };
-            for outcome in outcomes {
-                match outcome.result.map_err(WriteError::from) {
-                    Ok(committed) => documents += u64::from(committed.seq.is_some()),
-                    Err(WriteError::Unexpected { .. } | WriteError::NotFound(_)) => {}
-                    Err(cause @ (WriteError::Refused { .. } | WriteError::Corrupt { .. })) => {
-                        warn!("Retention skips a document: {cause}");
-                    }
-                    Err(error) => return Err(error),
+            for outcome in &outcomes {
+                documents += u64::from(outcome.is_stored());
+                if let Err(cause @ (write::WriteError::Refused { .. } | write::WriteError::Damaged { .. })) =
+                    &outcome.result
+                {
+                    warn!("Retention skips a document: {}", WriteError::from(cause.clone()));
                 }
             }
-            self.with_walk(|_, _, walk| {
-                walk.pass(progress);
-                Ok(())
-            })
-            .await?;
+            self.with_walk(move |_, _, walk| Ok(walk.pass(progress, &outcomes))).await??;
         }
         if documents > 0 {
             info!(documents, "Retention has deleted or purged documents");
@@ -149,28 +146,43 @@ impl Node {
         Ok(documents)
     }
 
+    /// During a change of the secret, seals with the new one what the old one has sealed.
+    async fn seal_again(&self) -> Result<(), WriteError> {
+        let keys = self.shared.members.secret.keyring();
+        // An older hub deletes a policy without emptying it, so a concurrent seal would bring it back.
+        if keys.secrets().count() < 2 || !self.may_walk() || !self.hubs_before_0_5().is_empty() {
+            return Ok(());
+        }
+        for (name, stored) in self.read_for_write(StoredRetention::load_all).await? {
+            let Some(patch) = stored.new_seal(&name, keys) else { continue };
+            match self
+                .write(WriteRequest::of_client(DocId::new(RETENTION, &name)?, WriteOp::Patch(patch)))
+                .await
+            {
+                Ok(_) | Err(WriteError::NotFound(_)) => {}
+                Err(cause) => {
+                    warn!(collection = name, "Cannot seal purge_after with the new secret: {cause}")
+                }
+            }
+        }
+        Ok(())
+    }
+
     /// Returns the jobs that this node can do now.
     fn retention_jobs(
         &self,
         store: &dyn Store,
         walk: &mut RetentionWalk,
     ) -> Result<Vec<RetentionJob>, StoreError> {
-        let mut jobs = Vec::new();
-        for (name, stored) in StoredRetention::load_all(store)? {
-            if self.check_taken(&name).is_ok() && !self.shared.changes.has_rows(&name) {
-                let all = RetentionJob::of(&name, stored.policy);
-                jobs.extend(
-                    all.filter(|job| job.after == Action::Put || self.may_purge(&name, &stored, walk)),
-                );
-            }
-        }
-        // On a full disk, the purges make the space that the deletes need.
-        jobs.sort_by_key(|job| job.after == Action::Put);
-        Ok(jobs)
+        walk.jobs(store, self.shared.members.secret.keyring(), |job, stored, is_sealed| {
+            let name = &job.collection;
+            self.check_taken(name).is_ok()
+                && !self.shared.changes.has_rows(name)
+                && (job.after == Action::Put || self.may_purge(name, stored, is_sealed))
+        })
     }
 
-    fn may_purge(&self, collection: &str, stored: &StoredRetention, walk: &mut RetentionWalk) -> bool {
-        let is_sealed = walk.is_sealed(collection, stored, self.shared.members.secret.keyring());
+    fn may_purge(&self, collection: &str, stored: &StoredRetention, is_sealed: bool) -> bool {
         // An older node can have joined since the policy was set.
         let cause = match self.check_older_nodes(collection) {
             _ if !is_sealed => {

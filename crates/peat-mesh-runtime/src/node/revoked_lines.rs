@@ -4,7 +4,6 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use peat_mesh_core::access::BLOCKED;
-use peat_mesh_core::membership::{MemberKind, MemberList, MemberRecord};
 use tokio::time::sleep;
 use tracing::warn;
 
@@ -18,7 +17,7 @@ const RETRY_AFTER: Duration = Duration::from_secs(60);
 
 impl Node {
     /// Applies the revocations of devices and tokens in a newer text of the secret, as a start with it would. Everything else in it
-    /// needs a restart. Revocations that no secret of this node has signed are ignored.
+    /// needs a restart. A node with the secret signs the revocations of other secrets again; other nodes ignore them.
     ///
     /// # Errors
     /// When the caller is no admin, or the member list cannot be stored.
@@ -26,8 +25,15 @@ impl Node {
         self.check_admin()?;
         self.shared.changes.revoke(secret.revoked_names());
         let own = self.shared.members.secret.keyring();
-        let is_wanted = |record: &&MemberRecord| record.kind() == MemberKind::Revoked && own.trusts(record);
-        let records = MemberList::new(secret.keyring()).records().filter(is_wanted).cloned().collect();
+        let (list, mut records) = (self.member_list(), Vec::new());
+        for line in secret.keyring().revocations() {
+            if own.trusts(line) {
+                records.push(line.clone());
+            } else if !list.is_revoked(line.key()) {
+                // A leaf in a group outlasts the secret that has signed its revocation.
+                records.extend(own.revoke(line.name(), line.key()).unwrap_or_default());
+            }
+        }
         self.add_members(records).await
     }
 

@@ -4,9 +4,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use peat_mesh_core::access::{Denial, for_each_setting};
+use peat_mesh_core::memory::{text_work_bytes, with_memory};
 use peat_mesh_core::schema::{SCHEMAS, SchemaCheck, SchemaGuard, SchemaViolation};
 use peat_mesh_core::store::Store;
-use peat_mesh_schema::CompiledSchema;
+use peat_mesh_schema::{CompiledSchema, SchemaReview};
 use serde_json::Value;
 use tokio::sync::{OnceCell, watch};
 use tokio::task::{JoinError, spawn_blocking};
@@ -17,6 +18,15 @@ use crate::error::WriteError;
 /// The member of a document of [`SCHEMAS`] that has the schema as text. So two concurrent schemas never mix.
 pub(crate) const SCHEMA_MEMBER: &str = "schema";
 
+/// The member that is true if the schema has today's meaning. Only a schema for which that differs from version 0.4 has it, so that
+/// setting any other one again changes nothing. Version 0.4 ignores the member, and removes it when it sets a schema.
+pub(crate) const STRICT_MEMBER: &str = "strict";
+
+/// Returns whether a document of the collection with the schemas has today's meaning, where version 0.4 has another.
+pub fn is_strict_schema(document: &Value) -> bool {
+    document[STRICT_MEMBER] == true
+}
+
 /// The schemas by collection.
 #[derive(Debug, Default)]
 pub(crate) struct KnownSchemas(watch::Sender<BTreeMap<String, Arc<StoredSchema>>>);
@@ -26,13 +36,23 @@ pub(crate) struct StoredSchema {
     /// The JSON of its document.
     document: String,
     /// Has `None` if this version cannot use the schema.
-    compiled: OnceCell<Option<Arc<dyn SchemaCheck>>>,
+    compiled: OnceCell<Option<Arc<ActiveSchema>>>,
 }
 
+/// The schema with which this node checks the writes to a collection.
 #[derive(Debug)]
-struct LibraryCheck(CompiledSchema);
+pub struct ActiveSchema(pub CompiledSchema);
 
-impl SchemaCheck for LibraryCheck {
+impl ActiveSchema {
+    /// Returns the violations that a put of `after` adds to `before`. Blocks, maybe for seconds.
+    pub fn violations(&self, before: Option<&str>, after: &str) -> Vec<SchemaViolation> {
+        let bytes =
+            text_work_bytes(after.as_bytes()) + before.map_or(0, |json| text_work_bytes(json.as_bytes()));
+        with_memory(bytes, || self.added(before, after))
+    }
+}
+
+impl SchemaCheck for ActiveSchema {
     fn added_within(
         &self,
         before: Option<&str>,
@@ -73,11 +93,22 @@ impl StoredSchema {
         serde_json::from_str(document[SCHEMA_MEMBER].as_str().unwrap_or_default()).unwrap_or_default()
     }
 
+    pub(crate) fn is_strict(&self) -> bool {
+        is_strict_schema(&serde_json::from_str(&self.document).unwrap_or_default())
+    }
+
     /// Returns `None` for a schema that only a newer version can use. This node ignores it, as older ones ignore all schemas.
-    pub(crate) async fn compiled(&self, collection: &str) -> Result<Option<Arc<dyn SchemaCheck>>, JoinError> {
+    pub(crate) async fn compiled(&self, collection: &str) -> Result<Option<Arc<ActiveSchema>>, JoinError> {
         let compile = || async move {
-            let schema = self.to_json();
-            let compiled = spawn_blocking(move || CompiledSchema::new(&schema)).await?;
+            let (schema, is_strict) = (self.to_json(), self.is_strict());
+            let (compiled, is_lenient) = spawn_blocking(move || match is_strict {
+                true => (CompiledSchema::new(&schema), false),
+                false => (CompiledSchema::lenient(&schema), SchemaReview::new(&schema).has_become_stricter),
+            })
+            .await?;
+            if is_lenient {
+                tracing::warn!(collection, "A schema checks less than it says: {}", SchemaReview::LENIENT);
+            }
             if let Err(error) = &compiled {
                 tracing::warn!(
                     collection,
@@ -85,9 +116,7 @@ impl StoredSchema {
                     "This node ignores a schema; upgrade it"
                 );
             }
-            Ok::<_, JoinError>(
-                compiled.ok().map(|schema| Arc::new(LibraryCheck(schema)) as Arc<dyn SchemaCheck>),
-            )
+            Ok::<_, JoinError>(compiled.ok().map(|schema| Arc::new(ActiveSchema(schema))))
         };
         self.compiled.get_or_try_init(compile).await.cloned()
     }

@@ -189,18 +189,30 @@ impl Node {
     /// # Errors
     /// When the token is not valid. Revoked ones are refused later, with each access.
     pub fn authenticate(&self, token: &str) -> Result<Token, TokenError> {
-        self.shared().token_key.check_at(token, self.now_secs()).map(|(token, _)| token)
+        self.check_token(token).map(|(token, _)| token)
+    }
+
+    fn check_token(&self, token: &str) -> Result<(Token, bool), TokenError> {
+        let news = self.shared().members.news.borrow();
+        news.token_key.as_ref().unwrap_or(&self.shared().token_key).check_at(token, self.now_secs())
+    }
+
+    /// Returns whether this hub carries its fleet from all its other secrets over to the newest one.
+    fn changes_secret_of_groups(&self) -> bool {
+        let (list, keyring) = (self.member_list(), self.shared().members.secret.keyring());
+        keyring.invitations().next().is_none() && list.groups().next().is_some()
     }
 
     /// Works like [`Node::authenticate`] for a token that this node can renew.
     ///
     /// # Errors
     /// When the token is not valid, does not [renew](Token::renews_for), or has another key than this node signs with. Otherwise, a
-    /// renewal would carry a token from an old secret to the new one, or confine it to one invited device.
+    /// renewal would carry a token from an old secret to the new one, or confine it to one invited device. A hub with groups does carry
+    /// it over, as it does the devices at which people log in.
     pub fn renewable(&self, token: &str) -> Result<Token, TokenError> {
-        let (token, is_own) = self.shared().token_key.check_at(token, self.now_secs())?;
+        let (token, is_own) = self.check_token(token)?;
         token.renewed_at(token.created_secs).ok_or(TokenError::NotRenewable)?;
-        if is_own { Ok(token) } else { Err(TokenError::OtherSigner) }
+        if is_own || self.changes_secret_of_groups() { Ok(token) } else { Err(TokenError::OtherSigner) }
     }
 
     /// Returns a token that expires later, up to the limit of the given one, and its text. Each revocation of the given token also

@@ -29,6 +29,7 @@ use crate::discovery::static_list::{PeerKey, StaticAddress, StaticPeer};
 use crate::identity::FormationSecret;
 use crate::node::Node;
 use crate::runtime::{StartError, start};
+use crate::store::StartupProgress;
 use crate::transport::{PEER_BYTES_PER_SECOND_MIN, RelayProxy, check_relay};
 
 /// The folder for data by default.
@@ -59,6 +60,7 @@ pub enum Setting {
     StoreBytesMax,
     MaxLeaves,
     RelayProxy,
+    CompactionInterval,
 }
 
 /// A setting that is not valid.
@@ -71,6 +73,9 @@ pub struct InvalidSetting {
     pub reason: String,
 }
 
+/// The default, a day, is the shortest interval. The longest is a year.
+const COMPACTION_INTERVALS: RangeInclusive<Duration> =
+    Duration::from_hours(24)..=Duration::from_hours(365 * 24);
 /// Longest handover of blobs.
 const HANDOVER_MAX: Duration = Duration::from_secs(24 * 60 * 60);
 
@@ -82,6 +87,7 @@ pub struct NodeBuilder {
     config: Config,
     external_addresses: Vec<String>,
     gateways: Option<Vec<String>>,
+    progress: Option<StartupProgress>,
     errors: Vec<InvalidSetting>,
 }
 
@@ -126,6 +132,7 @@ impl NodeBuilder {
             take: Take::ALL,
             store_bytes_max: None,
             compaction_bytes_max: None,
+            compaction_interval: *COMPACTION_INTERVALS.start(),
             leaf_store_bytes_max: None,
             leaf_blob_bytes_max: None,
             blob_limits: BlobLimits::default(),
@@ -138,6 +145,7 @@ impl NodeBuilder {
             config,
             external_addresses: Vec::new(),
             gateways: None,
+            progress: None,
             errors: Vec::new(),
         }
     }
@@ -356,6 +364,22 @@ impl NodeBuilder {
         self
     }
 
+    /// Sets how long expired, purged and evicted content can stay in free pages, until a compaction rewrites the whole store. A longer
+    /// time spares flash memory. Erasures do not wait for it. From 1 to 365 days; default: 1 day.
+    pub fn compaction_interval(mut self, time: Duration) -> Self {
+        if !COMPACTION_INTERVALS.contains(&time) {
+            self.wrong(Setting::CompactionInterval, "the interval must be from 1 to 365 days".to_owned());
+        }
+        self.config.compaction_interval = time;
+        self
+    }
+
+    /// Lets the start report to `progress` how far it is.
+    pub fn progress(mut self, progress: StartupProgress) -> Self {
+        self.progress = Some(progress);
+        self
+    }
+
     /// Sets when the blobs that documents reference are fetched, by collection: `maps=eager,archive=pinned,*=lazy`. `small`
     /// is `eager` for blobs of up to 16 MiB, and `lazy` for larger ones. Default: lazy.
     pub fn blob_policies(mut self, policies: &str) -> Self {
@@ -484,8 +508,9 @@ impl NodeBuilder {
     pub fn start(self) -> BoxFuture<'static, Result<Node, StartError>> {
         // Boxed here, so that a program that uses this crate does not compile the whole node once more.
         Box::pin(async {
+            let progress = self.progress.clone().unwrap_or_default();
             let (name, config) = self.checked().map_err(StartError::Settings)?;
-            start::start(name, config).await
+            start::start(name, config, progress).await
         })
     }
 }

@@ -73,9 +73,15 @@ pub(super) struct Compactor {
 }
 
 impl Compactor {
-    pub(super) fn new(node: Node, store: Arc<RedbStore>, blobs: BlobStore, parts_folder: PathBuf) -> Self {
+    pub(super) fn new(
+        node: Node,
+        store: Arc<RedbStore>,
+        blobs: BlobStore,
+        parts_folder: PathBuf,
+        interval: Duration,
+    ) -> Self {
         let requests = node.shared().compaction.status.subscribe();
-        let schedule = CompactionSchedule::new(Instant::now());
+        let schedule = CompactionSchedule::new(Instant::now(), interval);
         // After a failure, the first look folds nothing.
         let idle_seq = store.last_seq().unwrap_or_default();
         Self {

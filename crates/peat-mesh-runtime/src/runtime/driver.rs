@@ -7,20 +7,21 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use peat_mesh_core::EndpointId;
-use peat_mesh_core::latest::{RowNote, SharedRows};
+use peat_mesh_core::fleet::HubConfirmation;
+use peat_mesh_core::latest::RowNote;
 use peat_mesh_core::limits::IDENTITY_QUIET_MS;
-use peat_mesh_core::membership::{MemberList, MemberRecord};
+use peat_mesh_core::membership::{ListRecord, MemberList, PendingDevices};
 use peat_mesh_core::presence::Topology;
 use peat_mesh_core::shares::ShareNews;
 use peat_mesh_core::store::Store;
-use peat_mesh_core::sync::io::{DialError, Disconnect, Effect, Event, Input};
+use peat_mesh_core::sync::io::{DialError, Disconnect, Effect, Event, Input, merge_requests};
 use peat_mesh_core::sync::{Engine, PeerView, StartReport, Violation, Violations};
-use peat_mesh_core::wire::ChangesFrame;
-use peat_mesh_core::write::{Source, WriteOp, WriteOutcome, WriteRequest};
+use peat_mesh_core::wire::LeafHealth;
+use peat_mesh_core::write::{PeerWrites, WriteOutcome, WriterNews};
 use peat_mesh_core::{ConnId, NodeName};
 use tokio::sync::{OwnedSemaphorePermit, broadcast, mpsc, oneshot, watch};
 use tokio_util::sync::CancellationToken;
-use tracing::{info, warn};
+use tracing::{debug, info, warn};
 
 use super::answers::Answers;
 use super::clock_log::ClockLog;
@@ -32,9 +33,10 @@ use super::preparing::ParseStage;
 use super::presence;
 use super::probes::NodeProbes;
 use super::receipts::ReceiptWorker;
+use super::renewing::KeeperOrders;
 use super::waits::Waits;
 use super::watchdog;
-use super::writer::{Merge, WriterEvent};
+use super::writer::WriterEvent;
 use crate::discovery::{DiscoveryEvent, PeerInfo, RunningSources};
 use crate::node::{ApplyGate, EngineQuery, NodeClock};
 use crate::store::RedbStore;
@@ -55,14 +57,20 @@ pub(super) struct Driver {
     pub(super) fleet: FleetPublisher,
     pub(super) stored_fleet: StoredFleet,
     pub(super) receipts: ReceiptWorker,
+    /// At a leaf: its last measurement, and what a hub has confirmed.
+    pub(super) health: watch::Receiver<Option<Arc<LeafHealth>>>,
+    pub(super) confirmation: watch::Sender<Option<Arc<HubConfirmation>>>,
     /// The member list of the engine, for handshakes and the disk.
     pub(super) members: watch::Sender<Arc<MemberList>>,
-    pub(super) added_members: mpsc::Receiver<Vec<MemberRecord>>,
+    pub(super) added_members: mpsc::Receiver<Vec<ListRecord>>,
+    pub(super) pending: watch::Sender<Arc<PendingDevices>>,
+    /// `None` unless this node is a leaf.
+    pub(super) keeper: Option<KeeperOrders>,
     /// The leaves with a file that does not fit into their share.
     pub(super) waiting_files: watch::Receiver<BTreeSet<NodeName>>,
     pub(super) network: Transport,
     pub(super) discovery: RunningSources,
-    pub(super) merges: mpsc::Sender<Merge>,
+    pub(super) merges: mpsc::Sender<PeerWrites>,
     pub(super) notes: mpsc::Sender<RowNote>,
     pub(super) store: Arc<dyn Store>,
     /// The same store, which gets the fingerprints for the next start.
@@ -154,23 +162,9 @@ impl Driver {
                     Some(WriterEvent::Writing(documents)) => {
                         self.feed(&mut state, Input::Writing(documents), None);
                     }
-                    Some(WriterEvent::Committed(outcomes)) => {
-                        state.has_failed_commit |= outcomes.iter().any(WriteOutcome::is_lost);
-                        self.feed(&mut state, Input::Committed(outcomes), None);
-                    }
-                    Some(WriterEvent::Unreported(documents)) => {
-                        self.feed(&mut state, Input::Unreported(documents), None);
-                        self.load_rules();
-                    }
-                    Some(WriterEvent::Take(input, reply)) => {
-                        self.feed(&mut state, *input, None);
-                        self.probes.set_evictions(self.engine.evictions());
-                        // The client may have disconnected.
-                        let _ = reply.map(|reply| reply.send(Ok(())));
-                    }
-                    Some(WriterEvent::Ended(docs)) => self.feed(&mut state, Input::Ended(docs), None),
-                    Some(WriterEvent::Dated(dating)) => self.feed(&mut state, Input::Dated(dating), None),
-                    Some(WriterEvent::Share(news)) => self.feed(&mut state, Input::Share(news), None),
+                    Some(WriterEvent::News(news)) => self.writer_news(&mut state, news),
+                    // The client may have disconnected.
+                    Some(WriterEvent::Taken(reply)) => _ = reply.send(Ok(())),
                     Some(WriterEvent::Asked(question)) => self.asked(&mut state, question),
                     // The writer has stopped, and its last commits were sent to the peers.
                     None => break true,
@@ -192,6 +186,10 @@ impl Driver {
                 Ok(()) = self.waiting_files.changed() => {
                     let leaves = self.waiting_files.borrow_and_update().clone();
                     self.feed(&mut state, Input::Share(ShareNews::Files(leaves)), None);
+                }
+                Ok(()) = self.health.changed() => {
+                    let health = self.health.borrow_and_update().clone();
+                    self.feed(&mut state, health.map_or(Input::Tick, Input::Health), None);
                 }
                 Ok(()) = listed.changed() => state.view_due_ms = Some(0),
                 () = self.clock.stepped.notified() => self.feed(&mut state, Input::Tick, None),
@@ -218,6 +216,12 @@ impl Driver {
         let lacking = engine.lacking();
         let (parted, saving) = (orders.parted.clone(), orders.parted.clone());
         let saved = tokio::task::spawn_blocking(move || {
+            // Without the note, a narrower invitation would make delivered writes look stranded.
+            if let Some(Err(cause)) =
+                engine.hub_confirmation().map(|confirmation| confirmation.keep(&*database))
+            {
+                debug!(%cause, "Cannot note which writes a hub has");
+            }
             if has_all_commits && !state.has_failed_commit {
                 database.keep_fingerprints(engine.fingerprints());
             }
@@ -239,9 +243,18 @@ impl Driver {
         }
     }
 
-    /// Reads the access rules again. Without them, documents reach peers only by reconciliations.
-    fn load_rules(&mut self) {
-        if let Err(error) = self.engine.load_rules(&*self.store) {
+    fn writer_news(&mut self, state: &mut DriverState, news: WriterNews) {
+        if let WriterNews::Committed(outcomes) = &news {
+            state.has_failed_commit |= outcomes.iter().any(WriteOutcome::is_lost);
+        }
+        let is_unreported = matches!(news, WriterNews::Unreported(_));
+        let is_eviction = matches!(news, WriterNews::Take(_) | WriterNews::EvictDone(..));
+        self.feed(state, news.into(), None);
+        if is_eviction {
+            self.probes.set_evictions(self.engine.evictions());
+        }
+        // Without the rules, documents reach peers only by reconciliations.
+        if is_unreported && let Err(error) = self.engine.load_rules(&*self.store) {
             warn!("Cannot read the access rules for peers: {error}");
         }
     }
@@ -268,7 +281,10 @@ impl Driver {
 
     fn connection_event(&mut self, state: &mut DriverState, event: TransportEvent) {
         match &event.input {
-            Input::Connected { peer, .. } => {
+            Input::Connected { peer, hello, address, .. } => {
+                self.keeper
+                    .iter()
+                    .for_each(|it| _ = it.reached.send_replace(Some((hello.name.clone(), *address))));
                 state.dial_failures.remove(peer);
                 self.fleet.connected(*peer);
             }
@@ -327,6 +343,9 @@ impl Driver {
         if let Some(list) = self.engine.members().filter(|list| !Arc::ptr_eq(list, &self.members.borrow())) {
             self.members.send_replace(Arc::clone(list));
         }
+        if !Arc::ptr_eq(self.engine.pending_devices(), &self.pending.borrow()) {
+            self.pending.send_replace(Arc::clone(self.engine.pending_devices()));
+        }
         for effect in effects {
             match effect {
                 Effect::Dial { peer, addresses } => {
@@ -339,7 +358,9 @@ impl Driver {
                 Effect::Send { conn, frame } => self.send(conn, frame),
                 Effect::Close { conn, reason } => self.network.close(conn, &reason),
                 Effect::Merge { conn, from, met, is_authority, changes } => {
-                    let merge = merge(conn, &from, met, is_authority, changes, permit.take());
+                    let jobs = merge_requests(conn, from, met, is_authority, changes);
+                    let merge =
+                        PeerWrites { jobs, permit: permit.take().map(|permit| Box::new(permit) as _) };
                     state.merges.push(merge, self.engine.fingerprints());
                     // Pass changes on now if the writer has room. Otherwise, the loop waits for room.
                     if state.merges.has_ready()
@@ -349,9 +370,11 @@ impl Driver {
                         slot.send(merge);
                     }
                 }
-                Effect::Replace(jobs) => {
-                    state.merges.push(Merge { jobs, permit: None }, self.engine.fingerprints())
+                Effect::Answer { id, answer } => self.network.answer(id, answer),
+                Effect::Ask { hub, addresses } => {
+                    _ = self.keeper.as_ref().map(|it| it.questions.try_send((hub, addresses)))
                 }
+                Effect::Replace(jobs) => state.merges.push(jobs.into(), self.engine.fingerprints()),
                 // Without a note, a deleted document can come back after the horizon. No write is lost.
                 Effect::Rows(note) => _ = self.notes.try_send(note),
                 Effect::Clock(decided) => _ = self.clock.state.send_replace(decided),
@@ -448,6 +471,7 @@ impl Driver {
             state.clock_log.look(self.clock.status(), &views);
             self.renew_readiness(state, now_ms);
             self.probes.set_evictions(self.engine.evictions());
+            self.confirmation.send_replace(self.engine.hub_confirmation().cloned());
             let faults = self.engine.faults();
             self.faults.send_if_modified(|old| {
                 let changed = **old != faults;
@@ -480,28 +504,4 @@ fn advice(name: &NodeName) -> String {
              give each node its own HOSTNAME (here {name})"
         ),
     }
-}
-
-fn merge(
-    conn: ConnId,
-    from: &NodeName,
-    met: Arc<SharedRows>,
-    is_authority: bool,
-    changes: ChangesFrame,
-    permit: Option<OwnedSemaphorePermit>,
-) -> Merge {
-    let source = Source::Peer {
-        conn,
-        name: from.clone(),
-        audience: changes.audience.into(),
-        repair: changes.repair,
-        met,
-        is_authority,
-    };
-    let jobs = changes
-        .documents
-        .into_iter()
-        .map(|(doc, chunks)| WriteRequest::new(doc, WriteOp::Merge(chunks), source.clone()))
-        .collect();
-    Merge { jobs, permit }
 }

@@ -77,8 +77,8 @@ fn unpack_marks(bytes: &[u8], lives: &Lives, last_seq: u64) -> Option<Vec<(Secti
 fn save(folder: &Path, known: &KnownFleet, lives: &Lives) -> io::Result<()> {
     private::replace_file(&folder.join(REPORTS_FILE), |file| {
         let all = Vec::from_iter(known.reports());
-        // Version 0.3 reads the first list, and stops in the second one.
-        for copy in [LeafReport::for_version_0_3, LeafReport::clone] {
+        // An older version reads up to its own list, and stops in the next one.
+        for copy in [LeafReport::for_version_0_3, LeafReport::for_version_0_4, LeafReport::clone] {
             for reports in all.chunks(LEAF_REPORTS_PER_FRAME_MAX / 2) {
                 file.write_all(&Frame::Fleet(reports.iter().copied().map(copy).collect()).encode())?;
             }

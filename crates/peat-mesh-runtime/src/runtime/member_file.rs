@@ -1,14 +1,16 @@
-//! The file `members` in the data folder: one record of the member list on each line.
+//! The files `members` and `groups` in the data folder: one record of the member list on each line. Groups have their own file, because
+//! older versions would report their lines as damaged.
 //!
 //! Lines are only appended, so a crash or a full disk cannot lose earlier ones. The lines of a secret that this node no longer
 //! trusts stay, and count again if the secret comes back.
 
+use std::collections::BTreeMap;
 use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use peat_mesh_core::membership::{Keyring, MemberList, MemberRecord};
+use peat_mesh_core::membership::{GroupFact, Keyring, ListRecord, MemberList};
 use tokio::sync::{mpsc, watch};
 use tracing::warn;
 
@@ -16,55 +18,105 @@ use crate::files::private;
 use crate::files::text::decode_lossy;
 use crate::node::StoredMembers;
 
-const NAME: &str = "members";
+const MEMBERS: &str = "members";
+const GROUPS: &str = "groups";
+/// A start rewrites the file of groups if it has this many replaced records, and they are most of it.
+const REPLACED_COUNT_MIN: usize = 1_000;
 /// Wait after a failed write.
 const RETRY_AFTER: Duration = Duration::from_secs(5);
 
-/// Returns the records of the keyring and of the file.
+/// Returns the records of the keyring and of the files, and those that the secrets of this start add.
 pub(super) fn load(folder: &Path, keyring: &Arc<Keyring>) -> io::Result<Arc<MemberList>> {
-    let bytes = match std::fs::read(folder.join(NAME)) {
+    let mut list = MemberList::new(keyring);
+    let of_keyring = list.clone();
+    let mut stored = read(&folder.join(MEMBERS), &mut list)?;
+    let groups = read(&folder.join(GROUPS), &mut list)?;
+    if let Err(cause) = drop_replaced(&folder.join(GROUPS), &groups) {
+        warn!(%cause, "Cannot rewrite the file of groups");
+    }
+    // A revocation must outlast its line in the secret file.
+    let revoked = of_keyring.records().filter(|record| of_keyring.is_revoked(record.key()));
+    let revoked = Vec::from_iter(revoked.cloned().map(ListRecord::Member).filter(|it| !stored.contains(it)));
+    stored.extend(groups);
+    let on_disk = list.clone();
+    list.complete_start(&stored);
+    if let Err(cause) =
+        append(folder, MEMBERS, revoked.iter()).and_then(|()| append_new(folder, &on_disk, &list))
+    {
+        warn!(%cause, "Cannot store the revocations of the secret file, or the records of a new secret");
+    }
+    Ok(Arc::new(list))
+}
+
+/// Adds the records of a file to a list. Returns all of them, also those of other secrets.
+fn read(path: &Path, list: &mut MemberList) -> io::Result<Vec<ListRecord>> {
+    let bytes = match std::fs::read(path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
         bytes => bytes?,
     };
     let text = decode_lossy(&bytes);
     let lines = (1_usize..).zip(text.lines()).filter(|(_, line)| !line.trim().is_empty());
-    let lines: Vec<_> = lines.map(|(number, line)| (number, MemberRecord::parse(line))).collect();
-    let stored: Vec<_> = lines.iter().filter_map(|(_, record)| record.as_ref()).collect();
-    let mut list = MemberList::new(keyring);
-    // A revocation must outlast its line in the secret file.
-    let new = list.records().filter(|record| list.is_revoked(record.key()) && !stored.contains(record));
-    if let Err(cause) = append(folder, new) {
-        warn!(%cause, "Cannot store the revocations of the secret file");
-    }
-    // Newest first, so that the signatures of replaced invitations are not checked.
-    stored.iter().rev().for_each(|record| _ = list.add(record));
+    let lines: Vec<_> = lines.map(|(number, line)| (number, ListRecord::parse(line))).collect();
+    // Newest first, so that the signatures of replaced records are not checked.
+    lines.iter().rev().filter_map(|(_, record)| record.as_ref()).for_each(|record| _ = list.add_any(record));
     // A record that a trusted secret has signed is in the list by now, unless its bytes have changed.
-    let is_altered = |record: &MemberRecord| {
-        list.lacks(record) && keyring.trusted().iter().any(|keys| keys.id() == record.signer())
+    let is_altered = |record: &ListRecord| {
+        list.lacks_any(record) && list.keyring().trusted().iter().any(|keys| keys.id() == record.signer())
     };
     let mut damaged = lines.iter().filter(|(_, record)| record.as_ref().is_none_or(is_altered));
     if let Some((first_line, _)) = damaged.next() {
         warn!(
-            file = %folder.join(NAME).display(),
+            file = %path.display(),
             first_line,
             lines = 1 + damaged.count(),
             "The member list has damaged lines, so this node can accept a revoked device until a peer sends the \
              list. Check `peat-mesh-node members`, revoke again what is missing, and delete these lines"
         );
     }
-    Ok(Arc::new(list))
+    Ok(lines.into_iter().filter_map(|(_, record)| record).collect())
 }
 
-fn append<'a>(folder: &Path, records: impl Iterator<Item = &'a MemberRecord>) -> io::Result<()> {
-    let lines: Vec<String> = records.map(ToString::to_string).collect();
+/// Rewrites the file of groups with the last record of each subject and secret. Each change of a group adds a record for each leaf.
+fn drop_replaced(path: &Path, stored: &[ListRecord]) -> io::Result<()> {
+    let records =
+        stored.iter().filter_map(|it| if let ListRecord::Group(record) = it { Some(record) } else { None });
+    let last = BTreeMap::from_iter(records.map(|record| (record.head(), record)));
+    if stored.len() - last.len() < REPLACED_COUNT_MIN.max(last.len()) {
+        return Ok(());
+    }
+    private::replace_file(path, |file| last.values().try_for_each(|record| writeln!(file, "{record}")))
+}
+
+fn append_new(folder: &Path, old: &MemberList, new: &MemberList) -> io::Result<()> {
+    append(folder, MEMBERS, new.records().filter(|record| old.lacks(record)))?;
+    append(folder, GROUPS, new.group_records_since(old))
+}
+
+fn append(folder: &Path, name: &str, records: impl Iterator<Item = impl ToString>) -> io::Result<()> {
+    let lines: Vec<String> = records.map(|record| record.to_string()).collect();
     if lines.is_empty() {
         return Ok(());
     }
-    let mut file = private::create_file().append(true).open(folder.join(NAME))?;
+    let mut file = private::create_file().append(true).open(folder.join(name))?;
     // The last line is incomplete after a failed write.
     file.write_all(format!("\n{}\n", lines.join("\n")).as_bytes())?;
     file.sync_all()?;
     std::fs::File::open(folder)?.sync_all()
+}
+
+/// Logs each edit that has lost against one whose author did not know it.
+fn log_lost_edits(old: &MemberList, new: &MemberList) {
+    let winners = new.group_records_since(old).filter(|record| new.winner_for(record) == Some(record));
+    for lost in winners.filter_map(|winner| old.winner_for(winner).filter(|lost| winner.overrides(lost))) {
+        let what = match lost.fact() {
+            GroupFact::Group(group) => format!("edit of group {}", group.name),
+            GroupFact::Place(place) => format!("move of {} to group {}", place.name, place.group),
+            _ => continue,
+        };
+        warn!(
+            "The last {what} has lost against one from another hub. Check `peat-mesh-node group list`, and repeat it"
+        );
+    }
 }
 
 /// Stores each new list until the driver ends. The shutdown waits for `_parted`.
@@ -82,7 +134,7 @@ pub(super) async fn keep(
         }
         let list = Arc::clone(&lists.borrow_and_update());
         let (folder, old, new) = (folder.clone(), Arc::clone(&on_disk), Arc::clone(&list));
-        let write = move || append(&folder, new.records().filter(|record| old.lacks(record)));
+        let write = move || append_new(&folder, &old, &new).inspect(|()| log_lost_edits(&old, &new));
         let Ok(written) = tokio::task::spawn_blocking(write).await else { return };
         match &written {
             Ok(()) => on_disk = Arc::clone(&list),

@@ -1,96 +1,106 @@
-//! The first step of a start: opens the data folder, and loads the engine and the document writer from it.
+//! The first step of a start: opens the data folder, and starts the core of the node on it.
 
-use std::path::PathBuf;
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Instant;
 
-use peat_mesh_core::membership::MemberList;
-use peat_mesh_core::store::Store;
-use peat_mesh_core::sync::Engine;
-use peat_mesh_core::take::Take;
-use peat_mesh_core::write::{self, DocumentWriter, FormerKeys};
+use peat_mesh_core::index::fingerprints::Fingerprints;
+use peat_mesh_core::membership::{LeafStanding, MemberList};
+use peat_mesh_core::open::{NodeCore, NodeSetup, StartFiles};
+use peat_mesh_core::store::{SavedDocument, Store, StoreError};
+use peat_mesh_core::sync::StartOptions;
+use peat_mesh_core::write::WriteOutcome;
+use peat_mesh_core::{DocId, EndpointId};
+use peat_mesh_gossip::gossip_for;
+use tokio::sync::oneshot;
 use tracing::{debug, warn};
 
-use super::{StartError, folder, member_file, memory_limit};
+use super::{StartError, member_file, memory_limit, presence, sources};
 use crate::config::Config;
 use crate::identity::Identity;
+use crate::node::NodeClock;
 use crate::node::lives::Lives;
-use crate::node::{KnownRules, NodeClock};
-use crate::store::RedbStore;
+use crate::store::{RedbStore, StartupProgress};
 
 /// What a node has from its data folder.
 pub(super) struct OpenedFolder {
-    pub(super) folder: PathBuf,
     pub(super) database: Arc<RedbStore>,
     pub(super) list: Arc<MemberList>,
-    pub(super) engine: Engine,
+    pub(super) core: NodeCore<oneshot::Sender<WriteOutcome>, oneshot::Sender<Vec<WriteOutcome>>>,
     pub(super) clock: Arc<NodeClock>,
-    pub(super) document_writer: DocumentWriter,
     pub(super) lives: Lives,
-    pub(super) take: Take,
-    pub(super) known_rules: KnownRules,
+}
+
+/// The files beside the database.
+struct StoreFiles<'a> {
+    folder: &'a Path,
+    database: &'a RedbStore,
+    node: EndpointId,
+    lives: Lives,
+}
+
+impl StartFiles for StoreFiles<'_> {
+    fn fingerprints(&mut self, _: &dyn Store) -> Result<Fingerprints, StoreError> {
+        self.database.take_fingerprints()
+    }
+
+    fn forgery_removed(&self, doc: &DocId) {
+        warn!(document = %doc, "Removed a purge marker that no present secret has signed; if you had erased the document, do it again");
+    }
+
+    fn keep_unverified(&self, saved: &SavedDocument, reason: &str) -> Result<(), StoreError> {
+        self.database.keep_unverified(saved, reason)
+    }
+
+    fn first_seq(&mut self, last_seq: u64, now_ms: u64) -> u64 {
+        self.lives = Lives::start(self.folder, self.database.id(), last_seq, self.node, now_ms);
+        self.lives.first_seq()
+    }
 }
 
 pub(super) fn open(
     config: &Config,
     identity: &Identity,
-    started: Instant,
+    (folder, standing): (&Path, Option<LeafStanding>),
+    incarnation: u64,
+    (started, progress): (Instant, &StartupProgress),
 ) -> Result<OpenedFolder, StartError> {
-    let folder = folder::prepare(&config.data_folder)?;
-    let database = RedbStore::open(&folder.join("automerge"))?
+    let store_folder = folder.join("automerge");
+    let database = RedbStore::open_with(&store_folder, Some(progress))?
         .with_bytes_max(config.store_bytes_max)
-        .with_copy_limit(&folder, config.compaction_bytes_max);
-    let list = member_file::load(&folder, config.secret.keyring()).map_err(StartError::Members)?;
-    let store_id = database.id();
+        .with_copy_limit(folder, config.compaction_bytes_max);
+    let list = member_file::load(folder, config.secret.keyring()).map_err(StartError::Members)?;
     if let Some(bytes) = memory_limit::read() {
         peat_mesh_core::memory::set_process_limit(bytes);
     }
-    write::remove_forgeries(
-        &database,
-        config.secret.keyring(),
-        |doc| {
-            warn!(document = %doc, "Removed a purge marker that no present secret has signed; if you had erased the document, do it again");
-        },
-        |saved, reason| database.keep_unverified(saved, reason),
-    )?;
-    let fingerprints = database.take_fingerprints()?;
-    let database = Arc::new(database);
-    let store: Arc<dyn Store> = database.clone();
-    // A node must start with a full disk, too. The next start tries again.
-    let _ = peat_mesh_core::adoption::remember_key(&*store, identity.endpoint_id().tag());
-    let _ = FormerKeys::read(&*store, config.secret.keyring()).and_then(|keys| keys.remember(&*store));
-    let actor = write::actor(rand::random(), identity.endpoint_id().tag());
-    let mut engine = Engine::new(identity.endpoint_id(), fingerprints, rand::random());
-    let clock = Arc::new(NodeClock::default());
-    clock.state.send_replace(engine.load_clock(&*store, config.secret.can_sign(), clock.reading())?);
-    let document_writer = DocumentWriter::new(&*store, actor)?
-        .with_cache_bytes(config.cache_bytes)
-        .with_marker_authority(config.secret.keyring().clone())
-        .with_rights(identity.keys.rights());
-    let last_seq = document_writer.last_seq();
-    let now_ms = clock.now_ms().unsigned_abs();
-    let lives = Lives::start(&folder.join("automerge"), store_id, last_seq, identity.endpoint_id(), now_ms);
-    let mut document_writer = document_writer.with_first_seq(lives.first_seq());
-    engine.load_rules(&*store)?;
-    let order = document_writer.configure_take(&*store, config.take.clone())?;
-    engine.count_hidden(&identity.keys.rights());
-    engine.set_take(order.clone());
-    engine.load_sync_checkpoints(&*store)?;
-    let known_rules = KnownRules::new(!engine.fingerprints().is_empty());
+    let (node, clock) = (identity.endpoint_id(), Arc::new(NodeClock::default()));
+    let setup = NodeSetup {
+        actor: rand::random(),
+        reading: clock.reading(),
+        presence: Some(presence::me(identity.name(), config, incarnation)),
+        members: Some(Arc::clone(&list)),
+        rights: identity.keys.rights(),
+        standing,
+        authority: Some(config.secret.keyring().clone()),
+        gossip: Some(gossip_for(node, config.max_peers)),
+        is_relayed: !config.relays.is_empty(),
+        link_scopes: config.link_scopes.clone(),
+        kept: sources::kept(config, identity),
+        leaves_count_max: config.max_leaves,
+        take: config.take.clone(),
+        catch_up: Some((0, StartOptions { start_alone: config.start_alone, is_pod: config.is_pod() })),
+        cache_bytes: config.cache_bytes,
+        ..NodeSetup::new(node, rand::random())
+    };
+    let mut files =
+        StoreFiles { folder: &store_folder, database: &database, node, lives: Lives::new(database.id()) };
+    let core = peat_mesh_core::open::open(&database, setup, &mut files)?;
+    let lives = files.lives;
+    clock.state.send_replace(core.clock);
     debug!(
-        documents = engine.fingerprints().len(),
+        documents = core.engine.fingerprints().len(),
         ms = started.elapsed().as_millis() as u64,
         "store opened"
     );
-    Ok(OpenedFolder {
-        folder,
-        database,
-        list,
-        engine,
-        clock,
-        document_writer,
-        lives,
-        take: order.take,
-        known_rules,
-    })
+    Ok(OpenedFolder { database: Arc::new(database), list, core, clock, lives })
 }

@@ -12,10 +12,8 @@ use futures_util::StreamExt;
 use futures_util::stream::FuturesOrdered;
 use peat_mesh_core::DocId;
 use peat_mesh_core::index::fingerprints::Fingerprints;
-use peat_mesh_core::write::{WriteOp, prepare};
+use peat_mesh_core::write::{PeerWrites, WriteOp, prepare};
 use tracing::error;
-
-use super::writer::Merge;
 
 /// Most frames that are parsed at the same time. A machine with fewer cores parses fewer.
 const FRAMES_AT_ONCE_MAX: usize = 8;
@@ -24,15 +22,15 @@ const NEW_DOCUMENTS_COUNT_MIN: usize = 4;
 /// Most documents in `ParseStage::read`. More than all frames that are processed at the same time can name.
 const READ_DOCUMENTS_COUNT_MAX: usize = 16 * 1024;
 
-type ParsedChanges = Pin<Box<dyn Future<Output = Option<Merge>> + Send>>;
+type ParsedChanges = Pin<Box<dyn Future<Output = Option<PeerWrites>> + Send>>;
 
 /// Frames that wait for the writer. Each keeps its permit, so the limits of the connections also limit this memory.
 pub(super) struct ParseStage {
     at_once_max: usize,
     /// Frames that wait for a thread, or behind such a frame, and whether a thread must parse them.
-    waiting: VecDeque<(Merge, bool)>,
+    waiting: VecDeque<(PeerWrites, bool)>,
     running: FuturesOrdered<ParsedChanges>,
-    ready: VecDeque<Merge>,
+    ready: VecDeque<PeerWrites>,
     /// Documents that a thread parses or has parsed. A joining node receives every document from each of its peers, and
     /// parses only the first copy here.
     read: HashSet<DocId>,
@@ -51,7 +49,7 @@ impl ParseStage {
     }
 
     /// Adds a frame. `stored` has the documents of this node.
-    pub(super) fn push(&mut self, merge: Merge, stored: &Fingerprints) {
+    pub(super) fn push(&mut self, merge: PeerWrites, stored: &Fingerprints) {
         let is_new = |doc| stored.state(doc).is_none() && !self.read.contains(doc);
         let new = merge.jobs.iter().filter(|job| is_new(&job.doc)).take(NEW_DOCUMENTS_COUNT_MIN).count();
         if new == NEW_DOCUMENTS_COUNT_MIN {
@@ -72,7 +70,7 @@ impl ParseStage {
         !self.ready.is_empty()
     }
 
-    pub(super) fn take_ready(&mut self) -> Option<Merge> {
+    pub(super) fn take_ready(&mut self) -> Option<PeerWrites> {
         self.ready.pop_front()
     }
 

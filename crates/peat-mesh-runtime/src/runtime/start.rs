@@ -4,11 +4,10 @@ use std::sync::{Arc, Mutex, RwLock};
 use std::time::Instant;
 
 use peat_mesh_core::NodeName;
-use peat_mesh_core::membership::MemberList;
+use peat_mesh_core::open::NodeCore;
 use peat_mesh_core::store::Store;
-use peat_mesh_core::sync::{Engine, StartOptions};
 use peat_mesh_core::wire::Hello;
-use peat_mesh_gossip::add_gossip;
+use tokio::runtime::Handle;
 use tokio::sync::{broadcast, mpsc, oneshot, watch};
 use tokio_util::sync::CancellationToken;
 use tracing::{error, info};
@@ -17,16 +16,18 @@ use super::compaction::Compactor;
 use super::network::{self, NetworkParts};
 use super::opening::{self, OpenedFolder};
 use super::stop::NodeTasks;
+use super::writer::{StoreShare, WriterThread};
 use super::{
-    StartError, driver, evictions, fleet, fleet_files, member_file, presence, providers, receipts, sources,
-    writer,
+    StartError, driver, evictions, fleet, fleet_files, folder, health, member_file, providers, receipts,
+    renewing,
 };
 use crate::config::Config;
 use crate::identity::Identity;
 use crate::node::compaction::CompactionHandle;
 use crate::node::names::KnownNames;
 use crate::node::publisher::Publisher;
-use crate::node::{ApplyGate, MemberHandle, Node, Running, Shared, StoredMembers};
+use crate::node::{ApplyGate, KnownRules, MemberHandle, Node, Running, Shared, StoredMembers};
+use crate::store::StartupProgress;
 use crate::transport::tls;
 
 /// Changes that are kept for slow readers. A reader that is further behind continues from the store.
@@ -39,50 +40,77 @@ const NODE_EVENTS_COUNT_MAX: usize = 256;
 ///
 /// # Errors
 /// When the data folder, the store or a socket cannot be used. Nothing runs then.
-pub(super) async fn start(name: NodeName, config: Config) -> Result<Node, StartError> {
+pub(super) async fn start(
+    mut name: NodeName,
+    mut config: Config,
+    progress: StartupProgress,
+) -> Result<Node, StartError> {
     let started = Instant::now();
     tls::use_one_provider();
+    let folder = folder::prepare(&config.data_folder)?;
+    let leaf = renewing::begin(&folder, &mut name, &mut config).map_err(StartError::Membership)?;
+    progress.begin(name.as_str());
     let identity = Identity::new(config.secret.clone(), name);
     let incarnation = Hello::incarnation(rand::random());
-    let OpenedFolder { folder, database, list, engine, clock, document_writer, lives, take, known_rules } =
-        opening::open(&config, &identity, started)?;
+    let OpenedFolder { database, list, core, clock, lives } = opening::open(
+        &config,
+        &identity,
+        (&folder, leaf.as_ref().map(|leaf| leaf.kept.standing())),
+        incarnation,
+        (started, &progress),
+    )?;
+    let NodeCore { engine, queue, take, .. } = core;
     let store: Arc<dyn Store> = database.clone();
     let compaction = CompactionHandle::new(database.scrub_pending()?);
     let members = watch::Sender::new(Arc::clone(&list));
     let stopping = CancellationToken::new();
     let NetworkParts { network, connection_events, discovery, probes, blob_store, blobs } =
         network::connect(&config, &identity, incarnation, &folder, &store, &members, &stopping).await?;
+    progress.end();
 
-    let changes = Arc::new(Publisher::new(&*store, CHANGES_COUNT_MAX));
+    let changes = Arc::new(Publisher::new(&*store, queue.writer(), CHANGES_COUNT_MAX));
     changes.set_taken(take);
-    changes.set_gaps(document_writer.gaps());
     changes.revoke(config.secret.revoked_names());
     probes.set_evictions(engine.evictions());
     let node_events = broadcast::Sender::new(NODE_EVENTS_COUNT_MAX);
     let (peers, peers_seen) = watch::channel(Arc::default());
     let (fleet, fleet_seen) = watch::channel(Default::default());
+    let (health, health_seen) = watch::channel(None);
+    let (confirmation, confirmations) = watch::channel(None);
     let (topology, topology_seen) = watch::channel(Arc::default());
     let (faults, faults_seen) = watch::channel(Arc::default());
     let stop = CancellationToken::new();
     let (leave, leaving) = oneshot::channel();
     let references = blob_store.clone();
     let safety = blob_store.safety(identity.name().clone(), config.replicas(), peers_seen.clone());
-    let (writer, channels) = writer::start(
+    let (mut writer, channels) = WriterThread::new(
+        queue,
         Arc::clone(&store),
-        (document_writer, writer::StoreShare::new(&config, database.path(), members.subscribe())),
         Arc::clone(&clock),
         Arc::clone(&changes),
-        probes.store_problem(),
-        probes.writer(),
-        Box::new(move |indexed| references.record_references(indexed)),
-    )
-    .map_err(StartError::Thread)?;
+        Handle::current(),
+    );
+    writer.share = StoreShare::new(&config, database.path(), members.subscribe());
+    writer.problem = probes.store_problem();
+    writer.host.progress = probes.writer();
+    writer.on_indexed = Box::new(move |indexed| references.record_references(indexed));
+    let writer = writer.spawn(channels.writes.clone(), Handle::current()).map_err(StartError::Thread)?;
     let (additions, added_members) = mpsc::channel(1);
-    let stored = watch::Sender::new(StoredMembers { list: Arc::clone(&list), failure: None });
+    let stored = watch::Sender::new(StoredMembers { list, failure: None });
+    let pending = watch::Sender::new(Arc::clone(engine.pending_devices()));
+    let in_group = leaf.as_ref().filter(|leaf| leaf.kept.group().is_some());
+    let rights = in_group.map_or_else(|| identity.keys.rights(), |leaf| leaf.kept.present_rights());
+    let keeper =
+        leaf.map(|leaf| renewing::MembershipKeeper::new(leaf, &config, folder.clone(), network.asker()));
+    let news = keeper.as_ref().map_or_else(|| watch::channel(Default::default()).1, |keeper| keeper.news());
+    let (keeper, keeping) = keeper.map(|keeper| keeper.start(peers_seen.clone())).unzip();
     let shared = Arc::new(Shared {
         members: MemberHandle {
             secret: config.secret.clone(),
-            rights: identity.keys.rights(),
+            rights,
+            invited: identity.keys.rights(),
+            pending: pending.subscribe(),
+            news,
             additions,
             list: members.subscribe(),
             stored: stored.subscribe(),
@@ -110,10 +138,11 @@ pub(super) async fn start(name: NodeName, config: Config) -> Result<Node, StartE
         events: node_events.clone(),
         peers: peers_seen,
         fleet: fleet_seen.clone(),
+        health: health_seen.clone(),
         topology: topology_seen,
         faults: faults_seen,
         diagnostics: Arc::clone(&probes) as Arc<_>,
-        known_rules,
+        known_rules: KnownRules::new(!engine.fingerprints().is_empty()),
         apply: Arc::new(ApplyGate::new(config.awaits_apply)),
         stopping: stopping.clone(),
         servers: Mutex::default(),
@@ -130,10 +159,20 @@ pub(super) async fn start(name: NodeName, config: Config) -> Result<Node, StartE
         Arc::clone(&database),
         blob_store.clone(),
         parts_folder.clone(),
+        config.compaction_interval,
     );
+    let meter = shared.members.rights.is_leaf().then(|| health::HealthMeter {
+        node: Node::new(Arc::clone(&shared), None),
+        database: Arc::clone(&database),
+        folder: folder.clone(),
+        policies: config.attachments.policies.clone(),
+        writer: probes.writer(),
+        confirmations,
+        health,
+    });
     let driver = driver::Driver {
         name: identity.name().clone(),
-        engine: configure(engine, &config, &identity, incarnation, list),
+        engine,
         started,
         clock,
         is_pod: config.is_pod(),
@@ -141,8 +180,12 @@ pub(super) async fn start(name: NodeName, config: Config) -> Result<Node, StartE
         fleet: fleet::FleetPublisher::new(network.live(), fleet),
         stored_fleet: fleet_files::load(&folder, identity.name(), &shared.lives, &*store),
         receipts: receipts::ReceiptWorker::new(Arc::clone(&store), blob_store.clone()),
+        health: health_seen,
+        confirmation,
         members,
         added_members,
+        pending,
+        keeper,
         waiting_files: blob_store.leaves_over_share(),
         network,
         discovery,
@@ -168,6 +211,13 @@ pub(super) async fn start(name: NodeName, config: Config) -> Result<Node, StartE
         NodeTasks { writer, leave, parted, blobs, collector, safety, stop_on_drop: stop.drop_guard() };
     let node = Node::new(Arc::clone(&shared), None);
     node.add_server(compactor.run());
+    if let Some(keeping) = keeping {
+        let stopping = stopping.clone();
+        node.add_server(async move { _ = stopping.run_until_cancelled(keeping).await });
+    }
+    if let Some(meter) = meter {
+        node.add_server(meter.run());
+    }
     node.add_server(node.clone().keep_names());
     node.add_server(node.clone().note_first_hub());
     node.add_server(node.clone().keep_retention());
@@ -177,27 +227,6 @@ pub(super) async fn start(name: NodeName, config: Config) -> Result<Node, StartE
     node.add_server(node.clone().adopt_own_documents());
     let running = Running::new(Box::pin(async move { parts.leave(&node).await }), stopping, ended);
     Ok(Node::new(shared, Some(Arc::new(running))))
-}
-
-/// Gives the engine the settings that are not stored.
-fn configure(
-    engine: Engine,
-    config: &Config,
-    identity: &Identity,
-    incarnation: u64,
-    list: Arc<MemberList>,
-) -> Engine {
-    let me = identity.endpoint_id();
-    let engine = engine.announcing(presence::me(identity.name(), config, incarnation));
-    let mut engine = add_gossip(engine, me, config.max_peers);
-    engine.set_relayed(!config.relays.is_empty());
-    engine.set_link_scopes(config.link_scopes.clone());
-    engine.keep(sources::kept(config, identity));
-    engine.set_leaves_count_max(config.max_leaves);
-    engine.report_as(identity.name().clone());
-    engine.set_members(list, identity.keys.rights());
-    engine.begin_catch_up(0, StartOptions { start_alone: config.start_alone, is_pod: config.is_pod() });
-    engine
 }
 
 /// Runs the driver. Returns a token that is canceled when it has ended, also by a panic.

@@ -26,6 +26,8 @@ pub(super) struct WriterProgress {
     pub(super) history_hint: OnceLock<String>,
     /// Whether the store was nearly full after the last step. Probes must not wait for the disk.
     pub(super) is_near_limit: AtomicBool,
+    /// Number of writes that the limit of the store has refused.
+    pub(super) limit_refusals_count: AtomicU64,
 }
 
 impl WriterProgress {
@@ -35,12 +37,15 @@ impl WriterProgress {
             step_ms: AtomicU64::new(0),
             history_hint: OnceLock::new(),
             is_near_limit: AtomicBool::new(false),
+            limit_refusals_count: AtomicU64::new(0),
         }
     }
 
-    /// Marks the start of a step.
-    pub(super) fn step(&self) {
-        self.step_ms.store(self.started.elapsed().as_millis() as u64 + 1, Ordering::Relaxed);
+    /// Marks the start of a step. Returns the time since the start of the writer.
+    pub(super) fn step(&self) -> Duration {
+        let elapsed = self.started.elapsed();
+        self.step_ms.store(elapsed.as_millis() as u64 + 1, Ordering::Relaxed);
+        elapsed
     }
 
     /// Marks that there is nothing to write.

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use ::redb::{ReadableTable, ReadableTableMetadata, Table, WriteTransaction};
 use peat_mesh_core::id::DocId;
 use peat_mesh_core::store::{
-    Action, ChunkWrite, DocWrite, DocumentChange, DocumentMeta, Removal, StoreError,
+    Action, ChunkWrite, DocWrite, DocumentChange, DocumentMeta, IndexChanges, Removal, StoreError,
 };
 
 use super::fault::Fault;
@@ -264,6 +264,23 @@ impl<'txn> TableWriter<'txn> {
             meta.insert(key.as_str(), &seq.to_le_bytes()[..])?;
         }
         Ok(())
+    }
+
+    /// Removes deleted or expired rows, each only if it still has its sequence number.
+    pub(super) fn end(&mut self, rows: &[(DocId, u64)]) -> Result<(), Fault> {
+        let mut removals = Vec::with_capacity(rows.len());
+        for (doc, seq) in rows {
+            let key = doc.as_str();
+            let record = self
+                .documents
+                .get(key)?
+                .map(|packed| tables::unpack_record(key, packed.value()))
+                .transpose()?;
+            if record.is_some_and(|record| record.deleted && record.seq == *seq) {
+                removals.push(Removal { doc: doc.clone(), index: IndexChanges::default() });
+            }
+        }
+        self.remove(&removals)
     }
 
     /// Replaces the chunks of a document by a snapshot of them, if `change` is still its last one.

@@ -34,6 +34,7 @@ struct DurableState {
     synced: Box<[u8]>,
     syncs_count: u64,
     last_seq: Option<u64>,
+    amendment_number: Option<u64>,
 }
 
 impl Durable {
@@ -137,6 +138,16 @@ impl Durable {
     /// Notes that the log or the database has all commits up to a sequence number.
     pub(super) fn commit(&self, last_seq: u64) {
         self.state().last_seq = Some(last_seq);
+    }
+
+    /// Returns the number of the last amendment that has succeeded; `None` if this process has not opened the store before.
+    pub(super) fn amendment_number(&self) -> Option<u64> {
+        self.state().amendment_number
+    }
+
+    /// Notes that an amendment has succeeded.
+    pub(super) fn amend(&self, number: u64) {
+        self.state().amendment_number = Some(number);
     }
 }
 

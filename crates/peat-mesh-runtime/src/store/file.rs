@@ -8,6 +8,8 @@ use std::path::Path;
 use ::redb::{Builder, Database, DatabaseError, Error, ReadableDatabase, ReadableTable};
 
 use super::error::OpenError;
+use super::one_pass::OnePassFile;
+use super::progress::StartupProgress;
 use super::staged_file::StagedFile;
 use super::tables::CHANGES;
 
@@ -24,17 +26,27 @@ pub(super) fn last_seq(database: &Database) -> Result<u64, Error> {
     Ok(changes.last()?.map_or(0, |(seq, _)| seq.value()))
 }
 
-pub(super) fn load(path: &Path, staged: StagedFile, is_unchecked: bool) -> Result<Database, OpenError> {
-    let shown = path.to_owned();
+pub(super) fn load(
+    path: &Path,
+    staged: StagedFile,
+    is_unchecked: bool,
+    progress: Option<&StartupProgress>,
+) -> Result<Database, OpenError> {
+    let (file, shown) = (OnePassFile::over(staged, progress.cloned()), path.to_owned());
+    let (repaired, progress) = (file.clone(), progress.cloned());
     let mut builder = Builder::new();
     builder.set_cache_size(CACHE_SIZE_BYTES);
     builder.set_check_integrity_on_open(is_unchecked);
     builder.set_repair_callback(move |repair| {
         if repair.progress() == 0.0 {
             tracing::debug!(file = %shown.display(), "checking every page of the store");
+            progress.iter().for_each(|progress| progress.begin_check(disk_bytes(&shown)));
         }
+        repaired.follow_repair(repair.progress());
     });
-    builder.create_with_backend(staged).map_err(|error: DatabaseError| OpenError::redb(path, error.into()))
+    let database = builder.create_with_backend(file.clone());
+    file.end_repair();
+    database.map_err(|error: DatabaseError| OpenError::redb(path, error.into()))
 }
 
 /// Returns whether the path exists. A broken link counts.

@@ -2,11 +2,12 @@
 
 mod recent;
 
+use std::cmp::Ordering;
 use std::sync::Arc;
 
 use ::redb::ReadableTable;
 use peat_mesh_core::id::DocId;
-use peat_mesh_core::store::{BuildStep, IndexChanges, IndexKey, IndexRange, IndexRow, IndexState};
+use peat_mesh_core::store::{BuildStep, Direction, IndexChanges, IndexKey, IndexRange, IndexRow, IndexState};
 
 pub(super) use self::recent::RecentRows;
 use super::fault::Fault;
@@ -18,6 +19,7 @@ pub(super) fn rows(
     opened: &Opened,
     index: &str,
     range: &IndexRange,
+    direction: Direction,
     limit: usize,
 ) -> Result<Vec<IndexRow>, Fault> {
     let mut rows = Vec::new();
@@ -28,7 +30,7 @@ pub(super) fn rows(
     // No name lies between a name and the same name with a zero byte at its end.
     let next_index = format!("{index}\0");
     let end = match &range.end {
-        Some(end) => (index, end.as_slice(), ""),
+        Some(end) => (index, end.as_slice(), range.end_doc.as_str()),
         None => (next_index.as_str(), &[][..], ""),
     };
     let mut add = |key: &[u8], doc: &str| -> Result<bool, Fault> {
@@ -38,14 +40,15 @@ pub(super) fn rows(
     opened.update_index(index)?;
     // Rows can move from memory to the table, so memory comes first.
     let recent = opened.recent();
-    let mut changed = recent.range(index, range).peekable();
+    let mut changed = recent.range(index, range, direction).peekable();
     let view = opened.query_tables()?;
     let mut stored = view.index_rows.range(first..end)?;
+    let earlier = if direction == Direction::Forward { Ordering::Less } else { Ordering::Greater };
     loop {
-        let entry = stored.next().transpose()?;
+        let entry = direction.next(&mut stored).transpose()?;
         let row = entry.as_ref().map(|(row, _)| row.value()).map(|(_, key, doc)| (key, doc));
         while let Some((change, is_added)) =
-            changed.next_if(|(change, _)| row.is_none_or(|row| *change < row))
+            changed.next_if(|(change, _)| row.is_none_or(|row| change.cmp(&row) == earlier))
         {
             if is_added && add(change.0, change.1)? {
                 return Ok(rows);

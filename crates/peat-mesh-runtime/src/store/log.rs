@@ -17,12 +17,17 @@
 //!
 //! A record is synced before the next one is written. So only the last record can be incomplete; an incomplete record before
 //! a complete one means corruption. Records share no block of 4,096 bytes, so one corrupt block is one corrupt record.
+//!
+//! An [`Amendment`] is a record with the magic `PMLA`. These fill the file from its end, where older versions pass over them. They
+//! are numbered, and the database has the number of the last one that it contains.
 
+mod amendment;
 pub(super) mod record;
 mod synced_file;
 #[cfg(test)]
 mod tests;
 
+use std::collections::BTreeMap;
 use std::fs::{self, File};
 #[cfg(test)]
 use std::io::ErrorKind;
@@ -33,6 +38,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use peat_mesh_core::store::{DocWrite, check_order};
 
+pub(super) use self::amendment::Amendment;
 use self::synced_file::SyncedFile;
 use super::durable;
 use super::error::OpenError;
@@ -48,16 +54,22 @@ pub(super) const FILE_BYTES: usize = 1024 * 1024;
 const RECORD_BYTES_MAX: usize = 128 * 1024;
 /// Size of the log at which a checkpoint is due, in bytes. Until then, each record fits.
 const CHECKPOINT_BYTES: usize = FILE_BYTES - RECORD_BYTES_MAX;
-/// Number of records of one block after which a checkpoint is due. Writes wait for a checkpoint, so a long one is worth its time
-/// only under load, when records are larger.
-const CHECKPOINT_RECORDS_COUNT: usize = 64;
 pub(super) const BLOCK_BYTES: usize = 4096;
 pub(super) const MAGIC: &[u8; 4] = b"PMLG";
+const AMENDMENT_MAGIC: &[u8; 4] = b"PMLA";
 pub(super) const HEADER_BYTES: usize = 40;
 pub(super) const DIGEST_AT: usize = 24;
 
 /// The writes of one commit.
 pub(super) type Commit = Vec<DocWrite>;
+
+/// What the log has and the database lacks, in its order.
+#[derive(Debug)]
+pub(super) struct Replay {
+    pub(super) commits: Vec<Commit>,
+    /// With their numbers. `None` if the log has no newer ones at all. Those that do not count must not count after a later start either.
+    pub(super) amendments: Option<Vec<(u64, Amendment)>>,
+}
 
 /// An open log.
 #[derive(Debug)]
@@ -67,12 +79,14 @@ pub(super) struct Log {
     store: u64,
     /// The offset of the next record.
     end: usize,
+    /// The offset of the newest amendment; the length of the file if there is none.
+    amended_at: usize,
+    /// The number of the last amendment, also if its write has failed.
+    pub(super) amendment_number: u64,
     /// Whether the disk may have a record at `end` although its write has failed.
     has_failed_record: bool,
     /// The last sequence number of all commits.
     pub(super) last_seq: u64,
-    /// The number of records that have one block.
-    small_count: usize,
     /// The number of writes in all records.
     writes_count: u64,
     /// Whether a checkpoint must come before the next record.
@@ -117,7 +131,7 @@ impl Log {
         self.store
     }
 
-    /// Opens the log in a folder, and returns the commits after `last_seq`, which the database does not have.
+    /// Opens the log in a folder, and returns what follows the commit `last_seq` and the amendment `amended`, which the database has.
     ///
     /// These commits are written and synced again, because the process may have been killed before the sync, or the sync has
     /// failed. Until [`Log::restart`], [`Log::append`] accepts nothing, so no record is ever written after them.
@@ -131,9 +145,9 @@ impl Log {
     pub(super) fn open(
         folder: &Path,
         store: u64,
-        last_seq: u64,
+        (last_seq, amended): (u64, u64),
         known: Option<u64>,
-    ) -> Result<(Self, Vec<Commit>), OpenError> {
+    ) -> Result<(Self, Replay), OpenError> {
         let path = folder.join(FILE);
         let failed = |source| OpenError::io(&path, source);
         let bytes = load(&path)?;
@@ -143,9 +157,10 @@ impl Log {
             file: SyncedFile::new(&path),
             store,
             end: 0,
+            amended_at: FILE_BYTES,
+            amendment_number: amended,
             has_failed_record: false,
             last_seq,
-            small_count: 0,
             writes_count: 0,
             is_closed,
             #[cfg(test)]
@@ -161,7 +176,19 @@ impl Log {
             found.retain(|writes| last(writes) <= known);
         }
         log.last_seq = found.last().map_or(last_seq, last);
-        Ok((log, found))
+        let mut amendments = Vec::new();
+        for (number, record) in
+            numbered_amendments(&bytes, store).into_iter().filter(|(number, _)| *number > amended)
+        {
+            log.amendment_number = number;
+            // An amendment can describe the rows as of its commit. That commit can be lost, or another version has continued it.
+            if record.after == last_seq || found.iter().any(|writes| last(writes) == record.after) {
+                amendments.extend(Amendment::decode(record.body).map(|amendment| (number, amendment)));
+            }
+        }
+        let amendments = (log.amendment_number > amended).then_some(amendments);
+        log.is_closed |= amendments.is_some();
+        Ok((log, Replay { commits: found, amendments }))
     }
 
     /// Creates an empty log in a folder. The file gets its name when it is complete and synced.
@@ -180,29 +207,54 @@ impl Log {
     /// full, or the disk fails. After a failure, the content of the file is unknown, so the log accepts nothing before
     /// [`Log::restart`].
     pub(super) fn append(&mut self, writes: &[DocWrite]) -> bool {
-        if self.is_closed || FILE_BYTES - self.end < BLOCK_BYTES {
+        let Some(body) = self.room().and_then(|bytes_max| record::encode(writes, bytes_max)) else {
             return false;
-        }
-        let bytes_max = RECORD_BYTES_MAX.min(FILE_BYTES - self.end) - HEADER_BYTES;
-        let Some(body) = record::encode(writes, bytes_max) else { return false };
-        let mut bytes = Vec::with_capacity((HEADER_BYTES + body.len()).next_multiple_of(BLOCK_BYTES));
-        bytes.extend(MAGIC);
-        bytes.extend((body.len() as u32).to_le_bytes());
-        bytes.extend(self.last_seq.to_le_bytes());
-        bytes.extend(self.store.to_le_bytes());
-        bytes.extend(digest(self.end, &bytes, &body));
-        bytes.extend(body);
-        bytes.resize(bytes.len().next_multiple_of(BLOCK_BYTES), 0);
+        };
+        let bytes = self.blocks(MAGIC, self.end, &body);
         if let Err(error) = self.write(&bytes) {
             tracing::debug!(cause = %error, "cannot write to the log, writing to the database");
             (self.has_failed_record, self.is_closed) = (true, true);
             return false;
         }
         self.end += bytes.len();
-        self.small_count += usize::from(bytes.len() == BLOCK_BYTES);
         self.writes_count += writes.len() as u64;
         self.last_seq = writes.last().map_or(self.last_seq, |write| write.seq);
         true
+    }
+
+    /// Works like [`Log::append`] for an amendment. One whose write has failed stays: only the next process can apply it.
+    pub(super) fn amend(&mut self, amendment: &Amendment) -> bool {
+        self.amendment_number += 1;
+        let fitting =
+            |bytes_max| amendment.encode(self.amendment_number).filter(|body| body.len() <= bytes_max);
+        let Some(body) = self.room().and_then(fitting) else { return false };
+        let at = self.amended_at - blocks_bytes(&body);
+        if let Err(error) = self.write_at(at, &self.blocks(AMENDMENT_MAGIC, at, &body)) {
+            tracing::debug!(cause = %error, "cannot write to the log, writing to the database");
+            self.is_closed = true;
+            return false;
+        }
+        self.amended_at = at;
+        self.writes_count += amendment.rows_count();
+        true
+    }
+
+    /// Returns the most bytes that the next record can have after its header; `None` if the log takes none.
+    fn room(&self) -> Option<usize> {
+        RECORD_BYTES_MAX.min(self.amended_at - self.end).checked_sub(HEADER_BYTES).filter(|_| !self.is_closed)
+    }
+
+    /// Returns the blocks of a record for the offset `at`.
+    fn blocks(&self, magic: &[u8; 4], at: usize, body: &[u8]) -> Vec<u8> {
+        let mut bytes = Vec::with_capacity(blocks_bytes(body));
+        bytes.extend(magic);
+        bytes.extend((body.len() as u32).to_le_bytes());
+        bytes.extend(self.last_seq.to_le_bytes());
+        bytes.extend(self.store.to_le_bytes());
+        bytes.extend(digest(at, &bytes, body));
+        bytes.extend(body);
+        bytes.resize(blocks_bytes(body), 0);
+        bytes
     }
 
     /// Removes the record of a commit that has failed, so that the next start does not find it.
@@ -215,18 +267,22 @@ impl Log {
         }
     }
 
-    /// Writes and syncs blocks at the end of the log.
+    /// Writes and syncs blocks after the last commit.
     fn write(&mut self, bytes: &[u8]) -> io::Result<()> {
+        self.write_at(self.end, bytes)
+    }
+
+    fn write_at(&mut self, at: usize, bytes: &[u8]) -> io::Result<()> {
         #[cfg(test)]
         if self.failing {
             return Err(ErrorKind::StorageFull.into());
         }
-        self.file.write(self.end, bytes)
+        self.file.write(at, bytes)
     }
 
     /// Starts again at the beginning of the file, because the database is durable with all commits.
     pub(super) fn restart(&mut self) {
-        (self.end, self.small_count, self.writes_count) = (0, 0, 0);
+        (self.end, self.amended_at, self.writes_count) = (0, FILE_BYTES, 0);
         (self.is_closed, self.has_failed_record) = (false, false);
     }
 
@@ -238,7 +294,7 @@ impl Log {
 
     /// Returns the size of the records since the last checkpoint.
     pub(super) fn bytes(&self) -> u64 {
-        self.end as u64
+        (self.end + FILE_BYTES - self.amended_at) as u64
     }
 
     /// Returns the number of writes since the last checkpoint.
@@ -248,7 +304,7 @@ impl Log {
 
     /// Returns whether a checkpoint is due.
     pub(super) fn wants_checkpoint(&self) -> bool {
-        self.small_count >= CHECKPOINT_RECORDS_COUNT || self.end >= CHECKPOINT_BYTES
+        self.bytes() >= CHECKPOINT_BYTES as u64
     }
 
     /// Makes every write fail because the disk is full.
@@ -289,14 +345,14 @@ struct IntactRecord<'a> {
 }
 
 impl<'a> IntactRecord<'a> {
-    fn read(bytes: &'a [u8], at: usize) -> Option<Self> {
+    fn read(bytes: &'a [u8], at: usize, magic: &[u8; 4]) -> Option<Self> {
         let (header, rest) = bytes.get(at..)?.split_first_chunk::<HEADER_BYTES>()?;
         let number = |at: usize| {
             let mut bytes = [0; 8];
             bytes.copy_from_slice(&header[at..at + 8]);
             u64::from_le_bytes(bytes)
         };
-        if header[..4] != *MAGIC {
+        if header[..4] != *magic {
             return None;
         }
         let len = u32::from_le_bytes([header[4], header[5], header[6], header[7]]) as usize;
@@ -304,10 +360,20 @@ impl<'a> IntactRecord<'a> {
         let is_whole = digest(at, &header[..DIGEST_AT], body) == header[DIGEST_AT..];
         is_whole.then(|| Self { after: number(8), store: number(16), body })
     }
+}
 
-    fn blocks_bytes(&self) -> usize {
-        (HEADER_BYTES + self.body.len()).next_multiple_of(BLOCK_BYTES)
-    }
+fn blocks_bytes(body: &[u8]) -> usize {
+    (HEADER_BYTES + body.len()).next_multiple_of(BLOCK_BYTES)
+}
+
+/// Returns the amendments of a store that are in a log, in their order.
+fn numbered_amendments(bytes: &[u8], store: u64) -> BTreeMap<u64, IntactRecord<'_>> {
+    let records =
+        (0..bytes.len()).step_by(BLOCK_BYTES).filter_map(|at| IntactRecord::read(bytes, at, AMENDMENT_MAGIC));
+    records
+        .filter(|record| record.store == store)
+        .filter_map(|record| Some((Amendment::number(record.body)?, record)))
+        .collect()
 }
 
 /// Returns the commits after `last_seq`, and the offset at which the last one ends.
@@ -322,7 +388,7 @@ pub(super) fn read(
     let mut found: Vec<Commit> = Vec::new();
     let (mut at, mut seq) = (0, last_seq);
     let mut last_after = None;
-    while let Some(record) = IntactRecord::read(bytes, at) {
+    while let Some(record) = IntactRecord::read(bytes, at, MAGIC) {
         if record.store != store || record.after > seq {
             return Err(of_another());
         }
@@ -338,10 +404,10 @@ pub(super) fn read(
             seq = check_order(seq, &writes).map_err(|error| corrupt(error.to_string()))?;
             found.push(writes);
         }
-        at += record.blocks_bytes();
+        at += blocks_bytes(record.body);
     }
     for behind in (at..bytes.len()).step_by(BLOCK_BYTES).skip(1) {
-        match IntactRecord::read(bytes, behind) {
+        match IntactRecord::read(bytes, behind, MAGIC) {
             Some(record) if record.store != store => return Err(of_another()),
             Some(record) if record.after >= seq => {
                 let reason = format!(

@@ -10,19 +10,21 @@ use std::path::Path;
 use std::sync::Arc;
 
 use ::redb::backends::{FileBackend, InMemoryBackend};
-use ::redb::{Builder, Database, Error, StorageBackend};
+use ::redb::{Builder, Database, Error, ReadableDatabase, StorageBackend};
 use peat_mesh_core::panics;
-use peat_mesh_core::store::DocWrite;
 
 use super::checked_file::{self, CheckedFile};
 use super::durable::Durable;
 use super::error::OpenError;
+use super::fault::Fault;
 use super::file::{CACHE_SIZE_BYTES, FILE, NEW_FILE, exists, last_seq, load, sync_folder};
-use super::log::{self, Log};
+use super::log::{self, Log, Replay};
 use super::migrations::format_2::{self, FORMAT_2};
 use super::migrations::{self, FORMAT, FORMAT_MARKERS, FORMAT_MIN};
 use super::opened::Opened;
+use super::progress::StartupProgress;
 use super::staged_file::StagedFile;
+use super::tables;
 use crate::files::private;
 
 /// What to do if the log is missing.
@@ -35,7 +37,11 @@ pub(super) enum IfLogMissing {
 }
 
 /// Opens the store in a folder. Creates the folder and the file if they are missing.
-pub(super) fn open(folder: &Path, durable: &Arc<Durable>) -> Result<Opened, OpenError> {
+pub(super) fn open(
+    folder: &Path,
+    durable: &Arc<Durable>,
+    progress: Option<&StartupProgress>,
+) -> Result<Opened, OpenError> {
     private::create_folder(folder).map_err(|source| match source.kind() {
         ErrorKind::StorageFull | ErrorKind::QuotaExceeded => OpenError::io(folder, source),
         _ => OpenError::Folder { path: folder.to_owned(), source },
@@ -44,11 +50,11 @@ pub(super) fn open(folder: &Path, durable: &Arc<Durable>) -> Result<Opened, Open
     if !exists(&path)? {
         create(folder, &path)?;
     }
-    match open_file(&path, IfLogMissing::Create, durable) {
+    match open_file(&path, IfLogMissing::Create, durable, progress) {
         Err(OpenError::OtherFormat { found: FORMAT_2, .. }) => {
-            format_2::replace(&path)?;
+            format_2::replace(&path, progress)?;
             durable.forget_file();
-            open_file(&path, IfLogMissing::Create, durable)
+            open_file(&path, IfLogMissing::Create, durable, progress)
         }
         opened => opened,
     }
@@ -59,6 +65,7 @@ pub(super) fn open_file(
     path: &Path,
     missing: IfLogMissing,
     durable: &Arc<Durable>,
+    progress: Option<&StartupProgress>,
 ) -> Result<Opened, OpenError> {
     tracing::info!(file = %path.display(), "Opening redb database with cache_size={CACHE_SIZE_BYTES} bytes");
     let failed = |source| OpenError::io(path, source);
@@ -82,11 +89,11 @@ pub(super) fn open_file(
     }
     // redb may panic on corrupt pages. Its writes are only staged at this point.
     let tried = panics::caught(|| {
-        let database = load(path, staged.clone(), is_unchecked)?;
+        let database = load(path, staged.clone(), is_unchecked, progress)?;
         check(path, &database)?;
         migrations::run(&database).map_err(|error| OpenError::redb(path, error))?;
-        let (log, logged) = take_log(path, &database, missing, durable)?;
-        Opened::new(database, (staged.clone(), file), Arc::clone(durable), log, logged)
+        let (log, replay) = take_log(path, &database, missing, durable)?;
+        Opened::new(database, (staged.clone(), file), Arc::clone(durable), log, replay)
             .map_err(|fault| OpenError::fault(path, fault))
     });
     if durable.syncs_count() != syncs_count {
@@ -100,13 +107,13 @@ pub(super) fn open_file(
     Ok(opened)
 }
 
-/// Opens the log. Returns it with the commits that the database lacks.
+/// Opens the log. Returns it with what the database lacks.
 fn take_log(
     path: &Path,
     database: &Database,
     missing: IfLogMissing,
     durable: &Durable,
-) -> Result<(Log, Vec<DocWrite>), OpenError> {
+) -> Result<(Log, Replay), OpenError> {
     let failed = |error| OpenError::redb(path, error);
     if missing == IfLogMissing::Create && !exists(&path.with_file_name(log::FILE))? {
         // A log that was moved away must not be accepted again.
@@ -116,16 +123,26 @@ fn take_log(
     let store = migrations::store_number(database).map_err(failed)?;
     let last_seq = last_seq(database).map_err(failed)?;
     let known = durable.last_seq();
-    let (log, commits) = Log::open(path.parent().unwrap_or(Path::new("")), store, last_seq, known)?;
+    let amended = amended(database).map_err(|fault| OpenError::fault(path, fault))?;
+    let (log, mut replay) =
+        Log::open(path.parent().unwrap_or(Path::new("")), store, (last_seq, amended), known)?;
     if let Some(known) = known.filter(|known| *known > log.last_seq) {
         let found = log.last_seq;
         return Err(OpenError::corrupt(path, &format!("it ends at change {found}, and {known} was written")));
     }
     durable.commit(log.last_seq);
-    if !commits.is_empty() {
-        tracing::info!(commits = commits.len(), "Restoring the newest writes from the log");
+    // The caller of an amendment that has failed believes that nothing has changed.
+    let known = durable.amendment_number().unwrap_or(log.amendment_number);
+    replay.amendments.iter_mut().for_each(|all| all.retain(|(number, _)| *number <= known));
+    durable.amend(known);
+    if !replay.commits.is_empty() {
+        tracing::info!(commits = replay.commits.len(), "Restoring the newest writes from the log");
     }
-    Ok((log, commits.into_iter().flatten().collect()))
+    Ok((log, replay))
+}
+
+fn amended(database: &Database) -> Result<u64, Fault> {
+    tables::number(&database.begin_read()?.open_table(tables::META)?, tables::AMENDED)
 }
 
 fn check(path: &Path, database: &Database) -> Result<(), OpenError> {

@@ -18,7 +18,7 @@ use super::commit::{TableWriter, replaces};
 use super::durable::Durable;
 use super::fault::Fault;
 use super::index::RecentRows;
-use super::log::{Log, LogGuard};
+use super::log::{Amendment, Log, LogGuard, Replay};
 use super::logged::{Logged, detached};
 use super::migrations::{self, FORMAT_ROWS};
 use super::remains;
@@ -44,26 +44,47 @@ pub(super) struct Opened {
     recent: RwLock<RecentRows>,
     pub(super) tally: Arc<Tally>,
     format: AtomicU32,
+    /// Whether the log had amendments, which change rows without a new sequence number.
+    pub(super) was_amended: bool,
 }
 
 impl Opened {
-    /// `writes` are those that the log has and the database lacks.
     pub(super) fn new(
         database: Database,
         (staged, file): (StagedFile, CheckedFile),
         durable: Arc<Durable>,
         log: Log,
-        writes: Vec<DocWrite>,
+        replay: Replay,
     ) -> Result<Self, Fault> {
         let (log, recent) = (Mutex::new(log), RwLock::new(RecentRows::load(&database)?));
         let (logged, applying, view) = Default::default();
         let tally = Arc::new(Tally::load(&database)?);
         let format = AtomicU32::new(migrations::format(&database)?.unwrap_or_default());
-        let opened =
-            Self { database, staged, durable, file, log, logged, applying, view, recent, tally, format };
-        opened.logged().add(writes.into_iter().map(Arc::new));
+        let was_amended = replay.amendments.is_some();
+        let opened = Self {
+            database,
+            staged,
+            durable,
+            file,
+            log,
+            logged,
+            applying,
+            view,
+            recent,
+            tally,
+            format,
+            was_amended,
+        };
+        opened.logged().add(replay.commits.into_iter().flatten().map(Arc::new));
         // This writes nothing to the disk. The commits stay in the log until the next one, which makes the database durable.
         opened.apply_logged()?;
+        if let Some(amendments) = &replay.amendments {
+            let transaction = opened.begin_write()?;
+            for (_, amendment) in amendments {
+                opened.apply_amendment(&transaction, amendment)?;
+            }
+            opened.commit_amended(transaction, &opened.log(), Durability::None)?;
+        }
         Ok(opened)
     }
 
@@ -93,19 +114,81 @@ impl Opened {
         Ok(DocumentView { doc, tables: self.tables()?, logged })
     }
 
-    /// Replaces the sync checkpoints of a keyspace durably, and with them all commits before.
-    pub(super) fn remember(&self, keyspace: &str, checkpoints: &[u8]) -> Result<(), Fault> {
+    /// Replaces sync checkpoints durably. Without `may_log`, the database gets them at once.
+    pub(super) fn remember(&self, key: &str, value: &[u8], may_log: bool) -> Result<(), Fault> {
+        if value.is_empty() {
+            return self.change(|transaction| {
+                transaction.open_table(SYNC_CHECKPOINTS)?.remove(key)?;
+                Ok(())
+            });
+        }
+        // An eviction removes the value of the keyspace itself, which voids the others. No log may bring that one back.
+        let may_log = may_log && key.contains('/');
+        self.amend(&Amendment::Checkpoints { key: key.to_owned(), value: value.to_vec() }, may_log)
+    }
+
+    /// Makes a change without a sequence number durable: in the log if possible, else with a checkpoint.
+    fn amend(&self, amendment: &Amendment, may_log: bool) -> Result<(), Fault> {
         let mut log = self.log();
         self.staged.release().map_err(Fault::Disk)?;
+        // The log gets only what the database accepts, or the next start would fail.
         let transaction = self.transaction()?;
-        if checkpoints.is_empty() {
-            transaction.open_table(SYNC_CHECKPOINTS)?.remove(keyspace)?;
+        self.apply_amendment(&transaction, amendment)?;
+        if may_log && log.amend(amendment) {
+            self.commit_amended(transaction, &log, Durability::None)?;
         } else {
-            transaction.open_table(SYNC_CHECKPOINTS)?.insert(keyspace, checkpoints)?;
+            self.commit_amended(transaction, &log, Durability::Immediate)?;
+            log.restart();
         }
-        transaction.commit()?;
-        log.restart();
+        self.durable.amend(log.amendment_number);
         Ok(())
+    }
+
+    fn apply_amendment(&self, transaction: &WriteTransaction, amendment: &Amendment) -> Result<(), Fault> {
+        match amendment {
+            Amendment::Checkpoints { key, value } => {
+                transaction.open_table(SYNC_CHECKPOINTS)?.insert(key.as_str(), value.as_slice())?;
+                Ok(())
+            }
+            Amendment::Ended(rows) => {
+                let mut batch = TableWriter::new(transaction, &self.tally)?;
+                batch.end(rows)?;
+                batch.finish()?;
+                remains::note_removed(transaction)
+            }
+        }
+    }
+
+    /// Commits a transaction after which the database has all amendments of the log.
+    fn commit_amended(
+        &self,
+        mut transaction: WriteTransaction,
+        log: &Log,
+        durability: Durability,
+    ) -> Result<(), Fault> {
+        transaction
+            .open_table(tables::META)?
+            .insert(tables::AMENDED, &log.amendment_number.to_le_bytes()[..])?;
+        self.tally.save(&transaction)?;
+        transaction.set_durability(durability)?;
+        transaction.commit()?;
+        self.drop_view();
+        Ok(())
+    }
+
+    /// Returns the rows with their sequence numbers if all of them are deleted or expired.
+    fn ended_rows(&self, removals: &[Removal]) -> Result<Option<Vec<(DocId, u64)>>, Fault> {
+        let mut rows = Vec::new();
+        for Removal { doc, index } in removals {
+            if !doc.is_row() || !index.is_empty() {
+                return Ok(None);
+            }
+            match self.view(doc, ViewDepth::Newest)?.record()? {
+                Some(record) if record.deleted => rows.push((doc.clone(), record.seq)),
+                _ => return Ok(None),
+            }
+        }
+        Ok(Some(rows))
     }
 
     /// Begins a transaction that follows all commits.
@@ -157,8 +240,11 @@ impl Opened {
         Ok(())
     }
 
-    /// Removes documents durably. The log has no records for this.
-    pub(super) fn remove(&self, removals: &[Removal]) -> Result<(), Fault> {
+    /// Removes documents durably. Without `may_log`, the database gets that at once. So it does unless all are rows that have ended.
+    pub(super) fn remove(&self, removals: &[Removal], may_log: bool) -> Result<(), Fault> {
+        if let Some(rows) = self.ended_rows(removals)? {
+            return self.amend(&Amendment::Ended(rows), may_log);
+        }
         let mut log = self.log();
         self.staged.release().map_err(Fault::Disk)?;
         let transaction = self.transaction()?;
@@ -254,7 +340,7 @@ impl Opened {
     }
 
     /// Returns the tables as of the last transaction.
-    fn tables(&self) -> Result<Arc<ReadTables>, Fault> {
+    pub(super) fn tables(&self) -> Result<Arc<ReadTables>, Fault> {
         // A transaction that ends now waits for this lock, and then drops the view.
         let mut current = self.view.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(view) = &*current {

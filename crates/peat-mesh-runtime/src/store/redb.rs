@@ -6,6 +6,7 @@
 //! After a failed write, redb refuses all calls until the file is opened again. So a failure drops the database, and the
 //! next call opens the file, see `durable`. A node with a full disk can read at once, and write as soon as there is space.
 
+mod calls;
 mod copy_space;
 mod fingerprints;
 mod fold;
@@ -27,31 +28,34 @@ use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::{Duration, Instant};
 
-use ::redb::{Database, Error, ReadableDatabase, ReadableTable};
+use ::redb::{ReadableDatabase, ReadableTable};
 use bytes::Bytes;
 use peat_mesh_core::heads::Heads;
 use peat_mesh_core::id::DocId;
 use peat_mesh_core::index::{blob_refs, conflict_files};
+use peat_mesh_core::limits;
 use peat_mesh_core::store::{
-    BuildStep, DocWrite, DocumentChange, DocumentMeta, ErasedBlob, IndexRange, IndexRow, IndexState, Purge,
-    Removal, SavedDocument, Store, StoreError, StoredDocument, StoredPage, StoredPlain, StoredRow,
+    BatchSize, BuildStep, Direction, DocWrite, DocumentChange, DocumentMeta, ErasedBlob, IdRange, IndexRange,
+    IndexRow, IndexState, Purge, Removal, SavedDocument, Store, StoreError, StoredBatch, StoredDocument,
+    StoredPage, StoredPlain, StoredRow,
 };
-use peat_mesh_core::{limits, panics};
 
 use self::health::corrupt;
 use super::checked_file;
 use super::durable::Durable;
-use super::error::{self, OpenError};
+use super::error::OpenError;
 use super::fault::Fault;
 use super::file;
 use super::index;
 use super::open;
 use super::opened::Opened;
+use super::progress::StartupProgress;
+use super::ranges;
 use super::replaced::ReplacedFile;
-use super::reserve::Reserve;
+use super::reserve::{CommitPurpose, Reserve};
 use super::rows;
 use super::tables::{self, CHANGES, COLLECTIONS, DOCUMENTS, JSON, META};
-use super::view::{DocumentView, ViewDepth};
+use super::view::ViewDepth;
 
 /// A store of documents in a redb file.
 #[derive(Debug)]
@@ -101,10 +105,17 @@ impl RedbStore {
     /// # Errors
     /// When the file is in use, corrupt or newer than this program, or the disk fails. A refused file stays as it is.
     pub fn open(folder: &Path) -> Result<Self, OpenError> {
+        Self::open_with(folder, None)
+    }
+
+    /// Works like [`RedbStore::open`], and reports each read of the file until the start has ended.
+    pub(crate) fn open_with(folder: &Path, progress: Option<&StartupProgress>) -> Result<Self, OpenError> {
         // redb changes the file when it opens it.
-        let saved = fingerprints::SavedFingerprints::new(checked_file::state_in(folder));
+        let state = checked_file::state_in(folder);
         let durable = Arc::default();
-        let opened = open::open(folder, &durable)?;
+        let opened = open::open(folder, &durable, progress)?;
+        // Version 0.4 can have saved fingerprints with rows that an amendment has just removed.
+        let saved = fingerprints::SavedFingerprints::new(state.filter(|_| !opened.was_amended));
         let id = opened.log().store();
         let (path, full_disk) = (folder.join(file::FILE), full_disk::FullDisk::default());
         full_disk.note_opened(&opened, &path);
@@ -158,110 +169,11 @@ impl RedbStore {
     fn current(&self) -> MutexGuard<'_, Current> {
         self.current.lock().unwrap_or_else(PoisonError::into_inner)
     }
-
-    /// Calls `work` with the database, which has all commits.
-    fn with<T>(
-        &self,
-        operation: &dyn Fn() -> String,
-        work: impl Fn(&Database) -> Result<T, Fault>,
-    ) -> Result<T, StoreError> {
-        self.read(operation, |opened| work(opened.database()?))
-    }
-
-    /// Calls `work` with the rows of one document.
-    fn with_doc<T>(
-        &self,
-        operation: &str,
-        doc: &DocId,
-        depth: ViewDepth,
-        work: impl Fn(&DocumentView<'_>) -> Result<T, Fault>,
-    ) -> Result<T, StoreError> {
-        let operation = || format!("{operation} {doc}");
-        self.read(&operation, |opened| work(&opened.view(doc, depth)?))
-    }
-
-    /// Calls `work` with the open database, and again after a failure of the disk.
-    fn read<T>(
-        &self,
-        operation: &dyn Fn() -> String,
-        work: impl Fn(&Opened) -> Result<T, Fault>,
-    ) -> Result<T, StoreError> {
-        let read = || self.with_log(operation, &work);
-        // After a failure, for example of a commit on a full disk, the second call opens the database again.
-        let result = read().or_else(|error| if is_passing(&error) { read() } else { Err(error) });
-        // A full disk gets two attempts of a commit, and each can take a read with it.
-        result
-            .or_else(|error| if is_passing(&error) && self.is_short_of_space() { read() } else { Err(error) })
-    }
-
-    /// Calls `visit` once with the database, which has all commits.
-    fn visit<T>(
-        &self,
-        operation: &dyn Fn() -> String,
-        visit: impl FnOnce(&Database) -> Result<T, Fault>,
-    ) -> Result<T, StoreError> {
-        self.with(operation, |_| Ok(()))?;
-        self.with_log(operation, |opened| visit(opened.database()?))
-    }
-
-    /// Calls `work` with the database and its log. A panic of redb, for example on a corrupt page, becomes an error.
-    fn with_log<T>(
-        &self,
-        operation: &dyn Fn() -> String,
-        work: impl FnOnce(&Opened) -> Result<T, Fault>,
-    ) -> Result<T, StoreError> {
-        let opened = self.opened(operation)?;
-        let result = self.call(&opened, operation, work);
-        if let Some(failed) = Arc::into_inner(opened) {
-            drop(failed);
-            self.unused.notify_all();
-            // A node that is not ready may get no further call. The health has the result of the check.
-            if self.health.needs_check() {
-                let _ = self.opened(operation);
-            }
-        }
-        result
-    }
-
-    fn call<T>(
-        &self,
-        opened: &Arc<Opened>,
-        operation: &dyn Fn() -> String,
-        work: impl FnOnce(&Opened) -> Result<T, Fault>,
-    ) -> Result<T, StoreError> {
-        let error = match panics::caught(|| work(opened)) {
-            Ok(Ok(value)) => return Ok(value),
-            Ok(Err(fault)) => match (fault.corruption(), fault) {
-                (Some(reason), _) => corrupt(&self.path, &reason),
-                (None, Fault::Store(error)) => {
-                    if matches!(error, StoreError::Corrupt { .. }) {
-                        self.health.note_invalid(error.to_string());
-                    }
-                    return Err(error);
-                }
-                (None, Fault::Disk(error)) => {
-                    return Err(failed(operation, error::is_full(&error), error.to_string()));
-                }
-                (None, Fault::Redb(error)) => {
-                    let is_full = matches!(&error, Error::Io(error) if error::is_full(error));
-                    failed(operation, is_full, error.to_string())
-                }
-            },
-            Err(panic) => corrupt(&self.path, &panic),
-        };
-        self.drop_failed(opened, &error);
-        Err(error)
-    }
 }
 
 fn failed(operation: &dyn Fn() -> String, is_full: bool, reason: String) -> StoreError {
     let operation = operation();
     if is_full { StoreError::Full { operation, reason } } else { StoreError::Io { operation, reason } }
-}
-
-/// Returns whether the next call can succeed because it opens the database again.
-fn is_passing(error: &StoreError) -> bool {
-    matches!(error, StoreError::Full { .. } | StoreError::Io { .. })
 }
 
 impl Drop for RedbStore {
@@ -300,43 +212,30 @@ impl Store for RedbStore {
     }
 
     fn list(&self, collection: &str, after: Option<&str>, limit: usize) -> Result<StoredPage, StoreError> {
-        self.list_within(collection, after, limit, limits::PAGE_JSON_BYTES_TARGET)
+        let size = BatchSize { count_max: limit, bytes_target: limits::PAGE_JSON_BYTES_TARGET };
+        self.read(&|| format!("list {collection}"), |opened| ranges::page(opened, collection, after, size))
     }
 
-    fn list_within(
+    fn documents_in(
         &self,
         collection: &str,
-        after: Option<&str>,
+        range: &IdRange,
+        direction: Direction,
+        size: BatchSize,
+    ) -> Result<StoredBatch, StoreError> {
+        let read = |opened: &Opened| ranges::documents(opened, collection, range, direction, size);
+        self.read(&|| format!("list {collection}"), read)
+    }
+
+    fn ids_in(
+        &self,
+        collection: &str,
+        range: &IdRange,
+        direction: Direction,
         limit: usize,
-        bytes_target: usize,
-    ) -> Result<StoredPage, StoreError> {
-        self.read(&|| format!("list {collection}"), |opened| {
-            let database = opened.database()?;
-            if limit == 0 {
-                let count =
-                    opened.query_tables()?.collections.get(collection)?.map_or(0, |count| count.value());
-                return Ok(StoredPage { count, ..StoredPage::default() });
-            }
-            let transaction = database.begin_read()?;
-            let count = transaction.open_table(COLLECTIONS)?.get(collection)?;
-            let mut page =
-                StoredPage { count: count.map_or(0, |count| count.value()), ..StoredPage::default() };
-            let first = format!("{collection}/{}", after.unwrap_or_default());
-            let end = format!("{collection}0"); // '0' is the character after '/'
-            let range = (Bound::Excluded(first.as_str()), Bound::Excluded(end.as_str()));
-            let mut json_bytes = 0;
-            for entry in transaction.open_table(JSON)?.range::<&str>(range)? {
-                let (key, packed) = entry?;
-                if page.documents.len() == limit || json_bytes >= bytes_target {
-                    page.next = page.documents.last().map(|last| last.doc.key().to_owned());
-                    break;
-                }
-                let stored = tables::unpack_json(tables::parse_doc(&JSON, key.value())?, packed.value())?;
-                json_bytes += stored.json.len();
-                page.documents.push(stored);
-            }
-            Ok(page)
-        })
+    ) -> Result<Vec<DocId>, StoreError> {
+        let read = |opened: &Opened| ranges::ids(opened, collection, range, direction, limit);
+        self.read(&|| format!("list {collection}"), read)
     }
 
     fn collections(&self) -> Result<Vec<(String, u64)>, StoreError> {
@@ -443,7 +342,10 @@ impl Store for RedbStore {
         if removals.is_empty() {
             return Ok(());
         }
-        self.write(&|| format!("remove {} documents", removals.len()), true, |opened| opened.remove(removals))
+        let operation = || format!("remove {} documents", removals.len());
+        self.write_logged(&operation, (CommitPurpose::Relief, removals.len()), |opened, may_log| {
+            opened.remove(removals, may_log)
+        })
     }
 
     fn removed_seq(&self, collection: Option<&str>) -> Result<u64, StoreError> {
@@ -507,13 +409,25 @@ impl Store for RedbStore {
     }
 
     fn remember(&self, keyspace: &str, checkpoints: &[u8]) -> Result<(), StoreError> {
-        self.write(&|| "write a meeting".to_owned(), checkpoints.is_empty(), |opened| {
-            opened.remember(keyspace, checkpoints)
+        let purpose = if checkpoints.is_empty() { CommitPurpose::Relief } else { CommitPurpose::Content };
+        self.write_logged(&|| "write a meeting".to_owned(), (purpose, 1), |opened, may_log| {
+            opened.remember(keyspace, checkpoints, may_log)
         })
     }
 
     fn index_rows(&self, index: &str, range: &IndexRange, limit: usize) -> Result<Vec<IndexRow>, StoreError> {
-        self.read(&|| format!("read index {index:?}"), |opened| index::rows(opened, index, range, limit))
+        let read = |opened: &Opened| index::rows(opened, index, range, Direction::Forward, limit);
+        self.read(&|| format!("read index {index:?}"), read)
+    }
+
+    fn index_rows_backward(
+        &self,
+        index: &str,
+        range: &IndexRange,
+        limit: usize,
+    ) -> Result<Vec<IndexRow>, StoreError> {
+        let read = |opened: &Opened| index::rows(opened, index, range, Direction::Backward, limit);
+        self.read(&|| format!("read index {index:?}"), read)
     }
 
     fn index_states(&self) -> Result<Vec<IndexState>, StoreError> {

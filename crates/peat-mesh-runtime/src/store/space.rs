@@ -6,6 +6,8 @@ use std::ops::Range;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
+use peat_mesh_core::wire::SpaceUse;
+
 /// The size of a disk and its free space, in bytes.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct DiskSpace {
@@ -24,6 +26,14 @@ impl DiskSpace {
             _ => Self { bytes: 0, free_bytes: u64::MAX },
         }
     }
+}
+
+/// Returns how full the disk of a path is. As with `df`, the free space that only root can use does not count.
+pub(crate) fn disk_use(path: &Path) -> SpaceUse {
+    let Ok(disk) = rustix::fs::statvfs(path) else { return SpaceUse::default() };
+    let bytes = disk.f_blocks.saturating_sub(disk.f_bfree).saturating_mul(disk.f_frsize);
+    let bytes_max = bytes.saturating_add(disk.f_bavail.saturating_mul(disk.f_frsize));
+    SpaceUse::new(bytes, (bytes_max > 0).then_some(bytes_max))
 }
 
 /// Returns the space that a file or a whole folder takes, as `du` counts it. Leaves out what cannot be read.

@@ -57,6 +57,9 @@ pub(super) fn number(
     Ok(u64::from_le_bytes(value.value().try_into().map_err(|_| corrupt(&META, key, "is no number"))?))
 }
 
+/// The key in [`META`] of the number of the last [amendment](super::log::Amendment) that the database has.
+pub(super) const AMENDED: &str = "amended";
+
 /// Packs the metadata of a document:
 ///
 /// ```text

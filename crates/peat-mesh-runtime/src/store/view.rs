@@ -15,7 +15,7 @@ use super::tables::{self, CHUNKS, COLLECTIONS, DOCUMENTS, INDEX_ROWS, INDEXES, J
 /// The tables as of one moment. Opening a table costs more than one read, so they stay open until a transaction changes them.
 pub(super) struct ReadTables {
     documents: ReadOnlyTable<&'static str, &'static [u8]>,
-    json: ReadOnlyTable<&'static str, &'static [u8]>,
+    pub(super) json: ReadOnlyTable<&'static str, &'static [u8]>,
     chunks: ReadOnlyTable<(&'static str, u32), &'static [u8]>,
     /// `None` in a store that has no such table yet.
     plain: Option<ReadOnlyTable<&'static str, &'static [u8]>>,

@@ -18,7 +18,7 @@ use super::congestion::Shaper;
 use super::endpoint::{OfferedAlpns, Reception};
 use super::handshake::{self, HandshakeError};
 use super::slots::{self, HandshakeSource, HandshakeTable, Slot, Slots};
-use super::{TransportState, handshake_timeout, knock, liveness, peer, protocols};
+use super::{TransportState, handshake_timeout, knock, liveness, peer, protocols, question};
 
 /// Interval of the looks at the backlog while dialers wait.
 const REVIEW_EVERY: Duration = Duration::from_millis(50);
@@ -115,10 +115,12 @@ impl QuicAcceptor {
             let shared = Arc::clone(&self.shared);
             let shaper = Arc::default();
             let (config, is_far) = self.reception.config(offer, &shaper);
+            let source = HandshakeSource::from(incoming.remote_addr());
             // The key exchange and the signature happen here, and so before the next knock.
             let accepted = incoming.accept_with(config);
-            self.handshakes
-                .spawn(async move { (take(&shared, accepted, &slot, shaper, is_far).await, is_far) });
+            self.handshakes.spawn(async move {
+                (take(&shared, accepted, (&slot, source), shaper, is_far).await, is_far)
+            });
         }
         while let Some((incoming, offer)) =
             self.slots.read(|table| self.backlog.refuse(Instant::now(), table))
@@ -146,6 +148,7 @@ impl QuicAcceptor {
                 self.connections
                     .spawn(async move { peer::run(&shared, connection, proven, false, &cancel).await });
             }
+            AcceptedConnection::Answered => {}
             AcceptedConnection::Protocol(connection) => {
                 self.connections.spawn(async move { connection.run(&shared.live, &cancel).await });
             }
@@ -159,13 +162,15 @@ enum AcceptedConnection {
     Peer(Connection, handshake::Authenticated),
     /// An authenticated peer uses another protocol.
     Protocol(protocols::ProtocolConnection),
+    /// A leaf has asked its question, and the connection has ended.
+    Answered,
 }
 
 /// Runs the handshake of an incoming connection. Returns `None` if it fails.
 async fn take(
     shared: &TransportState,
     accepted: Result<Accepting, ConnectionError>,
-    slot: &Slot,
+    (slot, source): (&Slot, HandshakeSource),
     shaper: Arc<Shaper>,
     is_far: bool,
 ) -> Option<AcceptedConnection> {
@@ -179,6 +184,11 @@ async fn take(
     };
     // A closed connection may have no path.
     let address = liveness::path(&connection).address;
+    if connection.alpn() == question::ALPN {
+        slot.run(tokio::time::timeout_at(deadline, question::serve(shared, &connection, slot, source))).await;
+        peer::close(&connection, peer::GOODBYE, "goodbye");
+        return Some(AcceptedConnection::Answered);
+    }
     let proving = async {
         if !handshake::ALPNS.contains(&connection.alpn()) {
             return protocols::receive(shared, &connection, &shaper).await.map(AcceptedConnection::Protocol);

@@ -101,7 +101,7 @@ pub(super) async fn bind(settings: &TransportSettings, relays: &RelayClient) -> 
 
 /// Returns the names of all protocols, the preferred one first. `others` carry no frames.
 fn alpns(others: impl Iterator<Item = &'static [u8]>) -> Vec<Vec<u8>> {
-    handshake::ALPNS.into_iter().chain(others).map(<[u8]>::to_vec).collect()
+    handshake::ALPNS.into_iter().chain([super::question::ALPN]).chain(others).map(<[u8]>::to_vec).collect()
 }
 
 /// What the ALPNs in the first packet of a dialer say. Nothing proves it.
@@ -122,7 +122,7 @@ impl OfferedAlpns {
         Self {
             is_empty: offered.is_empty(),
             has_frames: handshake::ALPNS.into_iter().any(offers),
-            has_distance: offers(handshake::ALPN_WITH_DISTANCE),
+            has_distance: offers(handshake::ALPN_WITH_DISTANCE) || offers(super::question::ALPN),
             has_far_hint: offers(FAR_HINT),
         }
     }

@@ -248,6 +248,10 @@ pub(super) async fn dial(
     name: Option<&NodeName>,
     shaper: Arc<Shaper>,
 ) -> Result<Authenticated, HandshakeError> {
+    if !shared.identity.keys.are_admitted(shared.identity.secret().keyring()) {
+        // The hub would log a device that is still enrolling as a stranger. The refusal makes the device ask.
+        return Err(HandshakeError::Transport(DialError::OtherFormation));
+    }
     let evidence = Evidence::new(shared, connection, Role::Dialer, name)?;
     let has_positions = connection.alpn() != ALPN;
     let (mut send, mut recv) = connection.open_bi().await.map_err(transport)?;

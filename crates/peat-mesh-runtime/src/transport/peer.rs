@@ -65,7 +65,7 @@ pub(super) async fn run(
 ) {
     let Authenticated { peer, hello, admission, terms, shaper, send, recv } = proven;
     let (outbox, frames) = mpsc::channel(OUTBOX_FRAMES_MAX);
-    let rights = admission.as_ref().map(|admission| admission.record.rights());
+    let rights = admission.as_ref().map(|admission| &admission.allowed);
     let leaf = rights
         .filter(|rights| rights.is_leaf())
         .map(|rights| ConnectedLeaf { name: hello.name.clone(), rights: rights.clone() });

@@ -23,7 +23,7 @@ const FLOOD_COUNT_MIN: usize = 32;
 const KEPT: Duration = Duration::from_millis(200);
 
 /// The origin of a connection. An attacker can have many ports and IPv6 addresses, but only few origins.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(super) enum HandshakeSource {
     V4(Ipv4Addr),
     /// The first 48 bits of an IPv6 address: one site can use all addresses that begin with them.

@@ -156,6 +156,7 @@ fn print_summary(reports: &[Report], failed: usize) {
     println!("virtual time    {} s", sum(|report| report.virtual_ms) / 1000);
     println!("writes          {}", sum(|report| report.requests as u64));
     println!("acknowledged    {}", sum(|report| report.acknowledged as u64));
+    println!("slow writes     {}", sum(|report| report.slow_writes));
     println!("cuts            {}", sum(|report| report.cuts as u64));
     println!("crashes         {}", sum(|report| report.crashes as u64));
     println!("reads checked   {}", sum(|report| report.history.reads as u64));

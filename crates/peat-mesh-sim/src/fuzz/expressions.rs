@@ -11,7 +11,7 @@ use peat_mesh_core::index::Indexes;
 use peat_mesh_core::query::definition::Definition;
 use peat_mesh_core::query::{
     Aggregation, ExpressionError, Filter, LiveAction, LiveQueries, Moment, Order, Projection, Query,
-    Selection, Variables, parse_path,
+    Selection, Variables, parse_key,
 };
 use peat_mesh_core::store::{MemoryStore, Store, StoredDocument};
 use peat_mesh_core::write::{DocumentWriter, WriteError, WriteOp, WriteRequest};
@@ -29,13 +29,15 @@ const LEVELS_MAX: usize = 4;
 /// 2026-12-17T00:00:00Z.
 const NOW_MS: i64 = 1_797_465_600_000;
 
-/// Returns how much memory [`parse_expressions`] may use at any time for an input of this size, in bytes.
+/// Returns how much memory [`parse_expressions`] may use at any time for an input, in bytes.
 ///
 /// The worst case is a list of short constants: 2 bytes per value in the text. Each is a token, a part of the tree and a value in
-/// memory, and a growing `Vec` is copied.
+/// memory, and a growing `Vec` is copied. A short pattern can reach the limit of compiled patterns, and the compiler needs a
+/// multiple of that.
 #[must_use]
-pub fn parsed_bytes_max(input_bytes: usize) -> usize {
-    64 * 1024 + 1024 * input_bytes
+pub fn parsed_bytes_max(input: &[u8]) -> usize {
+    let has_pattern = input.windows(7).any(|word| word == b"matches");
+    64 * 1024 + 1024 * input.len() + if has_pattern { 32 * 1024 * 1024 } else { 0 }
 }
 
 /// Parses the input as everything that can have an expression.
@@ -49,10 +51,11 @@ pub fn parse_expressions(data: &[u8]) {
     check_error(text, Projection::parse(text).err());
     check_error(text, Aggregation::parse(text, None).err());
     check_error(text, Aggregation::parse("count", Some(text)).err());
-    match parse_path(text) {
+    check_error(text, Aggregation::parse("count", Some("doc.a")).and_then(|all| all.ordered(text)).err());
+    match parse_key(text) {
         Ok(path) => {
             let printed = path.to_string();
-            assert_eq!(parse_path(&printed), Ok(path), "{printed:?} is the same path as {text:?}");
+            assert_eq!(parse_key(&printed), Ok(path), "{printed:?} is the same path as {text:?}");
         }
         error => check_error(text, error.err()),
     }
@@ -115,7 +118,7 @@ pub fn expressions(data: &[u8]) {
             4 => _ = node.writer.build_indexes(&node.store).expect("the memory has no errors"),
             5 => node.build(),
             _ => {
-                let order = ["id", "-id", "doc.a", "-doc.b,doc.a", "doc.text,-id"][input.below(5)];
+                let order = ORDERS[input.below(ORDERS.len())];
                 let limit = 1 + input.below(DOCUMENTS_COUNT);
                 check(&node.store, &expression(&mut input, LEVELS_MAX), order, limit);
             }
@@ -124,12 +127,26 @@ pub fn expressions(data: &[u8]) {
     node.build();
 }
 
+/// Orders that the ids, one of the indexes, or only the documents serve.
+const ORDERS: [&str; 9] = [
+    "id",
+    "-timestamp(doc.a)",
+    "-id",
+    "doc.a",
+    "-doc.b,doc.a",
+    "doc.text,-id",
+    "-doc.a",
+    "doc.a,-doc.text",
+    "doc.b.x,doc.a",
+];
+
 /// Each index, with two definitions.
-const DEFINITIONS: [(&str, [&str; 2]); 4] = [
+const DEFINITIONS: [(&str, [&str; 2]); 5] = [
     ("a", [r#"{"fields":["doc.a"]}"#, r#"{"fields":["doc.a","doc.text"]}"#]),
     ("ba", [r#"{"fields":["doc.b","doc.a"]}"#, r#"{"fields":["doc.b.x"]}"#]),
     ("place", [r#"{"geo":"doc.place"}"#, r#"{"text":["doc.a"]}"#]),
     ("text", [r#"{"text":["doc.text","doc.a"]}"#, r#"{"fields":["doc.text"]}"#]),
+    ("time", [r#"{"fields":["timestamp(doc.a)"]}"#, r#"{"text":["doc.b.x","doc.b"]}"#]),
 ];
 
 /// A store and its writer.
@@ -174,7 +191,7 @@ impl Node {
 }
 
 fn address(id: usize) -> DocId {
-    DocId::new(COLLECTION, &id.to_string()).expect("a valid id")
+    DocId::new(COLLECTION, &format!("{}{id}", ["", "a:", "a-", "b:"][id % 4])).expect("a valid id")
 }
 
 /// Compares the results of a query with those of a plain scan.
@@ -198,12 +215,16 @@ fn check(store: &dyn Store, text: &str, order: &str, limit: usize) {
     assert_eq!(found, wanted, "{text:?} with {explanation:?}");
     let counted =
         Aggregation::parse("count", None).expect("a function").run(store, &selection, &mut |_| true);
-    assert_eq!(counted.expect("nothing stops the query").0, [json!({"count": wanted.len()})], "{text:?}");
+    assert_eq!(
+        counted.expect("nothing stops the query").groups,
+        [json!({"count": wanted.len()})],
+        "{text:?}"
+    );
 
-    // No index can be used for an alternative.
-    let scanned = Selection { filter: self::filter(&format!("({text}) || false")).ok(), ..selection.clone() };
+    // No index serves a negation, or an order that begins with a field which no document has.
+    let scanned = Selection { filter: self::filter(&format!("!!({text})")).ok(), ..selection.clone() };
     if scanned.filter.is_some() {
-        let scanned = pages(store, &scanned, order, usize::MAX);
+        let scanned = pages(store, &scanned, &format!("doc.none,{order}"), usize::MAX);
         assert_eq!(scanned.len(), wanted.len(), "{text:?} in the order {order:?}");
         assert_eq!(pages(store, &selection, order, limit), scanned, "{text:?} in the order {order:?}");
     }
@@ -257,7 +278,10 @@ fn scalar(input: &mut Input<'_>) -> Value {
         6 => [i64::MIN, i64::MAX, 1 << 53, (1 << 53) + 1][input.below(4)].into(),
         7 => [1e300, -1e300, 5e-324, 9_007_199_254_740_992.0, u64::MAX as f64][input.below(5)].into(),
         8 => u64::MAX.into(),
-        9 => json!({"$timestamp": format!("{:04}-12-17T00:00:00.000Z", 2026 + input.below(3))}),
+        9 => match input.below(6) {
+            year @ 0..3 => json!({"$timestamp": format!("{:04}-12-17T00:00:00.000Z", 2026 + year)}),
+            year => format!("{:04}-12-17 01:00+01", 2023 + year).into(),
+        },
         // Only the beginning of a long text is in an index.
         10 => format!("{}{}", "x".repeat(56 + input.below(8)), WORDS[input.below(8)]).into(),
         _ => WORDS[input.below(8)].into(),
@@ -269,6 +293,9 @@ fn member(input: &mut Input<'_>) -> Value {
     match scalars(1).remove(0) {
         // Some values stand for others.
         Value::Bool(true) => scalars(3).into(),
+        Value::Number(number) if number.as_i64() == Some(-2) => {
+            scalars(2).iter().map(|x| json!({ "x": x })).collect()
+        }
         // So many that an index does not have all of them.
         Value::Number(number) if number.as_u64() == Some(u64::MAX) => (0..70).collect::<Vec<_>>().into(),
         Value::Number(number) if number.as_i64() == Some(2) => json!({"x": scalars(1).remove(0), "y": 1}),
@@ -313,9 +340,10 @@ fn expression(input: &mut Input<'_>, levels: usize) -> String {
 }
 
 fn condition(input: &mut Input<'_>) -> String {
-    let field = ["doc.a", "doc.b", "doc.text", "doc.b.x", "doc.a[1]", "id"][input.below(6)];
+    let field = ["doc.a", "doc.b", "doc.text", "doc.b.x", "doc.a[1]", "id", "prefix", "timestamp(doc.a)"]
+        [input.below(8)];
     let place = |input: &mut Input<'_>| (input.below(37) as i64 * 5 - 90, input.below(73) as i64 * 5 - 180);
-    match input.below(12) {
+    match input.below(15) {
         0..=3 => {
             let comparison = ["==", "!=", "<", "<=", ">", ">="][input.below(6)];
             let value = constant(&scalar(input));
@@ -343,10 +371,35 @@ fn condition(input: &mut Input<'_>) -> String {
             format!("within(doc.place, {}, {west}, {}, {east})", south.min(north), south.max(north))
         }
         10 => {
-            let fields = ["doc.text", "doc.a, doc.text", "doc.b"][input.below(3)];
+            let fields = ["doc.text", "doc.a, doc.text", "doc.b", "doc.b.x"][input.below(4)];
             format!("search({fields}, {})", constant(&scalar(input)))
         }
-        _ => format!("has({field})"),
+        11 => format!("has({field})"),
+        12 => format!(
+            "{field}.matches(r'{}')",
+            ["^a", r"(?i)\bz.rich", r"x{58,}\w$", r"[^\pL]", ""][input.below(5)]
+        ),
+        _ => list_condition(input, field),
+    }
+}
+
+/// Returns a condition with a macro.
+fn list_condition(input: &mut Input<'_>, field: &str) -> String {
+    let value = constant(&scalar(input));
+    let test = match input.below(6) {
+        0 => format!("e == {value}"),
+        1 => format!("e.x >= {value}"),
+        2 => "has(e.x)".to_owned(),
+        3 => format!("{field}[e] != {value}"),
+        4 => "doc.b.exists(f, f == e)".to_owned(),
+        _ => "search(e, 'zur')".to_owned(),
+    };
+    match input.below(7) {
+        kind @ 0..3 => format!("{field}.{}(e, {test})", ["exists", "all", "exists_one"][kind]),
+        3 => format!("size({field}.filter(e, {test})) > 1"),
+        4 => format!("{value} in {field}.map(e, e.x)"),
+        5 => format!("{field}.map(e, {test}, e) == doc.b"),
+        _ => format!("args.list.exists(e, e == {field})"),
     }
 }
 

@@ -8,6 +8,7 @@ use peat_mesh_core::membership::{
 };
 use peat_mesh_core::{EndpointId, NodeName};
 
+use super::groups::groups;
 use super::input::Input;
 
 /// An empty member list, an invitation of its secret, and the greeting of the invited node.
@@ -23,7 +24,8 @@ static ORIGINALS: LazyLock<(MemberList, Invitation, Vec<u8>)> = LazyLock::new(||
     (list, invitation, greeting)
 });
 
-/// Reads the input as a secret file, and as changes of an invitation, a record or a greeting.
+/// Reads the input as a secret file, and as changes of an invitation, a record or a greeting. A first byte from 240 on selects
+/// the messages of groups, which take longer.
 ///
 /// # Panics
 /// Panics if another record than the signed one is accepted, or if accepted lines do not survive printing.
@@ -39,7 +41,9 @@ pub fn members(data: &[u8]) {
             assert!(admission.record == *signed || keyring.secrets().next().is_some());
         }
     };
-    match input.byte() % 4 {
+    let kind = input.byte();
+    match kind % 4 {
+        _ if kind >= 240 => groups(&mut input),
         0 => check_lines(&String::from_utf8_lossy(data.get(1..).unwrap_or_default())),
         1 => {
             let bytes =
@@ -75,7 +79,7 @@ pub fn members(data: &[u8]) {
 }
 
 /// Changes, inserts and removes bytes until the input ends.
-fn changed(original: &[u8], input: &mut Input<'_>) -> Vec<u8> {
+pub(super) fn changed(original: &[u8], input: &mut Input<'_>) -> Vec<u8> {
     let mut bytes = original.to_vec();
     while !input.is_empty() && !bytes.is_empty() {
         let at = input.below(bytes.len());

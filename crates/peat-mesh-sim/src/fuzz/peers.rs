@@ -1,111 +1,263 @@
-//! Runs two nodes that edit documents, while the input cuts their connection and corrupts frames.
+//! Runs nodes that edit documents and rows, while the input cuts the connection between two of them and corrupts its frames.
 //!
-//! Corrupt frames stand for a faulty or hostile peer. No node may panic, lose an acknowledged change, or store a
-//! document that does not load. After the corruption ends, both nodes must converge.
+//! Corrupt frames stand for a faulty or hostile peer, hub or leaf. `checks` has what must hold all the same.
+//!
+//! The first byte of the input selects the nodes. Alice has the secret, and the faults are on her link to Bob.
+//!
+//! | bits | meaning |
+//! |---|---|
+//! | 0 to 2 | the link, as an index of [`LINKS`] |
+//! | 3 | Bob is a leaf, if the link knows leaves |
+//! | 4 | Carol has an honest link to Alice. She is a hub if Bob is a leaf, and otherwise a leaf |
+//! | 5 | the nodes have synced before the first action |
+
+mod checks;
+mod corrupt;
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::{Bytes, BytesMut};
-use peat_mesh_core::document::{ActorId, Document};
-use peat_mesh_core::heads::ChangeHash;
-use peat_mesh_core::index::fingerprints::Fingerprints;
+use peat_mesh_core::heads::{ChangeHash, Heads};
+use peat_mesh_core::latest::RowExpiry;
+use peat_mesh_core::membership::{Capabilities, MemberRights};
 use peat_mesh_core::store::{MemoryStore, Store};
-use peat_mesh_core::sync::Engine;
 use peat_mesh_core::sync::io::Input as Fact;
-use peat_mesh_core::sync::rig::Rig;
-use peat_mesh_core::wire::{ChangesFrame, Decoder, Frame};
-use peat_mesh_core::write::WriteOp;
+use peat_mesh_core::sync::rig::{Release, Rig, RigLink};
+use peat_mesh_core::wire::Decoder;
+use peat_mesh_core::write::{WriteError, WriteOp, WriteOptions, WriteRequest};
 use peat_mesh_core::{ConnId, DocId};
-use serde_json::{Map, Value};
+use serde_json::{Map, Value, json};
 
 use super::input::Input;
 
-/// Number of edited documents.
-const DOCUMENTS: usize = 4;
+const ALICE: usize = 0;
+const BOB: usize = 1;
+const CAROL: usize = 2;
+const LINKS: [RigLink; 8] = [
+    RigLink::Release(Release::V0_1),
+    RigLink::Release(Release::V0_2),
+    RigLink::Release(Release::V0_3),
+    RigLink::Release(Release::V0_4),
+    RigLink::Near,
+    RigLink::Near,
+    RigLink::Far,
+    RigLink::Far,
+];
+/// What a leaf reads and writes. Collections whose names end with `s` have rows.
+const LEAF_RIGHTS: [&str; 2] = ["d,rs,down,downs,own/bob", "d,rs,up,ups,own/bob"];
+/// The edited documents. A link of version 0.1 has only the first [`FIRST_DOCUMENTS_COUNT`].
+const DOCUMENTS: [&str; 16] = [
+    "d/0",
+    "d/1",
+    "d/2",
+    "d/3",
+    "rs~/0",
+    "rs~/1",
+    "down/0",
+    "downs~/0",
+    "downs~/1",
+    "up/0",
+    "ups~/0",
+    "ups~/1",
+    "own/bob:0",
+    "own/eve:0",
+    "hidden/0",
+    "_rules/d",
+];
+const FIRST_DOCUMENTS_COUNT: usize = 4;
 /// Maximum number of actions per input.
 const ACTIONS_MAX: usize = 150;
 /// Time to converge after the last fault, in milliseconds. Longer than the maximum dial backoff.
 const HEAL_MS_MAX: u64 = 120_000;
 /// Interval between two checks for convergence, in milliseconds.
 const STEP_MS: u64 = 50;
+/// Time in which new nodes exchange all their kinds of frames, in milliseconds.
+const FIRST_SYNC_MS: u64 = 12_000;
 /// Maximum number of frames per action. More means that the nodes never stop sending.
 const FRAMES_MAX: usize = 20_000;
 
-/// Runs the actions of the input on two nodes.
+/// Runs the actions of the input. Returns the names of the corrupt and forged frames that an engine has got.
 ///
 /// # Panics
-/// Panics if a node loses an acknowledged change, stores a document that does not load, or does not converge.
-pub fn peers(data: &[u8]) {
+/// Panics if a node loses an acknowledged change, stores a document that does not load, exceeds the rights of a leaf, or does
+/// not converge.
+pub fn peers(data: &[u8]) -> BTreeSet<&'static str> {
     let mut input = Input::new(data);
-    let mut pair = Pair::new();
+    let mut nodes = Nodes::new(input.byte());
     for _ in 0..ACTIONS_MAX {
         if input.is_empty() {
             break;
         }
-        pair.act(&mut input);
+        nodes.act(&mut input);
     }
-    pair.heal();
-    pair.check();
+    nodes.heal();
+    nodes.check();
+    nodes.foreign
 }
 
-/// Both nodes. Their frames wait until the input delivers them.
-struct Pair {
+/// All nodes. The frames between Alice and Bob wait until the input delivers them.
+struct Nodes {
     rig: Rig,
+    link: RigLink,
+    bob_rights: MemberRights,
     edits: u64,
+    /// The changes of documents with history that clients have made.
     acknowledged: BTreeMap<DocId, BTreeSet<ChangeHash>>,
+    /// The heads after the last write of a client of Alice.
+    written_by_alice: BTreeMap<DocId, Heads>,
+    /// The rows that a client has given a deadline, after which they can leave the store.
+    expiring: BTreeSet<DocId>,
+    /// The last valid frame of each kind, from any link.
+    seen: BTreeMap<u8, Bytes>,
+    foreign: BTreeSet<&'static str>,
 }
 
-impl Pair {
-    fn new() -> Self {
+impl Nodes {
+    fn new(setup: u8) -> Self {
+        let link = LINKS[usize::from(setup % 8)].clone();
+        let is_leaf = setup & 8 != 0 && link.capabilities().is_some_and(|it| it.has(Capabilities::LEAVES));
+        let rights = MemberRights::new(LEAF_RIGHTS[0], LEAF_RIGHTS[1]).expect("valid rights");
         let mut rig = Rig::default();
-        rig.stopped = vec![(0, 1), (1, 0)];
-        for name in ["alice", "bob"] {
-            rig.site_with(name, MemoryStore::default(), Engine::announcing);
+        rig.stopped = vec![(ALICE, BOB), (BOB, ALICE)];
+        for name in &["alice", "bob", "carol"][..if setup & 16 == 0 { 2 } else { 3 }] {
+            rig.site_with(name, MemoryStore::default(), |setup| setup);
         }
-        rig.link(0, 1);
-        rig.settle();
-        Self { rig, edits: 0, acknowledged: BTreeMap::new() }
+        let (acknowledged, written_by_alice, expiring, foreign) = Default::default();
+        let seen = corrupt::rare_frames().map(|frame| (frame[0], frame)).into();
+        let bob_rights = if is_leaf { rights.clone() } else { MemberRights::ALL };
+        let mut nodes =
+            Self { rig, link, bob_rights, edits: 0, acknowledged, written_by_alice, expiring, seen, foreign };
+        if !nodes.is_first_version() {
+            for collection in ["rs", "downs", "ups"] {
+                let setting = json!({ "history": "latest" }).as_object().cloned().unwrap_or_default();
+                let doc = DocId::new("_collections", collection).expect("a valid address");
+                nodes.write(ALICE, WriteRequest::of_client(doc, WriteOp::Put(setting)));
+            }
+        }
+        if let Some(leaf) = is_leaf.then_some(BOB).or(nodes.has_carol().then_some(CAROL)) {
+            nodes.rig.link(ALICE, leaf, RigLink::Leaf(rights));
+        }
+        nodes.link_all();
+        nodes.rig.settle();
+        if setup & 32 != 0 {
+            nodes.sync_first();
+        }
+        nodes
+    }
+
+    fn is_first_version(&self) -> bool {
+        self.link.capabilities().is_none()
+    }
+
+    fn has_carol(&self) -> bool {
+        self.rig.sites.len() > CAROL
+    }
+
+    fn link_all(&mut self) {
+        self.rig.link(ALICE, BOB, self.link.clone());
+        if self.has_carol() {
+            self.rig.link(ALICE, CAROL, RigLink::Near);
+        }
+    }
+
+    fn sync_first(&mut self) {
+        for doc in ["rs~/0", "downs~/0"] {
+            self.edit(ALICE, doc.parse().expect("a valid address"), None);
+        }
+        let stopped = std::mem::take(&mut self.rig.stopped);
+        self.rig.run_for(FIRST_SYNC_MS);
+        // A leaf names its anchors only on a later connection.
+        self.rig.cut(ALICE);
+        self.rig.run_for(FIRST_SYNC_MS);
+        self.rig.stopped = stopped;
     }
 
     fn act(&mut self, input: &mut Input<'_>) {
+        self.note_arrived();
         let kind = input.byte();
         let who = usize::from(kind >> 7);
-        match kind % 16 {
-            0..3 => self.edit(who, doc(input.below(DOCUMENTS))),
-            3 => _ = self.write(who, doc(input.below(DOCUMENTS)), WriteOp::Delete),
-            4..8 => _ = self.rig.take_one(1 - who, who),
-            8..11 => {
-                if let Some((conn, frame)) = self.rig.intercept(1 - who, who)
-                    && let Some(mangled) = mangle(&frame, input)
-                {
-                    self.deliver(who, conn, &mangled);
+        // Inputs that were saved for version 0.1 have any value in these bits.
+        let variant = if self.is_first_version() { 0 } else { (kind >> 4) % 8 };
+        match (kind % 16, variant) {
+            (0..3, _) => {
+                let ttl_ms = (variant >= 6).then(|| 1 << (input.byte() % 16));
+                self.edit(who, self.doc(input), ttl_ms);
+            }
+            (3, _) => _ = self.write(who, WriteRequest::of_client(self.doc(input), WriteOp::Delete)),
+            (4..8, _) => _ = self.rig.take_one(1 - who, who),
+            (8..11, 0..3) => {
+                if let Some((conn, frame)) = self.rig.intercept(1 - who, who) {
+                    let corrupt = match variant {
+                        0 => corrupt::mangle(&frame, input),
+                        _ => Some(corrupt::rewrite(&frame, input)),
+                    };
+                    self.deliver(who, conn, &corrupt.unwrap_or_default());
                 }
             }
-            11 => self.rig.run_for(1 << (input.byte() % 14)),
-            12 => self.rig.cut(who),
-            13 => {
-                self.rig.restart(who, Engine::announcing);
-                self.rig.link(0, 1);
+            (8..11, 3..6) => {
+                // Also in the other direction, so that a leaf sends the frames of a hub.
+                if let Some((_, frame)) = self.seen.range(input.byte() % corrupt::KINDS_COUNT..).next() {
+                    self.insert(who, &corrupt::rewrite(frame, input));
+                }
+            }
+            (8..11, _) => self.insert(who, &corrupt::forge(input)),
+            (11, _) => self.rig.run_for(1 << (input.byte() % 14)),
+            (12, _) => self.rig.cut(who),
+            (13, _) => {
+                self.rig.restart(who);
+                self.link_all();
             }
             _ => _ = self.deliver_all(),
         }
         self.rig.settle();
     }
 
-    /// Adds a key to a document, as a client does.
-    fn edit(&mut self, who: usize, doc: DocId) {
+    fn doc(&self, input: &mut Input<'_>) -> DocId {
+        let count = if self.is_first_version() { FIRST_DOCUMENTS_COUNT } else { DOCUMENTS.len() };
+        DOCUMENTS[input.below(count)].parse().expect("a valid address")
+    }
+
+    /// Adds a key to a document, as a client does. `ttl_ms` applies to a row.
+    fn edit(&mut self, who: usize, doc: DocId, ttl_ms: Option<u64>) {
         self.edits += 1;
         let parse = |json: String| serde_json::from_str(&json).expect("what is stored is JSON");
         let mut object: Map<String, Value> = self.json(who, &doc).map(parse).unwrap_or_default();
         object.insert(format!("k{}", self.edits), self.edits.into());
-        assert!(self.write(who, doc, WriteOp::Put(object)), "a client's write is accepted");
+        let expiry = ttl_ms.filter(|_| doc.is_row()).map(RowExpiry::After);
+        self.expiring.extend(expiry.map(|_| doc.clone()));
+        let request = WriteRequest::of_client(doc, WriteOp::Put(object));
+        let request = request.with(WriteOptions { expiry, ..WriteOptions::default() });
+        if let Some(Err(error)) = self.write(who, request) {
+            panic!("a client's write is refused: {error}");
+        }
     }
 
-    /// Returns whether the write was acknowledged.
-    fn write(&mut self, who: usize, doc: DocId, work: WriteOp) -> bool {
-        let Ok(written) = self.rig.write(who, doc.clone(), work).result else { return false };
-        self.acknowledged.entry(doc).or_default().insert(written.heads.as_slice()[0]);
-        true
+    /// Returns `None` for a write outside the rights of the node, which its API would refuse.
+    fn write(&mut self, who: usize, request: WriteRequest) -> Option<Result<(), WriteError>> {
+        let doc = request.doc.clone();
+        if who == BOB && !self.bob_rights.may_write_document(&doc) {
+            return None;
+        }
+        Some(self.rig.request(who, request).result.map(|written| {
+            if !doc.is_row() {
+                self.acknowledged.entry(doc.clone()).or_default().insert(written.heads.as_slice()[0]);
+            }
+            if who == ALICE {
+                self.written_by_alice.insert(doc, written.heads);
+            }
+        }))
+    }
+
+    /// Delivers a frame that the other node has not sent, if the two are connected.
+    fn insert(&mut self, who: usize, frame: &[u8]) {
+        if let Some(conn) = self.connection() {
+            self.deliver(who, conn, frame);
+        }
+    }
+
+    /// Returns the newest connection between Alice and Bob.
+    fn connection(&self) -> Option<ConnId> {
+        self.rig.connections(BOB).into_iter().rfind(|(_, other)| *other == ALICE).map(|(conn, _)| conn)
     }
 
     /// Delivers any bytes to a node. An invalid or incomplete frame ends the connection.
@@ -113,133 +265,47 @@ impl Pair {
         let mut bytes = BytesMut::from(bytes);
         while !bytes.is_empty() && self.rig.connections(who).contains(&(conn, 1 - who)) {
             match Decoder::default().take(&mut bytes) {
-                Ok(Some(frame)) => self.rig.feed(who, Fact::Received { conn, frame }),
-                Ok(None) | Err(_) => self.rig.cut(who),
+                Ok(Some(frame)) => {
+                    self.foreign.insert(frame.name());
+                    self.rig.feed(who, Fact::Received { conn, frame });
+                }
+                Ok(None) | Err(_) => self.rig.cut(BOB),
             }
         }
+    }
+
+    fn note_arrived(&mut self) {
+        let frames = self.rig.arrived.drain(..).map(|arrived| arrived.frame.encode());
+        self.seen.extend(frames.map(|frame| (frame[0], frame)));
     }
 
     /// Delivers up to [`FRAMES_MAX`] frames. Returns whether none is left.
     fn deliver_all(&mut self) -> bool {
-        self.rig.arrived.clear();
-        (0..FRAMES_MAX / 2).any(|_| [self.rig.take_one(1, 0), self.rig.take_one(0, 1)] == [false; 2])
+        (0..FRAMES_MAX / 2)
+            .any(|_| [self.rig.take_one(BOB, ALICE), self.rig.take_one(ALICE, BOB)] == [false; 2])
     }
 
     /// Ends all faults, reconnects the nodes, and waits until they converge.
     fn heal(&mut self) {
-        self.rig.cut(0);
-        self.rig.link(0, 1);
+        self.rig.cut(BOB);
+        self.link_all();
+        self.rig.settle();
+        if self.has_moved_changes() {
+            return;
+        }
         for _ in 0..HEAL_MS_MAX / STEP_MS {
+            self.rig.arrived.clear();
             self.rig.run_for(STEP_MS);
             assert!(self.deliver_all(), "two peers never stop sending");
-            let [alice, bob] = [0, 1].map(|who| self.rig.sites[who].engine.fingerprints().summary());
-            if alice == bob && !self.rig.connections(0).is_empty() {
+            if self.connection().is_some() && self.difference().is_none() {
                 return;
             }
         }
-        let states = [0, 1].map(|who| (self.documents(who), self.rig.sites[who].engine.peers()));
-        panic!("two peers do not converge: {states:?}");
+        let peers = [ALICE, BOB].map(|who| self.rig.sites[who].engine.peers());
+        panic!("two peers do not converge: {:?} {peers:?}", self.difference());
     }
 
     fn json(&self, who: usize, doc: &DocId) -> Option<String> {
         self.rig.sites[who].store.document(doc).expect("a store in memory can be read").map(|it| it.json)
     }
-
-    /// Returns the JSON of all documents of a node, and `None` for deleted ones.
-    fn documents(&self, who: usize) -> BTreeMap<DocId, Option<String>> {
-        let mut all = Vec::new();
-        self.rig.sites[who]
-            .store
-            .for_each_heads(&mut |doc, _| all.push(doc))
-            .expect("a store in memory can be read");
-        all.into_iter().map(|doc| (doc.clone(), self.json(who, &doc))).collect()
-    }
-
-    /// Checks that each document loads, matches its stored JSON, and has all acknowledged changes.
-    fn check(&self) {
-        for (who, site) in self.rig.sites.iter().enumerate() {
-            assert_eq!(site.failed_reads_count, 0, "stored documents can be read");
-            let loaded = Fingerprints::load(&site.store).expect("a store in memory can be read");
-            assert_eq!(
-                site.engine.fingerprints().summary(),
-                loaded.summary(),
-                "the fingerprints match the disk"
-            );
-            let load = |doc: &DocId| {
-                let chunks = site.store.chunks(doc).expect("a store in memory can be read");
-                Document::load(chunks.iter().map(|chunk| &chunk[..]), &ActorId::from([0; 16]))
-                    .unwrap_or_else(|error| panic!("{doc} does not load: {error}"))
-            };
-            for (doc, json) in self.documents(who) {
-                let document = load(&doc);
-                let found =
-                    (!document.is_deleted()).then(|| document.to_json().expect("a document has JSON"));
-                assert_eq!(found, json, "{doc} has other JSON than its chunks");
-            }
-            for (doc, hashes) in &self.acknowledged {
-                let document = load(doc);
-                assert!(hashes.iter().all(|hash| document.knows(hash)), "node {who} lost a change of {doc}");
-            }
-        }
-        assert_eq!(self.documents(0), self.documents(1), "the documents are equal");
-    }
-}
-
-fn doc(number: usize) -> DocId {
-    DocId::new("d", &number.to_string()).expect("a valid address")
-}
-
-/// Changes, removes, duplicates or inserts some bytes of a frame. Returns `None` if the frame is lost.
-///
-/// Never moves whole changes to another document. A node cannot detect that, because these changes are valid. Two
-/// documents that both have the first change of one actor never converge.
-fn mangle(frame: &Bytes, input: &mut Input<'_>) -> Option<Bytes> {
-    let mut bytes = frame.to_vec();
-    for _ in 0..=input.byte() % 4 {
-        let kind = input.byte();
-        // Half of the changes are in the first 32 bytes, which have the lengths and counts.
-        let end = if kind & 8 == 0 { bytes.len().max(1) } else { bytes.len().clamp(1, 32) };
-        let at = input.below(end);
-        match kind % 8 {
-            0 => bytes.truncate(at),
-            1 => bytes.insert(at.min(bytes.len()), input.byte()),
-            2 if at < bytes.len() => _ = bytes.remove(at),
-            3 => bytes.extend_from_within(at.min(bytes.len())..),
-            4 => return None,
-            // Corrects the length in the header, so that the decoder reads the body.
-            5 if bytes.len() > 6 => {
-                let body = (bytes.len() - 6) as u32;
-                bytes[2..6].copy_from_slice(&body.to_be_bytes());
-            }
-            6 if at < bytes.len() => bytes[at] = input.byte(),
-            _ if at < bytes.len() => bytes[at] ^= 1 << (input.byte() % 8),
-            _ => {}
-        }
-    }
-    (!is_misnamed(frame, &bytes)).then(|| bytes.into())
-}
-
-fn is_misnamed(frame: &[u8], mangled: &[u8]) -> bool {
-    let changes = |bytes: &[u8]| -> Vec<(DocId, Bytes)> {
-        let mut stream = BytesMut::from(bytes);
-        let mut found = Vec::new();
-        while let Ok(Some(frame)) = Decoder::default().take(&mut stream) {
-            if let Frame::Changes(ChangesFrame { documents, .. }) = frame {
-                found.extend(documents);
-            }
-        }
-        found
-    };
-    let real = changes(frame);
-    changes(mangled).iter().any(|(doc, chunks)| {
-        let is_another = |(other, real): &(DocId, Bytes)| other != doc && shares_a_chunk(real, chunks);
-        real.iter().any(is_another)
-    })
-}
-
-/// Returns whether two sequences of chunks have a chunk in common, by its magic bytes and checksum.
-fn shares_a_chunk(real: &[u8], chunks: &[u8]) -> bool {
-    const MARK: [u8; 4] = [0x85, 0x6f, 0x4a, 0x83];
-    let heads = chunks.windows(8).filter(|head| head[..4] == MARK);
-    heads.into_iter().any(|head| real.windows(8).any(|other| other == head))
 }

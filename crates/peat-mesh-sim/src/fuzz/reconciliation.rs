@@ -4,7 +4,9 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use peat_mesh_core::heads::{ChangeHash, Heads};
 use peat_mesh_core::index::fingerprints::Fingerprints;
+use peat_mesh_core::open::{NodeSetup, open};
 use peat_mesh_core::read::{ReadReply, ReadRequest};
+use peat_mesh_core::store::MemoryStore;
 use peat_mesh_core::sync::Engine;
 use peat_mesh_core::sync::io::{Distance, Effect, Input as Fact};
 use peat_mesh_core::wire::{Decoder, Hello, Want};
@@ -91,7 +93,10 @@ fn engine(number: u8, model: &Model) -> Engine {
     for (doc, heads) in model {
         fingerprints.set(doc, heads);
     }
-    Engine::new(EndpointId([number; 32]), fingerprints, u64::from(number))
+    let setup = NodeSetup::new(EndpointId([number; 32]), u64::from(number));
+    open::<(), ()>(&MemoryStore::new(), setup, &mut Some(fingerprints))
+        .expect("a store in memory can be read")
+        .engine
 }
 
 /// Performs the effects of an `Engine`: queues its frames, and records its read requests. The replies have heads, but no changes.

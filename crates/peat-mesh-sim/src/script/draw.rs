@@ -38,6 +38,7 @@ impl Script {
         }
         .with_rules()
         .with_evictions()
+        .with_full_disks()
     }
 
     /// Creates a scenario with 2 to 50 nodes on a network like QUIC. Of 100 consecutive seeds, 91 have up to 8 nodes, 6
@@ -79,6 +80,7 @@ impl Script {
         }
         .with_rules()
         .with_evictions()
+        .with_full_disks()
         .with_places()
     }
 
@@ -95,6 +97,21 @@ impl Script {
                 let list = ["other", "other", "d", "*"][rng.random_range(0..4)];
                 self.steps.splice(at..at, [Step::Take(site, list), pause(&mut rng)]);
             }
+        }
+        self
+    }
+
+    /// Fills disks for a while, in half of the scenarios. Has random numbers of its own.
+    fn with_full_disks(mut self) -> Self {
+        let mut rng = StdRng::seed_from_u64(self.seed ^ FILLED);
+        for _ in 0..rng.random_range(1..=FULL_DISKS_MAX) * usize::from(rng.random_bool(0.5)) {
+            let (site, at) = (rng.random_range(0..self.nodes), rng.random_range(0..=self.steps.len()));
+            self.steps.insert(rng.random_range(at..=self.steps.len()), Step::FreeDisk(site));
+            // Both at once, so that the edit makes the first commit of the delete fail.
+            let [edited, deleted] = [(); 2].map(|()| rng.random_range(0..self.documents));
+            let writes = [Step::Edit(site, edited, Edit::Field), Step::Delete(site, deleted)];
+            let reserve_bytes = RESERVES_BYTES[rng.random_range(0..RESERVES_BYTES.len())];
+            self.steps.splice(at..at, [Step::FillDisk(site, reserve_bytes)].into_iter().chain(writes));
         }
         self
     }
@@ -132,6 +149,13 @@ impl Script {
 const TAKES_MAX: usize = 16;
 /// Gives `with_evictions` other random numbers than the rest of the scenario.
 const EVICTED: u64 = 0x0e51_c7ed;
+
+/// Most disks that fill up in one scenario.
+const FULL_DISKS_MAX: usize = 3;
+/// The reserves of full disks: for no delete, for a few, and for all.
+const RESERVES_BYTES: [u64; 3] = [0, 400, 100_000];
+/// Gives `with_full_disks` other random numbers than the rest of the scenario.
+const FILLED: u64 = 0x0f11_1ed0;
 
 /// Most changes of rules in one scenario.
 const RULES_MAX: usize = 8;

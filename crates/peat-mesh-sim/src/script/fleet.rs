@@ -11,9 +11,12 @@
 //! 9. No hub claims a delivery that did not happen. After the faults, each hub knows which documents each leaf has.
 //! 10. All of this also holds after writes have waited for the share of their leaf.
 //! 11. A purge marker reaches each device that has its document. Except that of a cut, it also returns from each leaf to the hubs.
+//!
+//! In half of the scenarios, an admin also manages `groups`.
 
 mod checks;
 mod deliveries;
+mod groups;
 mod lost_settings;
 mod parking;
 mod purges;
@@ -65,6 +68,8 @@ struct FleetScenario {
     omitted: Option<OmittedRule>,
     /// `None` in a scenario without purge markers.
     purge_rng: Option<StdRng>,
+    has_groups: bool,
+    admin: groups::AdminPast,
 }
 
 /// Runs the scenario of a seed. `prints` enables the trace.
@@ -120,7 +125,14 @@ impl FleetScenario {
         // After the backups, so that a restore can lose it.
         fleet.world.set_rule(fleet.hubs[0], "p", 0);
         let (mut invitations, mut convoy) = (BTreeMap::new(), Vec::new());
-        let leaves_part = if rng.random_bool(0.25) { 0.2 } else { 1.0 };
+        let has_groups = match omitted {
+            Some(rule) => matches!(rule, OmittedRule::Group(_) | OmittedRule::Reached),
+            None => seed % 4 >= 2,
+        };
+        if has_groups {
+            fleet.invite_to_port(groups::FIRST_PORT);
+        }
+        let leaves_part = if !has_groups && rng.random_bool(0.25) { 0.2 } else { 1.0 };
         for name in &PREFIXES[..3] {
             let is_leaf = rng.random_bool(leaves_part);
             let rights = draw_rights(&mut rng, name, is_leaf);
@@ -136,25 +148,53 @@ impl FleetScenario {
         }
         fleet.world.link_all(&convoy);
         fleet.world.run_for(5_000);
-        let (docs, deleted, held, dropped, anchored, doubting) = Default::default();
+        let (docs, deleted, held, dropped, anchored, doubting, admin) = Default::default();
         let purge_rng = purges::rng_of(seed, omitted);
         if purge_rng.is_some() {
             fleet.world.wait_for_all_acks();
         }
-        Self { fleet, rng, invitations, docs, deleted, held, dropped, anchored, doubting, omitted, purge_rng }
+        let mut scenario = Self {
+            fleet,
+            rng,
+            invitations,
+            docs,
+            deleted,
+            held,
+            dropped,
+            anchored,
+            doubting,
+            omitted,
+            purge_rng,
+            has_groups,
+            admin,
+        };
+        if has_groups {
+            scenario.begin_groups();
+        }
+        scenario
     }
 
     fn pick<T: Clone>(&mut self, choices: &[T]) -> T {
         choices.choose(&mut self.rng).expect("there is a choice").clone()
     }
 
+    /// Returns the hubs, and the devices that take part.
+    fn nodes(&self) -> Vec<Site> {
+        [&self.fleet.hubs[..], &self.fleet.devices].concat()
+    }
+
     fn play_round(&mut self) -> Result<(), String> {
         let weather = self.pick(&[Weather::calm(), Weather::streams()]);
         self.fleet.world.set_weather(weather);
-        // One node goes back to version 0.3, until the faults end.
+        if self.has_groups {
+            self.recall_devices();
+        }
+        // One node goes back to an older version, until the faults end.
         let older = Some(self.pick(&self.fleet.world.sites())).filter(|_| self.rng.random_bool(0.2));
         if let Some(site) = older {
-            self.fleet.world.set_capabilities(site, Capabilities::VERSION_0_3);
+            let is_previous = self.has_groups && self.rng.random_bool(0.8);
+            let version = if is_previous { Capabilities::VERSION_0_4 } else { Capabilities::VERSION_0_3 };
+            self.fleet.world.set_capabilities(site, version);
         }
         for hub in self.fleet.hubs.clone() {
             let bytes = self.pick(&SHARES);
@@ -167,6 +207,9 @@ impl FleetScenario {
                 self.trouble();
             }
             self.purge();
+            if self.has_groups {
+                self.manage()?;
+            }
             // Short steps end in the middle of handshakes, and long ones have sync checkpoints.
             let ms = self.pick(&[2, 40, 300, 300, 2_000, 2_000, 8_000, 70_000]);
             self.fleet.world.run_for(ms);
@@ -178,7 +221,8 @@ impl FleetScenario {
         world.set_weather(Weather::calm());
         world.heal_all();
         for site in world.sites() {
-            world.set_disk_full(site, false);
+            world.set_disk_failing(site, false);
+            world.store(site).free_disk();
             world.store(site).end_failures();
             world.restart(site);
         }
@@ -194,6 +238,9 @@ impl FleetScenario {
         {
             world.crash(hub);
             world.restart(hub);
+        }
+        if self.has_groups {
+            self.admit_devices()?;
         }
         self.replace_lost_settings()?;
         self.settle()?;
@@ -252,9 +299,13 @@ impl FleetScenario {
     fn write(&mut self) {
         let site = self.pick(&self.fleet.world.sites());
         let (kind, number, world) = (self.rng.random_range(0..6), self.docs.len(), &mut self.fleet.world);
-        let rights = world.machine(site).rights.clone();
+        let rights = world.client_rights(site).clone();
+        let enrolled =
+            self.fleet.devices.iter().map(|it| world.name(*it)).filter(|it| !PREFIXES.contains(it));
+        let prefixes = Vec::from_iter(PREFIXES.into_iter().chain(enrolled));
         let mut docs: Vec<DocId> = if kind < 3 {
-            let ids = |keyspace| PREFIXES.map(|prefix| parse(&format!("{keyspace}/{prefix}:{number}")));
+            let ids =
+                |keyspace| prefixes.iter().map(move |prefix| parse(&format!("{keyspace}/{prefix}:{number}")));
             KEYSPACES.into_iter().flat_map(ids).collect()
         } else {
             self.docs.iter().filter(|doc| world.get(site, doc.as_str()).is_some()).cloned().collect()
@@ -314,7 +365,14 @@ impl FleetScenario {
                 self.held.remove(&site);
                 self.anchored.remove(&site);
             }
-            11 => world.set_disk_full(hub, self.rng.random()),
+            11 => match self.rng.random_range(0..4) {
+                0 => world.set_disk_failing(hub, true),
+                1 => world.fill_disk(site, self.rng.random_range(0..1_000)),
+                _ => {
+                    world.set_disk_failing(hub, false);
+                    world.store(site).free_disk();
+                }
+            },
             12 => {
                 world.fail_after_next_commit(site);
                 self.doubting.insert(site);
@@ -339,6 +397,9 @@ impl FleetScenario {
                 self.anchored.remove(&site);
             }
             20 => self.drop_ahead(hub, device),
+            // Each new line discards what the groups have done.
+            22.. if self.has_groups => {}
+            _ if self.replace_line(device) => {}
             _ => self.replace_invitation(device),
         }
     }
@@ -360,10 +421,11 @@ impl FleetScenario {
 
     fn remove_hidden(&mut self, device: Site) {
         let world = &mut self.fleet.world;
+        // A renewal can widen them meanwhile.
+        let rights = world.machine(device).rights.clone();
         world.remove_hidden(device);
         world.run_for(2_000);
         world.take(device, "*");
-        let rights = &world.machine(device).rights;
         let is_kept = |doc: &DocId| rights.may_read_document(doc) || rights.may_write_document(doc);
         self.held.entry(device).or_default().retain(is_kept);
     }

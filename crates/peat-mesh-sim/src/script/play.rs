@@ -78,6 +78,7 @@ fn play_through(world: &mut World, script: &Script) -> Result<Report, String> {
     }
     world.remark("the faults end");
     world.heal_all();
+    sites.iter().for_each(|site| world.store(*site).free_disk());
     sites.iter().for_each(|site| world.restart(*site));
     sites.iter().for_each(|site| world.take(*site, "*"));
     // In 30 % of the runs, nodes must converge on the bad network.
@@ -108,6 +109,7 @@ fn play_through(world: &mut World, script: &Script) -> Result<Report, String> {
         requests: ops.len(),
         thresholds: script.thresholds,
         forms: world.forms,
+        slow_writes: world.slow_writes_count,
         frames: all.frames,
         bytes: all.bytes,
         virtual_ms: world.now_ms(),
@@ -133,6 +135,8 @@ pub(super) fn take_step(world: &mut World, sites: &[Site], step: &Step) -> Optio
         Step::Restore(site) => world.restore_backup(sites[*site]),
         Step::FailCommit(site) => world.fail_next_commit(sites[*site]),
         Step::FailAfterCommit(site) => world.fail_after_next_commit(sites[*site]),
+        Step::FillDisk(site, reserve_bytes) => world.fill_disk(sites[*site], *reserve_bytes),
+        Step::FreeDisk(site) => world.store(sites[*site]).free_disk(),
         Step::Move(site) => world.move_away(sites[*site]),
         Step::Forget(a, b, ms) => world.forget(sites[*a], sites[*b], *ms),
         Step::Split(at) => world.split(&sites[..*at], &sites[*at..]),

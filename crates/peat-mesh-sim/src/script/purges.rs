@@ -1,11 +1,13 @@
-//! Runs a scenario while admins erase, cut and purge its documents. Its later edits reuse their ids.
+//! Runs a scenario while admins erase, cut and purge its documents, and retention deletes and purges them. Its later edits reuse their ids.
 //!
 //! The ledger checks each commit. Also, traffic ends, and an older node gets no marker, syncs other collections, and converges after its upgrade.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::time::Duration;
 
 use peat_mesh_core::document::MarkerKind;
 use peat_mesh_core::membership::{Capabilities, Keyring};
+use peat_mesh_core::retention::RetentionPolicy;
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
@@ -22,6 +24,10 @@ pub(super) const KINDS: [MarkerKind; 4] =
 const SETTLE_MS: u64 = 60_000;
 /// Longer than the first reconciliation of a new connection, in milliseconds.
 const FIRST_SYNC_MS: u64 = 10_000;
+
+const HOUR: Duration = Duration::from_secs(3_600);
+/// A reserve for the deletes and the markers of all documents, in bytes.
+const RESERVE_BYTES: u64 = 100_000;
 
 /// Runs a scenario with purge markers. `prints` enables the trace.
 ///
@@ -45,6 +51,7 @@ fn play_through(world: &mut World, script: &Script) -> Result<(), String> {
     let (sites, older) = build(world, rng, script);
     // Retention alone must drop no edit.
     let kinds = if rng.random_bool(0.25) { &KINDS[..1] } else { &KINDS[..] };
+    let has_retention = rng.random_bool(0.5);
     for (number, step) in script.steps.iter().enumerate() {
         world.remark(&step.to_string());
         take_step(world, &sites, step);
@@ -53,6 +60,7 @@ fn play_through(world: &mut World, script: &Script) -> Result<(), String> {
         match (rng.random_range(0..24), older) {
             (0..3, _) => world.purge_at_random(rng, site, &doc, kinds),
             (3, Some(older)) => _ = world.edit(older, &doc, Edit::Field),
+            (4..7, _) if has_retention => walk_at_random(world, rng, site),
             _ => {}
         }
         checks::check_step(world, number).map_err(|error| format!("after step {number}, {step}: {error}"))?;
@@ -62,6 +70,7 @@ fn play_through(world: &mut World, script: &Script) -> Result<(), String> {
     world.set_weather(Weather::calm());
     for site in &sites {
         world.store(*site).end_failures();
+        world.store(*site).free_disk();
         world.restart(*site);
         world.take(*site, "*");
     }
@@ -72,6 +81,41 @@ fn play_through(world: &mut World, script: &Script) -> Result<(), String> {
     world.run_until_converged(CONVERGED_MS_MAX_LARGE)?;
     world.run_for(SETTLE_MS);
     world.check_idle()?;
+    checks::check(world)?;
+    if has_retention {
+        check_retention_on_full_disk(world, sites[rng.random_range(0..sites.len())], script.documents)?;
+    }
+    Ok(())
+}
+
+/// Sets the retention of the collection `d` at a node, or lets the node walk.
+pub(super) fn walk_at_random(world: &mut World, rng: &mut StdRng, site: Site) {
+    if world.get(site, "_retention/d").is_none() || rng.random_bool(0.1) {
+        let [deleted, purged] = [(); 2].map(|()| HOUR * rng.random_range(1..=3));
+        world.set_retention(site, "d", RetentionPolicy::default().delete_after(deleted).purge_after(purged));
+    }
+    world.walk_retention(site, HOUR * rng.random_range(0..=3));
+}
+
+/// Checks that retention deletes and purges all documents at a node whose disk is full, and that all nodes follow.
+fn check_retention_on_full_disk(world: &mut World, site: Site, documents: usize) -> Result<(), String> {
+    let docs: Vec<String> = (0..documents).map(|number| format!("d/{number}")).collect();
+    world.set_retention(site, "d", RetentionPolicy::default().delete_after(HOUR).purge_after(HOUR));
+    docs.iter().for_each(|doc| _ = world.edit(site, doc, Edit::Field));
+    world.run_until_converged(CONVERGED_MS_MAX_LARGE)?;
+    world.fill_disk(site, RESERVE_BYTES);
+    // One walk notes the time of a change, and the next one finds it due. That is so for the edits, and then for the deletes.
+    for _ in 0..4 {
+        world.walk_retention(site, HOUR);
+        world.run_for(FIRST_SYNC_MS);
+    }
+    if let Some(doc) =
+        docs.iter().find(|doc| world.get(site, doc).is_some() || world.marks(site, doc).is_empty())
+    {
+        return Err(format!("retention has not purged {doc} on the full disk of {}", world.name(site)));
+    }
+    world.store(site).free_disk();
+    world.run_until_converged(CONVERGED_MS_MAX_LARGE)?;
     checks::check(world)
 }
 

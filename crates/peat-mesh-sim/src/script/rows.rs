@@ -146,6 +146,7 @@ fn meet(world: &mut World, sites: &[Site]) -> Result<(), String> {
     world.set_weather(Weather::calm());
     for site in sites {
         world.set_clock_error_ms(*site, world.machine(*site).clock_error_ms.clamp(-3_000, 3_000));
+        world.store(*site).free_disk();
         world.restart(*site);
         world.take(*site, "*");
     }

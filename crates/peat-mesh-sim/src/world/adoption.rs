@@ -24,7 +24,7 @@ impl World {
             for request in requests {
                 let exists = matches!(self.store(site).record(&request.doc), Ok(Some(_)));
                 if !exists || self.omitted != Some(OmittedRule::Adoption) {
-                    self.enqueue(site, Ask::Merge(request));
+                    self.enqueue(site, Ask::Unplanned(request));
                 }
             }
             self.run_for(PAGE_MS);

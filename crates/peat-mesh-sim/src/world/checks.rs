@@ -1,5 +1,6 @@
 //! Checks the invariants of a `World`, and returns violations as text.
 
+pub(super) mod groups;
 mod rules;
 mod steps;
 

@@ -2,12 +2,12 @@
 
 use peat_mesh_core::clock::{ClockReading, ClockState};
 use peat_mesh_core::document::PurgeRule;
+use peat_mesh_core::membership::GroupRule;
 use peat_mesh_core::store::Store;
 use peat_mesh_core::sync::io::Input;
-use peat_mesh_core::write::WriteOutcome;
+use peat_mesh_core::write::{QueueRule, WriteOutcome};
 
 use super::World;
-use super::run::Event;
 use crate::site::{BEGINNING_MS, Site};
 
 /// A rule that the nodes of a world do not follow. The checks must notice that.
@@ -17,10 +17,8 @@ pub enum OmittedRule {
     Adoption,
     /// A node uses the time on which it agrees with its peers.
     Election,
-    /// A jump of the time removes nothing before it is confirmed.
-    Confirmation,
-    /// A node corrects what an earlier time has misdated or hidden.
-    Retiming,
+    /// A rule of the queue through which a node writes.
+    Queue(QueueRule),
     /// A device writes and merges by its rights.
     OneWay,
     /// A device that may only write learns of deletes.
@@ -51,6 +49,10 @@ pub enum OmittedRule {
     ReturnedMarkers,
     /// A write that a marker has dropped gets no acks.
     DroppedAcks,
+    /// A rule by which hubs manage groups.
+    Group(GroupRule),
+    /// A leaf keeps the addresses that have worked.
+    Reached,
 }
 
 /// Clocks.
@@ -77,7 +79,7 @@ impl World {
     fn wake_for_clock(&mut self, site: Site) {
         if self.has_rows {
             self.feed(site, self.machines[site.0].epoch, Input::Tick);
-            self.age_soon(site);
+            self.wake_writer(site, 0);
         }
     }
 
@@ -104,43 +106,12 @@ impl World {
         if self.omitted != Some(OmittedRule::Election) {
             process.clock = state;
         }
-        self.age_soon(site);
+        self.wake_writer(site, 0);
     }
 
-    /// Wakes the writer of a node.
-    pub(super) fn age_soon(&mut self, site: Site) {
-        let at_ms = self.now_ms() + 1;
-        if let Some(process) = self.machines[site.0].process.as_mut().filter(|_| self.has_rows) {
-            process.aging_ms = Some(at_ms);
-            self.agenda.at(at_ms, Event::Age { site });
-        }
-    }
-
-    /// Gives the writer its time, and lets it correct its rows. Returns the time in milliseconds since 1970.
-    pub(super) fn set_time(&mut self, site: Site) -> u64 {
-        let (reading, epoch) = (self.reading(site), self.machines[site.0].epoch);
-        let Some(process) = self.machines[site.0].process.as_mut() else { return 0 };
-        let now_ms = process.writer.set_clock(&process.clock, reading);
-        while self.omitted != Some(OmittedRule::Retiming) {
-            let machine = &mut self.machines[site.0];
-            let Some(process) = machine.process.as_mut() else { break };
-            let step = process.writer.retime_rows(&machine.disk.store, now_ms);
-            let Some(outcomes) = step.expect("a store in memory can be read") else { break };
-            self.book_redated(site, &outcomes);
-            self.finish_step(site, outcomes);
-            self.tell_all(site);
-        }
-        let Some(process) = self.machines[site.0].process.as_mut() else { return 0 };
-        let dating = match self.omitted {
-            Some(OmittedRule::Election) => Some(process.decided.dating()),
-            _ => process.writer.take_dated(),
-        };
-        dating.into_iter().for_each(|dating| self.feed(site, epoch, Input::Dated(dating)));
-        now_ms
-    }
-
-    /// Records the corrected rows of a step, also if its commit has reported an error.
-    fn book_redated(&mut self, site: Site, outcomes: &[WriteOutcome]) {
+    /// Records the rows that a step has corrected or hidden, also if its commit has reported an error.
+    pub(super) fn book_redated(&mut self, site: Site, outcomes: &[WriteOutcome]) {
+        self.book_clock(site);
         let disk = &self.machines[site.0].disk;
         for WriteOutcome { doc, .. } in outcomes {
             let row = disk.store.row(doc).expect("a store in memory can be read");

@@ -1,11 +1,9 @@
 //! What a frame may show to a device with limited rights, and to a leaf.
 
-use peat_mesh_core::access::{BLOCKED, RULES};
 use peat_mesh_core::document::{Marks, chunk_sizes, is_kept_actor};
-use peat_mesh_core::latest::{Row, SETTINGS};
+use peat_mesh_core::latest::Row;
 use peat_mesh_core::membership::MemberRights;
-use peat_mesh_core::query::definition::DEFINITIONS;
-use peat_mesh_core::schema::SCHEMAS;
+use peat_mesh_core::settings::SettingKind;
 use peat_mesh_core::wire::{FarFrame, Frame, HubFrame, RowFrame};
 
 use peat_mesh_core::{DocId, EndpointId};
@@ -61,10 +59,13 @@ fn has_part(rights: &MemberRights, collection: &str) -> bool {
 
 /// Returns whether a device may get the content of a document. A leaf gets only the settings that concern it.
 pub(super) fn may_get(rights: &MemberRights, doc: &DocId) -> bool {
-    match doc.collection() {
+    use SettingKind::*;
+    // Not the table of the product, which this checks.
+    match SettingKind::of(doc.collection()) {
         _ if !rights.is_leaf() || !doc.is_setting() => rights.may_read_document(doc),
-        SETTINGS | RULES | DEFINITIONS | SCHEMAS => has_part(rights, doc.prefix()),
-        collection => [BLOCKED, "_repairs"].contains(&collection),
+        Some(Latest | Rule | Index | Schema) => has_part(rights, doc.prefix()),
+        Some(Block | Repair) => true,
+        Some(Retention | Token | Login | FormerKey | Drop | Applied) | None => false,
     }
 }
 

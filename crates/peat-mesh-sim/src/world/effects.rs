@@ -1,25 +1,19 @@
 //! Performs the effects that nodes request.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use peat_mesh_core::access::RULES;
-use peat_mesh_core::index::fingerprints::IdHash;
 use peat_mesh_core::latest::SharedRows;
-use peat_mesh_core::sync::io::{Disconnect, Distance, Effect, Event as NodeEvent, Input};
+use peat_mesh_core::sync::io::{Disconnect, Distance, Effect, Event as NodeEvent, merge_requests};
 use peat_mesh_core::wire::{ChangesFrame, Frame, HEADER_BYTES};
-use peat_mesh_core::write::{self, Source, WriteError, WriteOp, WriteOutcome, WriteRequest};
 use peat_mesh_core::{ConnId, DocId, EndpointId, NodeName, limits};
 use peat_mesh_gossip::Topic;
 use rand::RngExt;
 
 use super::run::Event;
-use super::{OmittedRule, Reply, World};
-use crate::ledger::Committer;
+use super::{OmittedRule, World};
 use crate::network::{EndState, Happening, unsent_bytes_max};
-use crate::site::{Ask, Finished, Machine, Op, Planned, Site};
-use crate::world::checks;
+use crate::site::{Ask, Machine, Site};
 
 /// Network effects.
 impl World {
@@ -30,6 +24,8 @@ impl World {
             Effect::Dial { peer, addresses } => self.dial(site, peer, &addresses),
             Effect::Send { conn, frame } => self.send(site, conn, &frame),
             Effect::Close { conn, reason } => {
+                let far = self.net.far_end(conn).map(|far| far.site);
+                self.renewal_costs.closed.extend(far.filter(|far| self.machines[far.0].rights.is_leaf()));
                 let said = match reason {
                     Disconnect::Violation { reason, .. } | Disconnect::Other(reason) => {
                         self.ledger.violations.push(format!(
@@ -47,11 +43,9 @@ impl World {
                 let met = if self.omitted == Some(OmittedRule::Rebirth) { Arc::default() } else { met };
                 self.merge(site, conn, &from, met, is_authority, changes);
             }
-            Effect::Replace(jobs) => {
-                for job in jobs {
-                    self.enqueue(site, Ask::Merge(job));
-                }
-            }
+            Effect::Ask { hub, addresses } => self.ask_hub(site, hub, &addresses),
+            Effect::Answer { answer, .. } => self.last_answer = Some(answer),
+            Effect::Replace(jobs) => self.enqueue(site, Ask::Frame(jobs)),
             Effect::Clock(state) => self.clock_decided(site, state),
             Effect::Read { conn, requests } => {
                 let after_ms = self.rng.random_range(0..=self.answer_ms_max);
@@ -92,16 +86,11 @@ impl World {
         let target = self.dial_target(site, peer);
         self.traffic
             .count_dial(target.is_some_and(|to| self.net.distance_between(site, to) == Distance::Far));
-        let is_there = |to: &Site| {
-            let machine = &self.machines[to.0];
-            let is_open = self.net.reaches(site, *to) && !self.net.hubs.contains_key(to);
-            machine.process.is_some() && addresses.contains(&machine.address) && is_open
-        };
-        match target.filter(is_there) {
-            Some(to) if !self.rng.random_bool(self.net.weather.dial_fails) => {
+        match target.and_then(|to| Some((to, self.way_to(site, to, addresses)?))) {
+            Some((to, address)) if !self.rng.random_bool(self.net.weather.dial_fails) => {
                 let to = (to, self.machines[to.0].epoch);
                 let (conn, plan) = self.net.dial(&mut self.rng, now_ms, from, to);
-                self.greet(conn, [site, to.0], peer);
+                self.greet(conn, [site, to.0], (peer, address));
                 self.plan(plan);
             }
             _ => {
@@ -172,7 +161,7 @@ impl World {
         is_authority: bool,
         changes: ChangesFrame,
     ) {
-        let ChangesFrame { repair, audience, documents } = changes;
+        let documents = &changes.documents;
         if self.net.distance(conn) == Distance::Far {
             self.traffic.count_crossed(documents.len());
             // Older nodes use no pieces, so their frames are counted already.
@@ -182,15 +171,10 @@ impl World {
                 None => self.machines.iter().any(is_old),
             };
             if !self.machines[site.0].is_old && !is_from_old {
-                self.count_documents(from, site, &documents);
+                self.count_documents(from, site, documents);
             }
         }
-        let source =
-            Source::Peer { conn, name: from.clone(), audience: audience.into(), repair, met, is_authority };
-        for (doc, chunks) in documents {
-            let job = WriteRequest::new(doc, WriteOp::Merge(chunks), source.clone());
-            self.enqueue(site, Ask::Merge(job));
-        }
+        self.enqueue(site, Ask::Frame(merge_requests(conn, from.clone(), met, is_authority, changes)));
     }
 
     pub(super) fn plan(&mut self, plan: Vec<(u64, Happening)>) {
@@ -203,165 +187,5 @@ impl World {
     pub(super) fn discover(&mut self, site: Site, peer: Site, after_ms: u64) {
         let epoch = self.machines[site.0].epoch;
         self.agenda.at(self.agenda.now_ms() + after_ms, Event::Seen { site, epoch, peer });
-    }
-}
-
-/// Commits.
-impl World {
-    pub(super) fn enqueue(&mut self, site: Site, ask: Ask) {
-        let now_ms = self.agenda.now_ms();
-        self.worked_ms = now_ms;
-        let epoch = self.machines[site.0].epoch;
-        let Some(process) = self.machines[site.0].process.as_mut() else { return };
-        process.waiting.push_back(ask);
-        if !process.committing {
-            process.committing = true;
-            let after_ms = self.rng.random_range(1..=self.commit_ms_max.max(1));
-            self.agenda.at(now_ms + after_ms, Event::Commit { site, epoch });
-        }
-    }
-
-    pub(super) fn commit_due(&mut self, site: Site, epoch: u64) {
-        let now_ms = self.agenda.now_ms();
-        self.set_time(site);
-        let machine = &mut self.machines[site.0];
-        let Some(process) = machine.process.as_mut().filter(|_| machine.epoch == epoch) else { return };
-        let (jobs, plans) = process.take_batch(&machine.disk.store);
-        let more = !process.waiting.is_empty();
-        let told_ms = process.told_ms.max(now_ms + self.rng.random_range(0..=2));
-        let (finished, writing) = self.commit(site, jobs, plans);
-        if let Some(process) = self.machines[site.0].process.as_mut() {
-            process.finished.push_back(finished);
-            process.told_ms = told_ms;
-            process.committing = more;
-        }
-        if !writing.is_empty() {
-            self.feed(site, epoch, Input::Writing(writing));
-        }
-        self.agenda.at(told_ms, Event::Tell { site, epoch });
-        if more {
-            let after_ms = self.rng.random_range(1..=self.commit_ms_max.max(1));
-            self.agenda.at(now_ms + after_ms, Event::Commit { site, epoch });
-        }
-    }
-
-    /// Commits a batch, and records it in the ledger. Also returns the changes that peers get before the commit.
-    pub(super) fn commit(
-        &mut self,
-        site: Site,
-        jobs: Vec<WriteRequest>,
-        plans: Vec<Option<Planned>>,
-    ) -> (Finished, Vec<(DocId, Bytes)>) {
-        self.record_requests(site, &jobs, &plans);
-        let node_ms = self.node_ms(site);
-        let machine = &mut self.machines[site.0];
-        let process = machine.process.as_mut().expect("a commit belongs to a process that runs");
-        self.addresses.extend(jobs.iter().map(|job| (IdHash::of(&job.doc), job.doc.clone())));
-        if machine.is_disk_full {
-            machine.disk.store.fail_next_commit("the disk is full");
-        }
-        let mut wanted = Vec::new();
-        let outcomes = process.writer.run_if(&machine.disk.store, jobs.clone(), node_ms, |outcomes| {
-            wanted = outcomes.to_vec();
-            true
-        });
-        self.ledger.reported(process.writer.take_dropped());
-        self.forms += process.writer.take_form_counts();
-        let unreported = process.writer.take_unreported(&machine.disk.store);
-        let unreported = unreported.expect("a store in memory can be read");
-        let has_failed = unreported.is_empty() && outcomes.iter().any(WriteOutcome::is_lost);
-        // Peers get the changes of a failed commit, too.
-        let mut lost = BTreeMap::new();
-        for ((WriteOutcome { doc, source, result }, plan), job) in wanted.iter().zip(&plans).zip(&jobs) {
-            let Ok(written) = result else { continue };
-            if written.seq.is_none() || doc.is_row() {
-                continue;
-            }
-            let rule = format!("{RULES}/{}", doc.collection()).parse().expect("a valid address");
-            let rules = lost.get(&rule).or(machine.disk.known.get(&rule)).cloned().unwrap_or_default();
-            let known = machine.disk.known.entry(doc.clone()).or_default();
-            let known = if has_failed {
-                lost.entry(doc).or_insert_with(|| known.clone())
-            } else {
-                self.touched.insert((site, doc.clone()));
-                known
-            };
-            if job.options().replaces.is_some() {
-                known.retain(|number| {
-                    job.work != WriteOp::Delete && self.ledger.is_lasting_marker(doc, *number)
-                });
-                if job.work == WriteOp::Delete {
-                    continue;
-                }
-            }
-            let is_local = *source == Source::Client;
-            let by = Committer { name: &machine.name, rules, is_local };
-            self.ledger.committed(by, doc, known, written, plan.as_ref());
-            for wait in self.ack_waits.iter_mut().flatten().filter(|_| !has_failed) {
-                wait.note_disk(site, doc, known);
-            }
-        }
-        if jobs.iter().any(|job| job.options().replaces.is_some()) {
-            self.changes_lost();
-        }
-        self.book_rows(site, &jobs, &wanted, has_failed);
-        if !has_failed {
-            let found = checks::check_rules(
-                self,
-                site,
-                wanted.iter().map(|outcome| &outcome.doc).filter(|doc| !doc.is_row()),
-            );
-            self.ledger.violations.extend(found);
-        }
-        let process = self.machines[site.0].process.as_mut().expect("it still runs");
-        // The engine learns of one commit after the other.
-        let early = if process.finished.is_empty() { write::early_changes(&wanted) } else { Vec::new() };
-        let ops = plans.iter().map(|plan| plan.as_ref().map(|plan| plan.op)).collect();
-        (Finished { ops, outcomes, unreported }, early)
-    }
-
-    /// Reports the oldest finished commit to its clients and the `Engine`.
-    pub(super) fn tell(&mut self, site: Site, epoch: u64) {
-        self.worked_ms = self.agenda.now_ms();
-        let machine = &mut self.machines[site.0];
-        let Some(process) = machine.process.as_mut().filter(|_| machine.epoch == epoch) else { return };
-        let Some(Finished { ops, outcomes, unreported }) = process.finished.pop_front() else { return };
-        let mut answered = Vec::new();
-        for (op, outcome) in ops.into_iter().zip(&outcomes) {
-            answered.extend(op.filter(|_| self.ack_waits.is_some()).map(|op| (op, outcome.clone())));
-            match op {
-                Some(op) => self.answer_client(op, outcome),
-                None => self.check_merge(site, outcome),
-            }
-        }
-        self.feed(site, epoch, Input::Committed(outcomes));
-        for (op, outcome) in answered {
-            self.begin_wait(site, op, &outcome);
-        }
-        if !unreported.is_empty() {
-            self.feed(site, epoch, Input::Unreported(unreported));
-            let machine = &mut self.machines[site.0];
-            if let Some(process) = machine.process.as_mut() {
-                process.engine.load_rules(&machine.disk.store).expect("a store in memory can be read");
-            }
-        }
-    }
-
-    fn answer_client(&mut self, op: Op, outcome: &WriteOutcome) {
-        let reply = match &outcome.result {
-            Ok(_) => {
-                self.ledger.acknowledge(&outcome.doc, op);
-                Reply::Done
-            }
-            Err(error) => Reply::Failed(error.to_string()),
-        };
-        self.record_answer(op, outcome, &reply);
-        self.asked[op.0].reply = reply;
-    }
-
-    fn check_merge(&mut self, site: Site, outcome: &WriteOutcome) {
-        if let Err(error @ (WriteError::Refused { .. } | WriteError::Damaged { .. })) = &outcome.result {
-            self.ledger.violations.push(format!("{} refused a peer's changes: {error}", self.name(site)));
-        }
     }
 }

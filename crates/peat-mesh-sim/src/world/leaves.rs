@@ -38,22 +38,7 @@ impl World {
     /// Sets the share of each leaf in the store of a hub, from now on.
     pub fn set_leaf_share(&mut self, hub: Site, bytes: u64) {
         self.machines[hub.0].leaf_share_bytes = Some(bytes);
-        self.count_shares(hub);
-    }
-
-    /// Gives the writer of a hub its member list, and the engine the news of the writer.
-    pub(super) fn count_shares(&mut self, hub: Site) {
-        let machine = &mut self.machines[hub.0];
-        let Some((process, bytes)) = machine.process.as_mut().zip(machine.leaf_share_bytes) else { return };
-        let Some(list) = process.engine.members() else { return };
-        process.writer.limit_leaves(bytes, list);
-        while process.writer.count_shares(&machine.disk.store) {}
-        if process.finished.is_empty() {
-            let epoch = machine.epoch;
-            for news in process.writer.take_share_news() {
-                self.feed(hub, epoch, Input::Share(news));
-            }
-        }
+        self.wake_writer(hub, 0);
     }
 
     /// Returns the leaves that are connected to a hub.
@@ -86,7 +71,7 @@ impl World {
         if let Some(ahead) =
             self.peers(leaf).into_iter().find_map(|view| view.ahead).filter(|it| it.count > 0)
         {
-            self.enqueue(hub, Ask::Merge(drop_ahead(self.machine(leaf).id, ahead)));
+            self.enqueue(hub, Ask::Unplanned(drop_ahead(self.machine(leaf).id, ahead)));
         }
     }
 

@@ -1,19 +1,20 @@
 //! Machines with secrets and invitations: their handshakes, and what must hold for each frame between them.
 
+use std::net::SocketAddr;
 use std::sync::Arc;
 
 use peat_mesh_core::document::Marks;
-use peat_mesh_core::membership::{
-    Capabilities, Greeting, Keyring, MemberList, MemberRecord, MemberRights, NodeKeys,
-};
+use peat_mesh_core::membership::{Admission, Capabilities, Keyring, MemberList, MemberRecord, MemberRights};
 use peat_mesh_core::sync::LaneReader;
 use peat_mesh_core::sync::io::{DialError, Effect, Input};
 use peat_mesh_core::wire::{FarFrame, Frame, HEADER_BYTES};
 use peat_mesh_core::write::are_markers;
 use peat_mesh_core::{ConnId, EndpointId};
 
+use super::checks::groups::exceeds_group;
 use super::disclosure::{are_returned, is_outline, may_get, tells_of_others};
 use super::{OmittedRule, World};
+use crate::membership::SecretFile;
 use crate::site::Site;
 
 /// One end of a connection at the time of the dial.
@@ -23,12 +24,14 @@ pub(super) struct HandshakeEnd {
     rights: MemberRights,
     /// What both ends can do.
     capabilities: Capabilities,
-    greeting: Greeting,
+    /// What this end makes of the greeting of the other one; `None` if either end refuses the other.
+    admission: Option<Admission>,
     /// Reads the pieces for this end, if its rights are limited.
     lanes: Option<Box<LaneReader>>,
-    list: Arc<MemberList>,
-    /// The key that the dialer has expected.
-    dialed: EndpointId,
+    /// `None` on the connection of a leaf, which exchanges no list. A large fleet would keep thousands of them in memory.
+    list: Option<Arc<MemberList>>,
+    /// The key that the dialer has expected, and the address that has answered.
+    dialed: (EndpointId, SocketAddr),
 }
 
 /// What operators do and see.
@@ -38,22 +41,25 @@ impl World {
         self.crash(site);
         let machine = &mut self.machines[site.0];
         let keyring = Arc::new(Keyring::parse(lines).expect("a test gives valid lines"));
-        let keys = NodeKeys::new(&keyring, &machine.name);
-        (machine.id, machine.rights) = (keys.endpoint_id(), keys.rights());
-        machine.secret = Some((keyring, keys));
+        let (hostname, number) =
+            machine.file.take().map_or((machine.name.clone(), 0), |old| (old.hostname, old.number + 1));
+        machine.file = Some(SecretFile { keyring, hostname, number, ignores_rights: false });
         self.restart(site);
     }
 
     /// Restarts a node with a program that ignores the limits of its own invitation.
     pub fn ignore_rights(&mut self, site: Site) {
-        let rights = &mut self.machines[site.0].rights;
-        *rights = MemberRights::ALL.leaf(rights.is_leaf());
+        self.machines[site.0].file.iter_mut().for_each(|file| file.ignores_rights = true);
         self.reboot(site);
     }
 
     /// Gives records to a node, as an admin does.
     pub fn add_members(&mut self, site: Site, records: Vec<MemberRecord>) {
-        self.feed(site, self.machines[site.0].epoch, Input::Members(records));
+        self.feed(
+            site,
+            self.machines[site.0].epoch,
+            Input::Members(records.into_iter().map(Into::into).collect()),
+        );
     }
 
     /// Returns the member list of a running node.
@@ -84,7 +90,7 @@ impl World {
     }
 
     /// Makes the greetings of a new connection. The lists can change until they arrive.
-    pub(super) fn greet(&mut self, conn: ConnId, ends: [Site; 2], dialed: EndpointId) {
+    pub(super) fn greet(&mut self, conn: ConnId, ends: [Site; 2], dialed: (EndpointId, SocketAddr)) {
         let [dialer, listener] = ends.map(|site| self.machines[site.0].capabilities());
         // The ends agree on the protocol before they greet.
         let capabilities = match self.omitted {
@@ -92,22 +98,37 @@ impl World {
             Some(OmittedRule::OlderNodes) => Capabilities::ALL,
             _ => dialer.and(listener),
         };
-        for (conn, site) in [conn, other_end(conn)].into_iter().zip(ends) {
-            if let (Some((_, keys)), Some(list)) =
-                (&self.machines[site.0].secret, self.members(site).cloned())
-            {
-                let (key, rights, greeting) =
-                    (keys.endpoint_id(), keys.rights(), keys.greeting_with(&list, capabilities));
-                let lanes = rights.are_limited().then(|| Box::new(LaneReader::new(capabilities)));
-                self.handshakes
-                    .insert(conn, HandshakeEnd { key, rights, capabilities, greeting, lanes, list, dialed });
-            }
-        }
+        let member = |site: Site| Some((&self.machine(site).secret.as_ref()?.1, self.members(site)?));
+        let [Some(dialer), Some(listener)] = ends.map(member) else { return };
+        let has_leaf = dialer.0.rights().is_leaf() || listener.0.rights().is_leaf();
+        let pairs = [(dialer, listener), (listener, dialer)];
+        let admissions = pairs.map(|((_, list), (keys, theirs))| {
+            let admission = keys.greeting_with(theirs, capabilities).admit(keys.endpoint_id(), list).ok();
+            admission.filter(|admission| capabilities.has(admission.record.rights().needs()))
+        });
+        let are_admitted = admissions.iter().all(Option::is_some);
+        let ends =
+            [dialer, listener].into_iter().zip(admissions).map(|((keys, list), admission)| HandshakeEnd {
+                key: keys.endpoint_id(),
+                rights: keys.rights(),
+                capabilities,
+                admission: admission.filter(|_| are_admitted),
+                lanes: keys.rights().are_limited().then(|| Box::new(LaneReader::new(capabilities))),
+                list: (!has_leaf).then(|| Arc::clone(list)),
+                dialed,
+            });
+        let ends = Vec::from_iter([conn, other_end(conn)].into_iter().zip(ends));
+        self.handshakes.extend(ends);
     }
 
     /// Returns the key for which the dial of a connection has failed.
     pub(super) fn dialed_key(&self, conn: ConnId, peer: Site) -> EndpointId {
-        self.handshakes.get(&conn).map_or(self.machines[peer.0].id, |end| end.dialed)
+        self.handshakes.get(&conn).map_or(self.machines[peer.0].id, |end| end.dialed.0)
+    }
+
+    /// Returns the address at which the dialer of a connection has reached its peer.
+    pub(super) fn dialed_address(&self, conn: ConnId) -> Option<SocketAddr> {
+        self.handshakes.get(&conn).map(|end| end.dialed.1)
     }
 
     /// Returns the error for the dialer of a failed handshake. A leaf waits long after a refusal, so it must not take a lost
@@ -121,14 +142,8 @@ impl World {
 
     /// Returns the inputs before [`Input::Connected`]; `None` if one end refuses the other.
     pub(super) fn admission(&self, conn: ConnId) -> Option<Vec<Input>> {
-        let Some((own, far)) = self.ends(conn) else { return Some(Vec::new()) };
-        let admit = |end: &HandshakeEnd, by: &HandshakeEnd| {
-            let admission = end.greeting.clone().within(by.capabilities).admit(end.key, &by.list).ok();
-            admission.filter(|admission| by.capabilities.has(admission.record.rights().needs()))
-        };
-        admit(own, far)?;
-        let admission = Box::new(admit(far, own)?);
-        Some(vec![Input::Admitted { conn, admission }])
+        let Some(end) = self.handshakes.get(&conn) else { return Some(Vec::new()) };
+        Some(vec![Input::Admitted { conn, admission: Box::new(end.admission.clone()?) }])
     }
 
     fn ends(&self, conn: ConnId) -> Option<(&HandshakeEnd, &HandshakeEnd)> {
@@ -142,9 +157,9 @@ impl World {
     pub(super) fn store_members(&mut self, site: Site) {
         let Some(list) = self.members(site).cloned() else { return };
         let stored = self.machines[site.0].disk.members.replace(Arc::clone(&list));
-        if stored.is_some_and(|stored| {
-            !Arc::ptr_eq(&stored, &list) && !includes(&list, &stored, Capabilities::ALL)
-        }) {
+        let Some(stored) = stored.filter(|stored| !Arc::ptr_eq(stored, &list)) else { return };
+        if !includes(&list, &stored, Capabilities::ALL) || stored.group_records_since(&list).next().is_some()
+        {
             self.ledger.violations.push(format!("{} has lost a record", self.name(site)));
         }
     }
@@ -176,9 +191,11 @@ impl World {
         if far.rights.is_leaf() && frames.iter().any(|frame| tells_of_others(frame, own.key, far.key)) {
             return Some("tells a leaf of other nodes");
         }
+        if frames.iter().any(|frame| exceeds_group(list, (far.key, &far.rights), frame)) {
+            return Some("sends a document outside the group of a leaf");
+        }
         let is_list = matches!(frames, [Frame::MemberHashes(_) | Frame::Members(_) | Frame::MembersEnd]);
-        let has_leaf = own.rights.is_leaf() || far.rights.is_leaf();
-        if !is_list && !has_leaf && !includes(list, &far.list, own.capabilities) {
+        if !is_list && far.list.as_ref().is_some_and(|theirs| !includes(list, theirs, own.capabilities)) {
             return Some("uses a connection before it has the list of the peer");
         }
         if let Effect::Merge { changes, .. } = effect

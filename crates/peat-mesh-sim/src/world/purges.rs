@@ -4,13 +4,14 @@ use std::sync::Arc;
 
 use peat_mesh_core::document::{MarkerKind, Marks, PurgeRule};
 use peat_mesh_core::membership::{Capabilities, Keyring};
+use peat_mesh_core::store::{Store, StoreError};
 use peat_mesh_core::sync::io::Input;
-use peat_mesh_core::write::{self, MarkerAuthority, Source, WriteOp};
+use peat_mesh_core::write::{self, FormerKeys, MarkerAuthority, Source, WriteOp};
 use rand::RngExt;
 use rand::rngs::StdRng;
 
 use super::{OmittedRule, World, parse};
-use crate::site::{Op, Site};
+use crate::site::{Ask, Op, Site};
 
 /// Longer than the wait after which a node requests a version again, in milliseconds.
 const IDLE_MS: u64 = 70_000;
@@ -29,6 +30,15 @@ impl MarkerAuthority for MarkerKeys {
 
     fn accepts(&self, source: &Source, statement: &[u8], signature: &[u8; 64]) -> bool {
         self.keyring.accepts(source, statement, signature)
+    }
+
+    fn accepts_former(
+        &self,
+        store: &dyn Store,
+        statement: &[u8],
+        signature: &[u8; 64],
+    ) -> Result<bool, StoreError> {
+        self.keyring.accepts_former(store, statement, signature)
     }
 
     fn omitted(&self) -> Option<PurgeRule> {
@@ -52,6 +62,16 @@ impl World {
         }
         if self.knows_markers(site) {
             self.purge(site, doc, kind);
+        }
+    }
+
+    /// Lets a node that has just caught up pass on the keys that verify the markers of its former secrets.
+    pub(super) fn share_former_keys(&mut self, site: Site) {
+        let (machine, store) = (self.machine(site), self.store(site));
+        let Some((keyring, _)) = machine.secret.as_ref().filter(|_| machine.knows_groups()) else { return };
+        let requests = FormerKeys::read(store, keyring).and_then(|keys| keys.to_publish(store));
+        for request in requests.expect("a store in memory can be read") {
+            self.enqueue(site, Ask::Unplanned(request));
         }
     }
 

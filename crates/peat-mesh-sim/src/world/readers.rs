@@ -30,8 +30,8 @@ impl World {
         let machine = &mut self.machines[site.0];
         let (Some(process), store) = (&machine.process, &machine.disk.store) else { return };
         let (reader, gaps) =
-            (machine.readers.entry(collection.to_owned()).or_default(), process.writer.gaps());
-        let start = ReadPosition { seq: 0, began_seq: process.writer.last_seq() };
+            (machine.readers.entry(collection.to_owned()).or_default(), process.queue.writer().gaps());
+        let start = ReadPosition { seq: 0, began_seq: process.queue.writer().last_seq() };
         for _ in 0..pages_count {
             let position = reader.position.get_or_insert(start);
             let changes =

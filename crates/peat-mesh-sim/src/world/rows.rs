@@ -6,15 +6,13 @@ use peat_mesh_core::DocId;
 use peat_mesh_core::document::Patch;
 use peat_mesh_core::latest::{CLOCK_MS_MIN, HORIZON_MS, Lifetime, RowExpiry, RowNote, SETTINGS};
 use peat_mesh_core::store::Store;
-use peat_mesh_core::sync::io::Input;
 use peat_mesh_core::write::{
     ContentChange, EditBase, JsonSnapshot, WriteOp, WriteOptions, WriteOutcome, WriteRequest,
 };
 use serde_json::{Value, json};
 
-use super::run::Event;
-use super::{OmittedRule, World, object, parse};
-use crate::site::{Ask, BEGINNING_MS, Finished, Site};
+use super::{World, object, parse};
+use crate::site::{Ask, BEGINNING_MS, Site};
 
 fn living(ttl_ms: Option<u64>) -> WriteOptions {
     WriteOptions { expiry: ttl_ms.map(RowExpiry::After), ..WriteOptions::default() }
@@ -83,79 +81,42 @@ impl World {
     }
 
     fn ask_row(&mut self, site: Site, doc: &str, work: WriteOp, options: WriteOptions) {
-        self.enqueue(site, Ask::Merge(WriteRequest::of_client(parse(doc), work).with(options)));
+        self.enqueue(site, Ask::Unplanned(WriteRequest::of_client(parse(doc), work).with(options)));
     }
 
     pub(super) fn take_note(&mut self, site: Site, note: RowNote) {
         let machine = &mut self.machines[site.0];
         if let Some(process) = machine.process.as_mut() {
-            process.writer.take_note(&machine.disk.store, note).expect("a store in memory keeps meetings");
-        }
-        self.plan_aging(site);
-    }
-
-    pub(super) fn plan_aging(&mut self, site: Site) {
-        let (now_ms, node_ms) = (self.now_ms(), self.node_ms(site));
-        let Some(process) = self.machines[site.0].process.as_mut().filter(|_| self.has_rows) else {
-            return;
-        };
-        let Some(at_ms) = process.writer.aging_in_ms(node_ms).map(|ms| now_ms + ms.max(1)) else { return };
-        if process.aging_ms.is_none_or(|set_ms| at_ms < set_ms) {
-            process.aging_ms = Some(at_ms);
-            self.agenda.at(at_ms, Event::Age { site });
+            process.queue.take_note(&machine.disk.store, note).expect("a store in memory keeps meetings");
         }
     }
 
-    /// Lets the rows of a node expire and end.
-    pub(super) fn age(&mut self, site: Site) {
-        let (now_ms, reading, epoch) = (self.now_ms(), self.reading(site), self.machines[site.0].epoch);
-        let process = self.machines[site.0].process.as_mut();
-        if process.and_then(|process| process.aging_ms.take_if(|ms| *ms == now_ms)).is_none() {
-            return;
-        }
-        let node_ms = self.set_time(site);
-        let machine = &mut self.machines[site.0];
-        let (Some(process), store) = (machine.process.as_mut(), &machine.disk.store) else { return };
-        process.writer.note_clock(store);
-        let outcomes = process.writer.expire_rows(store, node_ms).expect("a store in memory can be read");
-        self.finish_step(site, outcomes);
-        let machine = &mut self.machines[site.0];
-        let (Some(process), store) = (machine.process.as_mut(), &machine.disk.store) else { return };
-        let is_hasty = self.omitted == Some(OmittedRule::Confirmation);
-        let haste_ms = if is_hasty { process.clock.at(reading).unconfirmed_ms } else { 0 };
-        let ended = process.writer.end_rows(store, node_ms + haste_ms).unwrap_or_default();
+    /// Records the time by which a node hides and removes rows.
+    pub(super) fn book_clock(&mut self, site: Site) {
+        let node_ms = self.node_ms(site);
         self.books.values_mut().for_each(|book| book.note_clock(node_ms));
-        for doc in ended.iter().filter(|doc| doc.is_row()) {
-            let here = self.machines[site.0].disk.rows.remove(doc).unwrap_or_default();
-            self.judge(site, doc, self.books[doc].check_ended(&here, node_ms));
-        }
-        self.tell_all(site);
-        self.feed(site, epoch, Input::Ended(ended));
-        self.plan_aging(site);
     }
 
-    /// Queues the result of a commit that no client has asked for.
-    pub(super) fn finish_step(&mut self, site: Site, outcomes: Vec<WriteOutcome>) {
-        let machine = &mut self.machines[site.0];
-        let Some(process) = machine.process.as_mut().filter(|_| !outcomes.is_empty()) else { return };
-        let unreported =
-            process.writer.take_unreported(&machine.disk.store).expect("a store in memory can be read");
-        let ops = outcomes.iter().map(|_| None).collect();
-        process.finished.push_back(Finished { ops, outcomes, unreported });
+    /// Checks the rows that have left the store of a node.
+    pub(super) fn book_ended(&mut self, site: Site, docs: &[DocId]) {
+        self.book_clock(site);
+        for doc in docs.iter().filter(|doc| doc.is_row()) {
+            let here = self.machines[site.0].disk.rows.remove(doc).unwrap_or_default();
+            self.judge(site, doc, self.books[doc].check_ended(&here, self.node_ms(site)));
+        }
     }
 
     /// Records and checks the rows of a commit. Peers get the writes of a failed commit, too.
-    pub(super) fn book_rows(
+    pub(super) fn book_rows<'a>(
         &mut self,
         site: Site,
         jobs: &[WriteRequest],
         outcomes: &[WriteOutcome],
+        mut contents: impl Iterator<Item = &'a ContentChange>,
         has_failed: bool,
     ) {
         let node_ms = self.node_ms(site);
-        let process =
-            self.machines[site.0].process.as_mut().expect("a commit belongs to a process that runs");
-        let (mut contents, mut known) = (process.writer.take_contents().into_iter(), BTreeMap::new());
+        let mut known = BTreeMap::new();
         for (job @ WriteRequest { doc, work, .. }, outcome) in jobs.iter().zip(outcomes) {
             let Ok(written) = &outcome.result else { continue };
             let content = written.seq.and_then(|_| contents.next());
@@ -170,6 +131,7 @@ impl World {
             let is_replaced =
                 job.options().replaces.is_some() || rights.is_leaf() && !rights.may_write_document(doc);
             match work {
+                WriteOp::Expire => {}
                 _ if is_replaced && written.seq.is_some() => book.replaced(here, &written.heads),
                 _ if is_replaced => {}
                 _ if job.options().adopted.is_some() && written.seq.is_none() => {}
@@ -185,7 +147,7 @@ impl World {
                         *before == JsonSnapshot::Absent && written.deadline_ms.is_some()
                     };
                     let shows_news = content.is_some_and(|ContentChange { before, after, .. }| {
-                        after != before && after != JsonSnapshot::Absent && !was_hidden(&before)
+                        after != before && *after != JsonSnapshot::Absent && !was_hidden(before)
                     });
                     let verdict = book.merged(here, theirs, &written.heads, shows_news);
                     self.judge(site, doc, verdict);
@@ -208,7 +170,6 @@ impl World {
         if has_failed {
             self.rows_lost();
         }
-        self.plan_aging(site);
     }
 
     /// Excuses the writes that no disk has.

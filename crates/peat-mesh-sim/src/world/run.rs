@@ -3,11 +3,13 @@
 use peat_mesh_core::fleet::ReceiptDraft;
 use peat_mesh_core::parts::PartReply;
 use peat_mesh_core::read::{ReadRequest, answer};
-use peat_mesh_core::sync::io::{DialError, Disconnect, Distance, Input};
+use peat_mesh_core::sync::io::{DialError, Disconnect, Distance, GroupInput, Input};
 use peat_mesh_core::take::EvictStep;
 use peat_mesh_core::wire::{Frame, HEADER_BYTES, Hello};
+use peat_mesh_core::write::SlowJob;
 use peat_mesh_core::{ConnId, EndpointId};
 
+use super::renewing::RenewalStep;
 use super::{OmittedRule, World};
 use crate::network::{EndState, Happening};
 use crate::site::Site;
@@ -23,15 +25,17 @@ const LOOK_MS: u64 = 50;
 pub(super) enum Event {
     Net(Happening),
     Tick { site: Site, epoch: u64 },
-    Age { site: Site },
+    Upkeep { site: Site, epoch: u64 },
     Seen { site: Site, epoch: u64, peer: Site },
     Gone { site: Site, epoch: u64, peer: EndpointId },
     DialFails { site: Site, epoch: u64, peer: EndpointId },
     Commit { site: Site, epoch: u64 },
+    Prepare { site: Site, epoch: u64, job: Box<SlowJob> },
     Tell { site: Site, epoch: u64 },
     Evict { site: Site, epoch: u64, step: EvictStep },
     Answer { site: Site, epoch: u64, conn: ConnId, requests: Vec<ReadRequest> },
     Receipt { site: Site, epoch: u64, conn: ConnId, draft: ReceiptDraft },
+    Renewal { site: Site, epoch: u64, step: Box<RenewalStep> },
     PartsDone { site: Site, epoch: u64, conn: ConnId, reply: PartReply },
 }
 
@@ -100,7 +104,8 @@ impl World {
 
     /// Returns whether commits are pending or not reported yet.
     pub(crate) fn is_writing(&self) -> bool {
-        self.agenda.any(|event| matches!(event, Event::Commit { .. } | Event::Tell { .. }))
+        self.agenda
+            .any(|event| matches!(event, Event::Commit { .. } | Event::Prepare { .. } | Event::Tell { .. }))
     }
 }
 
@@ -108,7 +113,7 @@ fn is_work(event: &Event) -> bool {
     !matches!(
         event,
         Event::Tick { .. }
-            | Event::Age { .. }
+            | Event::Upkeep { .. }
             | Event::Net(Happening::Deliver { .. } | Happening::Left { .. })
     )
 }
@@ -134,23 +139,24 @@ impl World {
                     let distance = self.net.distance_between(site, peer);
                     self.feed(site, epoch, Input::Located { peer: id, distance });
                 }
-                let peer = &self.machines[peer.0];
-                let name = Some(peer.name.clone());
-                let input = Input::Discovered { peer: id, name, addresses: vec![peer.address] };
+                let name = Some(self.machines[peer.0].name.clone());
+                let input = Input::Discovered { peer: id, name, addresses: self.known_addresses(site, peer) };
                 self.feed(site, epoch, input);
             }
             Event::Gone { site, epoch, peer } => self.feed(site, epoch, Input::Forgotten { peer }),
             Event::DialFails { site, epoch, peer } => {
                 self.feed(site, epoch, Input::DialFailed { peer, error: DialError::NoAnswer });
             }
-            Event::Age { site } => self.age(site),
+            Event::Renewal { site, epoch, step } => self.renewal_due(site, epoch, *step),
+            Event::Upkeep { site, epoch } => self.upkeep_due(site, epoch),
+            Event::Prepare { site, epoch, job } => self.prepare(site, epoch, *job),
             Event::Commit { site, epoch } => self.commit_due(site, epoch),
             Event::Evict { site, epoch, step } => self.evict(site, epoch, step),
             Event::Receipt { site, epoch, conn, draft } => {
                 let receipt = draft.complete(&self.machines[site.0].disk.store, &|_| false);
                 self.feed(site, epoch, Input::ReceiptDone { conn, receipt });
             }
-            Event::Tell { site, epoch } => self.tell(site, epoch),
+            Event::Tell { site, epoch } => self.tell(site, epoch, true),
             Event::PartsDone { site, epoch, conn, reply } => {
                 self.feed(site, epoch, Input::PartsDone { conn, reply })
             }
@@ -215,7 +221,11 @@ impl World {
                     Hello { name: self.machines[peer.0].name.clone(), incarnation: process.incarnation };
                 let is_old = self.machines[site.0].is_old || self.machines[peer.0].is_old;
                 let distance = if is_old { Distance::Unknown } else { self.net.distance(conn) };
-                let (peer, address) = (self.machines[peer.0].id, Some(self.machines[peer.0].address));
+                let port =
+                    self.dialed_address(conn).filter(|at| dialed && self.machines[peer.0].ports.contains(at));
+                port.into_iter().for_each(|at| self.note_reached(site, at));
+                let (peer, address) =
+                    (self.machines[peer.0].id, port.or(Some(self.machines[peer.0].address)));
                 self.net.open(conn);
                 inputs.into_iter().for_each(|input| self.feed(site, epoch, input));
                 self.feed(site, epoch, Input::Connected { conn, peer, hello, dialed, address, distance });
@@ -223,14 +233,12 @@ impl World {
             _ => {
                 // The handshake fails, because the peer is unreachable, has restarted or is no member.
                 let peer = self.dialed_key(conn, peer);
+                let error =
+                    self.net.refusal(conn).map_or_else(|| self.handshake_error(site, conn), DialError::Other);
                 let plan = self.net.close(&mut self.rng, self.agenda.now_ms(), conn, None);
                 self.plan(plan);
                 if dialed {
-                    self.feed(
-                        site,
-                        epoch,
-                        Input::DialFailed { peer, error: self.handshake_error(site, conn) },
-                    );
+                    self.feed(site, epoch, Input::DialFailed { peer, error });
                 }
             }
         }
@@ -273,13 +281,14 @@ impl World {
     }
 
     /// Passes an input to a node, if this process still runs.
-    pub(super) fn feed(&mut self, site: Site, epoch: u64, mut input: Input) {
+    pub(crate) fn feed(&mut self, site: Site, epoch: u64, mut input: Input) {
         self.omit_in(&mut input);
         let now_ms = self.agenda.now_ms();
         if self.machines[site.0].epoch != epoch {
             return;
         }
         self.watch_disk(site, &input);
+        self.note_own_writes(site, &input);
         let (name, reading) = (self.machines[site.0].name.clone(), self.reading(site));
         let Some(process) = self.machines[site.0].process.as_mut() else { return };
         self.trace.note(now_ms, &format!("{name} {}", describe(&input)));
@@ -292,8 +301,8 @@ impl World {
         }
         self.check_acks(site);
         self.store_members(site);
-        self.count_shares(site);
         self.catch_up(site);
+        self.restart_if_renewed(site);
         self.wake(site);
     }
 
@@ -302,7 +311,9 @@ impl World {
         let Some(process) = self.machines[site.0].process.as_mut() else { return };
         let is_listed = process.listed_ms <= Some(now_ms);
         let Some(progress) = process.engine.advance_catch_up(now_ms, is_listed) else { return };
-        process.listed_ms.take_if(|_| progress.is_ready);
+        if process.listed_ms.take_if(|_| progress.is_ready).is_some() {
+            self.share_former_keys(site);
+        }
         if let Some(report) = progress.report {
             self.note(site, &format!("{report:?}"));
         }
@@ -339,13 +350,19 @@ impl World {
 
 fn describe(input: &Input) -> String {
     match input {
+        Input::Received { conn, frame: Frame::Scope(scope) } => format!("receives scope {scope:?} on {conn}"),
         Input::Received { conn, frame } => format!("receives {} on {conn}", frame.name()),
         Input::Sent { conn, bytes } => format!("has sent {bytes} on {conn}"),
-        Input::Committed(outcomes) => format!("has committed {} jobs", outcomes.len()),
-        Input::ReadDone { conn, answer } => format!("answers {} on {conn}", answer.changes.len()),
+        Input::Committed(outcomes) => {
+            format!("has committed {:?}", Vec::from_iter(outcomes.iter().map(|it| &it.doc)))
+        }
+        Input::ReadDone { conn, answer } => {
+            format!("answers {:?} on {conn}", Vec::from_iter(answer.changes.iter().map(|(doc, _)| doc)))
+        }
         Input::PartsDone { conn, .. } => format!("has worked on parts for {conn}"),
         Input::Admitted { conn, admission } => format!("admits {} on {conn}", admission.record.name()),
         Input::Members(records) => format!("gets {} records", records.len()),
+        Input::Group(GroupInput::Question { key, .. }) => format!("is asked by {key}"),
         other => format!("{other:?}"),
     }
 }

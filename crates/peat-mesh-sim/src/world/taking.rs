@@ -1,7 +1,7 @@
 //! Nodes that take only some collections, and evict the other ones.
 
-use peat_mesh_core::sync::io::Input;
 use peat_mesh_core::take::{EvictStep, EvictWork, Eviction};
+use peat_mesh_core::write::WriterNews;
 
 use super::World;
 use crate::site::Site;
@@ -20,17 +20,12 @@ impl World {
 
     /// Sets the collections that a running node takes. `is_forced`: the others go without the confirmation of a peer.
     pub fn order_take(&mut self, site: Site, list: &str, is_forced: bool) {
-        self.tell_all(site);
         let machine = &mut self.machines[site.0];
         let Some(process) = machine.process.as_mut() else { return };
-        let order = process.writer.take(
-            &machine.disk.store,
-            list.parse().expect("a test gives valid names"),
-            is_forced,
-        );
-        let (epoch, order) = (machine.epoch, order.expect("a store in memory keeps notes"));
-        process.taken = order.take.clone();
-        self.feed(site, epoch, Input::Take(order));
+        process.taken = list.parse().expect("a test gives valid names");
+        let report = process.queue.take(&machine.disk.store, process.taken.clone(), is_forced);
+        self.announce(site, report.expect("a store in memory keeps notes"));
+        self.tell_all(site);
     }
 
     /// Returns the collections that a running node has not evicted yet.
@@ -39,20 +34,13 @@ impl World {
         self.machines[site.0].process.as_ref().map(|process| process.engine.evictions()).unwrap_or_default()
     }
 
-    /// Reports the finished commits, because the engine gets all results of the writer in their order.
-    pub(super) fn tell_all(&mut self, site: Site) {
-        while self.machines[site.0].process.as_ref().is_some_and(|process| !process.finished.is_empty()) {
-            self.tell(site, self.machines[site.0].epoch);
-        }
-    }
-
     /// Does a step of an eviction, and checks that each acknowledged write is still on a disk.
     pub(super) fn evict(&mut self, site: Site, epoch: u64, step: EvictStep) {
-        self.tell_all(site);
         let machine = &mut self.machines[site.0];
         let Some(process) = machine.process.as_mut().filter(|_| machine.epoch == epoch) else { return };
-        let result = process.writer.evict(&machine.disk.store, &step);
-        match (&step.work, &result) {
+        let report = process.queue.evict(&machine.disk.store, step);
+        let Some(WriterNews::EvictDone(step, result)) = &report.event else { return };
+        match (&step.work, result) {
             (EvictWork::List(None), _) => _ = machine.evicting.insert(step.keyspace.clone()),
             (EvictWork::Remove, Ok(page)) if !page.is_empty() => {
                 page.iter().for_each(|(doc, _)| _ = machine.disk.known.remove(doc));
@@ -77,6 +65,7 @@ impl World {
             }
             _ => {}
         }
-        self.feed(site, epoch, Input::EvictDone(step, result));
+        self.announce(site, report);
+        self.wake_writer(site, 0);
     }
 }

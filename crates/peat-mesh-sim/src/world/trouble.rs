@@ -77,7 +77,7 @@ impl World {
         let times = (self.now_ms(), self.true_ms());
         self.machines[site.0].start(&mut self.rng, times, self.max_peers, self.omitted);
         self.touch_all(site);
-        self.age_soon(site);
+        self.wake_writer(site, 0);
         for peer in self.net.neighbors(site) {
             let after_ms = self.rng.random_range(0..=50);
             self.discover(site, peer, after_ms);
@@ -125,9 +125,16 @@ impl World {
         self.machines[site.0].disk.store.fail_next_commit("the disk is full");
     }
 
-    /// Sets whether all commits of a machine fail. One more can fail after the end.
-    pub fn set_disk_full(&mut self, site: Site, is_full: bool) {
-        self.machines[site.0].is_disk_full = is_full;
+    /// Sets whether all commits of a machine fail.
+    pub fn set_disk_failing(&mut self, site: Site, is_failing: bool) {
+        self.machines[site.0].is_disk_failing = is_failing;
+        self.store(site).set_failing(is_failing);
+    }
+
+    /// Leaves a machine no more space than its documents take now, and this many bytes for deletes. Purges make space.
+    pub fn fill_disk(&mut self, site: Site, reserve_bytes: u64) {
+        self.note(site, "has a full disk");
+        self.store(site).fill_disk(reserve_bytes);
     }
 
     /// Makes the next commit of a node report an error although its writes are on disk.

@@ -1,7 +1,7 @@
 //! Records the requests and responses of clients.
 
 use peat_mesh_core::store::Store;
-use peat_mesh_core::write::{WriteError, WriteOp, WriteOutcome, WriteRequest};
+use peat_mesh_core::write::{WriteError, WriteOp, WriteOutcome};
 
 use super::{Recorded, Reply, World, parse};
 use crate::history::{History, Recorder};
@@ -59,11 +59,12 @@ impl World {
         }
     }
 
-    pub(super) fn record_requests(&mut self, site: Site, jobs: &[WriteRequest], plans: &[Option<Planned>]) {
-        let Some(recorder) = &self.recorder else { return };
-        let node = self.machines[site.0].name.as_str();
-        for (job, plan) in jobs.iter().zip(plans) {
-            let Some(plan) = plan else { continue };
+    /// Records the last `count` requests that the queue of a node has got.
+    pub(super) fn record_requests(&mut self, site: Site, count: usize) {
+        let machine = &self.machines[site.0];
+        let (Some(recorder), Some(process)) = (&self.recorder, &machine.process) else { return };
+        let node = machine.name.as_str();
+        for plan @ Planned { request: job, .. } in &process.plans[process.plans.len() - count..] {
             let number = match &job.work {
                 WriteOp::Put(object) => recorder.put("writer", node, job.doc.as_str(), object.clone()),
                 WriteOp::Patch(patch) => {

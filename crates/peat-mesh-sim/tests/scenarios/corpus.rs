@@ -1,11 +1,12 @@
 //! Replays the saved inputs of the fuzz targets. `tests/library/recovery.rs` of the workspace replays those of the store.
 
+use std::collections::BTreeSet;
 use std::fs;
 use std::path::Path;
 
 use peat_mesh_sim::fuzz;
 
-fn replay(target: &str, play: fn(&[u8])) {
+fn replay(target: &str, mut play: impl FnMut(&[u8])) {
     let corpus = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../fuzz/corpus").join(target);
     let mut count = 0;
     for entry in fs::read_dir(&corpus).unwrap() {
@@ -48,7 +49,12 @@ fn an_index_never_changes_the_result_of_a_query() {
 
 #[test]
 fn two_peers_converge_after_corrupt_frames() {
-    replay("peers", fuzz::peers);
+    let mut foreign = BTreeSet::new();
+    replay("peers", |data| foreign.extend(fuzz::peers(data)));
+    let of_hubs = ["lineage", "anchors", "reached", "ahead", "drop-ahead", "settings", "delivery-receipt"];
+    for name in of_hubs.into_iter().chain(["clock", "meet", "met", "recall", "fleet"]) {
+        assert!(foreign.contains(name), "no saved input has a corrupt {name} frame");
+    }
 }
 
 #[test]

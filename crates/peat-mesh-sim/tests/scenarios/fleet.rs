@@ -2,6 +2,8 @@
 
 mod cost;
 mod deliveries;
+mod groups;
+mod health;
 mod hubs;
 mod lost_settings;
 mod purges;
@@ -69,7 +71,7 @@ fn forgotten_delete_reaches_a_row_whose_commit_was_stored_and_failed() {
 /// Returns the first violation of each seed. `SEED` replays one scenario with its trace, and `FLEET_SEEDS` sets their number.
 fn play_seeds(omitted: Option<OmittedRule>) -> Vec<String> {
     let number = |name| std::env::var(name).ok().map(|text| text.parse::<u64>().unwrap());
-    let seeds = number("SEED").map_or(0..number("FLEET_SEEDS").unwrap_or(12), |seed| seed..seed + 1);
+    let seeds = number("SEED").map_or(0..number("FLEET_SEEDS").unwrap_or(24), |seed| seed..seed + 1);
     let play =
         |seed| Some(format!("SEED={seed} {}", play_fleet(seed, omitted, number("SEED").is_some()).err()?));
     seeds.filter_map(play).collect()

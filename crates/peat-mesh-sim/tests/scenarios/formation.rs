@@ -72,7 +72,13 @@ fn a_large_formation_limits_connections_and_delivers_every_write() {
     write_everywhere(&mut world, &sites, "first");
     let took_ms = converge(&mut world, 10_000);
     println!("40 nodes converged {took_ms} ms after the last of 40 writes");
-    world.reset_traffic();
+    // All nodes have started at once, so their reconciliations come in rounds. One that is under way would also send the updates.
+    let has_round_ended = (0..10).any(|_| {
+        world.reset_traffic();
+        world.run_for(200);
+        world.traffic().kind("probe").frames == 0
+    });
+    assert!(has_round_ended);
     write_everywhere(&mut world, &sites, "second");
     converge(&mut world, 10_000);
     let (gossip, changes) = (world.traffic().kind("gossip"), world.traffic().kind("changes"));

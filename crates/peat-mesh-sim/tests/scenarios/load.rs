@@ -71,7 +71,7 @@ fn long_diverged_histories_exchange_only_missing_changes() {
     println!("400 changes on each side after 300 common ones: {changes:?}, {rest:?}");
     // At most 3 lists of 256 hashes, and few changes that the peer already had.
     assert!(rest.bytes <= 3 * 33 * limits::HAVE_COUNT_MAX as u64 + 1_000, "{rest:?}");
-    assert!(changes.bytes <= 2 * 400 * 210, "{changes:?}");
+    assert!(changes.bytes <= 2 * 400 * 216, "{changes:?}");
 }
 
 #[test]

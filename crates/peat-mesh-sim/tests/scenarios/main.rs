@@ -20,3 +20,4 @@ mod sites;
 mod swarm;
 mod thin_link;
 mod tombstone;
+mod writer;

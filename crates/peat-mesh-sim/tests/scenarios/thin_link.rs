@@ -196,9 +196,11 @@ fn backlogs_in_both_directions_fill_slow_and_fast_links() {
             }
             // Hex digits compress to less than 60 %.
             let least_ms = count as u64 * 65_000 / bytes_per_ms;
+            // Eight round trips open the window and confirm the end. Every 30 s, the path runs empty for another one.
+            let waits_ms = (8 + least_ms.div_ceil(30_000)) * 2 * delay_ms;
             let took_ms = world.run_until_converged(600_000).unwrap();
             assert!(
-                took_ms < least_ms * 12 / 10 + 16 * delay_ms,
+                took_ms < least_ms * 12 / 10 + waits_ms,
                 "{took_ms} ms at {bytes_per_ms}, least {least_ms}"
             );
         });

@@ -8,23 +8,46 @@ use std::marker::PhantomData;
 use std::os::fd::AsFd as _;
 use std::path::{Path, PathBuf};
 
-use peat_mesh::checks::{CompiledSchema, Definition, Rule};
+use peat_mesh::checks::{CompiledSchema, Definition, Rule, SchemaReview, repeated_key};
 use peat_mesh::{check_age, check_ttl, decode_text};
 use serde::de::{Deserializer, Error as _, MapAccess, Visitor};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use tokio::task::spawn_blocking;
-use yaml_serde::Value as Yaml;
 
+use super::groups::{DeclaredGroups, WrittenGroup};
+use super::yaml::YamlTree;
 use crate::client::ClientError;
 use crate::collection::collection_name;
 use crate::collection::retention::{AGES, NEVER};
+use crate::group::group_name;
 
 /// Largest file, in bytes.
 const FILE_BYTES_MAX: u64 = 4 * 1024 * 1024;
 
 /// Collections by name.
 pub(super) type Declarations = BTreeMap<String, Declared>;
+
+/// All that a file names.
+#[derive(Debug, Default)]
+pub(super) struct DeclaredFile {
+    pub(super) collections: Declarations,
+    pub(super) groups: DeclaredGroups,
+    /// A file that has only groups says nothing about collections, also with `--prune`.
+    pub(super) names_collections: bool,
+    /// What has no effect, for people.
+    pub(super) warnings: Vec<String>,
+    /// Whether the file has the merge key of YAML.
+    has_merges: bool,
+    /// At the start of a node: the hash that version 0.4 has stored for the file, if that differs.
+    pub(super) former_hash: Option<String>,
+}
+
+impl DeclaredFile {
+    pub(super) fn is_empty(&self) -> bool {
+        self.collections.is_empty() && self.groups.is_empty()
+    }
+}
 
 /// What a file names for a collection, or what a node has. Equal meanings have equal values.
 #[derive(Debug, Default)]
@@ -37,6 +60,8 @@ pub(super) struct Declared {
     pub(super) indexes: BTreeMap<String, Value>,
     pub(super) rule: Option<Value>,
     pub(super) schema: Option<Value>,
+    /// Only for a node: whether its schema has today's meaning, where version 0.4 has another.
+    pub(super) has_strict_schema: bool,
 }
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Deserialize)]
@@ -59,7 +84,8 @@ impl DeclaredHistory {
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields, expecting = "an object with `collections`")]
 struct WrittenFile {
-    collections: UniqueNames<WrittenCollection>,
+    collections: Option<UniqueNames<WrittenCollection>>,
+    groups: Option<UniqueNames<WrittenGroup>>,
 }
 
 #[derive(Deserialize)]
@@ -130,7 +156,7 @@ impl<'de, T: Deserialize<'de>> Visitor<'de> for UniqueNamesVisitor<T> {
 }
 
 /// Reads a file, or standard input for `-`. Prints all mistakes in it.
-pub(super) async fn read(path: &Path) -> Result<Declarations, ClientError> {
+pub(super) async fn read(path: &Path) -> Result<DeclaredFile, ClientError> {
     let path = (path != Path::new("-")).then(|| path.to_owned());
     let name = path.clone().unwrap_or_else(|| "standard input".into());
     let bytes = spawn_blocking(move || content(path)).await.unwrap_or_else(|error| Err(error.into()));
@@ -154,52 +180,81 @@ pub(crate) fn content(path: Option<PathBuf>) -> io::Result<Vec<u8>> {
 }
 
 /// Returns what a file in JSON or YAML names, or all its mistakes.
-pub(super) fn parse(bytes: &[u8]) -> Result<Declarations, Vec<String>> {
+pub(super) fn parse(bytes: &[u8]) -> Result<DeclaredFile, Vec<String>> {
+    parse_as(bytes, FileSyntax::Today)
+}
+
+/// Does the same, but accepts what version 0.4 has accepted. Otherwise, a node would serve no documents after its upgrade.
+pub(super) fn parse_at_start(bytes: &[u8]) -> Result<DeclaredFile, Vec<String>> {
+    let former = || parse_as(bytes, FileSyntax::Version04).ok();
+    match parse(bytes) {
+        Ok(file) if file.has_merges => Ok(DeclaredFile { former_hash: former().as_ref().map(hash), ..file }),
+        Ok(file) => Ok(file),
+        Err(mistakes) => {
+            let Some(mut file) = former() else { return Err(mistakes) };
+            let effect = "so the file is read as in version 0.4, and only at a start; correct it";
+            file.warnings.extend(mistakes.iter().map(|mistake| format!("{mistake}, {effect}")));
+            Ok(file)
+        }
+    }
+}
+
+#[derive(Clone, Copy, PartialEq)]
+enum FileSyntax {
+    Today,
+    /// Within a schema, the last of repeated keys in JSON counts, and `<<` is a key like any other.
+    Version04,
+}
+
+fn parse_as(bytes: &[u8], syntax: FileSyntax) -> Result<DeclaredFile, Vec<String>> {
     let text = decode_text(bytes).map_err(|error| vec![error.to_string()])?;
     let file = match text.trim_start().starts_with('{') {
-        true => serde_json::from_str(&text).map_err(|error| error.to_string()),
-        false => from_yaml(&text),
+        true => from_json(&text, syntax).map(|file| (file, false)),
+        false => from_yaml(&text, syntax),
     };
-    let file = file.map_err(|mistake| vec![mistake])?;
-    let (mut all, mut mistakes) = (Declarations::new(), Vec::new());
-    for (name, written) in file.collections.0 {
+    let (file, has_merges) = file.map_err(|mistake| vec![mistake])?;
+    if file.collections.is_none() && file.groups.is_none() {
+        return Err(vec!["missing field `collections`".to_owned()]);
+    }
+    let (mut all, mut mistakes) = (DeclaredFile { has_merges, ..DeclaredFile::default() }, Vec::new());
+    for (name, written) in file.groups.into_iter().flat_map(|groups| groups.0) {
+        mistakes.extend(group_name(&name).err().map(|mistake| format!("group {name:?}: {mistake}")));
+        all.groups.insert(name, written.into_body());
+    }
+    all.names_collections = file.collections.is_some();
+    for (name, written) in file.collections.into_iter().flat_map(|collections| collections.0) {
         let declared =
             check(&name, written, |mistake| mistakes.push(format!("collection {name:?}: {mistake}")));
-        all.insert(name, declared);
+        let warnings = declared.schema.iter().flat_map(|schema| SchemaReview::new(schema).warnings);
+        all.warnings.extend(warnings.map(|warning| format!("the schema of {name}: {warning}")));
+        all.collections.insert(name, declared);
     }
     if mistakes.is_empty() { Ok(all) } else { Err(mistakes) }
 }
 
-fn from_yaml(text: &str) -> Result<WrittenFile, String> {
-    let tree: Yaml = yaml_serde::from_str(text).map_err(|error| error.to_string())?;
-    // Nearly any text is YAML, and the parser would quote it. It can be a secret that was given by mistake.
-    if !tree["collections"].is_mapping() {
-        return Err(r#"expected a JSON object such as {"collections":{}}, or YAML with `collections:` and its entries"#.to_owned());
-    }
-    if let Some(path) = find_tag(&tree) {
-        return Err(format!("{}: YAML reads a leading ! as a tag; put the value in quotes", path.join(".")));
-    }
-    // From the text again, so that a mistake has its line.
-    yaml_serde::from_str(text).map_err(|error| error.to_string())
+fn from_json(text: &str, syntax: FileSyntax) -> Result<WrittenFile, String> {
+    let file = serde_json::from_str(text).map_err(|error| error.to_string())?;
+    repeated_key(text.as_bytes()).filter(|_| syntax == FileSyntax::Today).map_or(Ok(file), Err)
 }
 
-/// Returns the keys that lead to the first tag. The parser ignores tags, which would turn `read: ! doc.secret` into its opposite.
-fn find_tag(tree: &Yaml) -> Option<Vec<&str>> {
-    match tree {
-        Yaml::Tagged(_) => Some(Vec::new()),
-        Yaml::Sequence(items) => items.iter().find_map(find_tag),
-        Yaml::Mapping(members) => members
-            .iter()
-            .find_map(|(key, value)| Some([Vec::from_iter(key.as_str()), find_tag(value)?].concat())),
-        _ => None,
+/// Also returns whether the text has merges.
+fn from_yaml(text: &str, syntax: FileSyntax) -> Result<(WrittenFile, bool), String> {
+    let tree =
+        if syntax == FileSyntax::Today { YamlTree::new(text) } else { YamlTree::without_merges(text) }?;
+    // Nearly any text is YAML, and the parser would quote it. It can be a secret that was given by mistake.
+    if !tree.value["collections"].is_object() && !tree.value["groups"].is_object() {
+        return Err(r#"expected a JSON object such as {"collections":{}}, or YAML with `collections:` and its entries"#.to_owned());
     }
+    Ok((tree.typed(text)?, tree.has_merges))
 }
 
 /// Returns a hash of the meaning, which format, order and comments do not change. Formations store it: if a later version
 /// computes another one for the same file, its first start undoes later changes.
-pub(super) fn hash(all: &Declarations) -> String {
+pub(super) fn hash(all: &DeclaredFile) -> String {
     let mut hasher = blake3::Hasher::new();
-    for (name, Declared { history, ttl, retention, indexes, rule, schema }) in all {
+    for (name, Declared { history, ttl, retention, indexes, rule, schema, has_strict_schema: _ }) in
+        &all.collections
+    {
         let line = json!([name, history.map(DeclaredHistory::as_str), ttl, indexes, rule]);
         hasher.update(line.to_string().as_bytes());
         if let Some(retention) = retention {
@@ -208,6 +263,9 @@ pub(super) fn hash(all: &Declarations) -> String {
         if let Some(schema) = schema {
             hasher.update(json!({ "schema": schema }).to_string().as_bytes());
         }
+    }
+    for (name, body) in &all.groups {
+        hasher.update(json!({ "group": [name, body] }).to_string().as_bytes());
     }
     hasher.finalize().to_string()
 }

@@ -3,13 +3,15 @@
 use std::collections::BTreeMap;
 use std::error::Error;
 
-use peat_mesh::checks::parse_duration;
+use peat_mesh::checks::{SchemaChoices, SettingKind, parse_duration};
 use peat_mesh::{CollectionGap, CollectionSettings, Node, OlderNodes, ReadError, RetentionPolicy};
 use serde_json::Value;
 
 use super::file::{Declarations, DeclaredHistory};
+use super::groups;
 use super::plan::{ApplyStep, ChangedSetting};
 use super::state::{ApplyTarget, CollectionUse, Leeway};
+use crate::group::GroupDifference;
 
 /// A failed read or write, which is only logged.
 pub(super) type LocalError = Box<dyn Error + Send + Sync>;
@@ -27,6 +29,9 @@ impl LocalTarget<'_> {
         let body = step.body.as_ref().ok_or("only `apply --prune` deletes a setting")?;
         let collection = |name: &str| self.node.collection::<Value>(name);
         match &step.setting {
+            ChangedSetting::Group(name) => {
+                return Ok(self.node.set_group(name, groups::change(body)).await.map(drop)?);
+            }
             ChangedSetting::Rule(name) => collection(name)?.set_rule(body).await?,
             ChangedSetting::Schema(name) => collection(name)?.set_schema(body).await?,
             ChangedSetting::Index(name, index) => collection(name)?.define_index(index, body).await?,
@@ -47,9 +52,16 @@ impl LocalTarget<'_> {
     /// Returns a collection whose rule or `latest` setting this node has never had.
     pub(super) async fn lacking(&self, wanted: &Declarations) -> Result<Option<String>, ReadError> {
         for (name, declared) in wanted {
-            let is_latest = declared.history == Some(DeclaredHistory::Latest);
-            for (settings, is_named) in [("_rules", declared.rule.is_some()), ("_collections", is_latest)] {
-                if is_named && !self.node.has_or_had_setting(settings, name).await? {
+            for kind in SettingKind::ALL {
+                use SettingKind::*;
+                let is_needed = match kind {
+                    Rule => declared.rule.is_some(),
+                    Latest => declared.history == Some(DeclaredHistory::Latest),
+                    // These do not decide who sees a document.
+                    Schema | Index | Retention | Block | Token | Login | Repair | FormerKey | Drop
+                    | Applied => false,
+                };
+                if is_needed && !self.node.has_or_had_setting(kind.collection(), name).await? {
                     return Ok(Some(name.clone()));
                 }
             }
@@ -70,6 +82,33 @@ impl ApplyTarget for LocalTarget<'_> {
         let checked =
             self.node.collection::<Value>(name)?.check_retention(policy(body), OlderNodes::Refuse).await;
         Ok(checked.err().map(|error| error.to_string()))
+    }
+
+    async fn version_refusal(
+        &self,
+        setting: &ChangedSetting,
+        body: &Value,
+        _: bool,
+    ) -> Result<Option<String>, LocalError> {
+        let checked = match setting {
+            ChangedSetting::Rule(name) => self.node.collection::<Value>(name)?.check_rule(body),
+            ChangedSetting::Schema(name) => {
+                let choices = SchemaChoices { is_dry_run: true, ..SchemaChoices::default() };
+                self.node.collection::<Value>(name)?.set_schema_with(body, choices).await.map(drop)
+            }
+            _ => Ok(()),
+        };
+        Ok(checked.err().map(|error| format!("{error} with `peat-mesh-node apply --force`")))
+    }
+
+    async fn group_difference(
+        &self,
+        name: &str,
+        body: &Value,
+        _: bool,
+    ) -> Result<Result<GroupDifference, String>, LocalError> {
+        let preview = self.node.preview_group(name, groups::change(body)).await;
+        Ok(preview.map(groups::difference).map_err(|error| error.to_string()))
     }
 
     async fn rules(&self) -> Result<BTreeMap<String, Value>, LocalError> {

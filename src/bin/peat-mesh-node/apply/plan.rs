@@ -2,20 +2,30 @@
 
 use std::collections::BTreeSet;
 
-use peat_mesh::checks::INDEXES_COUNT_MAX;
+use peat_mesh::checks::{INDEXES_COUNT_MAX, SchemaReview};
 use serde_json::{Value, json};
 
-use super::file::{Declarations, Declared, DeclaredHistory};
+use super::file::{Declared, DeclaredFile, DeclaredHistory};
 use super::state::{self, ApplyTarget, Leeway};
 use crate::collection::describe;
 use crate::collection::retention::NEVER;
+use crate::rule::needs_version_0_5;
+
+/// The flags of `apply` that change its plan.
+#[derive(Clone, Copy, Default)]
+pub(super) struct ApplyOptions {
+    pub(super) prune: bool,
+    pub(super) force: bool,
+}
 
 /// What `apply` does.
 #[derive(Default)]
 pub(super) struct ApplyPlan {
     pub(super) steps: Vec<ApplyStep>,
-    /// What stays although the file does not name it.
+    /// What stays although the file does not name it, and which schemas stay lenient.
     pub(super) notes: Vec<String>,
+    /// The wider rights that devices get, for people.
+    pub(super) widenings: Vec<String>,
     /// Why the file cannot be applied.
     pub(super) refusals: Vec<String>,
     /// Why it cannot be applied yet.
@@ -37,7 +47,7 @@ pub(super) struct ApplyStep {
     pub(super) body: Option<Value>,
 }
 
-/// What a step changes. Each variant begins with the name of the collection.
+/// What a step changes. Each variant begins with the name of the collection or group.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum ChangedSetting {
     Collection(String),
@@ -45,9 +55,19 @@ pub(super) enum ChangedSetting {
     Index(String, String),
     Schema(String),
     Retention(String),
+    Group(String),
 }
 
 impl ChangedSetting {
+    /// Returns whether this body is a rule under which older nodes deny everything, or a schema that they ignore.
+    fn needs_version_0_5(&self, body: &Value) -> bool {
+        match self {
+            Self::Rule(_) => needs_version_0_5(body),
+            Self::Schema(_) => SchemaReview::new(body).needs_version_0_5,
+            _ => false,
+        }
+    }
+
     /// Returns the route of the setting.
     pub(super) fn path(&self) -> String {
         match self {
@@ -56,6 +76,7 @@ impl ChangedSetting {
             Self::Index(name, index) => format!("/indexes/{name}/{index}"),
             Self::Schema(name) => format!("/schemas/{name}"),
             Self::Retention(name) => format!("/retention/{name}"),
+            Self::Group(name) => format!("/groups/{name}"),
         }
     }
 }
@@ -71,11 +92,35 @@ enum ApplyStage {
     DeleteIndex,
     Index,
     Retention,
+    /// After the rules, which must protect a collection before leaves get it.
+    Group,
     /// Last, because it gives clients more access.
     DeleteRule,
 }
 
+impl ApplyPlan {
+    /// Returns whether a step sets a group, or a rule or a schema that older nodes do not know.
+    pub(super) fn needs_version_0_5(&self) -> bool {
+        self.steps.iter().any(|step| step.stage == ApplyStage::Group || step.needs_version_0_5())
+    }
+
+    /// Returns whether a collection would stay without any rule, although the file names one.
+    pub(super) fn leaves_unprotected(&self) -> bool {
+        self.steps.iter().any(|step| step.is_rule() && step.is_new && self.blocked.contains(&step.setting))
+    }
+}
+
 impl ApplyStep {
+    /// Returns whether the step sets a rule.
+    fn is_rule(&self) -> bool {
+        self.stage == ApplyStage::Rule
+    }
+
+    /// Returns whether the step sets a rule or a schema that older nodes do not know.
+    pub(super) fn needs_version_0_5(&self) -> bool {
+        self.body.as_ref().is_some_and(|body| self.setting.needs_version_0_5(body))
+    }
+
     /// Returns a verb whose past tense adds a "d".
     pub(super) fn verb(&self) -> &'static str {
         match (&self.body, self.is_new) {
@@ -89,22 +134,35 @@ impl ApplyStep {
 /// Compares a file with the node. A collection that the file leaves out is like one for which it names nothing.
 pub(super) async fn make<T: ApplyTarget>(
     node: &T,
-    wanted: &Declarations,
-    prune: bool,
+    file: &DeclaredFile,
+    ApplyOptions { prune, force }: ApplyOptions,
 ) -> Result<ApplyPlan, T::Error> {
     let (present, nothing) = (state::read(node).await?, Declared::default());
     let mut planner = ApplyPlanner { prune, plan: ApplyPlan::default(), kept: Vec::new() };
-    for name in BTreeSet::from_iter(wanted.keys().chain(present.keys())) {
+    let wanted = &file.collections;
+    for name in BTreeSet::from_iter(wanted.keys().chain(present.keys().filter(|_| file.names_collections))) {
         let [old, new] = [&present, wanted].map(|all| all.get(name).unwrap_or(&nothing));
         planner.settings(node, name, old, new).await?;
         planner.retention(node, name, old.retention.as_ref(), new.retention.as_ref()).await?;
-        let subject = format!("the rule of {name}");
-        let setting = ChangedSetting::Rule(name.clone());
-        let stages = [ApplyStage::Rule, ApplyStage::DeleteRule];
-        planner.compare(stages, subject, setting, old.rule.as_ref(), new.rule.as_ref());
-        let subject = format!("the schema of {name}");
-        let setting = ChangedSetting::Schema(name.clone());
-        planner.compare([ApplyStage::Schema; 2], subject, setting, old.schema.as_ref(), new.schema.as_ref());
+        let rule = ("rule", ChangedSetting::Rule(name.clone()), [ApplyStage::Rule, ApplyStage::DeleteRule]);
+        let schema = ("schema", ChangedSetting::Schema(name.clone()), [ApplyStage::Schema; 2]);
+        for ((noun, setting, stages), old, new) in
+            [(rule, &old.rule, &new.rule), (schema, &old.schema, &new.schema)]
+        {
+            let subject = format!("the {noun} of {name}");
+            if let Some(body) = new.as_ref().filter(|body| new != old && setting.needs_version_0_5(body))
+                && let Some(cause) = node.version_refusal(&setting, body, force).await?
+            {
+                planner.plan.blocked.insert(setting.clone());
+                planner.plan.refusals.push(format!("{subject} cannot change: {cause}"));
+            }
+            planner.compare(stages, subject, setting, old.as_ref(), new.as_ref());
+        }
+        // It stays so, because the chart runs `apply` in each upgrade, which must not make a node refuse more.
+        let unchanged = new.schema.as_ref().filter(|_| new.schema == old.schema && !old.has_strict_schema);
+        if unchanged.is_some_and(|schema| SchemaReview::new(schema).has_become_stricter) {
+            planner.plan.notes.push(format!("warning: {name}: {}", SchemaReview::LENIENT));
+        }
         if new.schema.is_some() && !node.knows_schemas().await? {
             planner.plan.refusals.push(format!("this node is too old for the schema of {name}; upgrade it"));
         }
@@ -114,6 +172,9 @@ pub(super) async fn make<T: ApplyTarget>(
             let stages = [ApplyStage::Index, ApplyStage::DeleteIndex];
             planner.compare(stages, subject, setting, old.indexes.get(index), new.indexes.get(index));
         }
+    }
+    for (name, body) in &file.groups {
+        planner.group(node, name, body, force).await?;
     }
     Ok(planner.finish(present.values().map(|old| old.indexes.len()).sum()))
 }
@@ -149,6 +210,34 @@ impl ApplyPlanner {
             setting,
             body: new.cloned(),
         });
+    }
+
+    async fn group<T: ApplyTarget>(
+        &mut self,
+        node: &T,
+        name: &str,
+        body: &Value,
+        force: bool,
+    ) -> Result<(), T::Error> {
+        let setting = ChangedSetting::Group(name.to_owned());
+        match node.group_difference(name, body, force).await? {
+            Ok(difference) if difference.changed => {
+                self.plan.widenings.extend(difference.widening(name));
+                self.plan.steps.push(ApplyStep {
+                    stage: ApplyStage::Group,
+                    is_new: difference.before.is_none(),
+                    subject: difference.describe(name),
+                    setting,
+                    body: Some(body.clone()),
+                });
+            }
+            Ok(_) => {}
+            Err(cause) => {
+                self.plan.blocked.insert(setting);
+                self.plan.refusals.push(format!("the group {name} cannot change: {cause}"));
+            }
+        }
+        Ok(())
     }
 
     async fn retention<T: ApplyTarget>(

@@ -3,14 +3,17 @@
 use std::collections::BTreeMap;
 
 use peat_mesh::check_ttl;
+use peat_mesh::checks::{SettingKind, is_strict_schema};
 use reqwest::{Method, StatusCode};
 use serde::Deserialize;
 use serde_json::Value;
 
 use super::file::{Declarations, DeclaredHistory};
+use super::plan::ChangedSetting;
 use crate::client::{Client, ClientError};
-use crate::collection::retention::{self, RETENTION};
+use crate::collection::retention;
 use crate::erase::check_version;
+use crate::group::{GroupDifference, require_groups};
 
 /// Whether the settings of a collection can change.
 pub(super) enum Leeway {
@@ -51,6 +54,22 @@ pub(super) trait ApplyTarget {
     /// Returns why the node would refuse this retention for a collection.
     async fn retention_refusal(&self, name: &str, body: &Value) -> Result<Option<String>, Self::Error>;
 
+    /// Returns why the node would refuse a rule or a schema that needs version 0.5.
+    async fn version_refusal(
+        &self,
+        setting: &ChangedSetting,
+        body: &Value,
+        force: bool,
+    ) -> Result<Option<String>, Self::Error>;
+
+    /// Returns what a body would change in a group, or why the node would refuse it.
+    async fn group_difference(
+        &self,
+        name: &str,
+        body: &Value,
+        force: bool,
+    ) -> Result<Result<GroupDifference, String>, Self::Error>;
+
     /// Returns the rules by collection.
     async fn rules(&self) -> Result<BTreeMap<String, Value>, Self::Error>;
 
@@ -72,25 +91,33 @@ pub(super) async fn read<T: ApplyTarget>(node: &T) -> Result<Declarations, T::Er
     for (collection, rule) in node.rules().await? {
         all.entry(collection).or_default().rule = Some(rule);
     }
-    for found in node.settings(RETENTION).await? {
-        all.entry(text(&found["id"])).or_default().retention =
-            Some(retention::from_document(&found["document"]));
-    }
-    for found in node.settings("_collections").await? {
-        let declared = all.entry(text(&found["id"])).or_default();
-        declared.history = Some(DeclaredHistory::Latest);
-        let ttl = found["document"]["ttl_ms"].as_u64().map(|ms| format!("{ms}ms"));
-        declared.ttl = ttl.map(|ttl| check_ttl(&ttl).unwrap_or(ttl));
-    }
-    for found in node.settings("_schemas").await? {
-        all.entry(text(&found["id"])).or_default().schema =
-            serde_json::from_str(&text(&found["document"]["schema"])).ok();
-    }
-    for found in node.settings("_indexes").await? {
-        if let Some((collection, name)) = text(&found["id"]).split_once(':') {
-            let definition =
-                serde_json::from_str(&text(&found["document"]["definition"])).unwrap_or_default();
-            all.entry(collection.to_owned()).or_default().indexes.insert(name.to_owned(), definition);
+    for kind in SettingKind::ALL {
+        use SettingKind::*;
+        let declare: fn(&mut Declarations, String, &Value) = match kind {
+            Retention => {
+                |all, id, found| all.entry(id).or_default().retention = Some(retention::from_document(found))
+            }
+            Latest => |all, id, found| {
+                let declared = all.entry(id).or_default();
+                declared.history = Some(DeclaredHistory::Latest);
+                let ttl = found["ttl_ms"].as_u64().map(|ms| format!("{ms}ms"));
+                declared.ttl = ttl.map(|ttl| check_ttl(&ttl).unwrap_or(ttl));
+            },
+            Schema => |all, id, found| {
+                let declared = all.entry(id).or_default();
+                declared.schema = serde_json::from_str(&text(&found["schema"])).ok();
+                declared.has_strict_schema = is_strict_schema(found);
+            },
+            Index => |all, id, found| {
+                if let Some((collection, name)) = id.split_once(':') {
+                    let definition = serde_json::from_str(&text(&found["definition"])).unwrap_or_default();
+                    all.entry(collection.to_owned()).or_default().indexes.insert(name.to_owned(), definition);
+                }
+            },
+            Rule | Block | Token | Login | Repair | FormerKey | Drop | Applied => continue,
+        };
+        for found in node.settings(kind.collection()).await? {
+            declare(&mut all, text(&found["id"]), &found["document"]);
         }
     }
     Ok(all)
@@ -108,6 +135,38 @@ impl ApplyTarget for Client {
         match self.send_json(Method::PUT, &format!("/retention/{name}?dry_run=true"), body).await {
             Err(error) if error.is_refusal() => Ok(Some(error.to_string())),
             answer => answer.map(|_| None),
+        }
+    }
+
+    async fn version_refusal(
+        &self,
+        setting: &ChangedSetting,
+        body: &Value,
+        force: bool,
+    ) -> Result<Option<String>, ClientError> {
+        match self
+            .send_json(Method::PUT, &format!("{}?dry_run=true&force={force}", setting.path()), body)
+            .await
+        {
+            // The body is valid, so the node does not know the parameters.
+            Err(ClientError::Refused { status: StatusCode::BAD_REQUEST, .. }) => {
+                Ok(Some("this node is too old for its functions or patterns; upgrade it".to_owned()))
+            }
+            Err(error) if error.is_refusal() => Ok(Some(error.to_string())),
+            answer => answer.map(|_| None),
+        }
+    }
+
+    async fn group_difference(
+        &self,
+        name: &str,
+        body: &Value,
+        force: bool,
+    ) -> Result<Result<GroupDifference, String>, ClientError> {
+        require_groups(self).await?;
+        match self.send_json(Method::PUT, &format!("/groups/{name}?dry_run=true&force={force}"), body).await {
+            Err(error) if error.is_refusal() => Ok(Err(error.to_string())),
+            answer => Ok(Ok(answer?.json().await?)),
         }
     }
 

@@ -5,12 +5,12 @@ use std::convert::Infallible;
 use std::path::Path;
 use std::time::Duration;
 
-use peat_mesh::{CheckName, Node};
+use peat_mesh::{CheckName, Node, PeerState};
 use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep};
 use tracing::{info, warn};
 
-use super::file::{self, Declarations};
+use super::file::{self, DeclaredFile};
 use super::local::{LocalError, LocalTarget};
 use super::plan::{self, ApplyPlan, ChangedSetting};
 use crate::env::ApplyFile;
@@ -24,7 +24,7 @@ const NOT_APPLIED: &str = "PEAT_APPLY_FILE is not applied in full; the log has t
 /// How an attempt to apply the file has ended.
 enum ApplyAttempt {
     Done,
-    /// The node has not caught up since its start, which the check `sync` explains.
+    /// The node has not caught up since its start, which the check `sync` explains, or does not know its peers' versions yet.
     Starting,
     /// Another node has applied the file, but the settings of this collection have not arrived.
     Lacking(String),
@@ -34,7 +34,7 @@ enum ApplyAttempt {
 
 /// Returns whether clients must wait for a file. The Helm chart gives each pod one, which often names nothing.
 pub(crate) fn is_awaited(settings: &ApplyFile) -> bool {
-    let is_empty = |bytes: Vec<u8>| file::parse(&bytes).is_ok_and(|wanted| wanted.is_empty());
+    let is_empty = |bytes: Vec<u8>| file::parse_at_start(&bytes).is_ok_and(|wanted| wanted.is_empty());
     !settings.is_limited && !file::content(Some(settings.path.clone())).is_ok_and(is_empty)
 }
 
@@ -50,8 +50,15 @@ pub(crate) async fn watch(node: &Node, settings: Option<ApplyFile>) -> Infallibl
         waiting_since: None,
     };
     let mut content = read(&settings.path).await;
+    let mut parse: fn(&[u8]) -> Result<DeclaredFile, Vec<String>> = file::parse_at_start;
     loop {
-        let wanted = content.clone().and_then(|bytes| file::parse(&bytes));
+        let bytes = content.clone();
+        let wanted =
+            spawn_blocking(move || parse(&bytes?)).await.unwrap_or_else(|error| Err(vec![error.to_string()]));
+        parse = file::parse;
+        for warning in wanted.iter().flat_map(|wanted| &wanted.warnings) {
+            warn!("{}: {}", settings.path.display(), one_line(warning));
+        }
         let mut is_done = false;
         let mut previous = content.clone();
         content = loop {
@@ -87,7 +94,7 @@ struct FileApplier<'a> {
 
 impl FileApplier<'_> {
     /// Tries to apply a file, and reports the result. Returns whether it has succeeded.
-    async fn advance(&mut self, wanted: &Result<Declarations, Vec<String>>) -> bool {
+    async fn advance(&mut self, wanted: &Result<DeclaredFile, Vec<String>>) -> bool {
         let attempt = match wanted {
             Ok(wanted) => self.attempt(wanted).await.map_err(|error| vec![error.to_string()]),
             Err(mistakes) => Err(mistakes.clone()),
@@ -142,7 +149,7 @@ impl FileApplier<'_> {
         }
     }
 
-    async fn attempt(&mut self, wanted: &Declarations) -> Result<ApplyAttempt, LocalError> {
+    async fn attempt(&mut self, wanted: &DeclaredFile) -> Result<ApplyAttempt, LocalError> {
         let node = self.node;
         let hash = file::hash(wanted);
         let rest = self.applied.clone().filter(|(last, _)| *last == hash).map(|(_, rest)| rest);
@@ -162,8 +169,13 @@ impl FileApplier<'_> {
         let target = LocalTarget { node, is_gateway: self.settings.is_gateway, starts_alone };
         // Before the hash is looked up, which can be the last document to arrive.
         let has_caught_up = node.checks().iter().any(|check| check.name == CheckName::Sync && check.ok);
-        let is_known = node.is_applied(&hash).await?;
-        let plan = plan::make(&target, wanted, false).await?;
+        let mut is_known = node.is_applied(&hash).await?;
+        // An upgrade must not make the file a new one, which would undo later changes.
+        let former_hash = wanted.former_hash.as_ref().filter(|_| is_first && !is_known);
+        if let Some(former_hash) = former_hash {
+            is_known = node.is_applied(former_hash).await?;
+        }
+        let plan = plan::make(&target, wanted, plan::ApplyOptions::default()).await?;
         // It can also be the first one, so a difference need not be a later change.
         let has_all = is_known && plan.steps.is_empty();
         if !has_caught_up && !has_all {
@@ -171,13 +183,25 @@ impl FileApplier<'_> {
         }
         if is_first && is_known {
             // A node also counts as caught up when its link has broken halfway.
-            if let Some(name) = target.lacking(wanted).await? {
+            if let Some(name) = target.lacking(&wanted.collections).await? {
                 return Ok(ApplyAttempt::Lacking(name));
+            }
+            if former_hash.is_some()
+                && plan.steps.iter().any(|step| matches!(step.setting, ChangedSetting::Schema(_)))
+            {
+                warn!(
+                    "Version 0.4 has applied {file} without its merge keys (<<); to let the schemas check these parts, run `peat-mesh-node apply` with the file"
+                );
             }
             info!(
                 differences = plan.steps.len(),
                 "The formation has applied {file} before, so later changes stay"
             );
+        } else if is_first && plan.needs_version_0_5() && !knows_peer_versions(node) && !self.has_waited() {
+            return Ok(ApplyAttempt::Starting);
+        } else if plan.leaves_unprotected() {
+            // Like an invalid file, so that a starting node lets no client in.
+            return Err(plan.refusals.join("; ").into());
         } else {
             // A blocked history must not withhold a rule.
             for step in plan.steps.iter().filter(|step| !plan.blocked.contains(&step.setting)) {
@@ -201,6 +225,13 @@ impl FileApplier<'_> {
         self.applied = Some((hash, BTreeSet::new()));
         Ok(ApplyAttempt::Done)
     }
+}
+
+/// Returns whether the records of all connected peers have arrived. A node can catch up before that.
+fn knows_peer_versions(node: &Node) -> bool {
+    let topology = node.topology();
+    let mut connected = node.peers().into_iter().filter(|peer| peer.state == PeerState::Connected);
+    connected.all(|peer| topology.nodes.iter().any(|known| known.node == peer.endpoint_id))
 }
 
 fn one_line(text: &str) -> String {

@@ -1,4 +1,4 @@
-//! What a backup records about its node: the revoked devices, and why the node may lack documents of the formation.
+//! What a backup records about its node: the member list, and why the node may lack documents of the formation.
 //!
 //! All of it comes from routes that older nodes have, too.
 
@@ -35,6 +35,7 @@ pub(super) struct BackupSource {
     pub(super) name: String,
     /// `None` if the node has not listed them.
     pub(super) revoked: Option<Vec<RevokedDevice>>,
+    pub(super) members: Vec<String>,
     /// Why the node may lack documents, for people.
     pub(super) gaps: Vec<String>,
 }
@@ -59,6 +60,11 @@ struct SourceMember {
     write: Vec<String>,
     #[serde(default)]
     revocations: Vec<String>,
+}
+
+#[derive(Default, Deserialize)]
+struct SourceRecords {
+    records: Vec<String>,
 }
 
 impl SourceMembers {
@@ -162,7 +168,11 @@ impl BackupSource {
             key,
             records: revocations,
         });
-        Ok(Self { name: node.node_id, revoked: is_listed.then(|| revoked.collect()), gaps })
+        let saved = or_default::<SourceRecords>(client, "/members/records").await;
+        let unsaved = saved.as_ref().err().filter(|_| is_listed);
+        gaps.extend(unsaved.map(|error| format!("it has not sent its member list: {error}")));
+        let members = saved.unwrap_or_default().records;
+        Ok(Self { name: node.node_id, revoked: is_listed.then(|| revoked.collect()), members, gaps })
     }
 }
 

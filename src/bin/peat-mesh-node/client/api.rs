@@ -251,19 +251,24 @@ impl Client {
 
 /// Returns the query of a URL with the parameters that have a value.
 pub(crate) fn query<'a>(parameters: impl IntoIterator<Item = (&'a str, Option<String>)>) -> String {
-    let encoded = |byte: u8| match byte {
-        b'a'..=b'z' | b'A'..=b'Z' | b'0'..=b'9' | b'-' | b'.' | b'_' | b'~' => char::from(byte).to_string(),
-        byte => format!("%{byte:02X}"),
-    };
     let mut query = String::new();
     for (name, value) in parameters {
         let Some(value) = value else { continue };
         query.push(if query.is_empty() { '?' } else { '&' });
-        query.extend(name.bytes().map(encoded));
+        query.push_str(&percent_encoded(name));
         query.push('=');
-        query.extend(value.bytes().map(encoded));
+        query.push_str(&percent_encoded(&value));
     }
     query
+}
+
+/// Returns a text as one part of a path or a query.
+pub(crate) fn percent_encoded(text: &str) -> String {
+    let encoded = |byte: u8| match byte {
+        b'a'..=b'z' | b'A'..=b'Z' | b'0'..=b'9' | b'-' | b'.' | b'_' | b'~' => char::from(byte).to_string(),
+        byte => format!("%{byte:02X}"),
+    };
+    text.bytes().map(encoded).collect()
 }
 
 #[cfg(test)]

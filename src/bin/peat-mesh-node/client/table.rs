@@ -34,17 +34,17 @@ pub(crate) struct PrintedTable<const N: usize> {
     heads: [&'static str; N],
     rows: Vec<[Value; N]>,
     format: Format,
-    /// The number of columns that the aligned form shows.
-    shown: usize,
+    /// The columns that the aligned form leaves out.
+    hidden: Vec<&'static str>,
 }
 
 impl<const N: usize> PrintedTable<N> {
     pub(crate) fn new(heads: [&'static str; N], format: Format) -> Self {
-        Self { heads, rows: Vec::new(), format, shown: N }
+        Self { heads, rows: Vec::new(), format, hidden: Vec::new() }
     }
 
-    pub(crate) fn hide_last_column(&mut self) {
-        self.shown -= 1;
+    pub(crate) fn hide(&mut self, head: &'static str) {
+        self.hidden.push(head);
     }
 
     pub(crate) fn row(&mut self, cells: [Value; N]) {
@@ -77,8 +77,9 @@ impl<const N: usize> PrintedTable<N> {
         let widths: [usize; N] = std::array::from_fn(width);
         let mut text = String::new();
         for row in &rows {
-            let cells =
-                row.iter().zip(widths).take(self.shown).map(|(cell, width)| format!("{cell:<width$}"));
+            let shown =
+                row.iter().zip(widths).zip(self.heads).filter(|(_, head)| !self.hidden.contains(head));
+            let cells = shown.map(|((cell, width), _)| format!("{cell:<width$}"));
             text.push_str(cells.collect::<Vec<_>>().join("  ").trim_end());
             text.push('\n');
         }

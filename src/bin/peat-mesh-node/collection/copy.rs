@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use clap::Args;
+use peat_mesh::checks::SettingKind;
 use reqwest::header::CONTENT_TYPE;
 use reqwest::{Body, Method, StatusCode};
 use serde::Deserialize;
@@ -213,18 +214,41 @@ impl CollectionCopy<'_> {
         } else if !has_documents(to) {
             self.inherit_settings().await?;
         }
-        let rule = self.get(&format!("/rules/{from}")).await?;
-        if !rule.is_null() && self.get(&format!("/rules/{to}")).await?.is_null() {
-            self.put(&format!("/rules/{to}"), &rule["rule"]).await?;
+        for kind in SettingKind::ALL {
+            self.copy_setting(*kind).await?;
         }
-        let schema = self.schema(from).await?;
-        if !schema.is_null() && self.schema(to).await?.is_null() {
-            self.put(&format!("/schemas/{to}"), &schema).await?;
-        }
-        for index in self.get(&format!("/indexes/{from}")).await?["indexes"].as_array().into_iter().flatten()
-        {
-            let name = index["name"].as_str().unwrap_or_default();
-            self.put(&format!("/indexes/{to}/{name}"), &index["definition"]).await?;
+        Ok(())
+    }
+
+    async fn copy_setting(&self, kind: SettingKind) -> Result<(), ClientError> {
+        use SettingKind::*;
+        let (CopyArguments { from, to, .. }, Some(route)) = (&self.arguments, kind.route()) else {
+            return Ok(());
+        };
+        let (old, new) = (format!("{route}/{from}"), format!("{route}/{to}"));
+        match kind {
+            Rule => {
+                let rule = self.get(&old).await?;
+                if !rule.is_null() && self.get(&new).await?.is_null() {
+                    self.put(&new, &rule["rule"]).await?;
+                }
+            }
+            Schema => {
+                let schema = self.schema(from).await?;
+                if !schema.is_null() && self.schema(to).await?.is_null() {
+                    let is_lenient = self.get(&old).await?["lenient"] == true;
+                    self.put(&format!("{new}{}", if is_lenient { "?lenient=true" } else { "" }), &schema)
+                        .await?;
+                }
+            }
+            Index => {
+                for index in self.get(&old).await?["indexes"].as_array().into_iter().flatten() {
+                    let name = index["name"].as_str().unwrap_or_default();
+                    self.put(&format!("{new}/{name}"), &index["definition"]).await?;
+                }
+            }
+            // The history depends on the flags, so `prepare` has set it.
+            Latest | Retention | Block | Token | Login | Repair | FormerKey | Drop | Applied => {}
         }
         Ok(())
     }

@@ -9,8 +9,6 @@ use serde_json::{Value, json};
 use crate::client::{Client, ClientError, query};
 use crate::erase::{check_version, force_parameter, tell_limits};
 
-/// The collection in which nodes store the retentions.
-pub(crate) const RETENTION: &str = "_retention";
 /// The members of a retention in the HTTP API.
 pub(crate) const AGES: [&str; 2] = ["delete_after", "purge_after"];
 /// The time that turns an age or a `ttl` off.
@@ -77,7 +75,7 @@ pub(super) async fn add_ages(client: &Client, settings: &mut Value) -> Result<bo
     Ok(AGES.iter().any(|member| found[member].is_string()))
 }
 
-/// Converts a document of [`RETENTION`] to the body that sets it.
+/// Converts the stored document of a retention to the body that sets it.
 pub(crate) fn from_document(document: &Value) -> Value {
     let age = |member: &'static str| {
         let text = format!("{}ms", document[format!("{member}_ms")].as_u64()?);

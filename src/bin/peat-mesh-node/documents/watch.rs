@@ -63,7 +63,8 @@ fn event(data: &str, output: Format) -> String {
         return String::new();
     }
     let document = event.get("document").map(Value::to_string).unwrap_or_default();
-    format!("{:<7} {}/{} {document}\n", text("action"), text("collection"), text("id"))
+    let index = event.get("index").map(|index| format!("[{index}] ")).unwrap_or_default();
+    format!("{:<7} {}/{} {index}{document}\n", text("action"), text("collection"), text("id"))
 }
 
 #[cfg(test)]
@@ -76,6 +77,8 @@ mod tests {
         assert_eq!(event(data, Format::Table), "put     notes/a {\"text\":\"x\"}\n");
         let entered = r#"{"action":"enter","collection":"notes","id":"b","document":{"n":2}}"#;
         assert_eq!(event(entered, Format::Table), "enter   notes/b {\"n\":2}\n");
+        let placed = r#"{"action":"enter","collection":"notes","id":"b","index":3,"document":{"n":2}}"#;
+        assert_eq!(event(placed, Format::Table), "enter   notes/b [3] {\"n\":2}\n");
         let left = r#"{"action":"leave","collection":"notes","id":"b"}"#;
         assert_eq!(event(left, Format::Table), "leave   notes/b \n");
         assert_eq!(event(r#"{"action":"live"}"#, Format::Table), "");

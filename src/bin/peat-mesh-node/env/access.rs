@@ -102,6 +102,10 @@ pub(crate) fn optional_secret(strings: &dyn Strings) -> Result<Option<peat_mesh:
     let mut reader = EnvReader { strings, mistakes: Vec::new() };
     match reader.given_secret() {
         Some(None) => Err(Mistakes(reader.mistakes)),
-        secret => Ok(secret.flatten()),
+        Some(Some(secret)) => match reader.kept_membership(&secret) {
+            _ if !reader.mistakes.is_empty() => Err(Mistakes(reader.mistakes)),
+            kept => Ok(Some(kept.map_or(secret, |(kept, _)| kept))),
+        },
+        None => Ok(None),
     }
 }

@@ -13,7 +13,7 @@ use super::{EnvReader, HOSTNAME_DEFAULT};
 /// The file in the data folder that has the name.
 const NAME_FILE: &str = "hostname";
 /// The folder in the data folder that each node creates.
-const STORE_FOLDER: &str = "automerge";
+pub(super) const STORE_FOLDER: &str = "automerge";
 /// Hex digits that make a common name distinct.
 const SUFFIX_DIGITS: usize = 8;
 /// Names that machines have until their owners choose one.
@@ -129,7 +129,7 @@ impl EnvReader<'_> {
     }
 
     /// Returns the data folder that the node will use, without creating it.
-    fn used_folder(&self) -> PathBuf {
+    pub(super) fn used_folder(&self) -> PathBuf {
         let (folder, fallback) = self.data_folders();
         let existing = folder.ancestors().find(|path| path.exists());
         let is_usable = existing.is_some_and(|path| path.is_dir() && access(path, Access::WRITE_OK).is_ok());

@@ -39,6 +39,26 @@ impl EnvReader<'_> {
         }
     }
 
+    /// Returns the invitations and the name that a leaf in a group has in its data folder. Only there, a device with an enrollment line
+    /// has a key, so it is a mistake if that cannot be read.
+    pub(super) fn kept_membership(
+        &mut self,
+        secret: &FormationSecret,
+    ) -> Option<(FormationSecret, NodeName)> {
+        let folder = self.used_folder();
+        let cause = match secret.kept_in(&folder) {
+            Ok(None) if secret.is_enrollment() => "the node has not started with this line yet".to_owned(),
+            Err(cause) if secret.is_enrollment() => cause.to_string(),
+            kept => return kept.ok().flatten(),
+        };
+        let problem = format!(
+            "an enrolled device has its key in {}, which cannot be read: {cause}",
+            folder.join("membership").display()
+        );
+        self.wrong("PEAT_DATA_DIR", problem, "PEAT_DATA_DIR=/var/lib/peat-mesh, as the user of the node");
+        None
+    }
+
     /// Derives the keys of a relay, which an invitation does not have.
     pub(super) fn relay_keys_of(&mut self, secret: &FormationSecret) -> Option<RelayKeys> {
         if !secret.can_sign() {

@@ -27,6 +27,9 @@ pub(super) struct TableOptions {
     /// The line with the names of the columns, or 0 if there is none
     #[arg(long, value_name = "LINE")]
     header: Option<u32>,
+    /// The first line with data [the first one below the header and its units]
+    #[arg(long, value_name = "LINE")]
+    start: Option<u32>,
     /// The first line below the data, or 0 to import all lines
     #[arg(long, value_name = "LINE")]
     footer: Option<u32>,
@@ -61,6 +64,7 @@ impl TableOptions {
             ("id", self.id),
             ("sheet", self.sheet),
             ("header", self.header.map(|line| line.to_string())),
+            ("start", self.start.map(|line| line.to_string())),
             ("footer", self.footer.map(|line| line.to_string())),
             ("delimiter", self.delimiter),
             ("quotes", self.quotes),

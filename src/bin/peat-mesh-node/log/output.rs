@@ -1,7 +1,7 @@
-//! Writes the log to standard output on a thread of its own, so that a reader that hangs stops nothing else.
+//! Writes the log on a thread of its own, so that a reader that hangs stops nothing else.
 
 use std::collections::VecDeque;
-use std::io::{self, Write};
+use std::io::{self, IsTerminal as _, Write};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::thread;
 use std::time::Duration;
@@ -13,6 +13,36 @@ use tracing::warn;
 const WAITING_BYTES_MAX: usize = 1024 * 1024;
 /// Longest wait for the reader at the end of the program.
 const FLUSH_MAX: Duration = Duration::from_secs(2);
+
+/// The standard stream that gets the log.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum LogStream {
+    Output,
+    Error,
+}
+
+impl LogStream {
+    pub(super) fn is_terminal(self) -> bool {
+        match self {
+            Self::Output => io::stdout().is_terminal(),
+            Self::Error => io::stderr().is_terminal(),
+        }
+    }
+
+    fn name(self) -> &'static str {
+        match self {
+            Self::Output => "standard output",
+            Self::Error => "standard error",
+        }
+    }
+
+    fn write(self, line: &[u8]) -> io::Result<()> {
+        match self {
+            Self::Output => io::stdout().write_all(line),
+            Self::Error => io::stderr().write_all(line),
+        }
+    }
+}
 
 /// Owns the thread. Dropping it writes the remaining lines.
 #[must_use]
@@ -35,10 +65,10 @@ struct WaitingLines {
 }
 
 impl LogOutput {
-    pub(super) fn start(tail: LogTail) -> io::Result<Self> {
+    pub(super) fn start(tail: LogTail, stream: LogStream) -> io::Result<Self> {
         let queue = Arc::new(LineQueue { waiting: Mutex::default(), changed: Condvar::new(), tail });
         let output = Self(Arc::clone(&queue));
-        thread::Builder::new().name("peat-log".to_owned()).spawn(move || queue.print())?;
+        thread::Builder::new().name("peat-log".to_owned()).spawn(move || queue.print(stream))?;
         Ok(output)
     }
 
@@ -68,15 +98,15 @@ impl LineQueue {
         waiting.unwrap_or_else(PoisonError::into_inner).lines.pop_front()
     }
 
-    fn print(&self) {
+    fn print(&self, stream: LogStream) {
         let mut reported_count = 0;
         while let Some(line) = self.next() {
             let dropped_count = self.tail.dropped_count();
-            if io::stdout().write_all(&line).is_err() {
+            if stream.write(&line).is_err() {
                 self.tail.count_dropped();
             } else if dropped_count > reported_count && self.lock().bytes < WAITING_BYTES_MAX / 2 {
                 let lines = dropped_count - std::mem::replace(&mut reported_count, dropped_count);
-                warn!(lines, "Dropped lines of the log, because standard output did not take them");
+                warn!(lines, "Dropped lines of the log, because {} did not take them", stream.name());
             }
             self.lock().bytes -= line.len();
             self.changed.notify_all();

@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use flate2::read::GzDecoder;
+use peat_mesh::checks::SettingKind;
 use peat_mesh::{DocId, SavedDocument};
 use serde::Deserialize;
 use serde_json::value::RawValue;
@@ -15,11 +16,6 @@ use tokio::task::block_in_place;
 
 use crate::backup::{BLOBS, BackupSummary, DOCUMENTS, SUMMARY};
 use crate::client::ClientError;
-
-pub(super) const RULES: &str = "_rules";
-pub(super) const SCHEMAS: &str = "_schemas";
-pub(super) const INDEXES: &str = "_indexes";
-pub(super) const COLLECTIONS: &str = "_collections";
 
 /// Largest part of the documents after it is unpacked, in bytes. Only a very long history makes a part this large.
 const PART_BYTES_MAX: u64 = 256 * 1024 * 1024;
@@ -59,6 +55,11 @@ pub(super) struct BackupLine {
 impl BackupLine {
     pub(super) fn is_setting(&self) -> bool {
         self.collection.starts_with('_')
+    }
+
+    /// Returns `None` for a document, and for a setting of a newer version.
+    pub(super) fn kind(&self) -> Option<SettingKind> {
+        SettingKind::of(&self.collection)
     }
 
     pub(super) fn address(&self) -> String {

@@ -2,11 +2,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use peat_mesh::checks::SettingKind;
 use serde_json::Value;
 
-use super::archive::{BackupLine, COLLECTIONS, RULES, SCHEMAS};
+use super::archive::BackupLine;
 use crate::client::{Client, ClientError, ProgressLine};
-use crate::collection::retention::{self, RETENTION};
+use crate::collection::retention;
 
 /// The content of each setting that is not deleted, by its kind and the name of its collection.
 pub(super) struct SettingsSnapshot(BTreeMap<(String, String), Value>);
@@ -14,7 +15,7 @@ pub(super) struct SettingsSnapshot(BTreeMap<(String, String), Value>);
 impl SettingsSnapshot {
     pub(super) async fn of_node(client: &Client) -> Result<Self, ClientError> {
         let mut all = BTreeMap::new();
-        for kind in [RULES, SCHEMAS, COLLECTIONS, RETENTION] {
+        for kind in compared_kinds() {
             for mut entry in client.documents(kind).await? {
                 let name = entry["id"].as_str().unwrap_or_default().to_owned();
                 all.insert((kind.to_owned(), name), entry["document"].take());
@@ -33,43 +34,47 @@ impl SettingsSnapshot {
     }
 
     pub(super) fn is_latest(&self, name: &str) -> bool {
-        self.get(COLLECTIONS, name).is_some()
-    }
-
-    fn describe(&self, kind: &str, name: &str) -> String {
-        match (kind, self.get(kind, name)) {
-            (SCHEMAS, None) => "no schema".to_owned(),
-            (SCHEMAS, Some(content)) => {
-                format!("the schema {}", content["schema"].as_str().unwrap_or("of a newer version"))
-            }
-            (RETENTION, content) => {
-                retention::describe(&content.map(retention::from_document).unwrap_or_default())
-            }
-            (RULES, None) => "no rule".to_owned(),
-            (RULES, Some(content)) => {
-                format!("the rule {}", content["rule"].as_str().unwrap_or("of a newer version"))
-            }
-            (_, None) => "history full".to_owned(),
-            (_, Some(content)) => match content["ttl_ms"].as_u64().map(|ms| format!("{ms}ms")) {
-                Some(ttl) => {
-                    format!("history latest and ttl {}", peat_mesh::check_ttl(&ttl).unwrap_or(ttl))
-                }
-                None => "history latest and no ttl".to_owned(),
-            },
-        }
+        self.get(SettingKind::Latest.collection(), name).is_some()
     }
 }
 
-/// Prints which of the `compared` settings a restore has changed, and which still differ from the backup.
+/// Returns the collections with the settings whose differences a restore prints.
+pub(super) fn compared_kinds() -> impl Iterator<Item = &'static str> {
+    SettingKind::ALL.iter().filter(|kind| describe(**kind, None).is_some()).map(|kind| kind.collection())
+}
+
+/// Returns a setting, or its absence, in words; `None` for a kind that is not compared.
+fn describe(kind: SettingKind, content: Option<&Value>) -> Option<String> {
+    use SettingKind::*;
+    let text = |noun: &str| match content {
+        Some(content) => format!("the {noun} {}", content[noun].as_str().unwrap_or("of a newer version")),
+        None => format!("no {noun}"),
+    };
+    Some(match kind {
+        Rule => text("rule"),
+        Schema => text("schema"),
+        Retention => retention::describe(&content.map(retention::from_document).unwrap_or_default()),
+        Latest => match content.map(|content| content["ttl_ms"].as_u64().map(|ms| format!("{ms}ms"))) {
+            Some(Some(ttl)) => {
+                format!("history latest and ttl {}", peat_mesh::check_ttl(&ttl).unwrap_or(ttl))
+            }
+            Some(None) => "history latest and no ttl".to_owned(),
+            None => "history full".to_owned(),
+        },
+        Index | Block | Token | Login | Repair | FormerKey | Drop | Applied => return None,
+    })
+}
+
+/// Prints which of the `compared` settings a restore has changed, and which still differ from the backup. `snapshots`:
+/// the node before and after the restore, and the backup.
 pub(super) fn tell(
     progress: &ProgressLine,
     compared: &BTreeSet<(&str, &str)>,
-    [before, after, saved]: [&SettingsSnapshot; 3],
+    snapshots: [&SettingsSnapshot; 3],
 ) {
     for (name, kind) in compared {
-        let old = before.describe(kind, name);
-        let new = after.describe(kind, name);
-        let saved = saved.describe(kind, name);
+        let words = snapshots.map(|all| describe(SettingKind::of(kind)?, all.get(kind, name)));
+        let [Some(old), Some(new), Some(saved)] = words else { continue };
         if new != old {
             progress.tell(&format!("changed: {name} has {new} (before: {old})"));
         } else if new != saved {

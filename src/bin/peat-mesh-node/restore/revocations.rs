@@ -11,7 +11,7 @@ use crate::backup::RevokedDevice;
 use crate::client::{Client, ClientError, ProgressLine, print};
 
 /// The collection with the revoked names of tokens and logins.
-pub(super) const BLOCKED: &str = "_blocked";
+pub(super) const BLOCKED: &str = peat_mesh::checks::SettingKind::Block.collection();
 /// The member of a document of [`BLOCKED`] that revokes only the earlier tokens of the names in it.
 const EARLIER_OF: &str = "tokens_of";
 
@@ -68,7 +68,12 @@ async fn revoke_device(client: &Client, device: &RevokedDevice, shown: &str) -> 
             change => return change,
         }
     }
-    post("/members/revoke", json!({ "name": device.name, "key": device.key })).await
+    let mut body = json!({ "name": device.name, "key": device.key });
+    // The backup lists an enrollment key if it was revoked. Older nodes refuse the field.
+    if client.find("/groups").await?.is_some() {
+        body["keep_enrollment"] = true.into();
+    }
+    post("/members/revoke", body).await
 }
 
 /// Returns the name that a document of [`BLOCKED`] revokes.

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::SystemTime;
 
+use peat_mesh::checks::SettingKind;
 use peat_mesh::{History, print_moment};
 use reqwest::Method;
 use serde_json::{Value, json};
@@ -40,8 +41,9 @@ pub(super) struct EditPlan {
 impl EditPlan {
     /// Call this after the settings are restored.
     pub(super) async fn new(client: &Client, settings: &[BackupLine]) -> Result<Self, ClientError> {
-        let latest =
-            settings.iter().filter(|line| line.collection == "_collections" && line.document.is_some());
+        let latest = settings
+            .iter()
+            .filter(|line| line.kind() == Some(SettingKind::Latest) && line.document.is_some());
         let latest = latest.map(|line| line.id.clone()).collect();
         if knows_deadlines(client).await? {
             let knows_schemas = client.find("/schemas").await?.is_some();

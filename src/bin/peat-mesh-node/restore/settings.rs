@@ -1,31 +1,33 @@
 //! Restores rules, indexes and the settings of collections, which must exist before their documents.
 
+use peat_mesh::checks::{SchemaReview, SettingKind, is_strict_schema};
 use reqwest::header::CONTENT_TYPE;
 use reqwest::{Body, Method, StatusCode};
 use serde_json::{Value, json};
 
-use super::archive::{BackupLine, COLLECTIONS, INDEXES, RULES, SCHEMAS};
+use super::archive::BackupLine;
 use super::differences::SettingsSnapshot;
 use super::sender::DocumentSender;
 use crate::client::{Client, ClientError};
-use crate::collection::retention::RETENTION;
 use crate::terminal::counted;
 
-/// Returns the route of a setting, if it belongs to a collection.
+/// Returns the route of a setting that a restore can write as a new edit. A retention is only merged.
 fn route(line: &BackupLine) -> Option<String> {
+    let route = line.kind().filter(|kind| *kind != SettingKind::Retention)?.route()?;
     // The id of an index is `collection:name`.
-    let is_known = [RULES, SCHEMAS, INDEXES, COLLECTIONS].contains(&line.collection.as_str());
-    is_known.then(|| format!("/{}/{}", &line.collection[1..], line.id.replacen(':', "/", 1)))
+    Some(format!("{route}/{}", line.id.replacen(':', "/", 1)))
 }
 
-/// Returns the body that writes a setting; `None` if it is deleted.
+/// Returns the body for the [`route`] of a setting; `None` if the setting is deleted.
 fn body(line: &BackupLine) -> Option<String> {
+    use SettingKind::*;
     let content = line.content();
-    match line.collection.as_str() {
-        SCHEMAS => content["schema"].as_str().map(str::to_owned),
-        RULES => content["rule"].as_str().map(str::to_owned),
-        INDEXES => content["definition"].as_str().map(str::to_owned),
-        _ => {
+    match line.kind()? {
+        Schema => content["schema"].as_str().map(str::to_owned),
+        Rule => content["rule"].as_str().map(str::to_owned),
+        Index => content["definition"].as_str().map(str::to_owned),
+        Retention | Block | Token | Login | Repair | FormerKey | Drop | Applied => None,
+        Latest => {
             let ttl = content["ttl_ms"].as_u64().map(|ms| format!("{ms}ms"));
             content["history"].as_str().map(|history| json!({ "history": history, "ttl": ttl }).to_string())
         }
@@ -90,7 +92,10 @@ pub(super) async fn restore(
     }
     for line in chosen {
         // A retention deletes documents, so no restore replaces today's, or brings back one that was removed.
-        if !with_history && line.collection == RETENTION && present.get(RETENTION, &line.id).is_none() {
+        if !with_history
+            && line.kind() == Some(SettingKind::Retention)
+            && present.get(&line.collection, &line.id).is_none()
+        {
             let imported = sender.done.imported;
             sender.merge(&[line]).await?;
             sender.done.imported = imported;
@@ -99,7 +104,7 @@ pub(super) async fn restore(
         let is_written = match (collection, with_history) {
             (None, _) => !with_history,
             // A merge does not undo a later delete, but documents must not come back without any rule.
-            (Some(_), true) if line.collection != RULES => false,
+            (Some(_), true) if line.kind() != Some(SettingKind::Rule) => false,
             (Some(_), _) => !exists(client, line, &route).await?,
         };
         if is_written {
@@ -110,12 +115,13 @@ pub(super) async fn restore(
 }
 
 fn sets_latest(line: &BackupLine) -> bool {
-    line.collection == COLLECTIONS && line.document.is_some()
+    line.kind() == Some(SettingKind::Latest) && line.document.is_some()
 }
 
 /// Returns whether a collection has a history only because its setting is lost, and none of its documents needs one.
 async fn may_adopt(client: &Client, name: &str) -> Result<bool, ClientError> {
-    let is_chosen = client.find(&format!("/documents/{COLLECTIONS}/{name}/history")).await?.is_some();
+    let history = format!("/documents/{}/{name}/history", SettingKind::Latest.collection());
+    let is_chosen = client.find(&history).await?.is_some();
     Ok(!is_chosen && !client.documents(name).await?.iter().any(needs_history))
 }
 
@@ -161,7 +167,16 @@ async fn exists(client: &Client, line: &BackupLine, route: &str) -> Result<bool,
         return Ok(false);
     }
     let setting: Value = answer.good().await?.json().await?;
-    Ok(line.collection != COLLECTIONS || setting["history"] == "latest")
+    Ok(line.kind() != Some(SettingKind::Latest) || setting["history"] == "latest")
+}
+
+/// Returns whether a line has a schema from version 0.4 that would refuse more if the node set it in the usual way.
+async fn is_lenient(client: &Client, line: &BackupLine, body: &str) -> Result<bool, ClientError> {
+    let is_stricter = |schema| SchemaReview::new(&schema).has_become_stricter;
+    let is_old = line.kind() == Some(SettingKind::Schema) && !is_strict_schema(&line.content());
+    // Nodes without this route have only the old meaning, and refuse the parameter.
+    let fields = format!("/schemas/{}/fields", line.id);
+    Ok(is_old && serde_json::from_str(body).is_ok_and(is_stricter) && client.find(&fields).await?.is_some())
 }
 
 /// Writes a setting as a new edit. Only a rule is so important that the restore ends without it.
@@ -172,9 +187,13 @@ async fn write(
     body: String,
 ) -> Result<(), ClientError> {
     let headers = [(CONTENT_TYPE, "application/json".to_owned())];
-    let sent = sender.client.send(Method::PUT, route, &headers, body.into());
+    let query = if is_lenient(sender.client, line, &body).await? { "?lenient=true" } else { "" };
+    let route = format!("{route}{query}");
+    let sent = sender.client.send(Method::PUT, &route, &headers, body.into());
     match sender.client.soon(sent).await?.good().await {
-        Err(error) if error.is_refusal() && line.collection != RULES => sender.fail(line, &error.to_string()),
+        Err(error) if error.is_refusal() && line.kind() != Some(SettingKind::Rule) => {
+            sender.fail(line, &error.to_string())
+        }
         answer => drop(answer?),
     }
     Ok(())

@@ -7,8 +7,9 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
-use crate::id::check_collection;
+use crate::id::{DocId, check_collection};
 use crate::limits;
+use crate::membership::MemberRights;
 
 /// Largest blob that [`Policy::Small`] fetches, in bytes.
 pub const SMALL_BYTES_MAX: u64 = 16 * 1024 * 1024;
@@ -69,6 +70,13 @@ impl Policies {
     #[must_use]
     pub fn of(&self, collection: &str) -> Policy {
         self.chosen(collection).unwrap_or_default()
+    }
+
+    /// Returns the policy for the blobs of a document. A leaf with these rights needs those under its own prefixes while it is offline.
+    #[must_use]
+    pub fn of_document(&self, doc: &DocId, leaf: Option<&MemberRights>) -> Policy {
+        let is_own = leaf.is_some_and(|rights| rights.reads_by_prefix(doc));
+        self.chosen(doc.collection()).unwrap_or(if is_own { Policy::Small } else { Policy::Lazy })
     }
 
     /// Returns the policy that the operator has set for a collection, by its name or with `*`; `None` if the default applies.

@@ -26,6 +26,9 @@ fn expression() -> impl Strategy<Value = String> {
         1 => (-3..3_i64, -3..3_i64, 0..500_000_i64).prop_map(|(lat, lon, m)| format!("distance(doc.p, {lat}, {lon}) <= {m}")),
         1 => (-3..0_i64, -3..3_i64, 0..3_i64, -3..3_i64).prop_map(|(s, w, n, e)| format!("within(doc.p, {s}, {w}, {n}, {e})")),
         1 => "[a-c]{1,2}".prop_map(|word| format!("search(doc.t, '{word}')")),
+        1 => "[a-c]{1,2}".prop_map(|word| format!("search(doc.a, '{word}')")),
+        1 => (0..3_i64).prop_map(|ms| format!("timestamp(doc.a) >= timestamp('{}')", print_moment(ms))),
+        1 => Just("doc.tags.exists(tag, tag == doc.a)".to_owned()),
         1 => (0..20_u8).prop_map(|id| format!("id == '{id}'")),
     ];
     atom.prop_recursive(3, 8, 3, |inner| {
@@ -82,7 +85,7 @@ impl Rig {
             ("ab", [json!({"fields": ["doc.b", "doc.a"]}), json!({"geo": "doc.p"})]),
             ("tags", [json!({"fields": ["doc.tags", "doc.a"]}), json!({"fields": ["doc.tags"]})]),
             ("p", [json!({"geo": "doc.p"}), json!({"text": ["doc.a", "doc.t"]})]),
-            ("t", [json!({"text": ["doc.t"]}), json!({"fields": ["doc.t"]})]),
+            ("t", [json!({"text": ["doc.t"]}), json!({"fields": ["timestamp(doc.a)", "doc.t"]})]),
         ][index]
             .clone();
         let address = Definition::address("c", name).unwrap();

@@ -5,8 +5,7 @@ use crate::sync::replication::catch_up::{CatchUp, StartOptions, StartProgress};
 
 impl Engine {
     /// Makes this node catch up with its peers. Until then it takes no leaves, which would take its data for all there is.
-    /// Call this after [`Engine::set_members`].
-    pub fn begin_catch_up(&mut self, now_ms: u64, options: StartOptions) {
+    pub(crate) fn begin_catch_up(&mut self, now_ms: u64, options: StartOptions) {
         let is_empty = self.fingerprints.is_empty();
         self.catch_up = Some(CatchUp::new(now_ms, options, is_empty, self.uplink.is_some()));
     }

@@ -14,7 +14,7 @@ impl Engine {
     ///
     /// # Errors
     /// When the store fails.
-    pub fn load_clock(
+    pub(crate) fn load_clock(
         &mut self,
         store: &dyn Store,
         has_secret: bool,

@@ -99,7 +99,7 @@ impl Engine {
     }
 
     pub(super) fn closed(&mut self, now_ms: u64, conn: ConnId, why: Disconnect) {
-        let Some(session) = self.take_session(conn) else { return };
+        let Some(session) = self.take_session(conn, &why) else { return };
         self.forget_pending(&session.hello.name);
         if !session.is_with_leaf() {
             self.presence.connections_changed(now_ms);

@@ -1,6 +1,7 @@
 //! Carries out what the evictions of this node decide.
 
 use super::Engine;
+use super::stored::StoredChange;
 use crate::heads::Heads;
 use crate::id::ConnId;
 use crate::membership::MemberRights;
@@ -12,12 +13,12 @@ use crate::wire::{Frame, Want, WantStage};
 
 impl Engine {
     /// Sets the collections that this node takes, before its first connection.
-    pub fn set_take(&mut self, order: TakeOrder) {
+    pub(crate) fn set_take(&mut self, order: TakeOrder) {
         self.evictions.obey(order, &self.fingerprints);
     }
 
     /// Counts the documents outside the invitation of this node, before its first connection.
-    pub fn count_hidden(&mut self, rights: &MemberRights) {
+    pub(crate) fn count_hidden(&mut self, rights: &MemberRights) {
         self.evictions.count_hidden(rights, &self.fingerprints);
     }
 
@@ -32,8 +33,7 @@ impl Engine {
             self.rows_evicted(now_ms, page.iter().map(|(doc, _)| doc));
             self.markers.forget_obsolete();
             for (doc, _) in page {
-                self.fingerprints.remove(doc);
-                self.review_ahead(now_ms, doc);
+                self.stored(now_ms, doc, StoredChange::Evicted);
             }
             self.renew_receipt(now_ms);
             // What peers have heard of the lineage is void.

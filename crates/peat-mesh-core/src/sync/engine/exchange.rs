@@ -6,6 +6,7 @@ use bytes::Bytes;
 
 use super::Engine;
 use super::markers::refuses_ack;
+use super::stored::StoredChange;
 use crate::access::RULES;
 use crate::heads::Heads;
 use crate::id::{ConnId, DocId, NodeName, NodeTag};
@@ -23,7 +24,7 @@ use crate::sync::session::{Session, reconcile};
 use crate::sync::topology::neighbors::NeighborEvent;
 use crate::sync::violations::Violation;
 use crate::wire::{Frame, Want};
-use crate::write::{Committed, FORMER_KEYS, Source, WriteError, WriteOutcome, dropping_leaf};
+use crate::write::{Committed, FORMER_KEYS, Source, WriteError, WriteOutcome};
 
 impl Engine {
     pub(super) fn reply(&mut self, now_ms: u64, conn: ConnId, reply: reconcile::ReconcileReply) {
@@ -238,33 +239,13 @@ impl Engine {
                 self.fleet.changed(&doc, written.seq, &self.fingerprints);
                 continue;
             };
-            if written.action == Action::Delete {
-                self.end_pauses();
-            }
-            if doc.is_row() {
-                self.rows.seq = seq;
-                self.acks.row_changed(&doc, &written.heads);
-            }
             if owes_acks {
                 touched.insert(doc.clone(), written.heads.clone());
             }
-            self.fleet.changing(&doc, &self.fingerprints);
-            self.fingerprints.set(&doc, &written.heads);
-            self.note_stored(now_ms, &doc, Some(seq), matches!(source, Source::Peer { .. }));
-            self.review_ahead(now_ms, &doc);
-            has_settings |= self.settings.record(&doc, written.action == Action::Delete);
-            if let Some(conn) =
-                dropping_leaf(&doc).and_then(|leaf| self.leaves.wake_key(leaf, &mut self.sessions))
-            {
-                self.order_drop(now_ms, conn);
-            }
-            if let Some(chosen) = crate::write::chosen_document(&doc) {
-                self.leaves.wake_all(&mut self.sessions);
-                self.intake.retry(chosen);
-                self.compare_at_once(now_ms);
-            }
+            let is_received = matches!(source, Source::Peer { .. });
+            has_settings |=
+                self.stored(now_ms, &doc, StoredChange::Committed { written: &written, seq, is_received });
             if doc.collection() == RULES {
-                self.rules.committed(&doc, &written.heads, Some(&written.new));
                 rules.push(doc.clone());
             }
             self.hurry_marker(&doc, &written);
@@ -322,19 +303,7 @@ impl Engine {
             session.full_store.has_failed &= documents.is_empty();
         }
         for (DocumentChange { doc, seq, .. }, heads) in documents {
-            self.fingerprints.set(doc, heads);
-            self.review_ahead(now_ms, doc);
-            self.rows.is_in_doubt |= doc.is_row();
-            // Otherwise, the next anchor of a leaf would not cover the row.
-            self.rows.seq = self.rows.seq.max(*seq);
-            if !doc.is_row() {
-                // The commit can have added a purge marker.
-                self.ask_for_offers(now_ms, doc, heads);
-            }
-            self.settings.record(doc, false);
-            if doc.collection() == RULES {
-                self.rules.committed(doc, heads, None);
-            }
+            self.stored(now_ms, doc, StoredChange::Unreported { heads, seq: *seq });
         }
         // Only now do the fingerprints have all changes up to the last one.
         let last_seq = documents.last().map(|(change, _)| change.seq);

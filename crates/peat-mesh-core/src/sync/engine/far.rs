@@ -21,7 +21,7 @@ const FRAME_BYTES_TARGET: usize = 8 * 1024;
 impl Engine {
     pub(super) fn far_frame(&mut self, now_ms: u64, conn: ConnId, frame: FarFrame) {
         let Some(session) = self.sessions.get_mut(&conn) else { return };
-        let knows_standby = !session.is_protocol_4();
+        let knows_standby = !session.is_on_first_alpn();
         match (frame, &mut session.far) {
             (FarFrame::Site(_), _) if session.role == SessionRole::ToLeaf => {}
             (FarFrame::Site(report), _) if knows_standby => {

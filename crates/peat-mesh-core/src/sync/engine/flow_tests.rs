@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 use super::*;
 use crate::limits;
 use crate::store::MemoryStore;
-use crate::sync::rig::{Arrived, Rig, store_of};
+use crate::sync::rig::{Arrived, Rig, RigLink, store_of};
 use crate::sync::view::PeerState;
 
 /// Returns a text that compresses to about half its size.
@@ -38,7 +38,7 @@ fn a_peer_gets_a_change_of_a_client_once() {
     let mut rig = Rig::default();
     let (writer, other) =
         (rig.site("writer", MemoryStore::default()), rig.site("other", MemoryStore::default()));
-    rig.link(writer, other);
+    rig.link(writer, other, RigLink::Near);
     rig.put(writer, "d/1", &json!({ "n": 1 }));
     assert_eq!(rig.json(other, "d/1"), Some(json!({ "n": 1 })));
     assert_eq!(rig.arrived.iter().filter(|arrived| has(arrived, "d/1")).count(), 1);
@@ -51,8 +51,8 @@ fn slow_peer_delays_no_other_peer_and_uses_limited_memory() {
     let slow = rig.site("slow", MemoryStore::default());
     let quick = rig.site("quick", MemoryStore::default());
     rig.stopped.push((writer, slow));
-    rig.link(writer, slow);
-    rig.link(writer, quick);
+    rig.link(writer, slow, RigLink::Near);
+    rig.link(writer, quick, RigLink::Near);
     let mut held_max = 0;
     for second in 0..45 {
         rig.take_one(writer, slow);
@@ -86,7 +86,7 @@ fn new_change_overtakes_a_large_repair() {
     let old = rig.site("old", store_of(many(200, 60_000), 101));
     let new = rig.site("new", MemoryStore::default());
     rig.stopped.push((old, new));
-    rig.link(old, new);
+    rig.link(old, new, RigLink::Near);
     rig.run_for(1_000);
     // Reconciles until documents are in transit.
     while held_bytes(&rig, old, "new") < limits::SEND_WINDOW_BYTES / 4 {
@@ -117,7 +117,7 @@ fn small_documents_are_not_delayed_by_a_large_one() {
         rig.put(from, "large/1", &text(number, 200_000));
     }
     let to = rig.site("to", MemoryStore::default());
-    rig.link(from, to);
+    rig.link(from, to, RigLink::Near);
     rig.run_for(60_000);
     assert_eq!(rig.json(to, "large/1"), rig.json(from, "large/1"));
     let is_large = |it: &&Arrived| it.to == to && has(it, "large/1");
@@ -152,7 +152,7 @@ fn unsendable_document_is_reported_once_and_shown_in_last_error() {
     let from =
         rig.site("from", store_of([("d/huge".to_owned(), value), ("d/small".to_owned(), json!({}))], 101));
     let to = rig.site("to", MemoryStore::default());
-    rig.link(from, to);
+    rig.link(from, to, RigLink::Near);
     rig.run_for(120_000);
     assert!(rig.json(to, "d/small").is_some());
     let is_report = |event: &&Event| matches!(event, Event::Unsendable { .. });
@@ -173,9 +173,9 @@ fn full_store_gets_refused_documents_rarely_until_a_delete() {
         let small = rig.site("small", store_of([("own/a".to_owned(), json!({}))], 2));
         rig.sites[small].store.set_at_limit(true);
         if dials {
-            rig.link(small, large)
+            rig.link(small, large, RigLink::Near)
         } else {
-            rig.link(large, small)
+            rig.link(large, small, RigLink::Near)
         }
         rig.run_for(600_000);
         let received_count = rig.sites[small].merged.len();

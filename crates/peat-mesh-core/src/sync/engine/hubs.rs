@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use super::Engine;
-use crate::id::{ConnId, DocId};
+use crate::id::ConnId;
 use crate::index::fingerprints::HeadsHash;
 use crate::membership::Capabilities;
 use crate::read::{Surplus, SurplusFate};
@@ -103,6 +103,7 @@ impl Engine {
             (HubFrame::Receipt { is_update, receipt }, SessionRole::ToLeaf) => {
                 self.receipt_received(now_ms, conn, is_update, receipt);
             }
+            (HubFrame::Health(health), SessionRole::ToLeaf) => self.health_received(now_ms, conn, health),
             (HubFrame::Ahead(ahead), SessionRole::ToLeaf) => session.told_ahead = Some(ahead),
             (HubFrame::DropAhead(order), SessionRole::ToHub) => {
                 let is_obeyed = session.ahead.as_mut().is_some_and(|ahead| ahead.drop_all(order));
@@ -158,15 +159,6 @@ impl Engine {
             self.markers.forget_obsolete();
             self.intake.expect(name, requests.len());
             self.effects.push(Effect::Replace(requests));
-        }
-    }
-
-    /// Must be called whenever the fingerprint of a document changes.
-    pub(super) fn review_ahead(&mut self, now_ms: u64, doc: &DocId) {
-        if self.uplink.is_some() {
-            for session in self.sessions.values_mut() {
-                session.review(now_ms, doc);
-            }
         }
     }
 }

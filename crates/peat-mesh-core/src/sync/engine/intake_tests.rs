@@ -6,7 +6,7 @@ use super::*;
 use crate::id::{Distance, DocId, NodeName};
 use crate::limits;
 use crate::store::{MemoryStore, Store};
-use crate::sync::rig::{Rig, plant, store_of};
+use crate::sync::rig::{Rig, RigLink, plant, store_of};
 use crate::sync::view::PeerState;
 use crate::write::Chunks;
 
@@ -29,7 +29,7 @@ fn bad() -> DocId {
 #[test]
 fn corrupt_document_is_quarantined_and_fetched_from_another_peer() {
     let (mut rig, [p, g, third]) = three();
-    rig.link(p, third);
+    rig.link(p, third, RigLink::Near);
     rig.run_for(60_000);
     for n in 0..200 {
         assert_eq!(rig.json(third, &format!("d/{n}")), Some(json!({ "n": n })));
@@ -47,7 +47,7 @@ fn corrupt_document_is_quarantined_and_fetched_from_another_peer() {
     assert_eq!(rig.sites[third].events.iter().filter(is_report).count(), 1);
     assert_eq!(rig.sites[third].engine.broken_rules()[Violation::Changes as usize], (Violation::Changes, 1));
 
-    rig.link(g, third);
+    rig.link(g, third, RigLink::Near);
     rig.run_for(60_000);
     assert_eq!(rig.json(third, "d/bad"), Some(json!({ "n": 1 })));
     assert!((0..200).all(|n| rig.json(g, &format!("d/{n}")).is_some()), "the third site forwards them");
@@ -60,7 +60,7 @@ fn corrupt_document_is_quarantined_and_fetched_from_another_peer() {
 #[test]
 fn refused_changes_are_parsed_once_and_rarely_requested() {
     let (mut rig, [p, _, third]) = three();
-    rig.link(p, third);
+    rig.link(p, third, RigLink::Near);
     rig.run_for(10_000);
     let merges = |rig: &Rig| rig.sites[third].merged.iter().filter(|doc| **doc == bad()).count();
     assert_eq!(merges(&rig), 1);
@@ -85,7 +85,7 @@ fn repaired_document_leaves_the_quarantine() {
     plant(&corrupt, "d/bad", b"not an Automerge chunk".to_vec(), [7; 32]);
     let p = rig.site("corrupt", corrupt);
     let third = rig.site("third", MemoryStore::default());
-    rig.link(p, third);
+    rig.link(p, third, RigLink::Near);
     rig.run_for(10_000);
     assert_eq!(rig.sites[third].engine.quarantined().len(), 1);
     let repaired = store_of([("d/bad".to_owned(), json!({ "n": 2 }))], 103);

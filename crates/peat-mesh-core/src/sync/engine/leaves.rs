@@ -38,7 +38,9 @@ impl Engine {
     ) {
         let peer = session.peer;
         let name = session.hello.name.clone();
-        if let Some(reason) = self.why_not_hub(now_ms, conn, &session) {
+        let refusal = self.why_not_hub(now_ms, conn, &session);
+        self.fleet.known.note_refusal(now_ms, peer, refusal.as_ref());
+        if let Some(reason) = refusal {
             let is_starting = (self.catch_up.is_some() || self.awaits_apply)
                 && self.roster.as_ref().is_some_and(|roster| roster.has_own_secret())
                 && session.capabilities.has(Capabilities::STARTING);
@@ -59,7 +61,8 @@ impl Engine {
 
     fn why_not_hub(&self, now_ms: u64, conn: ConnId, session: &Session) -> Option<String> {
         let roster = self.roster.as_ref()?;
-        let written = &roster.leaf_rights(conn)?.write;
+        // Former rights do not count, or a typo in a group would lock its leaves out forever.
+        let written = &roster.list.present_writes(&roster.admitted.get(&conn)?.record);
         let received = self.scopes.of(&session.hello.name).map_or(written, |scope| &scope.receive);
         if !roster.has_own_secret() {
             Some("this node has no formation secret, and so is no hub".to_owned())
@@ -90,6 +93,8 @@ impl Engine {
             self.apply_full_shares(now_ms, conn);
         } else {
             self.hub_found(now_ms, conn);
+            self.tell_standing(now_ms, conn);
+            self.begin_health(conn);
         }
         if let Some(record) = record {
             self.say(now_ms, conn, &Frame::Presence(vec![record]));

@@ -23,7 +23,7 @@ const OTHER_LINKS_MS: u64 = 30_000;
 impl Engine {
     /// Uses gossip in formations with more than `max_peers` nodes.
     #[must_use]
-    pub fn with_gossip(mut self, gossip: Box<dyn Gossip>, max_peers: usize) -> Self {
+    pub(crate) fn with_gossip(mut self, gossip: Box<dyn Gossip>, max_peers: usize) -> Self {
         self.peers.all_count_max = max_peers;
         self.neighbors = Neighbors::new(gossip, max_peers);
         self
@@ -31,7 +31,7 @@ impl Engine {
 
     /// Sets the peers that are always connected. Gossip does not use them: in a large formation, this node forwards all
     /// changes between them and its neighbors.
-    pub fn keep(&mut self, peers: BTreeSet<EndpointId>) {
+    pub(crate) fn keep(&mut self, peers: BTreeSet<EndpointId>) {
         self.peers.keep(peers);
     }
 

@@ -27,7 +27,7 @@ impl Engine {
         }
     }
 
-    /// Must be called after each change of a document that the fingerprints have. `is_received`: it has come from a peer.
+    /// Marks the new states of the sections of a document, and schedules the receipt of a leaf. `is_received`: it has come from a peer.
     pub(super) fn note_stored(&mut self, now_ms: u64, doc: &DocId, seq: Option<u64>, is_received: bool) {
         self.fleet.changed(doc, seq, &self.fingerprints);
         if self.roster.as_ref().is_some_and(|it| it.rights.is_leaf() && it.rights.may_read_document(doc)) {

@@ -8,11 +8,12 @@ use crate::id::{ConnId, Distance, NodeName};
 use crate::index::fingerprints::SectionState;
 use crate::limits;
 use crate::membership::Capabilities;
+use crate::sync::io::Disconnect;
 use crate::sync::session::Session;
 use crate::sync::topology::reporter::{LeafSighting, Reporter};
 use crate::sync::topology::reports::shares_reports;
 use crate::sync::view::PeerView;
-use crate::wire::{Frame, LeafReport};
+use crate::wire::{Frame, LeafReport, SessionEnd};
 
 /// Most connected leaves in one look, so that other inputs do not wait long.
 const LOOK_LEAVES_COUNT_MAX: usize = 256;
@@ -21,10 +22,27 @@ const SENT_REPORTS_COUNT_MAX: usize = 16;
 /// Smallest step of the time for which reports are corrected, in milliseconds.
 const STEP_MS_MIN: u64 = 5_000;
 
+fn session_end(why: &Disconnect, was_silent: bool, is_renewing: bool) -> SessionEnd {
+    match why {
+        Disconnect::Goodbye if is_renewing => SessionEnd::Renewed,
+        Disconnect::Goodbye => SessionEnd::Stopped,
+        Disconnect::Duplicate => SessionEnd::Reconnected,
+        Disconnect::DuplicateIdentity => SessionEnd::Restarted,
+        Disconnect::Other(_) if was_silent => SessionEnd::Silence,
+        Disconnect::OtherCollections => SessionEnd::other("the hub has changed which collections sync"),
+        Disconnect::NotNeeded => SessionEnd::other("the connection was not needed"),
+        Disconnect::Revoked => SessionEnd::other("revoked"),
+        Disconnect::Violation { reason, .. }
+        | Disconnect::Unavailable(reason)
+        | Disconnect::Starting(reason)
+        | Disconnect::Other(reason) => SessionEnd::other(reason),
+    }
+}
+
 /// Own reports.
 impl Engine {
-    /// Makes this node report its leaves under this name. The caller must then obey [`Engine::next_look_ms`].
-    pub fn report_as(&mut self, hub: NodeName) {
+    /// Makes this node report its leaves under this name.
+    pub(crate) fn report_as(&mut self, hub: NodeName) {
         self.reporter = Some(Reporter::new(hub));
     }
 
@@ -71,7 +89,16 @@ impl Engine {
     fn sight(&self, conn: ConnId, session: &Session) -> Option<LeafSighting> {
         let (view, version) = self.leaves.view(conn, session, &self.intake)?;
         let frame_ms = session.site.heard_ms.max(session.since_ms);
-        Some(LeafSighting { conn, view, version: version.clone(), run: session.hello.incarnation, frame_ms })
+        Some(LeafSighting {
+            conn,
+            view,
+            version: version.clone(),
+            run: session.hello.incarnation,
+            frame_ms,
+            started_ms: self.leaves.started_ms(conn),
+            tells_health: session.capabilities.has(Capabilities::HEALTH),
+            end: None,
+        })
     }
 
     /// Schedules a look at each leaf that this input has woken.
@@ -94,10 +121,14 @@ impl Engine {
     }
 
     /// Must be called for each session that ends, while `leaves` still has its connection.
-    pub(super) fn end_reports(&mut self, conn: ConnId, session: &Session) {
+    pub(super) fn end_reports(&mut self, conn: ConnId, session: &Session, why: &Disconnect) {
         self.fleet.unsent.remove(&conn);
         self.receipts.disconnected(conn);
-        if let Some((seen, reporter)) = self.sight(conn, session).zip(self.reporter.as_mut()) {
+        self.health.disconnected(conn);
+        if let Some((mut seen, reporter)) = self.sight(conn, session).zip(self.reporter.as_mut()) {
+            let standing = self.groups.standings.get(&conn);
+            let is_renewing = standing.is_some_and(|(theirs, told)| told.is_some_and(|own| own != *theirs));
+            seen.end = Some(session_end(why, seen.view.silent_since_ms.is_some(), is_renewing));
             reporter.watch(conn);
             reporter.hurry(seen.frame_ms, conn);
             reporter.ended.push(seen);
@@ -117,7 +148,15 @@ impl Engine {
             known.reports().filter(|it| known.leaf(it.key).is_some_and(|leaf| leaf.is_own)).cloned()
         {
             report.contact_ms += 1;
-            let times = report.run.iter_mut().map(|run| &mut run.heard_ms).chain([&mut report.in_sync_ms]);
+            let sessions = report.details.iter_mut().flat_map(|details| &mut Arc::make_mut(details).sessions);
+            let began =
+                sessions.filter(|session| session.hub == report.hub).map(|session| &mut session.began_ms);
+            let times = report
+                .run
+                .iter_mut()
+                .map(|run| &mut run.heard_ms)
+                .chain([&mut report.in_sync_ms])
+                .chain(began);
             for at_ms in times.filter(|at_ms| **at_ms > 0) {
                 *at_ms = at_ms.saturating_add_signed(step_ms);
             }
@@ -188,8 +227,10 @@ impl Engine {
             if queued_bytes >= limits::SEND_WINDOW_BYTES / 4 {
                 return None;
             }
-            let copy = if session.capabilities.has(Capabilities::RECEIPTS) {
+            let copy = if session.capabilities.has(Capabilities::HEALTH) {
                 LeafReport::clone
+            } else if session.capabilities.has(Capabilities::RECEIPTS) {
+                LeafReport::for_version_0_4
             } else {
                 LeafReport::for_version_0_3
             };

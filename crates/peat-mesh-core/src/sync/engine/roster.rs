@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use super::Engine;
 use crate::id::{ConnId, EndpointId, NodeName, NodeTag};
-use crate::membership::{MemberKind, MemberList, MemberRecord, MemberRights};
+use crate::membership::{ListRecord, MemberKind, MemberList, MemberRecord, MemberRights};
 use crate::sync::io::{DialError, Disconnect, Effect, Event, Input, PeerRef};
 use crate::sync::session::role::SessionRole;
 use crate::sync::topology::neighbors::{NeighborEvent, Neighbors};
@@ -16,8 +16,8 @@ use crate::wire::Frame;
 
 /// The list.
 impl Engine {
-    /// Sets the stored member list and the rights of this node. Call this after all other settings.
-    pub fn set_members(&mut self, list: Arc<MemberList>, rights: MemberRights) {
+    /// Sets the stored member list and the rights of this node.
+    pub(crate) fn set_members(&mut self, list: Arc<MemberList>, rights: MemberRights) {
         if rights.are_limited() {
             // Gossip carries all collections.
             self.neighbors = Neighbors::default();
@@ -101,6 +101,8 @@ impl Engine {
         };
         if admission.record.rights().is_leaf() {
             self.admitted(now_ms, arrival);
+            // The group can have changed during the handshake.
+            self.review_leaf(now_ms, conn, false);
         } else if admission.are_equal {
             let hashes = roster.list.hashes_for(admission.capabilities);
             let is_current = admission.lists.iter().all(|sent| hashes.contains(sent));
@@ -115,7 +117,7 @@ impl Engine {
             self.send_members(now_ms, conn, &[hashes]);
         }
         // A peer cannot stay out of the list by withholding its record.
-        self.learn(now_ms, Some(conn), vec![admission.record]);
+        self.learn(now_ms, Some(conn), vec![admission.record.into()]);
     }
 
     /// Handles a frame of the member list, or any frame of a connection that waits for the list.
@@ -156,8 +158,7 @@ impl Engine {
                 if let Some(exchange) = exchange {
                     exchange.until_ms = now_ms + LIST_MS_MAX;
                 }
-                let records =
-                    records.iter().map(|bytes| MemberRecord::decode(bytes)).collect::<Option<_>>()?;
+                let records = records.iter().map(|bytes| ListRecord::decode(bytes)).collect::<Option<_>>()?;
                 return self.learn(now_ms, Some(conn), records).then_some(());
             }
             _ => return None,
@@ -195,7 +196,7 @@ impl Engine {
                 self.close(conn, why);
             }
             Disconnect::Duplicate | Disconnect::Revoked => self.close(conn, why),
-            _ => _ = self.take_session(conn),
+            _ => _ = self.take_session(conn, &why),
         }
     }
 
@@ -210,32 +211,48 @@ impl Engine {
     }
 
     /// Adds records, and sends the new ones to all other peers. Stops at a forged one, and returns `false` then.
-    fn learn(&mut self, now_ms: u64, from: Option<ConnId>, records: Vec<MemberRecord>) -> bool {
+    pub(super) fn learn(&mut self, now_ms: u64, from: Option<ConnId>, records: Vec<ListRecord>) -> bool {
         let mut new = Vec::new();
         let mut is_valid = true;
         for record in records {
-            let Some(roster) = self.roster.as_mut().filter(|roster| roster.list.lacks(&record)) else {
+            let Some(roster) = self.roster.as_mut().filter(|roster| roster.list.lacks_any(&record)) else {
                 continue;
             };
-            is_valid = Arc::make_mut(&mut roster.list).add(&record);
+            is_valid = Arc::make_mut(&mut roster.list).add_any(&record);
             if !is_valid {
                 break;
             }
-            if roster.list.is_revoked(record.key()) && !self.peers.is_revoked(record.key()) {
-                self.lock_out(now_ms, &record);
-            } else if record.kind() == MemberKind::Invited {
-                self.choose_key(now_ms, record.name());
-            }
-            if let Some(roster) = &self.roster {
-                self.peers.apply(&record, &roster.list);
+            if let ListRecord::Member(record) = &record {
+                self.apply_member(now_ms, record);
             }
             new.push(record);
         }
         let Some(roster) = self.roster.as_ref().filter(|_| !new.is_empty()) else { return is_valid };
+        let endorsed = roster.list.endorsements(Some(&new));
+        let of_groups =
+            new.iter().filter_map(|it| if let ListRecord::Group(it) = it { Some(it) } else { None });
+        let leaves = of_groups.flat_map(|record| roster.list.leaves_of(record));
+        let leaves = BTreeSet::from_iter(leaves.filter_map(|key| self.leaves.conn(key)));
         for (conn, frames) in roster.announce(&new, self.sessions.keys(), from) {
             self.send_members(now_ms, conn, &frames);
         }
+        self.learn(now_ms, None, endorsed);
+        leaves.into_iter().for_each(|conn| self.review_leaf(now_ms, conn, false));
         is_valid
+    }
+
+    /// Acts on an invitation or a revocation that has just joined the list.
+    fn apply_member(&mut self, now_ms: u64, record: &MemberRecord) {
+        if self.members().is_some_and(|list| list.is_revoked(record.key()))
+            && !self.peers.is_revoked(record.key())
+        {
+            self.lock_out(now_ms, record);
+        } else if record.kind() == MemberKind::Invited {
+            self.choose_key(now_ms, record.name());
+        }
+        if let Some(roster) = &self.roster {
+            self.peers.apply(record, &roster.list);
+        }
     }
 
     /// Closes the connections of a key that was just revoked, and forgets its node.

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::Engine;
+use super::stored::StoredChange;
 use crate::heads::Heads;
 use crate::id::{ConnId, DocId};
 use crate::latest::{Row, SETTINGS};
@@ -16,17 +17,17 @@ use crate::sync::violations::Violation;
 use crate::wire::{ChangesFrame, Frame, KeyspacePrints, Outline, RowFrame, Want};
 
 impl Engine {
-    /// Reads when this node had the same rows as its peers. Call this at the start.
+    /// Reads when this node had the same rows as its peers.
     ///
     /// # Errors
     /// When the store fails.
-    pub fn load_sync_checkpoints(&mut self, store: &dyn Store) -> Result<(), StoreError> {
+    pub(crate) fn load_sync_checkpoints(&mut self, store: &dyn Store) -> Result<(), StoreError> {
         self.fleet.seq = store.last_seq()?;
         self.rows.load(store)
     }
 
     /// Makes this engine neither vouch for its fingerprints nor tell its time, like version 0.2. For simulations.
-    pub fn omit_vouch(&mut self) {
+    pub(crate) fn omit_vouch(&mut self) {
         self.rows.is_version_0_2 = true;
     }
 
@@ -118,11 +119,7 @@ impl Engine {
     /// Forgets rows that have ended.
     pub(super) fn rows_ended(&mut self, now_ms: u64, docs: &[DocId]) {
         for doc in docs {
-            self.fleet.changing(doc, &self.fingerprints);
-            self.fingerprints.remove(doc);
-            self.note_stored(now_ms, doc, None, false);
-            self.rules.removed(doc);
-            self.review_ahead(now_ms, doc);
+            self.stored(now_ms, doc, StoredChange::Ended);
         }
         for session in self.sessions.values_mut() {
             session.allowance.moved();

@@ -18,8 +18,8 @@ use crate::wire::{ChangesFrame, Frame, Want};
 use crate::write::marked_collections;
 
 impl Engine {
-    /// Reads the access rules, which peers get together with documents, and which other settings and purge markers exist. Call this at the start, and after
-    /// [`Input::Unreported`](crate::sync::io::Input::Unreported).
+    /// Reads the access rules, which peers get together with documents, and which other settings and purge markers exist. Call this
+    /// after [`Input::Unreported`](crate::sync::io::Input::Unreported), which has no content of documents.
     ///
     /// # Errors
     /// When the store fails.
@@ -33,7 +33,7 @@ impl Engine {
     }
 
     /// Makes this engine send documents without their rules, and store them as they come, like version 0.1. For simulations.
-    pub fn omit_rules(&mut self) {
+    pub(crate) fn omit_rules(&mut self) {
         self.rules = Rules::default();
         self.rules.are_omitted = true;
     }

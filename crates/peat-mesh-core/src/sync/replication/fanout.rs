@@ -130,7 +130,7 @@ impl Fanout {
             .filter(|session| session.is_standby() && !session.is_scoped())
             .map(|session| session.peer.tag())
             .collect();
-        let is_older = |conn: &ConnId| !standby.is_empty() && sessions[conn].is_protocol_4();
+        let is_older = |conn: &ConnId| !standby.is_empty() && sessions[conn].is_on_first_alpn();
         for (conn, _) in targets.extract_if(.., |(conn, _)| is_older(conn)) {
             let audience: Vec<_> =
                 receivers.iter().chain(&standby).take(limits::AUDIENCE_COUNT_MAX).copied().collect();

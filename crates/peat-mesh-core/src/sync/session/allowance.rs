@@ -37,7 +37,15 @@ impl Allowance {
     pub(crate) fn received(&mut self, frame: &Frame, is_settled: bool) -> Option<String> {
         let is_presence =
             matches!(frame, Frame::Presence(_) | Frame::PresenceOffer(_) | Frame::PresenceWant(_));
-        let is_notice = matches!(frame, Frame::Bridge | Frame::Mirror | Frame::Fleet(_) | Frame::FleetWant);
+        let is_notice = matches!(
+            frame,
+            Frame::Bridge
+                | Frame::Mirror
+                | Frame::Fleet(_)
+                | Frame::FleetWant
+                | Frame::Standing(_)
+                | Frame::Renew { .. }
+        );
         if !is_presence
             && !is_notice
             && !matches!(frame, Frame::Gossip { .. } | Frame::Far(_) | Frame::Rows(_) | Frame::Hubs(_))

@@ -9,22 +9,19 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::net::SocketAddr;
 
-use crate::access::{BLOCKED, RULES};
 use crate::clock::PeerClock;
 use crate::id::{ConnId, DocId, EndpointId, NodeName};
-use crate::latest::SETTINGS;
 use crate::limits;
 use crate::membership::{Capabilities, MemberRights};
 use crate::presence::{Label, NodeRecord, StartPhase};
-use crate::query::definition::DEFINITIONS;
-use crate::schema::SCHEMAS;
 use crate::scope::Collections;
+use crate::settings::{LeafSettings, SettingKind};
 use crate::sync::io::Input;
 use crate::sync::replication::intake::Intake;
 use crate::sync::session::Session;
 use crate::sync::view::{PeerState, PeerView};
 use crate::sync::violations::Penalty;
-use crate::write::{CHOICES, Source};
+use crate::write::Source;
 
 /// Most leaves whose clocks count for the time of a hub.
 const CLOCKS_COUNT_MAX: usize = 16;
@@ -33,16 +30,18 @@ const ALL: &str = "*";
 /// Stands for all prefixes of a collection.
 const WHOLE: &str = "";
 
-/// Returns the settings that a leaf gets: blocked names, repairs, and what belongs to its collections.
+/// Returns the settings that a leaf gets, as whole collections and as partitions.
 pub(crate) fn settings_of(rights: &MemberRights, shared: Capabilities) -> BTreeSet<String> {
-    let mut settings: BTreeSet<String> = [BLOCKED, CHOICES].map(str::to_owned).into();
-    let collections = rights.read.or(&rights.write);
-    // Each end computes this set, and they must agree. That of version 0.3 has no schemas.
-    let schemas = shared.has(Capabilities::HUBS_DECIDE).then_some(SCHEMAS);
-    for kind in [SETTINGS, RULES, DEFINITIONS].into_iter().chain(schemas) {
-        match collections.names() {
-            Some(names) => settings.extend(names.into_iter().map(|name| format!("{kind}/{name}"))),
-            None => _ = settings.insert(kind.to_owned()),
+    let (collections, mut settings) = (rights.read.or(&rights.write), BTreeSet::new());
+    for kind in SettingKind::ALL {
+        match (kind.for_leaves(shared), collections.names()) {
+            (LeafSettings::None, _) => {}
+            (LeafSettings::OfItsCollections, Some(names)) => {
+                settings.extend(names.into_iter().map(|name| format!("{}/{name}", kind.collection())));
+            }
+            (LeafSettings::OfItsCollections | LeafSettings::All, _) => {
+                _ = settings.insert(kind.collection().to_owned())
+            }
         }
     }
     settings
@@ -67,6 +66,8 @@ struct LeafLink {
     parked: Option<(Box<Session>, Option<u64>)>,
     address: Option<SocketAddr>,
     version: Label,
+    /// When the process of the leaf has started, on the engine's clock. It can be older than this node.
+    started_ms: Option<i64>,
     silent_since_ms: Option<u64>,
 }
 
@@ -101,7 +102,13 @@ impl Leaves {
     pub(crate) fn add(&mut self, conn: ConnId, session: &Session, address: Option<SocketAddr>) {
         self.links.insert(
             conn,
-            LeafLink { parked: None, address, version: Label::default(), silent_since_ms: None },
+            LeafLink {
+                parked: None,
+                address,
+                version: Label::default(),
+                started_ms: None,
+                silent_since_ms: None,
+            },
         );
         self.keys.insert(session.peer, conn);
         self.names.entry(session.hello.name.clone()).or_default().push(conn);
@@ -251,10 +258,16 @@ impl Leaves {
     }
 
     /// Records what a leaf says about itself.
-    pub(crate) fn described(&mut self, conn: ConnId, records: &[NodeRecord]) {
+    pub(crate) fn described(&mut self, now_ms: u64, conn: ConnId, records: &[NodeRecord]) {
         if let (Some(link), Some(record)) = (self.links.get_mut(&conn), records.first()) {
             link.version = record.version.with_phase(StartPhase::Ready);
+            link.started_ms =
+                now_ms.cast_signed().checked_sub_unsigned(record.uptime_ms.saturating_add(record.age_ms));
         }
+    }
+
+    pub(crate) fn started_ms(&self, conn: ConnId) -> Option<i64> {
+        self.links.get(&conn)?.started_ms
     }
 
     pub(crate) fn note_clock(&mut self, conn: ConnId, clock: Option<PeerClock>) {
@@ -308,5 +321,33 @@ impl Leaves {
         session.describe(intake.pending(&session.hello.name), &mut view);
         view.sync = session.reconciler.view(view.in_sync);
         Some((view, &link.version))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Both ends compute this set, and stay different forever if they disagree. So a released set must never change.
+    #[test]
+    fn leaf_gets_the_same_settings_as_in_each_release() {
+        let cases = [
+            (
+                Capabilities::VERSION_0_3,
+                "a/truck",
+                "b",
+                "_collections/a _collections/b _indexes/a _indexes/b _rules/a _rules/b",
+            ),
+            (Capabilities::VERSION_0_3, "*", "b", "_collections _indexes _rules"),
+            (Capabilities::VERSION_0_4, "", "b", "_collections/b _indexes/b _rules/b _schemas/b"),
+            (Capabilities::VERSION_0_4, "*", "", "_collections _indexes _rules _schemas"),
+            (Capabilities::ALL, "a", "", "_collections/a _indexes/a _rules/a _schemas/a"),
+            (Capabilities::ALL, "*", "", "_collections _indexes _rules _schemas"),
+        ];
+        for (shared, read, write, of_collections) in cases {
+            let rights = MemberRights::new(read, write).unwrap().leaf(true);
+            let expected = of_collections.split(' ').chain(["_blocked", "_repairs"]).map(str::to_owned);
+            assert_eq!(settings_of(&rights, shared), expected.collect(), "{shared:?}, {rights:?}");
+        }
     }
 }

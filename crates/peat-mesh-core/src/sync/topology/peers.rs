@@ -132,6 +132,8 @@ pub(crate) struct Peers {
     new_dials: dialing::DialRate,
     /// `None` unless this node is a leaf.
     turns: Option<refusals::HubTurns>,
+    /// The hubs of this leaf's group, which it dials before others.
+    pub(crate) preferred: BTreeSet<NodeName>,
     /// Peers whose other connection is expected: until when, and the peer's name.
     switching: BTreeMap<EndpointId, (u64, NodeName)>,
     /// Protocol violations of all peers.
@@ -157,6 +159,7 @@ impl Peers {
             all_count_max: usize::MAX,
             new_dials: dialing::DialRate::default(),
             turns: None,
+            preferred: BTreeSet::new(),
             switching: BTreeMap::new(),
             violations: ViolationCounts::default(),
             duplicate: Duplicate::default(),
@@ -434,14 +437,16 @@ impl Peer {
             }
             DialState::Idle { .. } => (PeerState::Lost, None, None),
         };
+        let reason =
+            self.refusals.reason.clone().filter(|_| self.dial_error == Some(DialError::OtherFormation));
         PeerView {
             state,
             is_discovered: self.is_discovered,
             conn,
             addresses: self.addresses.known(),
             next_dial_ms,
-            last_error: self.last_error.clone(),
-            dial_error: self.dial_error.clone(),
+            last_error: reason.clone().or_else(|| self.last_error.clone()),
+            dial_error: reason.map(DialError::Unsuitable).or_else(|| self.dial_error.clone()),
             ..PeerView::new(id, self.name.clone(), self.since_ms)
         }
     }

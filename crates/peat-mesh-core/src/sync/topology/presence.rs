@@ -204,7 +204,7 @@ impl Presence {
         true
     }
 
-    /// Returns whether this node renews its record rarely. Nodes with protocol 4 would take such a record as outdated.
+    /// Returns whether this node renews its record rarely. Nodes of version 0.1 would take such a record as outdated.
     fn is_quiet(&self) -> bool {
         self.sites.has_far_links() && !self.sites.has_old_nodes
     }

@@ -10,7 +10,9 @@ use crate::fleet::{KnownLeaf, ShardedMap};
 use crate::id::{ConnId, EndpointId, NodeName};
 use crate::presence::Label;
 use crate::sync::view::PeerView;
-use crate::wire::{DeliveryReceipt, LeafReport, LeafRun, LeafWarning};
+use crate::wire::{
+    DeliveryReceipt, LeafDetails, LeafHealth, LeafReport, LeafRun, LeafSession, LeafWarning, SessionEnd,
+};
 
 /// Longest time between two reports of a connected leaf, in milliseconds.
 pub const REPORT_EVERY_MS: u64 = 60_000;
@@ -45,6 +47,7 @@ pub(crate) struct Reporter {
 #[derive(Debug, Default)]
 pub(crate) struct LeafWatch {
     pub(crate) receipt: Option<DeliveryReceipt>,
+    pub(crate) health: Option<Arc<LeafHealth>>,
     /// For a leaf that sends no receipts: the last reconciliation that was checked for one.
     pub(crate) equal_ms: Option<u64>,
     due_ms: Option<u64>,
@@ -65,6 +68,12 @@ pub(crate) struct LeafSighting {
     pub(crate) run: u64,
     /// When its last frame arrived, on the engine's clock.
     pub(crate) frame_ms: u64,
+    /// When the process of the leaf has started, on the engine's clock.
+    pub(crate) started_ms: Option<i64>,
+    /// Whether the leaf sends its health.
+    pub(crate) tells_health: bool,
+    /// Why the session has ended; `None` while it is open.
+    pub(crate) end: Option<SessionEnd>,
 }
 
 /// Returns the next multiple of a time. So many leaves share one wakeup, and one frame to each hub.
@@ -183,6 +192,28 @@ impl Reporter {
     }
 }
 
+/// Returns a session of this hub, and before it those of the known report.
+fn sessions(newest: LeafSession, known: Option<&LeafReport>) -> Vec<LeafSession> {
+    let mut all =
+        known.and_then(|known| known.details.as_ref()).map_or_else(Vec::new, |it| it.sessions.clone());
+    all.retain(|session| (&session.hub, session.id) != (&newest.hub, newest.id));
+    // This process reports the end of each of its sessions before the next one.
+    for open in all.iter_mut().filter(|session| session.end.is_none()) {
+        let duration_ms = known.map_or(0, LeafReport::heard_ms).saturating_sub(open.began_ms);
+        open.end = Some((
+            duration_ms,
+            if open.hub == newest.hub { SessionEnd::HubStopped } else { SessionEnd::Moved },
+        ));
+    }
+    all.insert(0, newest);
+    all.truncate(LeafDetails::SESSIONS_COUNT_MAX);
+    all
+}
+
+fn last_end(report: &LeafReport) -> Option<&SessionEnd> {
+    report.details.as_ref()?.sessions.first()?.end.as_ref().map(|(_, end)| end)
+}
+
 impl LeafWatch {
     /// `wall` converts a time of the engine to milliseconds since 1970.
     fn report(
@@ -208,6 +239,19 @@ impl LeafWatch {
         let of_this_run = known.filter(|known| known.run.is_some_and(|run| run.id == seen.run));
         let mut warnings = view.warnings;
         warnings.set(LeafWarning::Duplicate, now_ms < self.duplicate_until_ms);
+        // A new connection begins without it, which must not end a warning.
+        let known_health = || known?.details.as_ref()?.health.clone().filter(|_| seen.tells_health);
+        let health = self.health.clone().or_else(known_health);
+        warnings.set(LeafWarning::RefusesWrites, health.as_ref().is_some_and(|it| it.refuses_writes));
+        warnings.set(LeafWarning::StrandedWrites, health.as_ref().is_some_and(|it| !it.stranded.is_empty()));
+        let last_ms = view.silent_since_ms.unwrap_or(now_ms);
+        let session = LeafSession {
+            hub: hub.clone(),
+            id: view.since_ms,
+            began_ms: wall(view.since_ms),
+            end: seen.end.clone().map(|end| (last_ms.saturating_sub(view.since_ms), end)),
+        };
+        let uptime_ms = seen.started_ms.map(|started_ms| last_ms.cast_signed().abs_diff(started_ms));
         // The documents arrive some time after the remedy, and a new connection begins without a refusal.
         let have_waited = known.is_some_and(|known| known.warnings.do_documents_wait());
         if !lost.is_empty() || have_waited && !view.in_sync {
@@ -235,6 +279,7 @@ impl LeafWatch {
             warnings,
             run: Some(LeafRun { id: seen.run, previous, heard_ms }),
             receipt: self.receipt.clone().or_else(|| of_this_run?.receipt.clone()),
+            details: Some(Arc::new(LeafDetails { uptime_ms, sessions: sessions(session, known), health })),
         })
     }
 
@@ -245,6 +290,7 @@ impl LeafWatch {
             || (seen.is_connected, &seen.version) != (reported.is_connected, &reported.version)
             || (seen.ahead, seen.warnings) != (reported.ahead, reported.warnings)
             || (&seen.lost_settings, &seen.receipt) != (&reported.lost_settings, &reported.receipt)
+            || (seen.health(), last_end(seen)) != (reported.health(), last_end(reported))
             || seen.clock_ahead_secs.is_some() != reported.clock_ahead_secs.is_some()
             || seen.is_in_sync != reported.is_in_sync && (seen.is_in_sync || is_behind)
             || is_behind

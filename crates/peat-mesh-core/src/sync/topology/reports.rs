@@ -51,8 +51,9 @@ impl FleetReports {
         fingerprints: &Fingerprints,
     ) -> bool {
         // The hub that a leaf has left reports that later than the new one, but with an earlier contact.
-        let rank =
-            |it: &LeafReport| (it.contact_ms, !it.is_connected, it.hub.clone(), it.needs_version_0_4());
+        let rank = |it: &LeafReport| {
+            (it.contact_ms, !it.is_connected, it.hub.clone(), it.needs_version_0_4(), it.details.is_some())
+        };
         let is_new = match self.known.report(report.key) {
             Some(known) => rank(known) < rank(&report),
             None => self.known.count() < limits::LEAF_REPORTS_COUNT_MAX,
@@ -79,7 +80,7 @@ impl FleetReports {
         self.is_hub || self.known.count() > 0
     }
 
-    /// Must be called before the fingerprint of a document changes.
+    /// Keeps the states that the sections of a document are about to leave.
     pub(crate) fn changing(&mut self, doc: &DocId, fingerprints: &Fingerprints) {
         if !self.has_leaves() {
             return;
@@ -92,7 +93,7 @@ impl FleetReports {
         past.newer.extend(fingerprints.section_states(doc).map(|state| (state, self.seq)));
     }
 
-    /// Must be called after each change, in their order. `seq` is `None` if the change has no number.
+    /// Marks the states that the sections of a document have after a change. `seq` is `None` if the change has no number.
     pub(crate) fn changed(&mut self, doc: &DocId, seq: Option<u64>, fingerprints: &Fingerprints) {
         self.seq = seq.unwrap_or(self.seq);
         if self.has_leaves() {

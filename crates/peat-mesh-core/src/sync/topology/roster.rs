@@ -20,7 +20,7 @@ use super::peers::Peers;
 use crate::id::{ConnId, Distance, DocId, EndpointId, NodeName};
 use crate::limits;
 use crate::membership::{
-    Admission, Capabilities, ListHash, MemberKind, MemberList, MemberRecord, MemberRights, SecretId,
+    Admission, Capabilities, ListHash, ListRecord, MemberKind, MemberList, MemberRights, SecretId,
 };
 use crate::presence::PathStats;
 use crate::scope::Scope;
@@ -139,7 +139,7 @@ impl Roster {
     /// Limits the scope of a session to the rights of both ends. `None` means no limits.
     pub(crate) fn narrow(&self, conn: ConnId, scope: Option<Scope>) -> Option<Scope> {
         let (mine, Some(admission)) = (&self.rights, self.admitted.get(&conn)) else { return scope };
-        let theirs = admission.record.rights();
+        let theirs = &admission.allowed;
         if !mine.are_limited() && !theirs.are_limited() {
             return scope;
         }
@@ -181,14 +181,14 @@ impl Roster {
     /// Returns the frames with new records for these connections and the waiting ones, apart from the sender of the records.
     pub(crate) fn announce<'a>(
         &'a self,
-        new: &[MemberRecord],
+        new: &[ListRecord],
         conns: impl Iterator<Item = &'a ConnId>,
         from: Option<ConnId>,
     ) -> Vec<(ConnId, Vec<Frame>)> {
         let frames = |conn: &ConnId| {
             let (secrets, capabilities) = (self.secrets(*conn), self.capabilities(*conn));
-            let new = new.iter().filter(|record| capabilities.has(record.rights().needs()));
-            (*conn, pack(new.filter(|record| secrets.contains(&record.signer()))))
+            let new = new.iter().filter(|record| capabilities.has(record.needs()));
+            (*conn, pack(new.filter(|record| secrets.contains(&record.signer())).map(ListRecord::bytes)))
         };
         let conns = conns.chain(self.waiting.keys());
         let conns = conns.filter(|conn| Some(**conn) != from && self.role(**conn) == SessionRole::Peers);
@@ -226,7 +226,7 @@ impl Roster {
     }
 }
 
-fn pack<'a>(records: impl Iterator<Item = &'a MemberRecord>) -> Vec<Frame> {
-    let records: Vec<Bytes> = records.map(|record| record.bytes().clone()).collect();
+fn pack<'a>(records: impl Iterator<Item = &'a Bytes>) -> Vec<Frame> {
+    let records: Vec<Bytes> = records.cloned().collect();
     records.chunks(limits::MEMBERS_PER_FRAME_MAX).map(|records| Frame::Members(records.to_vec())).collect()
 }

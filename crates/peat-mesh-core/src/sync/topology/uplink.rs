@@ -96,10 +96,12 @@ impl Uplink {
     }
 }
 
-/// Returns the hubs in the order of this leaf. A hub that is added or removed changes it only for its own leaves.
+/// Returns the hubs in the order of this leaf. Those of its group come first. A hub that is added or removed changes the
+/// order only for its own leaves.
 fn hubs(peers: &Peers) -> Vec<EndpointId> {
     let mut hubs: Vec<EndpointId> = peers.reachable().collect();
-    hubs.sort_by_cached_key(|hub| *blake3::hash(&[peers.me.0, hub.0].concat()).as_bytes());
+    let is_other = |hub| peers.name(hub).is_none_or(|name| !peers.preferred.contains(name));
+    hubs.sort_by_cached_key(|hub| (is_other(*hub), *blake3::hash(&[peers.me.0, hub.0].concat()).as_bytes()));
     hubs
 }
 

@@ -184,15 +184,19 @@ impl Document {
 }
 
 /// Changes of a document.
-struct ChangesByHash<'a>(HashMap<ChangeHash, &'a ChangeMetadata<'a>>);
+pub(super) struct ChangesByHash<'a>(HashMap<ChangeHash, &'a ChangeMetadata<'a>>);
 
 impl<'a> ChangesByHash<'a> {
-    fn new(changes: &'a [ChangeMetadata<'a>]) -> Self {
+    pub(super) fn new(changes: &'a [ChangeMetadata<'a>]) -> Self {
         Self(changes.iter().map(|change| (change.hash, change)).collect())
     }
 
+    pub(super) fn get(&self, hash: &ChangeHash) -> Option<&'a ChangeMetadata<'a>> {
+        self.0.get(hash).copied()
+    }
+
     /// Returns the changes on which the write builds that ends with this change.
-    fn base_of<'b>(&'b self, change: &'b ChangeMetadata<'_>) -> &'b [ChangeHash] {
+    pub(super) fn base_of<'b>(&'b self, change: &'b ChangeMetadata<'_>) -> &'b [ChangeHash] {
         let mut deps = &change.deps;
         while let Some(part) =
             deps.iter().filter_map(|dep| self.0.get(dep)).find(|dep| is_part(dep) && !is_blank(dep))
@@ -203,7 +207,7 @@ impl<'a> ChangesByHash<'a> {
     }
 
     /// Returns whether the document was deleted after these changes. Some of them can be in the past of others.
-    fn is_deleted(&self, changes: &[ChangeHash]) -> bool {
+    pub(super) fn is_deleted(&self, changes: &[ChangeHash]) -> bool {
         let is_deletion = |hash: &ChangeHash| self.0.get(hash).is_some_and(|change| is_tombstone(change));
         let (mut open, mut others): (Vec<_>, Vec<_>) = changes.iter().copied().partition(is_deletion);
         let mut seen = HashSet::new();

@@ -5,6 +5,7 @@
 
 mod ancestry;
 mod deletes;
+mod files;
 mod follow_ups;
 mod rewrites;
 mod search;
@@ -23,15 +24,17 @@ use crate::diff::op_writer::is_continued;
 use crate::format::chunks;
 use crate::heads::{Heads, Version};
 use crate::limits::CONFLICTS_COUNT_MAX;
-use crate::{Author, Conflict, ConflictKind, Document, DocumentError, repeats};
+use crate::{Author, Conflict, ConflictKind, Document, DocumentError, MoveNote, repeats};
 
 /// The conflicts of a document.
 #[derive(Debug, Default)]
 pub struct FoundConflicts {
     /// The first conflicts. A value that equals the one that clients see is none.
     pub listed: Vec<Conflict>,
-    /// The values of `$blob` in all of them.
+    /// The values of `$blob` in all of them, and the files that moves hold.
     pub files: BTreeSet<String>,
+    /// Whether the document was moved from or to another id. Then other histories can have conflicts for it.
+    pub has_moves: bool,
 }
 
 impl FoundConflicts {
@@ -49,7 +52,10 @@ impl FoundConflicts {
         let ancestry = Ancestry::of(&op_set);
         let (mut listed, new_lives) = deletes::undone(&op_set, &ancestry);
         listed.truncate(count_max);
-        let found = Self { listed, files: BTreeSet::new() };
+        let moves =
+            Vec::from_iter(op_set.changes.iter().filter_map(|one| MoveNote::read(Some(&one.message))));
+        let has_moves = !moves.is_empty();
+        let found = Self { listed, files: moves.into_iter().flat_map(|note| note.held).collect(), has_moves };
         if ancestry.is_linear() {
             return Ok(found);
         }

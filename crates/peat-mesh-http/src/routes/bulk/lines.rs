@@ -1,6 +1,7 @@
 //! The lines of an import: reads a request body, and returns groups of writes that become one commit each.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::time::Duration;
 
 use axum::body::{Body, BodyDataStream};
@@ -15,16 +16,13 @@ use serde_json::value::RawValue;
 use tokio::time::{Instant, sleep, timeout_at};
 use utoipa::ToSchema;
 
+use super::pending::{LineGroup, PendingWrite};
 use super::reflow::{MARK, as_lines};
 use crate::clients::repeats::BulkKey;
 use crate::error::ApiError;
 use crate::limits::BODY_STALL_SECS_MAX;
 use crate::request::deadlines::parse_time;
 
-/// Lines that become one commit.
-const GROUP_LINES_COUNT: usize = 512;
-/// A commit begins when its lines have this many bytes.
-const GROUP_BYTES: usize = 1024 * 1024;
 /// How long a line waits for more lines before its commit begins, in milliseconds.
 const GROUP_WAIT_MS: u64 = 500;
 /// Most bytes of a line besides its document.
@@ -57,52 +55,12 @@ fn present<'de, D: Deserializer<'de>>(member: D) -> Result<Option<Option<String>
     Option::deserialize(member).map(Some)
 }
 
-/// Lines for one commit.
-#[derive(Default)]
-pub(super) struct LineGroup {
-    /// The number of each line, and its write if the line is valid.
-    pub(super) lines: Vec<(u64, Result<Write, ApiError>)>,
-    /// Number of lines that are left out, because their deadline has passed.
-    pub(super) expired_count: u64,
-    /// The collections with history whose lines have lost a deadline.
-    pub(super) lasting: BTreeSet<String>,
-    bytes: usize,
-    /// When the commit begins, even if more lines would fit. `None` without lines.
-    due: Option<Instant>,
-}
-
-impl LineGroup {
-    pub(super) fn ignore_schema(mut self) -> Self {
-        self.lines =
-            self.lines.into_iter().map(|(line, write)| (line, write.map(Write::ignore_schema))).collect();
-        self
-    }
-
-    pub(super) fn push(&mut self, number: u64, bytes: usize, write: Result<Write, ApiError>) {
-        self.add_bytes(bytes);
-        self.lines.push((number, write));
-    }
-
-    fn add_bytes(&mut self, bytes: usize) {
-        self.due.get_or_insert_with(|| Instant::now() + Duration::from_millis(GROUP_WAIT_MS));
-        self.bytes += bytes;
-    }
-
-    pub(super) fn is_full(&self) -> bool {
-        self.lines.len() >= GROUP_LINES_COUNT || self.bytes >= GROUP_BYTES
-    }
-
-    fn is_due(&self) -> bool {
-        self.is_full() || self.due.is_some_and(|due| due <= Instant::now())
-    }
-}
-
 /// The lines of a request body that are not in a group yet.
 pub(super) struct Lines {
     node: Node,
     /// Whether the caller may create oversized documents.
     is_admin: bool,
-    key: Option<BulkKey>,
+    key: Option<Arc<BulkKey>>,
     is_key_checked: bool,
     body: BodyDataStream,
     text: Vec<u8>,
@@ -129,7 +87,7 @@ impl Lines {
         Self {
             is_admin: node.check_admin().is_ok(),
             node,
-            key,
+            key: key.map(Arc::new),
             is_key_checked: false,
             body,
             text: Vec::new(),
@@ -144,13 +102,18 @@ impl Lines {
     /// Returns the lines of the next commit; `None` at the end of the body. An error comes after all lines that have arrived.
     pub(super) async fn group(&mut self) -> Option<Result<LineGroup, ApiError>> {
         let mut group = LineGroup::default();
+        // When the commit begins, even if more lines would fit. `None` without lines.
+        let mut due = None;
         loop {
             self.move_lines(&mut group);
-            if group.is_due() || self.end.is_some() && group.due.is_some() {
-                return Some(Ok(group));
+            if !group.is_empty() {
+                let due = *due.get_or_insert_with(|| Instant::now() + Duration::from_millis(GROUP_WAIT_MS));
+                if group.is_full() || due <= Instant::now() || self.end.is_some() {
+                    return Some(Ok(group));
+                }
             }
             let Some(end) = self.end.take() else {
-                self.read(group.due).await;
+                self.read(due).await;
                 continue;
             };
             self.end = Some(Ok(()));
@@ -185,12 +148,14 @@ impl Lines {
                         }
                         key.remember(line, 1);
                     }
-                    write = write.map(|write| write.map(|write| key.add_to(write, self.number)));
+                    let (key, number) = (Arc::clone(key), self.number);
+                    let keyed = |write: PendingWrite| write.map(move |write| key.add_to(write, number));
+                    write = write.map(|write| write.map(keyed));
                 }
                 match write.transpose() {
                     Some(write) => group.push(self.number, line.len(), write),
                     None => {
-                        group.add_bytes(line.len());
+                        group.bytes += line.len();
                         group.expired_count += 1;
                     }
                 }
@@ -227,27 +192,32 @@ impl Lines {
     }
 
     /// Returns the write of a line; `None` if its deadline has passed. That write would remove a newer document with the same id.
-    fn write(&self, line: &[u8], lasting: &mut BTreeSet<String>) -> Result<Option<Write>, ApiError> {
+    fn write(&self, line: &[u8], lasting: &mut BTreeSet<String>) -> Result<Option<PendingWrite>, ApiError> {
         let Line { collection, id, document, expires_at, .. } =
             serde_json::from_slice(line).map_err(|error| malformed(line, &error))?;
         let (documents, json) = (self.node.collection::<Value>(&collection)?, document.get().as_bytes());
         if json.len() > self.document_bytes_max() {
             return Err(self.too_large());
         }
-        let write = if self.is_admin { documents.put_copy(&id, json) } else { documents.put_json(&id, json) };
-        let time = match expires_at {
-            None => return Ok(Some(write)),
-            Some(None) => return Ok(Some(write.without_deadline())),
-            Some(Some(text)) => parse_time(&text)?,
+        let deadline = match &expires_at {
+            Some(Some(text)) => Some(parse_time(text)?),
+            _ => None,
         };
-        if time <= self.node.clock().now {
+        if deadline.is_some_and(|time| time <= self.node.clock().now) {
             return Ok(None);
         }
-        if documents.settings().is_ok_and(|settings| settings.history == History::Full) {
-            lasting.insert(collection);
-            return Ok(Some(write));
-        }
-        Ok(Some(write.expires_at(time)))
+        let is_lost = deadline.is_some()
+            && documents.settings().is_ok_and(|settings| settings.history == History::Full);
+        let (json, is_admin) = (json.to_vec(), self.is_admin);
+        let write = PendingWrite::new(&collection, id, move |id| {
+            if is_admin { documents.put_copy(id, &json) } else { documents.put_json(id, &json) }
+        });
+        lasting.extend(is_lost.then_some(collection));
+        Ok(Some(match deadline {
+            Some(time) if !is_lost => write.map(move |write| write.expires_at(time)),
+            None if expires_at.is_some() => write.map(Write::without_deadline),
+            _ => write,
+        }))
     }
 
     /// Reads the next piece of the body. Returns without one when the group is due.
@@ -307,7 +277,7 @@ mod tests {
     /// Returns the numbers of the lines in the next group. Those of invalid lines are negative.
     async fn numbers(lines: &mut Lines) -> Vec<i64> {
         let group = lines.group().await.unwrap().unwrap().lines.into_iter();
-        group.map(|(number, write)| number as i64 * if write.is_ok() { 1 } else { -1 }).collect()
+        group.map(|line| line.number as i64 * if line.write.is_ok() { 1 } else { -1 }).collect()
     }
 
     #[tokio::test(start_paused = true)]

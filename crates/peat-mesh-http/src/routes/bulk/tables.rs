@@ -9,12 +9,14 @@ use axum::http::HeaderMap;
 use axum::response::{IntoResponse, Response};
 use encoding_rs::{Encoding, UTF_8};
 use futures_util::stream::{self, StreamExt};
-use peat_mesh_runtime::{Collection, DocId};
+use peat_mesh_runtime::for_http::ActiveSchema;
+use peat_mesh_runtime::{Collection, DocId, WriteError};
 use serde_json::Value;
+use tokio::runtime::Handle;
 use tokio::sync::OwnedSemaphorePermit;
 use utoipa::IntoParams;
 
-use super::lines::LineGroup;
+use super::pending::{LineGroup, PendingWrite};
 use super::{BUSY, commit_all, permit};
 use crate::clients::bodies::BodyMemory;
 use crate::clients::limiter::Permit;
@@ -44,6 +46,8 @@ pub(super) struct TableParams {
     sheet: Option<String>,
     /// The line with the names of the columns, or 0 if there is none.
     header: Option<u32>,
+    /// The first line with data. By default, lines of units below the header are left out.
+    start: Option<u32>,
     /// The first line below the data, or 0 to import all lines. By default, a total and remarks at the end are left out.
     footer: Option<u32>,
     /// The character between the fields of CSV, or `tab`.
@@ -88,12 +92,13 @@ fn choices(mut params: Params, headers: &HeaderMap) -> Result<(Option<String>, T
                 Err(error) => Err(ApiError::Malformed(format!("the type of column {column:?}: {error}"))),
             }
         });
-    let [collection, id, sheet, header, footer, between, quotes, decimal, dates, encoding] =
-        params.only([
+    let [collection, id, sheet, header, start, footer, between, quotes, decimal, dates, encoding] = params
+        .only([
             "collection",
             "id",
             "sheet",
             "header",
+            "start",
             "footer",
             "delimiter",
             "quotes",
@@ -111,6 +116,7 @@ fn choices(mut params: Params, headers: &HeaderMap) -> Result<(Option<String>, T
         id,
         sheet,
         header: line("header", header)?,
+        start: line("start", start)?,
         footer: line("footer", footer)?,
         delimiter: delimiter(between)?,
         quotes: choice("quotes", quotes, "true or false", |text| text.parse().ok())?,
@@ -165,11 +171,12 @@ impl TableFile {
     async fn parse<T: Send + 'static>(
         self,
         choices: TableChoices,
-        then: fn(ImportTable) -> T,
+        schema: Option<Arc<ActiveSchema>>,
+        then: impl FnOnce(ImportTable) -> T + Send + 'static,
     ) -> Result<(T, OwnedSemaphorePermit), ApiError> {
         let Self { bytes, memory, mut cells } = self;
         let parsed = tokio::task::spawn_blocking(move || {
-            let table = ImportTable::read(&bytes, &choices)?;
+            let table = ImportTable::read(&bytes, &choices, schema.as_ref().map(|schema| &schema.0))?;
             drop((bytes, memory, cells.split(GRID_BYTES_MAX.saturating_sub(table.memory_bytes()))));
             Ok((then(table), cells))
         });
@@ -177,7 +184,21 @@ impl TableFile {
     }
 }
 
-/// Shows what an import would make of a table, and writes nothing.
+/// Fails if the schema would refuse this put. As for the writer, the violations of the stored document do not count. Blocks.
+fn check_put(documents: &Collection, schema: &ActiveSchema, id: &str, json: &str) -> Result<(), ApiError> {
+    let mut violations = schema.violations(None, json);
+    if !violations.is_empty()
+        && let Ok(Some(stored)) = Handle::current().block_on(async { documents.get_json(id).await })
+    {
+        violations = schema.violations(Some(stored.as_str()), json);
+    }
+    if violations.is_empty() {
+        return Ok(());
+    }
+    Err(WriteError::Unfit { doc: DocId::new(documents.name(), id)?, violations }.into())
+}
+
+/// Shows what an import would make of a table, and writes nothing. With `collection`, it also checks the schema.
 #[utoipa::path(
     post, path = "/api/v1/import/preview", tag = "Bulk", operation_id = "preview_import", params(TableParams),
     request_body(
@@ -193,10 +214,17 @@ pub(crate) async fn preview(
     body: Body,
 ) -> Result<Response, ApiError> {
     check_compression(&headers)?;
-    let (_, choices) = choices(params, &headers)?;
+    let (collection, choices) = choices(params, &headers)?;
+    let documents = collection.and_then(|name| app.node.collection::<Value>(&name).ok());
     let permit = permit(&app)?;
     let file = TableFile::receive(&app, &permit, body).await?;
-    let (preview, _) = file.parse(choices, |table| json::ImportPreview::new(&table)).await?;
+    let schema = if let Some(documents) = &documents { documents.active_schema().await? } else { None };
+    let target = documents.zip(schema.clone());
+    let check = move |id: &str, json: &str| {
+        target.as_ref().map_or(Ok(()), |(documents, schema)| check_put(documents, schema, id, json))
+    };
+    let (preview, _) =
+        file.parse(choices, schema, move |table| json::ImportPreview::new(&table, check)).await?;
     Ok(Json(preview).into_response())
 }
 
@@ -217,8 +245,9 @@ pub(super) async fn import(
     let permit = permit(app)?;
     let file = TableFile::receive(app, &permit, body).await?;
     let key = app.bulk_keys.of(&app.node, "import", headers);
-    let key = key.map(|key| (key, format!("{collection} {choices:?} {}", blake3::hash(&file.bytes))));
-    let (table, _cells) = file.parse(choices, |table| table).await?;
+    let key =
+        key.map(|key| (Arc::new(key), format!("{collection} {choices:?} {}", blake3::hash(&file.bytes))));
+    let (table, _cells) = file.parse(choices, documents.active_schema().await?, |table| table).await?;
     if table.facts.format == TableFormat::Export {
         return Err(ApiError::Refused(
             "the records of this file name their collections; import it without a collection".to_owned(),
@@ -241,9 +270,13 @@ pub(super) async fn import(
             && let Some((line, row)) = rows.next()
         {
             let bytes = row.as_ref().map_or(0, |(_, json)| json.len());
-            let mut write = row.map(|(id, json)| documents.put_json(&id, json.as_bytes()));
+            let documents = documents.clone();
+            let mut write = row.map(|(id, json)| {
+                PendingWrite::new(&collection, id, move |id| documents.put_json(id, json.as_bytes()))
+            });
             if let Some((key, _)) = &key {
-                write = write.map(|write| key.add_to(write, line));
+                let key = Arc::clone(key);
+                write = write.map(|write| write.map(move |write| key.add_to(write, line)));
             }
             group.push(line, bytes, write.map_err(ApiError::Refused));
         }
@@ -283,6 +316,7 @@ async fn delete_older(
                 Ok(None) => {}
                 Ok(Some(stored)) if tombstone.deletes(&stored) => {
                     let delete = documents.delete(id).if_version(stored.version().clone());
+                    let delete = PendingWrite::new(documents.name(), id.to_string(), |_| delete);
                     group.push(tombstone.line.into(), 0, Ok(delete));
                 }
                 Ok(Some(_)) => kept_count += 1,

@@ -20,7 +20,9 @@ use super::comparison::WantedParts;
 use crate::auth::TOKEN_IGNORED;
 use crate::error::ApiError;
 use crate::json::LiveChange;
-use crate::routes::live::{ClientPosition, LiveFeed, LiveStart, SnapshotChoice, is_change, open};
+use crate::routes::live::{
+    ClientPosition, LiveFeed, LiveStart, SnapshotChoice, WantedWindow, is_change, open,
+};
 use crate::routes::queries::{filter, with_prefix};
 
 /// Most queries on one connection.
@@ -45,6 +47,10 @@ pub(crate) enum Message {
         args: Map<String, Value>,
         since: Option<String>,
         snapshot: Option<SnapshotChoice>,
+        /// Keeps only the first documents in this order, such as `-doc.at`. Events then have their `index`.
+        order: Option<String>,
+        /// Keeps only this many documents, up to 1,000. With `order`, the default is 100.
+        limit: Option<u64>,
         /// Most changes without an acknowledgement. Without a window, none is needed.
         window: Option<u32>,
         /// Whether each document says if it has conflicts.
@@ -137,6 +143,8 @@ impl Queries {
                 args,
                 since,
                 snapshot,
+                order,
+                limit,
                 window,
                 conflicts,
             } => {
@@ -148,7 +156,12 @@ impl Queries {
                         Some(SnapshotChoice::Named(name)) => LiveStart::parse(&name)?,
                     };
                     let filter = with_prefix(filter(text, args)?, prefix)?;
-                    match open(node, &collection, filter, start, since, conflicts).await {
+                    let first = WantedWindow::new(
+                        order,
+                        limit.map(|limit| limit.to_string()).as_deref(),
+                        Some(start),
+                    )?;
+                    match open(node, &collection, filter, start, first, since, conflicts).await {
                         // An app waits until all its queries are live. It keeps its copy, because its lookups get `behind`.
                         Err(ApiError::Denied(Denial::OtherPart { .. })) if start.is_for_copy() => {
                             self.insert_empty(&query, since.is_some())

@@ -9,7 +9,7 @@ use super::Fetcher;
 use super::job::FetchEnd;
 use super::transfer::BlobTransfer;
 use crate::blobs::api::{BlobError, BlobHash};
-use crate::blobs::shares::{BlobAccount, SHARE, account};
+use crate::blobs::leaves::shares::{BlobAccount, SHARE, account};
 use crate::blobs::stored::tag;
 
 pub(super) struct AttemptCharge {

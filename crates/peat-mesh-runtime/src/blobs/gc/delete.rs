@@ -14,7 +14,7 @@ use tracing::info;
 
 use super::references::References;
 use crate::blobs::api::{BlobError, BlobHash, BlobState, Retention};
-use crate::blobs::deliveries::Deliveries;
+use crate::blobs::leaves::deliveries::Deliveries;
 use crate::blobs::stored::{PARTIAL, PINNED, StoredBlobs, UNREFERENCED, WANTED, WHOLE, tag};
 
 /// Most blobs that are deleted in one step. Uploads wait until the step is over.

@@ -21,7 +21,7 @@ use tracing::warn;
 use super::uptime::Clock;
 use crate::blobs::api::{BlobError, BlobHash};
 use crate::blobs::claims::{Claim, Claims};
-use crate::blobs::deliveries::Deliveries;
+use crate::blobs::leaves::deliveries::Deliveries;
 use crate::config::Attachments;
 
 /// Rows of the index that are read at a time.
@@ -94,14 +94,9 @@ impl References {
         self.settings.grace_ms()
     }
 
-    /// Returns the policy for the blobs of a document. A leaf needs those under its own prefixes while it is offline.
+    /// Returns the policy for the blobs of a document.
     fn policy_of(&self, doc: &DocId) -> Policy {
-        let is_own = self.leaf_rights.get().is_some_and(|rights| rights.reads_by_prefix(doc));
-        self.settings.policies.chosen(doc.collection()).unwrap_or(if is_own {
-            Policy::Small
-        } else {
-            Policy::Lazy
-        })
+        self.settings.policies.of_document(doc, self.leaf_rights.get())
     }
 
     /// Returns the rest of a range after a row, without the documents of its collection if none can have a higher policy.

@@ -11,7 +11,7 @@ use peat_mesh_core::{EndpointId, NodeName};
 use super::BlobSafety;
 use crate::blobs::claims::Claim;
 use crate::blobs::gc::references::pages::ReferencedBlob;
-use crate::blobs::offers::{HubAnswer, OfferReply, OfferedBlob};
+use crate::blobs::leaves::offers::{HubAnswer, OfferReply, OfferedBlob};
 
 /// Fetches that the offers of one leaf cause at a time, so that a slow leaf leaves permits for the others.
 const ACCEPTED_COUNT_MAX: usize = 2;

@@ -1,18 +1,18 @@
-//! Offers the blobs of a leaf to its hub. `deliveries` decides which, and when.
+//! Offers the blobs of a leaf to its hub. `leaves/deliveries.rs` decides which, and when.
 
 use std::convert::Infallible;
 use std::sync::MutexGuard;
 use std::time::Duration;
 
-use peat_mesh_core::sync::PeerView;
+use peat_mesh_core::sync::{PeerView, SyncVerdict};
 use peat_mesh_core::{ConnId, EndpointId};
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 use tracing::debug;
 
 use super::BlobSafety;
 use crate::blobs::api::UndeliveredBlobs;
-use crate::blobs::deliveries::{Deliveries, DeliveryLedger, NextOffer, OFFERED};
-use crate::blobs::offers::{HubAnswer, OfferReply, OfferedBlob};
+use crate::blobs::leaves::deliveries::{Deliveries, DeliveryLedger, NextOffer, OFFERED};
+use crate::blobs::leaves::offers::{HubAnswer, OfferReply, OfferedBlob};
 use crate::blobs::stored::tag;
 
 /// Changes are gathered for this long. The document of an upload usually reaches the hub meanwhile.
@@ -29,9 +29,10 @@ pub(super) fn hub(views: &[PeerView]) -> Option<(EndpointId, ConnId)> {
     views.iter().find_map(|view| Some((view.peer, view.conn?)))
 }
 
-/// Returns whether the documents have been in sync at some time on this connection.
+/// Returns whether this leaf has caught up with its hub on this connection. Until then, the hub can lack the document that
+/// references a blob, so its refusal of that blob is not final.
 fn has_synced(views: &[PeerView], conn: ConnId) -> bool {
-    views.iter().any(|view| view.conn == Some(conn) && view.in_step_at_ms.is_some())
+    views.iter().any(|view| view.conn == Some(conn) && view.verdict_since(0) == SyncVerdict::CaughtUp)
 }
 
 fn lost_settings_count(views: &[PeerView], conn: ConnId) -> u64 {

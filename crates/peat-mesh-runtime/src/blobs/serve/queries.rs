@@ -16,7 +16,7 @@ use crate::blobs::find::{
     Availability, CopyOrder, CopyState, HOPS_COUNT_MAX, ProviderQuery, ProviderReply, QueryPurpose,
     TRIED_COUNT_MAX,
 };
-use crate::blobs::offers;
+use crate::blobs::leaves::offers;
 use crate::blobs::providers::{LeafAccess, Provider};
 
 /// Timeout for receiving a query.

@@ -5,12 +5,11 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
-use peat_mesh_core::Author;
 use peat_mesh_core::limits::CONTENT_BYTES_MAX;
 use peat_mesh_core::memory::with_parsed;
-use peat_mesh_core::query::{LiveAction, LiveQueries, Moment};
+use peat_mesh_core::query::{Filter, LiveAction, LiveQueries, Moment};
 use peat_mesh_core::write::JsonSnapshot;
-use peat_mesh_core::{DocId, Version, panics, read};
+use peat_mesh_core::{Author, Version};
 use serde_json::Value;
 
 use super::contents::{KeptContents, SignalJson};
@@ -27,6 +26,8 @@ const CLIENT_MS_MAX: u64 = 2;
 const PERIOD_MS: u64 = 1_000;
 /// Part of a period below which a client is not delayed, and not delayed any more, in milliseconds.
 const CLIENT_PERIOD_MS_MIN: u64 = 50;
+/// The streams get their positions in at most this many groups, so the last group is done before the next round.
+const POSITION_GROUPS_COUNT_MAX: usize = 250;
 
 /// A change with the content of the document before and after it.
 #[derive(Debug)]
@@ -43,18 +44,38 @@ pub(super) struct CheckedChange {
 enum Before {
     Absent,
     Json(Arc<str>),
+    /// The document was large. The writer has noted that the change keeps the fields that rules read.
+    SameFields,
+    /// The document was large, and had these fields that rules read.
+    Fields(Arc<str>),
     Unknown,
+}
+
+impl Before {
+    fn of_large(node: &Node, change: &DocumentChange) -> Self {
+        let earlier = &node.shared().changes.earlier;
+        match earlier.between(change.doc.collection(), change.seq.saturating_sub(1), change.seq, 1) {
+            Some(mut changed) => changed.pop().map_or(Self::SameFields, |changed| Self::Fields(changed.json)),
+            None => Self::Unknown,
+        }
+    }
+
+    fn json(&self) -> &str {
+        if let Self::Json(json) | Self::Fields(json) = self { json } else { "" }
+    }
 }
 
 /// The parsed content of a [`CheckedChange`].
 pub(super) struct ParsedContent {
     before: Option<Option<Value>>,
+    /// The value of [`Before::Fields`].
+    fields: Option<Value>,
     after: Option<Value>,
 }
 
 impl CheckedChange {
-    /// Reads what the change does not contain; `None` if that fails.
-    fn read(node: &Node, committed: CommittedChange, has_restricted: bool) -> Option<Self> {
+    /// Reads what the change does not contain.
+    fn read(node: &Node, committed: CommittedChange) -> Self {
         let mut previous = committed.previous();
         let is_erasure = committed.is_erasure();
         let CommittedChange { change, by, content } = committed;
@@ -72,19 +93,16 @@ impl CheckedChange {
         let before = match content.before {
             JsonSnapshot::Absent => Before::Absent,
             JsonSnapshot::Json(json) => Before::Json(json),
-            // It costs time to find out, so only streams with a rule make this necessary.
-            JsonSnapshot::Large(version) if has_restricted => {
-                Before::Json(old_json(node, &change.doc, &version)?.into())
-            }
+            // Without the version before, the change can stand for several ones of a failed commit.
+            JsonSnapshot::Large(_) if content.previous.is_some() => Before::of_large(node, &change),
             JsonSnapshot::Large(_) => Before::Unknown,
         };
-        Some(Self { change: Arc::new(change), by, before, after: after.map(Arc::new), previous, is_erasure })
+        Self { change: Arc::new(change), by, before, after: after.map(Arc::new), previous, is_erasure }
     }
 
     /// Returns the memory for the content, in bytes.
     pub(super) fn weight_bytes(&self) -> usize {
-        let before = if let Before::Json(json) = &self.before { json.len() } else { 0 };
-        before + self.after.as_ref().map_or(0, |json| json.len())
+        self.before.json().len() + self.after.as_ref().map_or(0, |json| json.len())
     }
 
     /// Passes the content to `work`. Large content is parsed only if one of the streams has a filter, and waits for its memory.
@@ -99,7 +117,7 @@ impl CheckedChange {
         if self.weight_bytes() > 2 * CONTENT_BYTES_MAX && !streams.any(has_filter) {
             return work(&self.parse(|_| Some(Value::Null)));
         }
-        let before = if let Before::Json(json) = &self.before { &**json } else { "" };
+        let before = self.before.json();
         let after = self.after.as_ref().map_or("", |json| &***json);
         // The estimate for a text is that for two parsed copies.
         let larger = if before.len() > after.len() { before } else { after };
@@ -110,9 +128,10 @@ impl CheckedChange {
         let before = match &self.before {
             Before::Absent => Some(None),
             Before::Json(json) => parse(json).map(Some),
-            Before::Unknown => None,
+            Before::SameFields | Before::Fields(_) | Before::Unknown => None,
         };
-        ParsedContent { before, after: self.after.as_ref().and_then(|json| parse(json)) }
+        let fields = if let Before::Fields(json) = &self.before { parse(json) } else { None };
+        ParsedContent { before, fields, after: self.after.as_ref().and_then(|json| parse(json)) }
     }
 
     /// Returns the signal for a stream that the change concerns.
@@ -135,17 +154,53 @@ impl CheckedChange {
         parsed: &ParsedContent,
         may_continue: &dyn Fn() -> bool,
     ) -> Option<Option<LiveAction>> {
-        let doc = &self.change.doc;
+        let (doc, mut before) = (&self.change.doc, parsed.before());
+        if let (Some(rule), Moment::Unknown) = (&stream.readable, before)
+            && stream.selection.admits_id(doc)
+        {
+            let Some(was_readable) = self.was_large_readable(stream, rule, parsed, may_continue)? else {
+                // The stream continues in the change index, and gets `reset` there if the document is hidden.
+                stream.end();
+                return Some(None);
+            };
+            if !was_readable {
+                before = Moment::Absent;
+            }
+        }
         if !self.is_erasure {
-            return stream.selection.action(doc, parsed.before(), parsed.after(), may_continue);
+            return stream.selection.action(doc, before, parsed.after(), may_continue);
         }
         // A reader can have kept a document that has left its filter, or was deleted. So only the id and the rule decide.
-        let was_readable = match (&stream.readable, parsed.before()) {
-            (None, _) => true,
+        let was_readable = match (&stream.readable, before) {
+            (None, _) | (_, Moment::Unknown) => true,
             (Some(rule), Moment::Content(before)) => rule.matches_while(doc.key(), before, may_continue)?,
-            (Some(rule), _) => rule.known_for_id(doc.key()) == Some(true),
+            (Some(rule), Moment::Absent) => rule.known_for_id(doc.key()) == Some(true),
         };
         Some((was_readable && stream.selection.admits_id(doc)).then_some(LiveAction::Leave))
+    }
+
+    /// Returns whether a rule allowed a large document before the change; `Some(None)` if that is unknown, and `None` if
+    /// `may_continue` has returned false.
+    fn was_large_readable(
+        &self,
+        stream: &RegisteredQuery,
+        rule: &Filter,
+        parsed: &ParsedContent,
+        may_continue: &dyn Fn() -> bool,
+    ) -> Option<Option<bool>> {
+        let (id, seq) = (self.change.doc.key(), self.change.seq);
+        if let Some(known) = rule.known_for_id(id) {
+            return Some(Some(known));
+        }
+        let is_noted = stream.noted_after.is_some_and(|after| after < seq);
+        match (&self.before, &parsed.fields, &parsed.after) {
+            // The content after the change can be newer. If its fields differ, the change that has made them so follows.
+            (Before::SameFields, _, Some(fields)) | (_, Some(fields), _) if is_noted => {
+                rule.matches_while(id, fields, may_continue).map(Some)
+            }
+            (Before::SameFields, _, None) if is_noted => Some(Some(false)),
+            _ => Some(None),
+        }
     }
 
     /// Sends the change to a stream, if it concerns the query. Ends the registration if `may_continue` returns false.
@@ -177,13 +232,6 @@ impl ParsedContent {
     }
 }
 
-/// Returns the JSON of an earlier version of a document; `None` if it cannot be read.
-fn old_json(node: &Node, doc: &DocId, version: &Version) -> Option<String> {
-    let store = node.shared().store().ok()?;
-    let json = panics::caught(|| read::with_history(&*store, doc, |history| history.json_at(version)));
-    json.ok()?.ok()??
-}
-
 /// Checks changes. Has all streams of its own, so that no lock is held during a check.
 pub(super) struct Checker {
     dispatcher: Arc<Dispatcher>,
@@ -195,6 +243,8 @@ pub(super) struct Checker {
     /// The last change that was checked.
     seq: u64,
     published_seq: u64,
+    /// The numbers of the streams that still get a position in this round.
+    owed_positions: Vec<u64>,
     period_started: Instant,
 }
 
@@ -215,6 +265,7 @@ impl Checker {
             contents: KeptContents::default(),
             seq: 0,
             published_seq: 0,
+            owed_positions: Vec::new(),
             period_started: Instant::now(),
         }
     }
@@ -232,7 +283,7 @@ impl Checker {
         }
         for number in removed {
             if let Some(stream) = self.streams.remove(&number) {
-                self.queries.remove(number, &stream.selection.collection);
+                self.queries.remove(number, &stream.selection);
             }
         }
     }
@@ -244,20 +295,7 @@ impl Checker {
         if !self.queries.has(collection) || self.node.shared().changes.is_aside(&committed.change.doc) {
             return;
         }
-        let is_restricted = |stream: &Arc<RegisteredQuery>| {
-            stream.readable.is_some() && stream.selection.collection == collection
-        };
-        // Small documents come with their change.
-        let mut has_restricted = matches!(committed.content.before, JsonSnapshot::Large(_))
-            && self.streams.values().any(is_restricted);
-        if has_restricted && committed.change.doc.is_row() {
-            // The earlier content is gone, so these streams continue in the change index.
-            self.streams.values().filter(|stream| is_restricted(stream)).for_each(|stream| stream.end());
-            has_restricted = false;
-        }
-        let Some(checked) = CheckedChange::read(&self.node, committed, has_restricted) else {
-            return self.reset();
-        };
+        let checked = CheckedChange::read(&self.node, committed);
         checked.after.iter().for_each(|json| self.contents.add(json));
         let checked = Arc::new(checked);
         checked.with_content(self.streams.values(), |parsed| self.pass_to_all(&checked, parsed));
@@ -269,9 +307,7 @@ impl Checker {
         let candidates = |visit: &mut dyn FnMut(&Arc<RegisteredQuery>)| {
             let before = if checked.is_erasure { Moment::Unknown } else { parsed.before() };
             self.queries.for_each_candidate(&checked.change.doc, before, parsed.after(), &mut |number, _| {
-                if let Some(stream) = self.streams.get(&number).filter(|stream| !stream.has_ended())
-                    && !(stream.readable.is_some() && matches!(checked.before, Before::Unknown))
-                {
+                if let Some(stream) = self.streams.get(&number).filter(|stream| !stream.has_ended()) {
                     visit(stream);
                 }
             });
@@ -317,19 +353,28 @@ impl Checker {
         }
     }
 
-    /// Tells all streams how far the changes are checked.
-    pub(super) fn publish_position(&mut self) {
+    /// Begins a round in which all streams learn how far the changes are checked.
+    pub(super) fn begin_positions(&mut self) {
         self.update();
         self.contents.drop_unused();
-        if self.seq > self.published_seq {
+        if self.seq > self.published_seq && !self.owes_positions() {
             self.published_seq = self.seq;
-            // The events of a delayed client have a lower position, and come later.
-            let is_current = |stream: &&Arc<RegisteredQuery>| !self.delayed.has(&stream.client);
-            self.streams
-                .values()
-                .filter(is_current)
-                .for_each(|stream| stream.send(Signal::Position(self.seq)));
+            self.owed_positions.extend(self.streams.keys());
         }
+    }
+
+    pub(super) fn owes_positions(&self) -> bool {
+        !self.owed_positions.is_empty()
+    }
+
+    /// Sends the position to the next group of streams.
+    pub(super) fn send_positions(&mut self) {
+        let count = self.streams.len() / POSITION_GROUPS_COUNT_MAX + 1;
+        let group = self.owed_positions.drain(self.owed_positions.len().saturating_sub(count)..);
+        // The events of a delayed client have a lower position, and come later.
+        let is_current = |stream: &&Arc<RegisteredQuery>| !self.delayed.has(&stream.client);
+        let streams = group.filter_map(|number| self.streams.get(&number));
+        streams.filter(is_current).for_each(|stream| stream.send(Signal::Position(self.seq)));
     }
 
     /// Ends all registrations, because changes were missed.
@@ -370,17 +415,40 @@ mod tests {
     use std::sync::{Mutex, mpsc};
 
     use peat_mesh_core::memory::with_memory;
-    use peat_mesh_core::query::{Filter, Selection, Variables};
+    use peat_mesh_core::query::{Selection, Variables};
 
     use super::*;
     use crate::rig::Rig;
+
+    #[tokio::test]
+    async fn thousand_streams_get_their_positions_a_few_at_a_time() {
+        let (rig, dispatcher) = (Rig::new(), Arc::<Dispatcher>::default());
+        // The test is the task that checks.
+        dispatcher.registry().is_running = true;
+        let selection = Selection { collection: "c".to_owned(), filter: None };
+        let register = |_| dispatcher.register(&rig.node(), selection.clone(), None, None);
+        let streams = Vec::from_iter((0..1_000).map(register));
+        let mut checker = Checker::new(Arc::clone(&dispatcher), rig.node(), Arc::default());
+        checker.seq = 7;
+        checker.begin_positions();
+        let mut counts = vec![0];
+        while checker.owes_positions() {
+            checker.send_positions();
+            counts.push(streams.iter().map(|stream| stream.signals.len()).sum());
+        }
+        assert!(counts.windows(2).all(|pair| pair[1] - pair[0] <= 5), "{counts:?}");
+        assert!(
+            counts.len() <= POSITION_GROUPS_COUNT_MAX
+                && streams.iter().all(|stream| stream.signals.len() == 1)
+        );
+    }
 
     #[tokio::test]
     async fn large_content_is_parsed_only_for_filters_and_in_the_shared_memory() {
         let rig = Rig::new();
         let mut changes = rig.node().shared().changes.subscribe();
         rig.put("c/x", 1).await;
-        let mut checked = CheckedChange::read(&rig.node(), changes.recv().await.unwrap(), false).unwrap();
+        let mut checked = CheckedChange::read(&rig.node(), changes.recv().await.unwrap());
         checked.after = Some(Arc::new(serde_json::json!({"list": vec![0; 50_000]}).to_string().into()));
         let stream = |collection: &str, filter: Option<&str>| {
             let names = serde_json::Map::new();
@@ -388,7 +456,7 @@ mod tests {
                 filter.map(|text| Filter::parse(text, Variables { names: &names, now_ms: 0 }).unwrap());
             let selection = Arc::new(Selection { collection: collection.to_owned(), filter });
             let (client, signals) = (Arc::default(), Mutex::default());
-            Arc::new(RegisteredQuery { selection, client, readable: None, signals })
+            Arc::new(RegisteredQuery { selection, client, readable: None, noted_after: None, signals })
         };
         let others = [stream("c", None), stream("other", Some("has(doc.list)"))];
         checked.with_content(others.iter(), |parsed| assert_eq!(parsed.after, Some(Value::Null)));

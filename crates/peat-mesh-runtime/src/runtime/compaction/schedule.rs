@@ -28,15 +28,26 @@ pub(super) struct CompactionSchedule {
     look_at: Instant,
     /// The earliest time of a compaction for an erasure.
     scrub_from: Instant,
-    /// The earliest time of a compaction for any other reason.
+    /// How long other removed content waits for a compaction.
+    interval: Duration,
+    /// The earliest time of a compaction for that content.
+    removal_from: Instant,
+    /// The earliest time of a compaction for a file that has grown.
     daily_from: Instant,
     /// The smallest size of the file since its rows were last measured.
     measured_bytes: u64,
 }
 
 impl CompactionSchedule {
-    pub(super) fn new(now: Instant) -> Self {
-        Self { look_at: now + FIRST_LOOK, scrub_from: now, daily_from: now, measured_bytes: 0 }
+    pub(super) fn new(now: Instant, interval: Duration) -> Self {
+        Self {
+            look_at: now + FIRST_LOOK,
+            scrub_from: now,
+            interval,
+            removal_from: now,
+            daily_from: now,
+            measured_bytes: 0,
+        }
     }
 
     pub(super) fn look_at(&self) -> Instant {
@@ -48,7 +59,7 @@ impl CompactionSchedule {
         self.scrub_from.max(now + SETTLE)
     }
 
-    /// Returns whether content was removed a day ago. The system time also counts while the node is off. If it has gone back, the
+    /// Returns whether content was removed an interval ago. The system time also counts while the node is off. If it has gone back, the
     /// age is unknown, and an early compaction does no harm.
     pub(super) fn is_removal_due(
         &self,
@@ -56,7 +67,8 @@ impl CompactionSchedule {
         now: Instant,
         time: SystemTime,
     ) -> bool {
-        now >= self.daily_from && removed_at.is_some_and(|at| time.duration_since(at).unwrap_or(DAY) >= DAY)
+        let is_old = |at| time.duration_since(at).map_or(true, |age| age >= self.interval);
+        now >= self.removal_from && removed_at.is_some_and(is_old)
     }
 
     /// Returns whether to read all rows for [`is_sparse`]. With rows of some sizes, even a dense file is half empty. So the file must
@@ -80,6 +92,7 @@ impl CompactionSchedule {
 
     pub(super) fn note_copy(&mut self, now: Instant) {
         self.scrub_from = now + HOUR;
+        self.removal_from = now + self.interval;
         self.daily_from = now + DAY;
         self.measured_bytes = 0;
     }
@@ -92,7 +105,7 @@ mod tests {
     #[test]
     fn erasures_are_scrubbed_soon_but_at_most_hourly() {
         let now = Instant::now();
-        let mut schedule = CompactionSchedule::new(now);
+        let mut schedule = CompactionSchedule::new(now, DAY);
         assert_eq!(schedule.scrub_at(now), now + SETTLE);
         schedule.note_attempt(now);
         assert_eq!(schedule.scrub_at(now), now + RETRY);
@@ -104,7 +117,7 @@ mod tests {
     fn removals_wait_a_day_and_a_wrong_clock_causes_one_copy_a_day() {
         let now = Instant::now();
         let time = SystemTime::now();
-        let mut schedule = CompactionSchedule::new(now);
+        let mut schedule = CompactionSchedule::new(now, DAY);
         let removals = [None, Some(time - HOUR), Some(time - DAY), Some(time + HOUR)];
         assert_eq!(removals.map(|at| schedule.is_removal_due(at, now, time)), [false, false, true, true]);
         schedule.note_copy(now);
@@ -112,9 +125,25 @@ mod tests {
     }
 
     #[test]
+    fn longer_interval_delays_removals_but_neither_erasures_nor_a_grown_file() {
+        let (now, time) = (Instant::now(), SystemTime::now());
+        let mut schedule = CompactionSchedule::new(now, 7 * DAY);
+        assert_eq!(
+            [6, 7].map(|days| schedule.is_removal_due(Some(time - days * DAY), now, time)),
+            [false, true]
+        );
+        schedule.note_copy(now);
+        let is_due_with_a_wrong_clock =
+            |days| schedule.is_removal_due(Some(time + HOUR), now + days * DAY, time);
+        assert_eq!([6, 7].map(is_due_with_a_wrong_clock), [false, true]);
+        assert_eq!(schedule.scrub_at(now), now + HOUR);
+        assert!(schedule.takes_measure(200 << 20, 100 << 20, now + DAY));
+    }
+
+    #[test]
     fn file_is_measured_only_after_it_has_grown() {
         let now = Instant::now();
-        let mut schedule = CompactionSchedule::new(now);
+        let mut schedule = CompactionSchedule::new(now, DAY);
         let measured =
             [100, 149, 150, 150, 160, 170].map(|mib| schedule.takes_measure(mib << 20, 100 << 20, now));
         assert_eq!(measured, [false, false, true, false, false, true]);

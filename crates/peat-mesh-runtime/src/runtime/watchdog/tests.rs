@@ -1,18 +1,20 @@
 use std::sync::{Arc, Mutex, mpsc};
 
 use bytes::Bytes;
+use peat_mesh_core::open::{NodeSetup, open};
 use peat_mesh_core::store::{
-    BuildStep, DocWrite, DocumentChange, DocumentMeta, IndexRange, IndexRow, IndexState, MemoryStore,
-    Removal, Store, StoreError, StoredDocument, StoredPage, StoredRow,
+    BatchSize, BuildStep, Direction, DocWrite, DocumentChange, DocumentMeta, IdRange, IndexRange, IndexRow,
+    IndexState, MemoryStore, Removal, Store, StoreError, StoredBatch, StoredDocument, StoredPage, StoredRow,
 };
-use peat_mesh_core::write::{DocumentWriter, WriteOp, WriteRequest};
-use peat_mesh_core::{DocId, Heads};
-use tokio::sync::{oneshot, watch};
+use peat_mesh_core::write::{WriteOp, WriteRequest};
+use peat_mesh_core::{DocId, EndpointId, Heads};
+use tokio::runtime::Handle;
+use tokio::sync::oneshot;
 
 use super::*;
 use crate::node::WriterCommand;
 use crate::node::publisher::Publisher;
-use crate::runtime::writer;
+use crate::runtime::writer::WriterThread;
 
 #[test]
 fn idle_writer_is_never_late() {
@@ -105,6 +107,32 @@ impl Store for Hanging {
     fn index_rows(&self, index: &str, range: &IndexRange, limit: usize) -> Result<Vec<IndexRow>, StoreError> {
         self.store.index_rows(index, range, limit)
     }
+    fn documents_in(
+        &self,
+        collection: &str,
+        range: &IdRange,
+        direction: Direction,
+        size: BatchSize,
+    ) -> Result<StoredBatch, StoreError> {
+        self.store.documents_in(collection, range, direction, size)
+    }
+    fn ids_in(
+        &self,
+        collection: &str,
+        range: &IdRange,
+        direction: Direction,
+        limit: usize,
+    ) -> Result<Vec<DocId>, StoreError> {
+        self.store.ids_in(collection, range, direction, limit)
+    }
+    fn index_rows_backward(
+        &self,
+        index: &str,
+        range: &IndexRange,
+        limit: usize,
+    ) -> Result<Vec<IndexRow>, StoreError> {
+        self.store.index_rows_backward(index, range, limit)
+    }
     fn index_states(&self) -> Result<Vec<IndexState>, StoreError> {
         self.store.index_states()
     }
@@ -123,18 +151,11 @@ async fn writer_whose_commit_hangs_is_late_then_stuck() {
     let (began, commit_began) = mpsc::channel();
     let (go_on, goes_on) = mpsc::channel();
     let store = Arc::new(Hanging { store: MemoryStore::new(), began, goes_on: Mutex::new(goes_on) });
-    let document_writer = DocumentWriter::new(&*store, [1; 16]).unwrap();
-    let progress = Arc::new(WriterProgress::new());
-    let (writer, channels) = writer::start(
-        Arc::clone(&store) as Arc<dyn Store>,
-        (document_writer, None),
-        Arc::default(),
-        Arc::new(Publisher::new(&*store, 8)),
-        watch::Sender::new(None),
-        Arc::clone(&progress),
-        Box::new(|_| {}),
-    )
-    .unwrap();
+    let queue = open(&*store, NodeSetup::new(EndpointId([1; 32]), 1), &mut None).unwrap().queue;
+    let changes = Arc::new(Publisher::new(&*store, queue.writer(), 8));
+    let (thread, channels) = WriterThread::new(queue, store, Arc::default(), changes, Handle::current());
+    let progress = Arc::clone(&thread.host.progress);
+    let writer = thread.spawn(channels.writes.clone(), Handle::current()).unwrap();
     let after = |ms| Instant::now() + Duration::from_millis(ms);
     // The start is a step, too: it removes what has expired.
     peat_mesh_testing::until("the writer rests", || progress.late(after(STUCK_MS + 1)).is_none());

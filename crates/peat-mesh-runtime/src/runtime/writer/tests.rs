@@ -1,6 +1,8 @@
+use peat_mesh_core::EndpointId;
 use peat_mesh_core::document::MarkerKind;
+use peat_mesh_core::open::{NodeSetup, open};
 use peat_mesh_core::store::MemoryStore;
-use peat_mesh_core::write::WriteOp;
+use peat_mesh_core::write::{WriteOp, WriteRequest};
 use tokio::runtime::Runtime;
 
 use super::*;
@@ -13,35 +15,19 @@ fn put(doc: &str) -> WriteRequest {
 fn run_with_failure(commits: Vec<Vec<WriteRequest>>) -> (Arc<Publisher>, Vec<u64>) {
     let runtime = Runtime::new().unwrap();
     let store = MemoryStore::new();
-    let changes = Arc::new(Publisher::new(&store, 16));
+    let authority = Some(crate::rig::secret().keyring().clone() as Arc<_>);
+    let setup = NodeSetup { authority, ..NodeSetup::new(EndpointId([1; 32]), 1) };
+    let (queue, handle) = (open(&store, setup, &mut None).unwrap().queue, runtime.handle().clone());
+    let changes = Arc::new(Publisher::new(&store, queue.writer(), 16));
     let mut published = changes.subscribe();
-    let (outcomes, _driver) = mpsc::channel(COMMITTED_COUNT_MAX);
-    let writer = WriterThread {
-        slow_writes: SlowWrites::new(Arc::new(store.clone()), Arc::default(), runtime.handle().clone()),
-        store: Arc::new(store.clone()),
-        document_writer: DocumentWriter::new(&store, [1; 16])
-            .unwrap()
-            .with_marker_authority(crate::rig::secret().keyring().clone()),
-        share: None,
-        clock: Arc::default(),
-        changes: Arc::clone(&changes),
-        outcomes,
-        problem: watch::Sender::new(None),
-        progress: Arc::new(WriterProgress::new()),
-        on_indexed: Box::new(|_| {}),
-        build_failed_at: None,
-        aging_failed_at: None,
-        notes: mpsc::channel(1).1,
-    };
-    let (clients, commands) = mpsc::channel(WAITING_COUNT_MAX);
-    let (_peers, merges) = mpsc::channel(WAITING_COUNT_MAX);
+    let (mut writer, channels) =
+        WriterThread::new(queue, Arc::new(store.clone()), Arc::default(), Arc::clone(&changes), handle);
     for requests in commits {
         let reply = oneshot::channel().0;
-        clients.try_send(WriterCommand::WriteGroup { requests, is_atomic: true, reply }).unwrap();
+        channels.writes.try_send(WriterCommand::WriteGroup { requests, is_atomic: true, reply }).unwrap();
     }
-    clients.try_send(WriterCommand::Stop).unwrap();
     store.fail_after_next_commit("the disk does not answer");
-    writer.run(runtime.handle(), commands, merges);
+    writer.turn();
     let seqs: Vec<u64> = std::iter::from_fn(|| Some(published.try_recv().ok()?.change.seq)).collect();
     (changes, seqs)
 }

@@ -2,10 +2,11 @@
 
 use std::collections::{BTreeMap, HashMap};
 use std::fs;
+use std::ops::RangeInclusive;
 use std::path::Path;
 
 use peat_mesh_core::store::{
-    ChunkWrite, DocWrite, IndexChanges, IndexKey, IndexRange, IndexRow, Store, StoreError,
+    ChunkWrite, DocWrite, IndexChanges, IndexKey, IndexRange, IndexRow, Removal, Store, StoreError,
 };
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
@@ -32,6 +33,8 @@ struct Story {
     failed: Vec<(u64, u64)>,
     writes_count: u64,
     last_seq: u64,
+    /// The numbers in the last anchors that were acknowledged, and that were tried.
+    anchors: RangeInclusive<u64>,
     steps: Vec<String>,
 }
 
@@ -53,6 +56,7 @@ impl Story {
             failed: Vec::new(),
             writes_count: 0,
             last_seq: 0,
+            anchors: 0..=0,
             steps: Vec::new(),
         }
     }
@@ -63,7 +67,8 @@ impl Story {
 
     fn step(&mut self, chance: Chance<'_>) {
         match chance() % 100 {
-            0..55 => self.commit([1, 1, 1, 1, 5, 60, 300][(chance() % 7) as usize]),
+            0..15 => self.remember(),
+            15..55 => self.commit([1, 1, 1, 1, 5, 60, 300][(chance() % 7) as usize]),
             55..63 => {
                 self.steps.push("checkpoint".to_owned());
                 if self.store().checkpoint().is_err() {
@@ -97,6 +102,16 @@ impl Story {
                 let copy = lose_power(chance);
                 self.start_again(copy);
             }
+        }
+    }
+
+    fn remember(&mut self) {
+        let number = self.anchors.end() + 1;
+        let result = self.store().remember("things~/anchors", &number.to_le_bytes());
+        self.steps.push(format!("remember {number}: {result:?}"));
+        self.anchors = if result.is_ok() { number } else { *self.anchors.start() }..=number;
+        if result.is_err() {
+            drop_database(self.store());
         }
     }
 
@@ -229,6 +244,9 @@ impl Story {
         }
         self.last_seq = last_seq;
         self.check_index();
+        let stored = self.read(RedbStore::sync_checkpoints).pop();
+        let number = stored.map_or(0, |(_, value)| u64::from_le_bytes(value.try_into().unwrap()));
+        assert!(self.anchors.contains(&number), "anchors {number}, not {:?}: {:?}", self.anchors, self.steps);
     }
 }
 
@@ -289,4 +307,22 @@ fn a_failed_commit_is_removed_from_the_log() {
     assert_eq!(RedbStore::open(killed(&store).path()).unwrap().last_seq().unwrap(), 5);
     store.commit(&many(6..9)).unwrap();
     assert_eq!(RedbStore::open(killed(&store).path()).unwrap().last_seq().unwrap(), 8);
+}
+
+#[test]
+fn a_row_whose_removal_has_failed_stays_for_the_next_attempt() {
+    let folder = tempfile::tempdir().unwrap();
+    let store = RedbStore::open(folder.path()).unwrap();
+    let tombstone = DocWrite { json: None, ..put("p~/a", 1) };
+    store.commit(std::slice::from_ref(&tombstone)).unwrap();
+    let removals = [Removal { doc: tombstone.doc.clone(), index: IndexChanges::default() }];
+    // The log has the amendment, but its sync fails. The database refuses the removal, too.
+    DISKS.set(Some(Disks::default()));
+    with(|disks| (disks.log.failing_syncs, disks.database.is_full) = (1, true));
+    store.remove(&removals).unwrap_err();
+    DISKS.set(None);
+    drop_database(&store);
+    assert!(store.record(&tombstone.doc).unwrap().is_some());
+    store.remove(&removals).unwrap();
+    assert!(store.record(&tombstone.doc).unwrap().is_none());
 }

@@ -14,7 +14,7 @@ use std::sync::Arc;
 
 use ::redb::{Database, ReadableDatabase, ReadableTable, WriteTransaction};
 use peat_mesh_core::id::DocId;
-use peat_mesh_core::store::{IndexChanges, IndexRange};
+use peat_mesh_core::store::{Direction, IndexChanges, IndexRange};
 
 use super::super::fault::Fault;
 use super::super::log::record::{decode_changes, encode_changes};
@@ -238,12 +238,18 @@ impl RecentRows {
         &self,
         index: &str,
         range: &IndexRange,
+        direction: Direction,
     ) -> impl Iterator<Item = ((&[u8], &str), bool)> {
         let index =
             self.names.iter().position(|name| **name == *index).map_or(u32::MAX, |index| index as u32);
         let first = RecentRow::new(index, &range.key, range.doc.as_str().into());
-        let is_inside =
-            |row: &RecentRow| row.index == index && range.end.as_ref().is_none_or(|end| *row.key < **end);
+        let is_inside = |row: &RecentRow| {
+            row.index == index
+                && range
+                    .end
+                    .as_ref()
+                    .is_none_or(|end| (&*row.key, &*row.doc) < (end.as_slice(), range.end_doc.as_str()))
+        };
         let part = |list: &'_ [RowChange]| {
             let start = list.partition_point(|(row, _)| *row < first);
             let end = start + list[start..].partition_point(|(row, _)| is_inside(row));
@@ -251,15 +257,18 @@ impl RecentRows {
         };
         // The newest changes come first.
         let lists = self.lists.iter().rev().map(Vec::as_slice).chain([&self.moving[self.moved_count..]]);
-        let mut lists: Vec<&[RowChange]> =
-            lists.map(|list| &list[part(list)]).filter(|list| !list.is_empty()).collect();
+        let mut lists: Vec<_> =
+            lists.map(|list| list[part(list)].iter()).filter(|list| list.len() > 0).collect();
         std::iter::from_fn(move || {
             // Of several equal rows, `min_by` returns the first one.
-            let next =
-                lists.iter().filter_map(|list| list.first()).min_by(|one, other| one.0.cmp(&other.0))?;
+            let heads = lists.iter().filter_map(|list| direction.next(&mut list.clone()));
+            let next = heads.min_by(|one, other| match direction {
+                Direction::Forward => one.0.cmp(&other.0),
+                Direction::Backward => other.0.cmp(&one.0),
+            })?;
             for list in &mut lists {
-                if list.first().is_some_and(|(row, _)| *row == next.0) {
-                    *list = &list[1..];
+                if direction.next(&mut list.clone()).is_some_and(|(row, _)| *row == next.0) {
+                    direction.next(list);
                 }
             }
             Some(((&*next.0.key, &*next.0.doc), next.1))

@@ -32,7 +32,8 @@ const KEYS: u8 = 4;
 
 /// Returns the bytes of the writes; `None` if there are more than `bytes_max`.
 pub(super) fn encode(writes: &[DocWrite], bytes_max: usize) -> Option<Vec<u8>> {
-    let mut bytes = Vec::new();
+    // Most commits fit, so the bytes are not copied while they grow.
+    let mut bytes = Vec::with_capacity(super::BLOCK_BYTES);
     for write in writes {
         let (chunk, fold) = match &write.chunk {
             ChunkWrite::Append(chunk) => (chunk, 0),
@@ -134,7 +135,7 @@ pub(super) fn decode(mut bytes: &[u8]) -> Option<Vec<DocWrite>> {
 }
 
 /// Takes a length and that many bytes.
-fn part<'a>(bytes: &mut &'a [u8]) -> Option<&'a [u8]> {
+pub(super) fn part<'a>(bytes: &mut &'a [u8]) -> Option<&'a [u8]> {
     let (len, rest) = bytes.split_first_chunk::<4>()?;
     let (part, rest) = rest.split_at_checked(u32::from_le_bytes(*len) as usize)?;
     *bytes = rest;

@@ -70,7 +70,7 @@ fn a_killed_store_opens_with_all_small_commits() {
             let again = RedbStore::open(killed(&reopened).path()).unwrap();
             assert_eq!(again.changes_since(0, 1000).unwrap().len() as u64, seq + 3);
         }
-        if seq % 101 == 0 {
+        if seq % 230 == 0 {
             store.checkpoint().unwrap();
             assert_eq!(without_log(&store), seq);
         }
@@ -80,7 +80,7 @@ fn a_killed_store_opens_with_all_small_commits() {
 #[test]
 fn a_checkpoint_needs_enough_records() {
     let folder = tempfile::tempdir().unwrap();
-    let due = CHECKPOINT_RECORDS_COUNT as u64;
+    let due = (CHECKPOINT_BYTES / BLOCK_BYTES) as u64;
     let store = with(&folder, 1..due);
     store.checkpoint().unwrap();
     assert_eq!(without_log(&store), 0);
@@ -169,9 +169,9 @@ fn a_log_without_its_database_is_refused() {
     let folder = tempfile::tempdir().unwrap();
     let store = with(&folder, 1..6);
     let before = killed(&store);
-    one_by_one(&store, 6..70);
+    one_by_one(&store, 6..230);
     store.checkpoint().unwrap();
-    one_by_one(&store, 70..72);
+    one_by_one(&store, 230..232);
 
     let other = tempfile::tempdir().unwrap();
     drop(with(&other, 1..6));
@@ -290,4 +290,73 @@ fn a_log_deleted_from_an_open_store_is_not_created() {
     store.commit(&many(6..7)).unwrap_err();
     let error = store.last_seq().unwrap_err().to_string();
     assert!(error.contains("documents.wal could not be opened"), "{error}");
+}
+
+const ANCHORS: &str = "p~/anchors";
+
+fn anchors(folder: &TempDir) -> Option<Vec<u8>> {
+    let all = RedbStore::open(folder.path()).unwrap().sync_checkpoints().unwrap();
+    all.into_iter().find(|(key, _)| key == ANCHORS).map(|(_, value)| value)
+}
+
+#[test]
+fn anchors_need_no_checkpoint_and_survive_two_kills() {
+    let folder = tempfile::tempdir().unwrap();
+    let store = with(&folder, 1..4);
+    store.remember(ANCHORS, b"old").unwrap();
+    one_by_one(&store, 4..6);
+    store.remember(ANCHORS, b"new").unwrap();
+    assert_eq!(without_log(&store), 0);
+    let copy = killed(&store);
+    let reopened = RedbStore::open(copy.path()).unwrap();
+    assert_eq!(anchors(&killed(&reopened)).unwrap(), b"new");
+    // The older values are still in the file.
+    reopened.remember(ANCHORS, b"newest").unwrap();
+    assert_eq!(anchors(&killed(&reopened)).unwrap(), b"newest");
+    reopened.remember(ANCHORS, b"").unwrap();
+    assert_eq!(anchors(&killed(&reopened)), None);
+}
+
+#[test]
+fn anchors_that_follow_a_lost_commit_are_ignored() {
+    let folder = tempfile::tempdir().unwrap();
+    let store = with(&folder, 1..3);
+    store.remember(ANCHORS, b"before").unwrap();
+    one_by_one(&store, 3..4);
+    store.remember(ANCHORS, b"after").unwrap();
+    assert_eq!(anchors(&with_log(&store, |bytes| bytes[2 * BLOCK_BYTES + 50] ^= 1)).unwrap(), b"before");
+}
+
+#[test]
+fn anchors_of_a_lost_commit_do_not_describe_another_one_with_its_number() {
+    let folder = tempfile::tempdir().unwrap();
+    let store = with(&folder, 1..4);
+    store.remember(ANCHORS, b"lost").unwrap();
+    let copy = with_log(&store, |bytes| bytes[2 * BLOCK_BYTES + 50] ^= 1);
+    drop(with(&copy, 3..4));
+    assert_eq!(anchors(&copy), None);
+}
+
+#[test]
+fn commits_and_amendments_share_a_log_that_fills_up() {
+    let folder = tempfile::tempdir().unwrap();
+    let store = with(&folder, 1..1);
+    for seq in 1..=140_u64 {
+        one_by_one(&store, seq..seq + 1);
+        store.remember(ANCHORS, &seq.to_le_bytes()).unwrap();
+        if seq > 125 {
+            let copy = killed(&store);
+            assert_eq!(anchors(&copy).unwrap(), seq.to_le_bytes());
+            assert_eq!(RedbStore::open(copy.path()).unwrap().last_seq().unwrap(), seq);
+        }
+    }
+}
+
+#[test]
+fn decoded_amendments_equal_the_encoded_ones() {
+    let ended = Amendment::Ended(vec![("p~/a".parse().unwrap(), 7), ("p~/b".parse().unwrap(), 9)]);
+    for amendment in [ended, Amendment::Checkpoints { key: ANCHORS.to_owned(), value: vec![0, 255] }] {
+        let bytes = amendment.encode(5).unwrap();
+        assert_eq!((Amendment::number(&bytes), Amendment::decode(&bytes)), (Some(5), Some(amendment)));
+    }
 }

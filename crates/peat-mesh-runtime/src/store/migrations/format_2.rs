@@ -25,6 +25,7 @@ use peat_mesh_core::store::DocWrite;
 
 use super::FORMAT;
 use crate::files::private;
+use crate::store::StartupProgress;
 use crate::store::commit::TableWriter;
 use crate::store::error::OpenError;
 use crate::store::fault::Fault;
@@ -48,9 +49,9 @@ const SOURCE_KEY: &str = "copied_from";
 ///
 /// # Errors
 /// When a file cannot be read or written, or the store is corrupt. The old store stays as it is.
-pub(in crate::store) fn replace(path: &Path) -> Result<(), OpenError> {
+pub(in crate::store) fn replace(path: &Path, progress: Option<&StartupProgress>) -> Result<(), OpenError> {
     // The lock of the old file keeps out a second process until the new file has its name.
-    let Some(old) = open_old(path)? else { return Ok(()) };
+    let Some(old) = open_old(path, progress)? else { return Ok(()) };
     let new_path = path.with_file_name(file::NEW_FILE);
     let bytes = fs::metadata(path).map_err(|source| OpenError::io(path, source))?.len();
     tracing::info!(file = %path.display(), bytes, "Copying the store from format {FORMAT_2} to format {FORMAT}");
@@ -75,13 +76,14 @@ pub(in crate::store) fn replace(path: &Path) -> Result<(), OpenError> {
 }
 
 /// Opens the old store. Returns `None` if another process has just replaced it. Writes of redb stay in memory.
-fn open_old(path: &Path) -> Result<Option<Database>, OpenError> {
+fn open_old(path: &Path, progress: Option<&StartupProgress>) -> Result<Option<Database>, OpenError> {
     let failed = |source| OpenError::io(path, source);
     let file = OpenOptions::new().read(true).write(true).open(path).map_err(failed)?;
     let opened = file.try_clone().map_err(failed)?;
     let backend = FileBackend::new(file).map_err(|error| OpenError::redb(path, error.into()))?;
     // The caller has just opened the file, and checked all pages.
-    let database = panics::caught(|| file::load(path, StagedFile::over(backend, Arc::default()), false));
+    let database =
+        panics::caught(|| file::load(path, StagedFile::over(backend, Arc::default()), false, progress));
     let database =
         database.map_err(|panic| OpenError::corrupt(path, &format!("redb panicked: {panic}")))??;
     let is_replaced = !is_at(&opened, path).map_err(failed)?;

@@ -30,7 +30,7 @@ const MAGIC_0_2: &[u8; 8] = b"PMPRINT2";
 /// What the store keeps for the file.
 #[derive(Debug)]
 pub(super) struct SavedFingerprints {
-    /// The state of the database before it was opened; `None` for a new one.
+    /// The state of the database before it was opened; `None` if no saved fingerprints can fit it.
     opened_state: Option<FileState>,
     /// The last change and the fingerprints, until the store closes.
     kept: Mutex<Option<Vec<u8>>>,

@@ -47,6 +47,12 @@ fn needed_bytes(writes: &[DocWrite]) -> u64 {
     COMMIT_BYTES + writes.iter().map(|write| WRITE_BYTES + PAGES_FACTOR * limit::size(write)).sum::<u64>()
 }
 
+/// Returns whether the log may take a commit. Each later commit brings the log into the database. If that did not fit, none of them would.
+fn may_log(opened: &Opened, need: CommitNeed, spare_bytes: u64) -> bool {
+    let log = opened.log();
+    log.writes_count() * WRITE_BYTES + PAGES_FACTOR * log.bytes() + need.bytes <= spare_bytes
+}
+
 impl RedbStore {
     fn refused(&self) -> MutexGuard<'_, RefusedCommits> {
         self.full_disk.refused.lock().unwrap_or_else(PoisonError::into_inner)
@@ -125,11 +131,20 @@ impl RedbStore {
             false => self.need(writes)?,
         };
         self.write_for(&|| format!("commit {} documents", writes.len()), need, |opened, spare_bytes| {
-            // Each later commit brings the log into the database. If that did not fit, none of them would.
-            let log = opened.log();
-            let logged_bytes = log.writes_count() * WRITE_BYTES + PAGES_FACTOR * log.bytes();
-            drop(log);
-            opened.commit(writes, logged_bytes + need.bytes <= spare_bytes)
+            opened.commit(writes, may_log(opened, need, spare_bytes))
+        })
+    }
+
+    /// Calls `work`, which changes this many rows, and gets whether the log may take that.
+    pub(super) fn write_logged(
+        &self,
+        operation: &dyn Fn() -> String,
+        (purpose, rows_count): (CommitPurpose, usize),
+        work: impl Fn(&Opened, bool) -> Result<(), Fault>,
+    ) -> Result<(), StoreError> {
+        let logged = CommitNeed { purpose, bytes: COMMIT_BYTES + rows_count as u64 * WRITE_BYTES };
+        self.write_for(operation, CommitNeed { purpose, bytes: COMMIT_BYTES }, |opened, spare_bytes| {
+            work(opened, may_log(opened, logged, spare_bytes))
         })
     }
 

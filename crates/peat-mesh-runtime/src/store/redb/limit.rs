@@ -9,6 +9,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use ::redb::ReadableDatabase;
 use peat_mesh_core::panics;
 use peat_mesh_core::store::{ChunkWrite, DocWrite, DocumentMeta, Origin, Store, StoreError};
+use peat_mesh_core::wire::SpaceUse;
 
 use super::super::file::disk_bytes;
 use super::super::log;
@@ -73,6 +74,11 @@ impl RedbStore {
             self.limit = Some(SizeLimit { bytes_max, counted_bytes: AtomicU64::new(0) });
         }
         self
+    }
+
+    /// Returns the space that counts for the limit, and that limit.
+    pub(crate) fn space_use(&self) -> SpaceUse {
+        SpaceUse::new(self.used_bytes(), self.limit.as_ref().map(|limit| limit.bytes_max))
     }
 
     fn used_bytes(&self) -> u64 {

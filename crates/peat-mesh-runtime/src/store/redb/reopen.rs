@@ -34,7 +34,7 @@ impl RedbStore {
             };
             if !is_used {
                 let durable = Arc::clone(&self.durable.lock().unwrap_or_else(PoisonError::into_inner));
-                match open::open_file(&self.path, IfLogMissing::Fail, &durable) {
+                match open::open_file(&self.path, IfLogMissing::Fail, &durable, None) {
                     Ok(opened) => {
                         self.full_disk.note_opened(&opened, &self.path);
                         let opened = Arc::new(opened);

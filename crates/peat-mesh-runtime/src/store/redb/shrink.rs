@@ -187,7 +187,7 @@ impl RedbStore {
         if let Err(cause) = sums.save(self.folder()) {
             debug!(%cause, "every page of the copy must be checked");
         }
-        let next = match open::open_file(&self.path, IfLogMissing::Fail, &durable) {
+        let next = match open::open_file(&self.path, IfLogMissing::Fail, &durable, None) {
             Ok(opened) => {
                 opened.tally.set_free_bytes(free_bytes);
                 Current::Open(Arc::new(opened))

@@ -10,7 +10,7 @@ use serde_json::Map;
 
 use super::ENDED_COUNT_MAX;
 use crate::store::RedbStore;
-use crate::store::redb::tests::killed;
+use crate::store::redb::tests::{killed, opened};
 
 type Work = (WriteOp, Option<RowExpiry>);
 
@@ -69,6 +69,24 @@ fn rows_survive_a_crash_and_leave_at_their_end() {
     }
     assert!(store.changes_since(0, 9).unwrap()[4].is_expired());
     assert_eq!(store.removed_seq(None).unwrap(), 0);
+}
+
+#[test]
+fn ended_rows_need_no_checkpoint_and_a_crash_removes_no_later_row_with_their_id() {
+    let folder = tempfile::tempdir().unwrap();
+    let store = RedbStore::open(folder.path()).unwrap();
+    for doc in ["p~/again", "p~/gone"] {
+        write(&store, doc, expiring(1), CLOCK_MS_MIN).unwrap();
+    }
+    let (mut writer, later_ms) = (DocumentWriter::new(&store, [1; 16]).unwrap(), CLOCK_MS_MIN + 20_000);
+    writer.expire_rows(&store, later_ms).unwrap();
+    let logged_bytes = opened(&store).log().bytes();
+    assert_eq!(writer.end_rows(&store, later_ms).unwrap().len(), 2);
+    assert_eq!(opened(&store).log().bytes(), logged_bytes + 4096);
+    let again = WriteRequest::of_client("p~/again".parse().unwrap(), put(2).0);
+    writer.run(&store, [again], later_ms).remove(0).result.unwrap();
+    let copy = killed(&store);
+    assert_eq!(addresses(&RedbStore::open(copy.path()).unwrap(), ""), ["p~/again"]);
 }
 
 #[test]

@@ -14,6 +14,7 @@ impl FleetScenario {
     pub(super) fn check_disks(&mut self) -> Result<(), String> {
         let world = &self.fleet.world;
         world.violations().first().cloned().map_or(Ok(()), Err)?;
+        self.deleted.extend(world.retired().iter().cloned());
         for site in world.sites() {
             let held = self.held.entry(site).or_default();
             let may_be_gone =
@@ -37,7 +38,9 @@ impl FleetScenario {
         self.fleet.world.run_for(SETTLE_MS);
         self.check_disks()?;
         self.check_claims()?;
-        let verdict = self.check_delivered().and_then(|()| self.fleet.check_leaves(|_| true));
+        let verdict = if self.has_groups { self.check_groups() } else { Ok(()) };
+        let verdict =
+            verdict.and_then(|()| self.check_delivered()).and_then(|()| self.fleet.check_leaves(|_| true));
         let verdict = verdict.and_then(|()| self.check_settled_claims());
         let world = &self.fleet.world;
         for device in &self.fleet.devices {
@@ -71,7 +74,7 @@ impl FleetScenario {
     fn check_delivered(&self) -> Result<(), String> {
         let (world, first) = (&self.fleet.world, self.fleet.hubs[0]);
         for (site, doc) in
-            world.sites().into_iter().flat_map(|site| self.docs.iter().map(move |doc| (site, doc)))
+            self.nodes().into_iter().flat_map(|site| self.docs.iter().map(move |doc| (site, doc)))
         {
             let rights = &world.machine(site).rights;
             let (reads, writes) = (rights.may_read_document(doc), rights.may_write_document(doc));
@@ -95,6 +98,11 @@ impl FleetScenario {
             }
         }
         Ok(())
+    }
+
+    /// Returns whether the first hub has all writes of a document that a device has.
+    pub(super) fn is_handed_in(&self, device: Site, doc: &DocId) -> bool {
+        has_all(&self.fleet.world, doc, device, self.fleet.hubs[0])
     }
 
     /// Checks a document that a leaf may only read.

@@ -25,12 +25,17 @@ impl FleetScenario {
                 _ => self.fleet.world.put(hub, doc.as_str(), json!({ "history": "latest" })),
             };
         }
+        // Only a group lets a leaf write all collections, and so wait for this one.
+        let (hubs, other) = (&self.fleet.hubs, RequiredSetting::Latest("other".to_owned()).address());
+        if self.has_groups && hubs.iter().all(|hub| self.fleet.world.get(*hub, other.as_str()).is_none()) {
+            self.fleet.world.put(hubs[0], other.as_str(), json!({}));
+        }
         Ok(())
     }
 
     fn check_paused(&mut self, leaf: Site, setting: &RequiredSetting) -> Result<(), String> {
         let world = &self.fleet.world;
-        let rights = &world.machine(leaf).rights;
+        let rights = world.client_rights(leaf);
         let knows_setting = rights.is_leaf() && world.get(leaf, setting.address().as_str()).is_some();
         let rows = PREFIXES.map(|prefix| parse(&format!("p~/{prefix}:{}", self.docs.len())));
         let Some(row) = rows.into_iter().find(|row| knows_setting && rights.may_write_document(row)) else {

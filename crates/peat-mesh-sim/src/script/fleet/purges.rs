@@ -1,4 +1,4 @@
-//! Hubs erase, cut and purge documents, while devices edit them and reuse their ids.
+//! Hubs erase, cut and purge documents, also by retention, while devices edit them and reuse their ids.
 
 use peat_mesh_core::DocId;
 use peat_mesh_core::document::MarkerKind;
@@ -7,7 +7,7 @@ use rand::seq::IndexedRandom;
 use rand::{RngExt, SeedableRng};
 
 use super::FleetScenario;
-use crate::script::purges::KINDS;
+use crate::script::purges::{KINDS, walk_at_random};
 use crate::site::{Edit, Site};
 use crate::world::OmittedRule;
 
@@ -26,8 +26,8 @@ impl FleetScenario {
         let docs: Vec<&DocId> = self.docs.iter().filter(|doc| doc.collection() == "d").collect();
         let Some(&doc) = docs.choose(rng) else { return };
         let mut writers = world.sites();
-        writers.retain(|site| world.machine(*site).rights.may_write_document(doc));
-        match (rng.random_range(0..4), self.fleet.hubs.choose(rng), writers.choose(rng)) {
+        writers.retain(|site| world.client_rights(*site).may_write_document(doc));
+        match (rng.random_range(0..5), self.fleet.hubs.choose(rng), writers.choose(rng)) {
             (0, Some(hub), _) => {
                 world.purge_at_random(rng, *hub, doc.as_str(), &KINDS);
                 self.deleted.insert(doc.clone());
@@ -36,6 +36,7 @@ impl FleetScenario {
                 world.note(*writer, &format!("writes {doc:?}"));
                 world.edit(*writer, doc.as_str(), Edit::Field);
             }
+            (2, Some(hub), _) => walk_at_random(world, rng, *hub),
             _ => {}
         }
     }

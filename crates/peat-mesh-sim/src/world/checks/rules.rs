@@ -1,7 +1,9 @@
 //! Checks that documents arrive with their rules.
 
+use std::collections::BTreeSet;
+
 use peat_mesh_core::DocId;
-use peat_mesh_core::access::{AccessSettings, Principal, RULES, Rights};
+use peat_mesh_core::access::{AccessSettings, Principal, Rights};
 use peat_mesh_core::store::{Store, StoredDocument};
 use serde_json::Map;
 
@@ -9,24 +11,21 @@ use crate::site::Site;
 use crate::world::World;
 
 /// Checks the documents of a commit: a client that only has the right to read must not see a document on this node, if the node
-/// that wrote the document had a rule that is missing here. Returns the violations.
+/// that wrote the document had a rule that does not apply here yet. Each document comes with the changes of its rule that apply.
+/// Returns the violations.
 pub(crate) fn check_rules<'a>(
     world: &World,
     site: Site,
-    documents: impl Iterator<Item = &'a DocId>,
+    documents: impl Iterator<Item = (&'a DocId, Option<&'a BTreeSet<usize>>)>,
 ) -> Vec<String> {
     let machine = world.machine(site);
-    if machine.is_old {
-        return Vec::new();
-    }
+    let Some(process) = machine.process.as_ref().filter(|_| !machine.is_old) else { return Vec::new() };
     let none = Default::default();
     let mut violations = Vec::new();
-    for doc in documents.filter(|doc| !doc.collection().starts_with('_')) {
-        let rule = format!("{RULES}/{}", doc.collection()).parse().expect("a valid address");
-        let rules = machine.disk.known.get(&rule).unwrap_or(&none);
+    for (doc, rules) in documents.filter(|(doc, _)| !doc.is_setting()) {
         let known = machine.disk.known.get(doc).unwrap_or(&none);
-        if let Some(writer) = world.ledger.writer_with_other_rule(doc, known, rules)
-            && is_visible(&machine.disk.store, doc)
+        if let Some(writer) = world.ledger.writer_with_other_rule(doc, known, rules.unwrap_or(&none))
+            && is_visible(&machine.disk.store, &process.access, doc)
         {
             let name = world.name(site);
             violations
@@ -36,10 +35,9 @@ pub(crate) fn check_rules<'a>(
     violations
 }
 
-fn is_visible(store: &dyn Store, doc: &DocId) -> bool {
+fn is_visible(store: &dyn Store, settings: &AccessSettings, doc: &DocId) -> bool {
     let rights: Rights = "read=*".parse().expect("valid rights");
     let reader = Principal::new("reader", Vec::new(), Map::new(), rights);
-    let settings = AccessSettings::load(store).expect("a store in memory can be read");
     let Ok(readable) = settings.readable(&reader, doc.collection(), 0) else { return false };
     let stored = store.document(doc).expect("a store in memory can be read");
     let is_readable = |stored: StoredDocument| {

@@ -57,7 +57,7 @@ fn check_bounds(world: &World, site: Site, violations: &mut Vec<String>) {
         ("documents waiting to be sent to one peer", longest, documents),
         (
             "bytes of loaded documents",
-            process.writer.cached_bytes() as u64,
+            process.queue.writer().cached_bytes() as u64,
             limits::DOCUMENT_CACHE_BYTES_MAX as u64,
         ),
         (

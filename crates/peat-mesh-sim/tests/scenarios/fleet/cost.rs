@@ -3,6 +3,7 @@
 use peat_mesh_sim::{Count, FleetWorld, Site};
 use serde_json::{Value, json};
 
+use super::groups::one_truck;
 use super::{SETTLE_MS, hubs, rights, settle, truck};
 
 /// What IP, UDP and QUIC add to a frame, with the packet that acknowledges it, in bytes.
@@ -78,6 +79,34 @@ fn leaf_pays_nothing_for_other_leaves() {
         busy_bytes
     });
     assert!(in_a_crowd < alone * 13 / 10, "{alone} {in_a_crowd}");
+}
+
+/// `scripts/fleet` measures a leaf with real packets, and the probes of the transport.
+#[test]
+fn group_adds_no_bytes_to_an_idle_leaf_or_to_a_position() {
+    const WRITES: u64 = 300;
+    let (mut fleet, _, grouped) = one_truck(None);
+    let leaves = [grouped, fleet.add([truck(8)])[0]];
+    let link_bytes = |fleet: &mut FleetWorld| {
+        let counts = leaves.map(|leaf| fleet.world.traffic().of(leaf));
+        fleet.world.reset_traffic();
+        counts.map(|both| both.iter().map(|it| it.bytes + it.frames * PACKETS_BYTES).sum::<u64>())
+    };
+    fleet.world.run_for(600_000);
+    fleet.world.take_renewal_costs();
+    fleet.world.reset_traffic();
+    fleet.world.run_for(4 * 3_600_000);
+    let day = link_bytes(&mut fleet).map(|bytes| bytes * 6);
+    for second in 0..WRITES {
+        for (leaf, doc) in leaves.into_iter().zip(["p~/truck-7", "p~/truck-8"]) {
+            fleet.world.put_row(leaf, doc, position(second), None);
+        }
+        fleet.world.run_for(1_000);
+    }
+    let write = link_bytes(&mut fleet).map(|bytes| bytes / WRITES);
+    println!("with and without a group: {day:?} bytes for an idle day, {write:?} for a position");
+    assert!(day[0] <= day[1] * 105 / 100 && write[0] <= write[1] + 1 && write[0] <= 220);
+    assert_eq!(fleet.world.take_renewal_costs(), Default::default());
 }
 
 #[test]

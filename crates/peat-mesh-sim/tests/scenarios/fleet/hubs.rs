@@ -32,7 +32,7 @@ fn writes_reach_the_other_hub_within_30_s() {
     let faults: [(&str, Fault); 4] = [
         ("killed", |fleet, _, hub| fleet.world.crash(hub)),
         ("cut", |fleet, leaf, hub| fleet.world.cut(leaf, hub)),
-        ("cannot commit", |fleet, _, hub| fleet.world.set_disk_full(hub, true)),
+        ("cannot commit", |fleet, _, hub| fleet.world.set_disk_failing(hub, true)),
         ("full", |fleet, leaf, hub| {
             fleet.world.set_leaves_count_max(hub, 0);
             fleet.world.break_connections(leaf, hub);
@@ -135,6 +135,7 @@ fn all_hubs_have_the_newest_report_of_a_leaf() {
         warnings: Default::default(),
         run: None,
         receipt: None,
+        details: None,
     };
     fleet.world.add_leaf_reports(own, vec![report("new", 2)]);
     fleet.world.add_leaf_reports(other, vec![report("old", 1)]);

@@ -47,7 +47,7 @@ fn gateway_that_is_behind() -> (World, [Site; 3]) {
     world.cut(own, scoped);
     world.put(scoped, "jobs/1", json!({}));
     world.run_for(20_000);
-    world.set_disk_full(gateway, true);
+    world.set_disk_failing(gateway, true);
     (fleet.world, [gateway, own, scoped])
 }
 
@@ -74,10 +74,10 @@ fn gateway_without_its_cluster_waits_30_seconds_for_a_scoped_peer() {
 fn empty_device_is_not_ready_before_it_has_a_document_of_its_scoped_peer() {
     let mut fleet = hubs(1, 1);
     let device = fleet.add([("t".to_owned(), rights("p", "p"))])[0];
-    fleet.world.set_disk_full(device, true);
+    fleet.world.set_disk_failing(device, true);
     fleet.world.run_for(SETTLE_MS);
     assert!(!fleet.world.is_ready(device));
-    fleet.world.set_disk_full(device, false);
+    fleet.world.set_disk_failing(device, false);
     fleet.world.run_for(5 * SETTLE_MS);
     assert!(fleet.world.is_ready(device));
 }
@@ -95,14 +95,14 @@ fn emptied_hub_waits_for_the_documents_of_a_limited_device_but_not_for_its_setti
             world.put(device, "jobs/1", json!({}));
         }
         world.run_for(SETTLE_MS);
-        world.set_disk_full(hub, has_document);
+        world.set_disk_failing(hub, has_document);
         world.replace_disk(hub);
         world.run_for(29_000);
         assert!(!world.is_ready(hub));
         world.run_for(SETTLE_MS);
         assert_eq!(world.peers(hub)[0].verdict("jobs"), Behind);
         assert_eq!(world.is_ready(hub), !has_document);
-        world.set_disk_full(hub, false);
+        world.set_disk_failing(hub, false);
         world.run_for(5 * SETTLE_MS);
         assert!(world.is_ready(hub));
     }

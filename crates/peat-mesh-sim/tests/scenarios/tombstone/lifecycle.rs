@@ -2,6 +2,7 @@
 
 use peat_mesh_core::latest::{HORIZON_MS, Lifetime, RowExpiry};
 use peat_mesh_core::store::Store;
+use peat_mesh_core::write::QueueRule;
 use peat_mesh_sim::{OmittedRule, Site, World, play_lifecycle};
 use serde_json::json;
 
@@ -35,9 +36,9 @@ fn promises_hold_in_random_episodes() {
 fn each_omitted_rule_breaks_a_promise() {
     for (rule, violation) in [
         (OmittedRule::Election, "a write lives as long as its ttl"),
-        (OmittedRule::Confirmation, "what a jump has hidden does not show again"),
-        (OmittedRule::Retiming, "what a jump has hidden does not show again"),
-        (OmittedRule::Retiming, "a write lives as long as its ttl"),
+        (OmittedRule::Queue(QueueRule::Confirmation), "what a jump has hidden does not show again"),
+        (OmittedRule::Queue(QueueRule::Retiming), "what a jump has hidden does not show again"),
+        (OmittedRule::Queue(QueueRule::Retiming), "a write lives as long as its ttl"),
         (OmittedRule::OneWay, "the later write of a device wins"),
         (OmittedRule::Outlines, "a delete at the depot stays"),
         (OmittedRule::Rebirth, "a new document has no fields of the old one"),

@@ -3,6 +3,8 @@
 //! A refused dial costs up to three handshakes, and a leaf often pays for its bytes. So all hubs that refuse it share one growing
 //! wait, and take turns: the cost does not depend on their number. No hint shortens the wait, because a better network does not help.
 
+use std::net::SocketAddr;
+
 use rand::{Rng, RngExt};
 
 use super::Peers;
@@ -32,12 +34,26 @@ pub(super) struct Refusals {
     unavailable_count: u32,
     /// The hub is not dialed before this time.
     pub(super) turn_ms: u64,
+    /// What the hub has answered when this leaf asked it. The failed handshake tells less.
+    pub(super) reason: Option<String>,
 }
 
 impl Peers {
     /// Makes the peers that refuse this node wait for their turn.
     pub(crate) fn ration_refused_dials(&mut self) {
         self.turns = Some(HubTurns::default());
+    }
+
+    /// Returns where a hub can be asked. Empty if only a relay reaches it.
+    pub(crate) fn addresses_of(&self, hub: EndpointId) -> Vec<SocketAddr> {
+        self.peers.get(&hub).map(|peer| peer.addresses.known()).unwrap_or_default()
+    }
+
+    /// Records why a hub does not admit this leaf.
+    pub(crate) fn explain_refusal(&mut self, hub: EndpointId, reason: String) {
+        if let Some(peer) = self.peers.get_mut(&hub) {
+            peer.refusals.reason = Some(reason);
+        }
     }
 
     pub(super) fn refused(&mut self, now_ms: u64, id: EndpointId, rng: &mut impl Rng) {

@@ -20,7 +20,7 @@ pub(super) struct ConflictSearch<'a> {
     pub(super) ancestry: &'a Ancestry,
     pub(super) follow_ups: FollowUps,
     /// For a value, the changes that have resolved its conflict.
-    resolvers: HashMap<u32, Vec<u32>>,
+    pub(super) resolvers: HashMap<u32, Vec<u32>>,
     /// The changes that have created the document again after a delete.
     new_lives: Vec<u32>,
     found: FoundConflicts,
@@ -82,13 +82,19 @@ impl<'a> ConflictSearch<'a> {
         }
         let is_shown = group == site.shown;
         let content = self.tree.content(group);
+        let lost = self.lost_references(group);
+        for (reference, winner) in &lost {
+            self.report(&[*reference], site, &[*winner])?;
+        }
         let mut position = 0;
         for place in self.tree.op_set.places(&content) {
             let winners = self.tree.winners(place);
             let shown = (is_shown && !winners.is_empty()).then_some((position, &winners[..]));
             position += usize::from(!winners.is_empty());
             for &value in place.iter().filter(|value| !winners.contains(value)) {
-                if !self.may_hide_edits(value, site) {
+                let object = self.tree.op_set.op(value).object;
+                if !self.may_hide_edits(value, site) || lost.iter().any(|(reference, _)| *reference == object)
+                {
                     continue;
                 }
                 let inner = self.inner_site(site, value, shown);
@@ -248,7 +254,8 @@ impl<'a> ConflictSearch<'a> {
         if !has_counted && others().any(|other| tree.json(other).is_ok_and(|other| other == json)) {
             return Ok(());
         }
-        let marks = group.iter().map(|value| mark(op_set, *value));
+        let members = self.lost_members(value, rivals);
+        let marks = group.iter().chain(&members).map(|value| mark(op_set, *value));
         let writers = tree.writers(group).into_iter().filter(|at| !op_set.is_blank(*at));
         let others =
             self.ancestry.newest(writers.collect()).into_iter().filter(|at| *at != tree.change(edit));

@@ -30,8 +30,9 @@ impl Documents {
 
     fn write(&mut self, references: &References, doc: &str, work: WriteOp) {
         let request = WriteRequest::of_client(doc.parse::<DocId>().unwrap(), work);
-        assert!(self.writer.run(&self.store, [request], 0)[0].result.is_ok());
-        references.record(&self.writer.take_indexed());
+        let outcomes = self.writer.run(&self.store, [request], 0);
+        assert!(outcomes[0].result.is_ok());
+        references.record(&self.writer.report::<(), ()>(outcomes).indexed);
     }
 
     pub(in crate::blobs) fn put(&mut self, references: &References, doc: &str, hashes: &[BlobHash]) {

@@ -1,0 +1,113 @@
+//! Finds the writes of a leaf that no hub has confirmed, and that its present invitation does not let it send.
+//!
+//! The leaf cannot ask a hub about documents outside its rights. So its store keeps a note of how far hubs have confirmed its
+//! changes under each earlier set of rights. A note that is late or lost makes the count too high, never too low.
+
+use std::collections::BTreeMap;
+
+use crate::adoption::own_tags;
+use crate::document::chunk_headers;
+use crate::id::NodeTag;
+use crate::latest::Row;
+use crate::membership::MemberRights;
+use crate::scope::Collections;
+use crate::store::{DocumentChange, Origin, Store, StoreError};
+use crate::wire::StrandedWrites;
+
+/// The name of the note with the confirmations, the newest first.
+const NOTE: &str = "confirmed";
+/// Most confirmations in that note.
+const CONFIRMATIONS_COUNT_MAX: usize = 32;
+/// Changes that are read at a time.
+const PAGE_CHANGES_COUNT: usize = 4_096;
+
+/// The fact that a hub had all changes of a leaf in some collections, up to a sequence number of the leaf.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct HubConfirmation {
+    pub(crate) covered: Collections,
+    pub(crate) seq: u64,
+}
+
+impl HubConfirmation {
+    /// Returns whether two confirmations are about the same collections.
+    #[must_use]
+    pub fn covers_same(&self, other: &Self) -> bool {
+        self.covered == other.covered
+    }
+
+    /// Adds the confirmation to the note of a store. Writes nothing if the note says as much.
+    ///
+    /// # Errors
+    /// When the store fails.
+    pub fn keep(&self, store: &dyn Store) -> Result<(), StoreError> {
+        let earlier = Self::read_all(store)?;
+        if earlier.iter().any(|it| it.implies(self)) {
+            return Ok(());
+        }
+        let all = [self].into_iter().chain(earlier.iter().filter(|it| !self.implies(it)));
+        let all =
+            Vec::from_iter(all.take(CONFIRMATIONS_COUNT_MAX).map(|it| (it.covered.to_string(), it.seq)));
+        // Texts and numbers can always be printed.
+        store.set_note(NOTE, &serde_json::to_string(&all).unwrap_or_default())
+    }
+
+    fn implies(&self, other: &Self) -> bool {
+        self.seq >= other.seq && self.covered.and(&other.covered) == other.covered
+    }
+
+    fn read_all(store: &dyn Store) -> Result<Vec<Self>, StoreError> {
+        let noted: Vec<(String, u64)> = serde_json::from_str(&store.note(NOTE)?).unwrap_or_default();
+        let parse = |(text, seq): (String, u64)| {
+            Some(Self { covered: Collections::parse_with_partitions(&text).ok()?, seq })
+        };
+        Ok(noted.into_iter().filter_map(parse).collect())
+    }
+}
+
+/// Counts the stranded writes of a leaf with this tag and these rights, ordered by collection. Reads the whole list of changes.
+///
+/// # Errors
+/// When the store fails.
+pub fn stranded_writes(
+    store: &dyn Store,
+    node: NodeTag,
+    rights: &MemberRights,
+) -> Result<Vec<StrandedWrites>, StoreError> {
+    let confirmations = HubConfirmation::read_all(store)?;
+    let tags = own_tags(store, node)?;
+    let mut counts = BTreeMap::<String, u64>::new();
+    // Later changes are made under these rights.
+    let last_seq = store.last_seq()?;
+    let mut next = Some(0);
+    while let Some(after) = next.filter(|after| *after < last_seq) {
+        let page = store.changes_since(after, PAGE_CHANGES_COUNT)?;
+        next = page.last().map(|change| change.seq);
+        for change in page.iter().filter(|change| change.seq <= last_seq && !change.is_expired()) {
+            let doc = &change.doc;
+            if doc.is_setting()
+                || rights.may_write_document(doc)
+                || confirmations.iter().any(|it| change.seq <= it.seq && it.covered.has(doc))
+            {
+                continue;
+            }
+            // A change of the hub can have followed an unsent one. If the leaf still reads the document, it is ahead by that.
+            if change.origin == Origin::Local
+                || !rights.may_read_document(doc) && has_writer(store, change, &tags)?
+            {
+                *counts.entry(doc.collection().to_owned()).or_default() += 1;
+            }
+        }
+    }
+    Ok(counts.into_iter().map(|(collection, documents)| StrandedWrites { collection, documents }).collect())
+}
+
+/// Returns whether one of these nodes has ever written a document.
+fn has_writer(store: &dyn Store, change: &DocumentChange, tags: &[NodeTag]) -> Result<bool, StoreError> {
+    Ok(store.chunks(&change.doc)?.iter().any(|chunk| match change.doc.is_row() {
+        true => Row::unpack(chunk)
+            .is_some_and(|(row, _)| row.known.writers.iter().any(|(node, _)| tags.contains(node))),
+        false => {
+            chunk_headers(chunk).iter().any(|header| header.nodes.iter().any(|node| tags.contains(node)))
+        }
+    }))
+}

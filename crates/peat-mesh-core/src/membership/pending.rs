@@ -1,0 +1,94 @@
+//! The devices that have asked this hub to enroll them, and wait for an admin. Each asks again, so the table is only in memory.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use crate::id::{EndpointId, NodeName};
+
+/// Most devices that wait at one hub.
+pub const PENDING_COUNT_MAX: usize = 4096;
+/// Most of them from one origin, such as the NAT of a warehouse.
+pub const PENDING_PER_ORIGIN_COUNT_MAX: usize = 1024;
+/// A device that has not asked for this long makes room, in milliseconds. A refused leaf asks each hub at least once an hour.
+const SILENT_MS_MAX: u64 = 3 * 3_600_000;
+
+/// Why a device has not joined by itself.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum PendingReason {
+    /// Its enrollment needs approval, or it has chosen its own name.
+    Approval,
+    /// Its enrollment key has brought as many devices as it may.
+    UsedUp,
+    /// Its enrollment key is revoked.
+    Revoked,
+    /// Its line is of a retired secret.
+    Retired,
+}
+
+impl PendingReason {
+    /// Returns the name in the HTTP API.
+    #[must_use]
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::Approval => "approval",
+            Self::UsedUp => "used_up",
+            Self::Revoked => "revoked",
+            Self::Retired => "retired",
+        }
+    }
+
+    /// Returns the reason for people.
+    #[must_use]
+    pub fn message(self) -> &'static str {
+        match self {
+            Self::Approval => "its enrollment line needs approval",
+            Self::UsedUp => "its enrollment line is used up",
+            Self::Revoked => "its enrollment line is revoked",
+            Self::Retired => "its enrollment line is of a retired secret",
+        }
+    }
+}
+
+/// A device that waits for an admin.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct PendingDevice {
+    /// The key of the device.
+    pub key: EndpointId,
+    /// The name that it claims.
+    pub name: NodeName,
+    /// The group of its line.
+    pub group: NodeName,
+    /// The enrollment key of its line.
+    pub enrollment: EndpointId,
+    /// Why it waits.
+    pub reason: PendingReason,
+}
+
+/// All devices that wait, each with its origin and the time of its last question.
+#[derive(Debug, Clone, Default)]
+pub struct PendingDevices(BTreeMap<EndpointId, (Arc<PendingDevice>, u64, u64)>);
+
+impl PendingDevices {
+    /// Returns the devices, ordered by key. Some may have been approved since their last question.
+    pub fn iter(&self) -> impl Iterator<Item = &PendingDevice> {
+        self.0.values().map(|(device, ..)| &**device)
+    }
+
+    /// Notes a question. At a limit, the device that has been silent longest leaves: of the same origin, or else of the busiest one. So
+    /// a thief with a line cannot keep the devices of other places out of the table.
+    pub(crate) fn note(&mut self, now_ms: u64, origin: u64, device: PendingDevice) {
+        self.0.retain(|_, (.., asked_ms)| now_ms < *asked_ms + SILENT_MS_MAX);
+        self.0.insert(device.key, (Arc::new(device), origin, now_ms));
+        let mut counts = BTreeMap::<u64, usize>::new();
+        self.0.values().for_each(|(_, origin, _)| *counts.entry(*origin).or_default() += 1);
+        let Some((busiest, count)) = counts.into_iter().max_by_key(|(_, count)| *count) else { return };
+        if count > PENDING_PER_ORIGIN_COUNT_MAX || self.0.len() > PENDING_COUNT_MAX {
+            let of_origin = self.0.iter().filter(|(_, (_, origin, _))| *origin == busiest);
+            if let Some((&key, _)) = of_origin.min_by_key(|(_, (.., asked_ms))| *asked_ms) {
+                self.0.remove(&key);
+            }
+        }
+    }
+}

@@ -1,0 +1,67 @@
+//! The writes that apply or drop late work.
+
+use std::rc::Rc;
+
+use super::{LinkedDocuments, MOVED_TO, MoveConflict, fields};
+use crate::document::{ConflictKind, IdempotencyKey, MoveStep, Resolution};
+use crate::heads::Version;
+use crate::read::AnswerError;
+
+/// A write of late work that would count twice if two nodes made it on their own versions, such as a new list item.
+///
+/// Each node makes it on the version with which the document has arrived, and with the same key. So all make the same change.
+#[derive(Debug)]
+pub struct LateAddition {
+    /// The version to edit.
+    pub base: Version,
+    /// The content of that version after the edit.
+    pub json: String,
+    /// The idempotency key.
+    pub key: IdempotencyKey,
+    /// The marks of the conflict.
+    pub marks: Vec<String>,
+}
+
+impl LinkedDocuments<'_> {
+    /// Adds the choices about [conflicts](Self::conflicts) to a resolution for the present version. Returns the writes that must
+    /// share its commit. `used` must have the order of the list.
+    ///
+    /// # Errors
+    /// When the document cannot be read, or becomes too large.
+    pub fn resolve(
+        &mut self,
+        resolution: &mut Resolution,
+        used: &[&MoveConflict],
+        discarded: &[&MoveConflict],
+    ) -> Result<Vec<LateAddition>, AnswerError> {
+        let (trail, mut additions) = (Rc::clone(&self.trail), Vec::new());
+        if used.iter().any(|conflict| conflict.kind != ConflictKind::Late) {
+            resolution.json = None;
+        }
+        resolution.marks.extend(discarded.iter().flat_map(|conflict| conflict.marks.clone()));
+        let Some(json) = resolution.json.as_mut().filter(|_| !used.is_empty()) else { return Ok(additions) };
+        let (present, mut content) = (fields::parse(&trail.json)?, fields::parse(json)?);
+        let arrival = trail.heads_of(trail.newest(trail.steps(|step| step != MoveStep::Departure)));
+        let arrived = self.content_at(&trail, &arrival)?;
+        let is_stranded = trail.is_away();
+        for conflict in used {
+            match (&arrived, content.as_object_mut()) {
+                // The content has this work already. Without the field, apps show the document again.
+                (_, Some(fields)) if is_stranded => _ = fields.remove(MOVED_TO),
+                (Some(arrived), _) if conflict.change.merges_from(arrived, &present) => {
+                    additions.push(LateAddition {
+                        base: arrival.version(),
+                        json: conflict.change.applied_to(arrived)?.to_string(),
+                        key: IdempotencyKey::new("", conflict.id().as_bytes()),
+                        marks: conflict.marks.clone(),
+                    });
+                    continue;
+                }
+                _ => content = conflict.change.applied_to(&content)?,
+            }
+            resolution.marks.extend(conflict.marks.iter().cloned());
+        }
+        *json = content.to_string();
+        Ok(additions)
+    }
+}

@@ -1,0 +1,121 @@
+//! The notes of empty answers.
+
+use super::*;
+
+/// Returns the notes of a query that finds nothing, and the index that it has used.
+fn notes(rig: &Rig, rule: Option<&str>, text: &str) -> (String, Option<String>) {
+    let rule =
+        rule.map(|rule| Filter::parse_rule(rule, Variables { names: &Map::new(), now_ms: 0 }).unwrap());
+    let selection =
+        Selection { collection: "c".to_owned(), filter: Some(filter(text).observed_within(rule)) };
+    let query = Query { selection, order: Order::default(), after: None, limit: 1 };
+    let found = query.run(&rig.store, &mut |_| true).unwrap();
+    assert!(found.documents.is_empty(), "{text}");
+    (query.selection.notes(&rig.store, &found.explanation, &mut |_| true).concat(), found.explanation.index)
+}
+
+#[test]
+fn note_names_the_field_and_the_remedy() {
+    let mut rig = Rig::new();
+    // Only the last of many documents has the fields.
+    (0..200).for_each(|id| rig.put(&id.to_string(), &json!({"at": null})));
+    let lines = json!([{"part": "valve", "qty": 2, "taxes": [{"rate": 7}]}]);
+    let seen = json!({"$timestamp": "2026-03-01T10:00:00Z"});
+    let many = Vec::from_iter(0..1_000);
+    rig.put(
+        "z",
+        &json!({"at": "2026-03-01 10:00", "seen": seen, "n": 7, "tags": ["a"], "lines": lines, "many": many}),
+    );
+    for (text, wanted) in [
+        (
+            "doc.at > now()",
+            "doc.at is a text in a document, but the filter has a time for it; write timestamp(doc.at)",
+        ),
+        ("now() - doc.at > duration('1h')", "write timestamp(doc.at)"),
+        ("doc.seen > doc.at", "write timestamp(doc.at)"),
+        ("'2026' < doc.seen", "write the time as timestamp("),
+        ("timestamp(doc.at) < now()", "timestamp() cannot read doc.at"),
+        ("doc.n in ['7']", "without quotes"),
+        ("doc.tags == 'a'", "doc.tags.exists(x, x == …)"),
+        ("doc.tags.contains('a')", "'x' in doc.tags"),
+        (
+            "doc.lines.part == 'valve'",
+            "so doc.lines.part is missing; test its elements, as in doc.lines.exists(x, x.part == …)",
+        ),
+        ("'valve' in doc.lines.part", "doc.lines.exists(x, x.part"),
+        ("has(doc.lines.part)", "doc.lines.exists(x, x.part"),
+        ("'valve' in doc.lines", "an element of doc.lines is an object"),
+        ("doc.lines.exists(line, line.qty == '2')", "line.qty is a number"),
+        ("doc.lines.exists(line, line.taxes.rate == 7)", "line.taxes.exists(x, x.rate"),
+        ("doc.at.exists(x, true)", "needs a list"),
+        ("doc.many.exists(a, doc.many.exists(b, a + b < 0))", "more than 1000000 steps"),
+    ] {
+        let (note, _) = notes(&rig, None, text);
+        assert!(note.contains(wanted), "{text}: {note}");
+    }
+    for text in
+        ["doc.n > 7.5", "doc.n == null", "doc.other.x == 1", "'b' in doc.tags", "doc.n in ['x', 8]", "false"]
+    {
+        assert_eq!(notes(&rig, None, text).0, "", "{text}");
+    }
+}
+
+#[test]
+fn note_comes_neither_from_hidden_documents_nor_from_the_rule() {
+    let mut rig = Rig::new();
+    rig.put("hidden", &json!({"owner": ["ben"], "at": "text", "lines": [{}]}));
+    rig.put("own", &json!({"owner": "anna", "level": "high", "n": 1}));
+    let rule = Some("doc.level > 3 || doc.lines.open || doc.owner == 'anna'");
+    for has_index in [false, true] {
+        for text in ["doc.at > now()", "doc.at == 1 && doc.lines.part == 'x'"] {
+            let (note, index) = notes(&rig, rule, text);
+            assert_eq!((note.as_str(), index.is_some()), ("", has_index), "{text}");
+            assert_ne!(notes(&rig, None, text).0, "", "{text}");
+        }
+        assert!(notes(&rig, rule, "doc.n == '1'").0.starts_with("doc.n is a number"));
+        rig.define("at", &json!({"fields": ["doc.at"]}));
+        rig.build();
+    }
+}
+
+#[test]
+fn empty_answer_of_an_index_reads_only_a_sample() {
+    let mut rig = Rig::new();
+    rig.define("open", &json!({"fields": ["doc.status", "doc.at"]}));
+    (0..300)
+        .for_each(|id| rig.put(&id.to_string(), &json!({"status": "done", "at": "2026-03-01T10:00:00Z"})));
+    rig.build();
+    let (note, index) = notes(&rig, None, "doc.status == 'open' && doc.at < now()");
+    assert!(note.ends_with("write timestamp(doc.at)") && index.is_some(), "{note} with {index:?}");
+
+    // The query asks before each of the 16 documents, and before each of its two reads of the store.
+    for (rule, allowed) in [(None, 1..=18), (Some(filter("has(doc.shared)")), 0..=0)] {
+        let observed = filter("doc.status == 'open'").observed_within(rule);
+        let selection = Selection { collection: "c".to_owned(), filter: Some(observed) };
+        let (answered, mut questions) = (Explanation { index: index.clone(), documents_read: 0 }, 0);
+        let notes = selection.notes(&rig.store, &answered, &mut |_| {
+            questions += 1;
+            true
+        });
+        assert!(notes.is_empty() && allowed.contains(&questions), "{notes:?} after {questions} documents");
+    }
+}
+
+#[test]
+fn number_of_hidden_documents_does_not_decide_whether_there_is_a_note() {
+    for is_rule_indexed in [false, true] {
+        let notes_after = |hidden_count: usize| {
+            let mut rig = Rig::new();
+            rig.define("n", &json!({"fields": ["doc.n"]}));
+            if is_rule_indexed {
+                rig.define("owner", &json!({"fields": ["doc.owner"]}));
+            }
+            (0..hidden_count).for_each(|id| rig.put(&format!("a{id}"), &json!({"owner": "ben", "n": "x"})));
+            rig.put("b", &json!({"owner": "anna", "n": 1}));
+            rig.build();
+            notes(&rig, Some("doc.owner == 'anna'"), "doc.n == 'x'").0
+        };
+        assert_eq!(notes_after(0), notes_after(150));
+        assert_eq!(notes_after(0).is_empty(), !is_rule_indexed);
+    }
+}

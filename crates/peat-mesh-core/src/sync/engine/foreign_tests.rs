@@ -1,0 +1,87 @@
+//! Frames about hubs, rows and the fleet that their sender may not send, or that have extreme values.
+
+use serde_json::json;
+
+use super::*;
+use crate::index::fingerprints::{Fingerprint, Summary};
+use crate::membership::MemberRights;
+use crate::store::MemoryStore;
+use crate::sync::rig::{Release, Rig, RigLink};
+use crate::wire::{HubFrame, LeafReport, RowFrame};
+
+const HUB: usize = 0;
+const LEAF: usize = 1;
+const PEER: usize = 2;
+
+/// Returns a hub in sync with its leaf, and with a peer over this link.
+fn fleet(link: RigLink) -> Rig {
+    let mut rig = Rig::default();
+    for name in ["hub", "leaf", "peer"] {
+        rig.site_with(name, MemoryStore::default(), |setup| setup);
+    }
+    rig.put(HUB, "_collections/r", &json!({ "history": "latest" }));
+    rig.put(HUB, "r~/1", &json!({ "n": 1 }));
+    rig.link(HUB, LEAF, RigLink::Leaf(MemberRights::new("r", "r").unwrap()));
+    rig.link(HUB, PEER, link);
+    rig.run_for(60_000);
+    assert_eq!(rig.json(LEAF, "r~/1"), Some(json!({ "n": 1 })));
+    rig
+}
+
+fn send(rig: &mut Rig, from: usize, to: usize, frame: Frame) {
+    let (conn, _) = rig.connections(to).into_iter().find(|(_, other)| *other == from).unwrap();
+    rig.feed(to, Input::Received { conn, frame });
+}
+
+fn reports(rig: &Rig, at: usize) -> Vec<LeafReport> {
+    rig.sites[at].engine.fleet().reports().cloned().collect()
+}
+
+#[test]
+fn hub_takes_reports_only_from_peers_that_know_leaves() {
+    let cases = [
+        (PEER, RigLink::Near, 2),
+        (PEER, RigLink::Far, 2),
+        (PEER, RigLink::Release(Release::V0_3), 2),
+        (PEER, RigLink::Release(Release::V0_2), 1),
+        (PEER, RigLink::Release(Release::V0_1), 1),
+        (LEAF, RigLink::Near, 1),
+    ];
+    for (from, link, count) in cases {
+        let mut rig = fleet(link.clone());
+        let invented = LeafReport { key: EndpointId([7; 32]), ..reports(&rig, HUB).remove(0) };
+        send(&mut rig, from, HUB, Frame::Fleet(vec![invented]));
+        assert_eq!(reports(&rig, HUB).len(), count, "from {from} over {link:?}");
+    }
+}
+
+#[test]
+fn leaf_that_asks_for_the_fleet_gets_no_reports() {
+    let mut rig = fleet(RigLink::Near);
+    send(&mut rig, LEAF, HUB, Frame::FleetWant);
+    rig.run_for(60_000);
+    let has_got = |to| rig.arrived.iter().any(|it| it.to == to && matches!(it.frame, Frame::Fleet(_)));
+    assert_eq!((has_got(PEER), has_got(LEAF)), (true, false));
+}
+
+#[test]
+fn only_a_leaf_can_say_that_it_is_ahead() {
+    let mut rig = fleet(RigLink::Near);
+    let ahead = Summary { count: 3, fingerprint: Fingerprint([9; 12]) };
+    for from in [LEAF, PEER] {
+        send(&mut rig, from, HUB, Frame::Hubs(HubFrame::Ahead(ahead)));
+    }
+    let engine = &rig.sites[HUB].engine;
+    assert_eq!(engine.leaves().map(|(view, _)| view.ahead).collect::<Vec<_>>(), [Some(ahead)]);
+    assert_eq!(engine.peers()[0].ahead, None);
+}
+
+#[test]
+fn frame_about_rows_is_a_violation_only_on_the_first_alpn() {
+    for (link, closes_count) in [(RigLink::Release(Release::V0_1), 1), (RigLink::Near, 0)] {
+        let mut rig = fleet(link);
+        send(&mut rig, PEER, HUB, Frame::Rows(RowFrame::Meet(Vec::new())));
+        let is_violation = |(_, why): &&(usize, Disconnect)| matches!(why, Disconnect::Violation { .. });
+        assert_eq!(rig.sites[HUB].closes.iter().filter(is_violation).count(), closes_count);
+    }
+}

@@ -1,0 +1,193 @@
+//! Connects groups to the engine. A hub answers questions, and keeps each session within the group of its leaf. A leaf tells its standing,
+//! and asks.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use super::Engine;
+use crate::id::{ConnId, EndpointId, NodeName};
+use crate::membership::{
+    Asker, Capabilities, Enrolling, LeafRefusal, LeafStanding, ListHash, PendingDevices,
+};
+use crate::sync::io::{DialError, Disconnect, Effect, GroupInput, Input};
+use crate::sync::session::Session;
+use crate::sync::topology::asking::Asking;
+use crate::wire::Frame;
+
+/// The time that a hub plans for the question and the new handshake of one leaf, in milliseconds.
+const RENEWAL_MS: u64 = 40;
+
+/// What the engine knows about groups beside the member list.
+#[derive(Debug, Default)]
+pub(super) struct GroupState {
+    /// The name of this node.
+    pub(super) name: Option<NodeName>,
+    /// `None` unless this node is a leaf.
+    pub(super) asking: Option<Asking>,
+    pending: Arc<PendingDevices>,
+    /// The standing that each connected leaf has told, and that of this hub when it last told the leaf to ask.
+    pub(super) standings: BTreeMap<ConnId, (ListHash, Option<ListHash>)>,
+    /// When the time ends that this hub has planned for the leaves that it has told to ask.
+    renewed_ms: u64,
+}
+
+impl GroupState {
+    /// Returns the time within which a further leaf asks, in milliseconds. One leaf asks at once, and a whole group takes turns.
+    fn next_turn_ms(&mut self, now_ms: u64) -> u32 {
+        // A leaf that is told again and again takes no turns from the others.
+        let all_ms = RENEWAL_MS * self.standings.len() as u64;
+        let within_ms = (self.renewed_ms.saturating_sub(now_ms) + RENEWAL_MS).min(all_ms);
+        self.renewed_ms = now_ms + within_ms;
+        within_ms.try_into().unwrap_or(u32::MAX)
+    }
+}
+
+impl Engine {
+    pub(super) fn group_input(&mut self, now_ms: u64, input: GroupInput) {
+        match input {
+            GroupInput::Question { id, key, origin, question } => {
+                let answer = self.answer(now_ms, key, origin, &question).unwrap_or_else(LeafRefusal::encode);
+                self.effects.push(Effect::Answer { id, answer });
+            }
+            GroupInput::Answered { hub, result } => self.question_ended(now_ms, hub, result),
+        }
+    }
+}
+
+/// At a hub.
+impl Engine {
+    /// Returns the devices that have asked to enroll. While the caller has a clone, each change makes a new allocation.
+    #[must_use]
+    pub fn pending_devices(&self) -> &Arc<PendingDevices> {
+        &self.groups.pending
+    }
+
+    fn answer(
+        &mut self,
+        now_ms: u64,
+        key: EndpointId,
+        origin: u64,
+        bytes: &[u8],
+    ) -> Result<Vec<u8>, LeafRefusal> {
+        // A hub that has not caught up can lack a revocation, or the places that use up an enrollment.
+        let is_hub = self.catch_up.is_none() && !self.awaits_apply && !self.drain.has_begun();
+        let roster = self.roster.as_ref().filter(|roster| is_hub && roster.has_own_secret());
+        let (roster, name) = roster.zip(self.groups.name.clone()).ok_or(LeafRefusal::NoHub)?;
+        if roster.list.is_revoked(key) {
+            return Err(LeafRefusal::Revoked);
+        }
+        let asker = Asker::new(key, bytes).ok_or(LeafRefusal::Stranger)?;
+        let wall_ms = self.clocks.now_ms();
+        self.learn(now_ms, None, roster.list.repairs(&asker));
+        match self.members().ok_or(LeafRefusal::NoHub)?.enrolling(&asker, wall_ms) {
+            Enrolling::Not => {}
+            Enrolling::Placed(place) => _ = self.learn(now_ms, None, vec![(*place).into()]),
+            Enrolling::Pending(device) => {
+                Arc::make_mut(&mut self.groups.pending).note(now_ms, origin, device);
+                return Err(LeafRefusal::Pending);
+            }
+        }
+        let list = self.members().ok_or(LeafRefusal::NoHub)?;
+        let (answer, holding) = list.answer(&asker, (&name, self.peers.me), wall_ms)?;
+        self.learn(now_ms, None, Vec::from_iter(holding.map(Into::into)));
+        Ok(answer)
+    }
+
+    /// Handles the standing that a leaf has told.
+    pub(super) fn standing_told(&mut self, now_ms: u64, conn: ConnId, standing: ListHash) {
+        if self.sessions.get(&conn).is_some_and(Session::is_with_leaf) {
+            self.groups.standings.entry(conn).or_insert((standing, None)).0 = standing;
+            self.review_leaf(now_ms, conn, true);
+        }
+    }
+
+    /// Ends the session of a leaf if its group now allows something else, or tells the leaf to ask if it has other records than this hub.
+    /// A group that only grows ends no session. `is_fresh`: the leaf has just told its standing.
+    pub(super) fn review_leaf(&mut self, now_ms: u64, conn: ConnId, is_fresh: bool) {
+        let Some(roster) = &self.roster else { return };
+        let (Some(admission), list) = (roster.admitted.get(&conn), &roster.list) else { return };
+        let key = admission.record.key();
+        if list.allowed(&admission.record) != admission.allowed {
+            self.leaves.wake_key(key, &mut self.sessions);
+            self.closed(now_ms, conn, Disconnect::OtherCollections);
+            return self.close(conn, Disconnect::OtherCollections);
+        }
+        let Some((theirs, told)) = self.groups.standings.get_mut(&conn) else { return };
+        let own = list.standing(key);
+        if *theirs == own {
+            let holding = list.confirm_holding(&admission.record, is_fresh, self.clocks.now_ms());
+            self.learn(now_ms, None, Vec::from_iter(holding.map(Into::into)));
+        } else if told.replace(own) != Some(own) {
+            let within_ms = self.groups.next_turn_ms(now_ms);
+            self.leaves.wake_key(key, &mut self.sessions);
+            self.say(now_ms, conn, &Frame::Renew { within_ms });
+        }
+    }
+}
+
+/// At a leaf.
+impl Engine {
+    /// Lets this leaf ask its hubs.
+    pub(crate) fn set_standing(&mut self, standing: LeafStanding) {
+        self.peers.preferred = standing.hubs.clone().unwrap_or_default();
+        self.groups.asking = Some(Asking::new(standing));
+    }
+
+    /// Sets the name under which this node answers.
+    pub(crate) fn answer_as(&mut self, name: NodeName) {
+        self.groups.name = Some(name);
+    }
+
+    /// Tells a hub that has accepted this leaf which records it has.
+    pub(super) fn tell_standing(&mut self, now_ms: u64, conn: ConnId) {
+        let is_known = self.sessions.get(&conn).is_some_and(|it| it.capabilities.has(Capabilities::GROUPS));
+        if let Some(hash) = self.groups.asking.as_ref().filter(|_| is_known).map(|it| it.standing.hash) {
+            self.say(now_ms, conn, &Frame::Standing(hash));
+        }
+    }
+
+    /// Asks a hub that refuses this leaf: it can have another secret, or have lost the group.
+    pub(super) fn ask_if_refused(&mut self, now_ms: u64, input: &Input) {
+        let Some(asking) = &mut self.groups.asking else { return };
+        let hub = match input {
+            Input::DialFailed { peer, error: DialError::OtherFormation } => Some(*peer),
+            Input::Closed { conn, why: Disconnect::Unavailable(_) } if asking.standing.hubs.is_some() => {
+                self.sessions.get(conn).map(|session| session.peer)
+            }
+            _ => None,
+        };
+        if let Some(hub) = hub.filter(|hub| asking.begin_refused(now_ms, *hub)) {
+            self.effects.push(Effect::Ask { hub, addresses: self.peers.addresses_of(hub) });
+        }
+    }
+
+    /// Asks the own hub when that is due.
+    pub(super) fn ask_if_due(&mut self, now_ms: u64) {
+        let Some(asking) = &mut self.groups.asking else { return };
+        let hub = self.sessions.values().find(|it| it.scope.is_settled()).map(|session| session.peer);
+        if asking.begin_due(now_ms, hub.is_some())
+            && let Some(hub) = hub
+        {
+            self.effects.push(Effect::Ask { hub, addresses: self.peers.addresses_of(hub) });
+        }
+    }
+
+    fn question_ended(
+        &mut self,
+        now_ms: u64,
+        hub: EndpointId,
+        result: Result<Option<LeafStanding>, DialError>,
+    ) {
+        let (Some(asking), conn) = (&mut self.groups.asking, self.peers.conn(hub)) else { return };
+        asking.ended(now_ms, result.is_err() && conn.is_some());
+        match result {
+            Ok(Some(standing)) if standing != asking.standing => {
+                self.peers.preferred = standing.hubs.clone().unwrap_or_default();
+                asking.standing = standing;
+                self.conns().into_iter().for_each(|conn| self.tell_standing(now_ms, conn));
+            }
+            Err(DialError::Unsuitable(reason)) if conn.is_none() => self.peers.explain_refusal(hub, reason),
+            _ => {}
+        }
+    }
+}

@@ -1,0 +1,62 @@
+//! The health of a leaf: it tells its hub, which puts that into its report. It also notes which of its writes a hub has.
+
+use std::sync::Arc;
+
+use super::Engine;
+use crate::fleet::HubConfirmation;
+use crate::id::ConnId;
+use crate::membership::Capabilities;
+use crate::sync::session::role::SessionRole;
+use crate::wire::{Frame, HubFrame, LeafHealth};
+
+impl Engine {
+    /// Returns what a hub last had of this leaf; `None` if the two have not been equal since the start.
+    #[must_use]
+    pub fn hub_confirmation(&self) -> Option<&Arc<HubConfirmation>> {
+        self.confirmation.as_ref().map(|(_, confirmation)| confirmation)
+    }
+
+    /// Prepares the session of this leaf with its hub.
+    pub(super) fn begin_health(&mut self, conn: ConnId) {
+        if self.sessions.get(&conn).is_some_and(|session| session.capabilities.has(Capabilities::HEALTH)) {
+            self.health.connected(conn);
+        }
+    }
+
+    pub(super) fn run_health(&mut self, now_ms: u64) {
+        if self.uplink.is_none() {
+            return;
+        }
+        self.note_confirmation();
+        if let Some((conn, health)) = self.health.take_due(now_ms) {
+            self.say(now_ms, conn, &Frame::Hubs(HubFrame::Health(health)));
+        }
+    }
+
+    pub(super) fn health_received(&mut self, now_ms: u64, conn: ConnId, health: Arc<LeafHealth>) {
+        if let Some(reporter) = &mut self.reporter {
+            reporter.watch(conn).health = Some(health);
+            reporter.hurry(now_ms, conn);
+        }
+    }
+
+    /// Notes a reconciliation that has just found the present documents of this leaf equal to those of its hub.
+    fn note_confirmation(&mut self) {
+        let Some(roster) = &self.roster else { return };
+        for session in self.sessions.values().filter(|session| session.role == SessionRole::ToHub) {
+            let Some(equal_ms) = session.reconciler.equal_at_ms() else { continue };
+            if self.confirmation.as_ref().is_some_and(|(noted_ms, _)| *noted_ms >= equal_ms)
+                || !session.scope.is_settled()
+                || !session.reconciler.is_equal_with(session.summary(&self.fingerprints))
+            {
+                continue;
+            }
+            let mut covered = session.scope.sent().and(&roster.rights.write);
+            // Of what it only reads, the leaf can have more than its hub.
+            if session.ahead.as_ref().is_some_and(|ahead| ahead.documents().is_empty()) {
+                covered = covered.or(&session.scope.received().and(&roster.rights.read));
+            }
+            self.confirmation = Some((equal_ms, Arc::new(HubConfirmation { covered, seq: self.fleet.seq })));
+        }
+    }
+}

@@ -1,0 +1,80 @@
+//! When a leaf tells its hub how it is: at the start of a session, and after a change that an operator would notice.
+
+use std::sync::Arc;
+
+use crate::id::ConnId;
+use crate::wire::{LeafHealth, SpaceUse};
+
+/// Shortest time between a frame and one with a new warning, or without an old one, in milliseconds.
+const WARNING_EVERY_MS: u64 = 10_000;
+/// Shortest time between a frame and one with other news, in milliseconds.
+const NEWS_EVERY_MS: u64 = 300_000;
+/// A size is news when it has changed by this part of the used space, or of the free space if that is less.
+const STEP_PARTS: u64 = 16;
+/// Smaller changes of a size are never news, in bytes.
+const STEP_BYTES_MIN: u64 = 256 * 1024;
+
+#[derive(Debug, Default)]
+pub(crate) struct HealthSender {
+    current: Option<Arc<LeafHealth>>,
+    hub: Option<ConnId>,
+    /// What the hub has got over this connection, and when.
+    sent: Option<(Arc<LeafHealth>, u64)>,
+    due_ms: Option<u64>,
+}
+
+fn has_moved(old: SpaceUse, new: SpaceUse) -> bool {
+    let free_bytes = old.bytes_max.map_or(u64::MAX, |max| max.saturating_sub(old.bytes));
+    let step_bytes = (old.bytes.min(free_bytes) / STEP_PARTS).max(STEP_BYTES_MIN);
+    old.bytes.abs_diff(new.bytes) >= step_bytes
+        || old.bytes_max.unwrap_or(0).abs_diff(new.bytes_max.unwrap_or(0)) >= step_bytes
+}
+
+/// Returns how long after the frame with `old` the hub must get `new`; `None` if it need not.
+fn pause_ms(old: &LeafHealth, new: &LeafHealth) -> Option<u64> {
+    let has_same_kinds = old.problems.iter().map(|it| &it.kind).eq(new.problems.iter().map(|it| &it.kind));
+    if !has_same_kinds
+        || (old.refuses_writes, &old.stranded, &old.take) != (new.refuses_writes, &new.stranded, &new.take)
+    {
+        return Some(WARNING_EVERY_MS);
+    }
+    let spaces = [(old.store, new.store), (old.files, new.files), (old.disk, new.disk)];
+    (old.problems != new.problems || spaces.into_iter().any(|(old, new)| has_moved(old, new)))
+        .then_some(NEWS_EVERY_MS)
+}
+
+impl HealthSender {
+    pub(crate) fn set(&mut self, health: Arc<LeafHealth>) {
+        self.current = Some(health);
+        self.plan();
+    }
+
+    pub(crate) fn connected(&mut self, conn: ConnId) {
+        (self.hub, self.sent) = (Some(conn), None);
+        self.plan();
+    }
+
+    pub(crate) fn disconnected(&mut self, conn: ConnId) {
+        self.hub.take_if(|hub| *hub == conn);
+        self.plan();
+    }
+
+    fn plan(&mut self) {
+        self.due_ms = self.hub.and(self.current.as_ref()).and_then(|current| match &self.sent {
+            Some((sent, at_ms)) => pause_ms(sent, current).map(|pause_ms| at_ms + pause_ms),
+            None => Some(0),
+        });
+    }
+
+    pub(crate) fn next_wakeup(&self) -> Option<u64> {
+        self.due_ms
+    }
+
+    /// Returns what must be sent now, and over which connection.
+    pub(crate) fn take_due(&mut self, now_ms: u64) -> Option<(ConnId, Arc<LeafHealth>)> {
+        self.due_ms.take_if(|due_ms| *due_ms <= now_ms)?;
+        let health = self.current.clone()?;
+        self.sent = Some((Arc::clone(&health), now_ms));
+        Some((self.hub?, health))
+    }
+}

@@ -1,0 +1,162 @@
+//! The part of a leaf's report that needs [`Capabilities::HEALTH`](crate::membership::Capabilities::HEALTH), and its encoding.
+//!
+//! ```text
+//! uptime: var, n: var, n × { hub: text, id: var, began: var, duration: var, end: u8, cause: text }, has health: u8, health
+//! ```
+//!
+//! An uptime of 0 is unknown. The end is 0 for an open connection, or counts the variants of [`SessionEnd`] from 1.
+
+use std::fmt;
+use std::sync::Arc;
+
+use bytes::{BufMut, BytesMut};
+
+use super::decode::FrameBody;
+use super::encode::{put_text, put_var};
+use super::health::{DETAIL_BYTES_MAX, put_number, shortened};
+use super::{LeafHealth, WireError};
+use crate::id::NodeName;
+
+/// How a leaf is, and how its last connections have ended.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct LeafDetails {
+    /// How long its process had run when the hub last heard it, in milliseconds.
+    pub uptime_ms: Option<u64>,
+    /// Its last sessions with any hub, the newest one first.
+    pub sessions: Vec<LeafSession>,
+    /// What it has last said about itself. `None` for a leaf of version 0.4.
+    pub health: Option<Arc<LeafHealth>>,
+}
+
+/// One connection between a leaf and a hub.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct LeafSession {
+    /// The name of the hub.
+    pub hub: NodeName,
+    /// Tells the session from others of this leaf at that hub.
+    pub(crate) id: u64,
+    /// When it began, in milliseconds since 1970.
+    pub began_ms: u64,
+    /// How long it lasted until the leaf was last heard, in milliseconds, and why it ended. `None` while it is open.
+    pub end: Option<(u64, SessionEnd)>,
+}
+
+/// Why a connection between a leaf and a hub has ended. The usual causes take one byte, because each report repeats them.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum SessionEnd {
+    /// The leaf has said goodbye.
+    Stopped,
+    /// No packet has arrived until the timeout.
+    Silence,
+    /// The same process of the leaf has connected to this hub again.
+    Reconnected,
+    /// Another process of the leaf has connected to this hub.
+    Restarted,
+    /// The hub has stopped.
+    HubStopped,
+    /// The leaf has connected to another hub before this one has reported an end.
+    Moved,
+    /// Any other cause, for people.
+    Other(String),
+    /// The leaf has said goodbye after its hub told it to ask for its invitation.
+    Renewed,
+}
+
+impl SessionEnd {
+    pub(crate) fn other(cause: &str) -> Self {
+        Self::Other(shortened(cause, DETAIL_BYTES_MAX))
+    }
+
+    /// Returns the name in the HTTP API.
+    #[must_use]
+    pub fn as_str(&self) -> &'static str {
+        match self {
+            Self::Stopped => "stopped",
+            Self::Silence => "silence",
+            Self::Reconnected => "reconnected",
+            Self::Restarted => "restarted",
+            Self::HubStopped => "hub_stopped",
+            Self::Moved => "moved",
+            Self::Other(_) => "other",
+            Self::Renewed => "renewed",
+        }
+    }
+}
+
+impl fmt::Display for SessionEnd {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Stopped => "the node on the device was shut down",
+            Self::Silence => "the device fell silent: it lost its power or its network, or its node crashed",
+            Self::Reconnected => "the device lost this connection, and made a new one",
+            Self::Restarted => "a new process of the device connected, after a crash or a loss of power",
+            Self::HubStopped => "the hub stopped",
+            Self::Moved => "the device connected to another hub",
+            Self::Other(cause) => cause,
+            Self::Renewed => "the node on the device restarted for a change of its group or of the secret",
+        })
+    }
+}
+
+impl LeafDetails {
+    /// Most sessions in a report.
+    pub const SESSIONS_COUNT_MAX: usize = 8;
+
+    pub(super) fn put(&self, out: &mut BytesMut) {
+        put_number(out, self.uptime_ms.unwrap_or(0));
+        put_var(out, self.sessions.len() as u64);
+        for session in &self.sessions {
+            put_text(out, session.hub.as_str());
+            for number in [session.id, session.began_ms, session.end.as_ref().map_or(0, |(ms, _)| *ms)] {
+                put_number(out, number);
+            }
+            let (code, cause) = match session.end.as_ref().map(|(_, end)| end) {
+                None => (0, ""),
+                Some(SessionEnd::Stopped) => (1, ""),
+                Some(SessionEnd::Silence) => (2, ""),
+                Some(SessionEnd::Reconnected) => (3, ""),
+                Some(SessionEnd::Restarted) => (4, ""),
+                Some(SessionEnd::HubStopped) => (5, ""),
+                Some(SessionEnd::Moved) => (6, ""),
+                Some(SessionEnd::Other(cause)) => (7, cause.as_str()),
+                Some(SessionEnd::Renewed) => (8, ""),
+            };
+            out.put_u8(code);
+            put_text(out, cause);
+        }
+        out.put_u8(self.health.is_some().into());
+        if let Some(health) = &self.health {
+            health.put(out);
+        }
+    }
+}
+
+impl FrameBody {
+    pub(super) fn leaf_details(&mut self) -> Result<LeafDetails, WireError> {
+        Ok(LeafDetails {
+            uptime_ms: Some(self.var()?).filter(|ms| *ms > 0),
+            sessions: self.list("sessions", LeafDetails::SESSIONS_COUNT_MAX, 7, Self::leaf_session)?,
+            health: match self.choice("has health", [false, true])? {
+                true => Some(Arc::new(self.leaf_health()?)),
+                false => None,
+            },
+        })
+    }
+
+    fn leaf_session(&mut self) -> Result<LeafSession, WireError> {
+        let hub = self.node_name("hub")?;
+        let (id, began_ms, duration_ms) = (self.var()?, self.var()?, self.var()?);
+        let end = match (self.u8()?, self.text("cause", DETAIL_BYTES_MAX)?) {
+            (0, _) => None,
+            (1, _) => Some(SessionEnd::Stopped),
+            (2, _) => Some(SessionEnd::Silence),
+            (3, _) => Some(SessionEnd::Reconnected),
+            (4, _) => Some(SessionEnd::Restarted),
+            (5, _) => Some(SessionEnd::HubStopped),
+            (6, _) => Some(SessionEnd::Moved),
+            (8, _) => Some(SessionEnd::Renewed),
+            (_, cause) => Some(SessionEnd::Other(cause)),
+        };
+        Ok(LeafSession { hub, id, began_ms, end: end.map(|end| (duration_ms, end)) })
+    }
+}

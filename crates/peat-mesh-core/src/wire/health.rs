@@ -1,0 +1,175 @@
+//! What a leaf tells its hub about itself, and its encoding.
+//!
+//! ```text
+//! store, files, disk: { used: var, limit: var }, refuses writes: u8, n: var, n × { kind: text, detail: text },
+//! m: var, m × { collection: text, documents: var }, policies: setting, take: setting
+//! ```
+//!
+//! A limit of 0 stands for none. A setting is `is known: u8, text`.
+
+use std::fmt;
+
+use bytes::{BufMut, BytesMut};
+
+use super::WireError;
+use super::decode::FrameBody;
+use super::encode::{put_text, put_var};
+use crate::id::check_collection;
+use crate::index::blob_refs::Policies;
+use crate::limits;
+use crate::take::Take;
+
+/// Longest text about a problem or the end of a connection, in bytes.
+pub(super) const DETAIL_BYTES_MAX: usize = 300;
+/// Longest name of a kind of problem, in bytes.
+const KIND_BYTES_MAX: usize = 32;
+/// A longer setting counts as unknown, in bytes.
+const SETTING_BYTES_MAX: usize = 2_048;
+/// Most problems, and most collections with stranded writes, that a leaf names.
+const LISTED_COUNT_MAX: usize = 16;
+
+/// The state of a leaf that its hub cannot see in the session.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct LeafHealth {
+    /// The store of its documents.
+    pub store: SpaceUse,
+    /// Its blobs.
+    pub files: SpaceUse,
+    /// The file system of its data folder.
+    pub disk: SpaceUse,
+    /// Whether its store is full or fails.
+    pub refuses_writes: bool,
+    /// What is wrong at present.
+    pub problems: Vec<DeviceProblem>,
+    /// Its writes that no hub takes any more.
+    pub stranded: Vec<StrandedWrites>,
+    /// Which blobs it fetches; `None` if that is not known.
+    pub policies: Option<Policies>,
+    /// Which collections it keeps; `None` if that is not known.
+    pub take: Option<Take>,
+}
+
+/// How much of some space is used.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct SpaceUse {
+    /// The used bytes.
+    pub bytes: u64,
+    /// The size or limit in bytes; `None` if there is none.
+    pub bytes_max: Option<u64>,
+}
+
+/// Something that is wrong on a device.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct DeviceProblem {
+    /// The part that it concerns, such as `store`. Newer devices can have further kinds.
+    pub kind: String,
+    /// The cause, for people.
+    pub detail: String,
+}
+
+/// The documents of a collection that a device has written, that no hub has confirmed, and that it may no longer send.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct StrandedWrites {
+    /// The name of the collection.
+    pub collection: String,
+    /// Number of documents, including deleted ones.
+    pub documents: u64,
+}
+
+impl fmt::Display for StrandedWrites {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { collection, documents } = self;
+        let plural = if *documents == 1 { "" } else { "s" };
+        write!(
+            f,
+            "no hub has confirmed {documents} document{plural} of {collection}, which the invitation does not let the device send"
+        )
+    }
+}
+
+impl SpaceUse {
+    #[doc(hidden)]
+    #[must_use]
+    pub fn new(bytes: u64, bytes_max: Option<u64>) -> Self {
+        Self { bytes, bytes_max }
+    }
+}
+
+impl DeviceProblem {
+    #[doc(hidden)]
+    #[must_use]
+    pub fn new(kind: &str, detail: &str) -> Self {
+        Self { kind: shortened(kind, KIND_BYTES_MAX), detail: shortened(detail, DETAIL_BYTES_MAX) }
+    }
+}
+
+pub(super) fn shortened(text: &str, bytes_max: usize) -> String {
+    text[..text.floor_char_boundary(bytes_max)].to_owned()
+}
+
+/// A frame has room for 63 bits.
+pub(super) fn put_number(out: &mut BytesMut, number: u64) {
+    put_var(out, number.min(i64::MAX as u64));
+}
+
+impl LeafHealth {
+    pub(super) fn put(&self, out: &mut BytesMut) {
+        for space in [self.store, self.files, self.disk] {
+            put_number(out, space.bytes);
+            put_number(out, space.bytes_max.unwrap_or(0));
+        }
+        out.put_u8(self.refuses_writes.into());
+        put_var(out, self.problems.len().min(LISTED_COUNT_MAX) as u64);
+        for problem in self.problems.iter().take(LISTED_COUNT_MAX) {
+            put_text(out, &problem.kind);
+            put_text(out, &problem.detail);
+        }
+        put_var(out, self.stranded.len().min(LISTED_COUNT_MAX) as u64);
+        for stranded in self.stranded.iter().take(LISTED_COUNT_MAX) {
+            put_text(out, &stranded.collection);
+            put_number(out, stranded.documents);
+        }
+        for setting in
+            [self.policies.as_ref().map(Policies::to_string), self.take.as_ref().map(Take::to_string)]
+        {
+            let setting = setting.filter(|text| text.len() <= SETTING_BYTES_MAX);
+            out.put_u8(setting.is_some().into());
+            put_text(out, &setting.unwrap_or_default());
+        }
+    }
+}
+
+impl FrameBody {
+    pub(super) fn leaf_health(&mut self) -> Result<LeafHealth, WireError> {
+        Ok(LeafHealth {
+            store: self.space_use()?,
+            files: self.space_use()?,
+            disk: self.space_use()?,
+            refuses_writes: self.choice("refuses writes", [false, true])?,
+            problems: self.list("problems", LISTED_COUNT_MAX, 2, |body| {
+                let kind = body.text("kind", KIND_BYTES_MAX)?;
+                Ok(DeviceProblem { kind, detail: body.text("detail", DETAIL_BYTES_MAX)? })
+            })?,
+            stranded: self.list("stranded", LISTED_COUNT_MAX, 2, |body| {
+                let collection = body.text("collection", limits::COLLECTION_BYTES_MAX)?;
+                check_collection(&collection).map_err(|error| body.bad("collection", error))?;
+                Ok(StrandedWrites { collection, documents: body.var()? })
+            })?,
+            // A newer leaf can have a value that this version does not know.
+            policies: self.setting()?.and_then(|text| Policies::parse(&text).ok()),
+            take: self.setting()?.and_then(|text| text.parse().ok()),
+        })
+    }
+
+    fn space_use(&mut self) -> Result<SpaceUse, WireError> {
+        Ok(SpaceUse { bytes: self.var()?, bytes_max: Some(self.var()?).filter(|bytes| *bytes > 0) })
+    }
+
+    fn setting(&mut self) -> Result<Option<String>, WireError> {
+        let is_known = self.choice("is known", [false, true])?;
+        Ok(is_known.then_some(self.text("setting", SETTING_BYTES_MAX)?))
+    }
+}

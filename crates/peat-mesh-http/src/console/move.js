@@ -1,0 +1,24 @@
+// The form that moves a document to another id, and the notice in the old document.
+// @ts-check
+import { html, useState } from "./preact.js";
+import { call, documentLink, documentPath } from "./api.js";
+import { Command, Form, Input } from "./parts.js";
+
+/** @param {{ collection: string, id: string, close: () => void }} props */
+export function MoveDocument({ collection, id, close }) {
+  const [text, setText] = useState(id);
+  const [path, to] = [`${documentPath(collection, id)}/move`, text.trim()];
+  const move = async () => {
+    await call("POST", path, { to });
+    close();
+    location.hash = documentLink(collection, to);
+  };
+  return html`<section class="panel"><h2>Move to another id</h2>
+    <p>The new document gets this content. Edits that still arrive for ${id} become its conflicts.</p>
+    <${Form} submit=${to && to !== id && "Move the document"} run=${move} discard=${close}><${Input} label="New id" value=${text} set=${setText} /><//>
+    <${Command} method="POST" path=${path} body=${{ to }} /></section>`;
+}
+
+/** @param {{ collection: string, to: unknown }} props */
+export const MovedNotice = ({ collection, to }) =>
+  typeof to === "string" && html`<p class="notice" role="status">This document has moved to <a href=${documentLink(collection, to)}>${to}</a>.</p>`;

@@ -1,0 +1,296 @@
+//! Routes for the groups of a fleet: their rights and hubs, and which leaves are in them.
+
+use std::time::SystemTime;
+
+use axum::Json;
+use axum::body::Body;
+use axum::http::HeaderMap;
+use peat_mesh_runtime::{
+    ChosenDevice, DeviceChoice, GroupChange, GroupDevice, GroupError, GroupInfo, GroupSettings, MemberError,
+    Placement, print_moment,
+};
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+use crate::error::ApiError;
+use crate::request::{GroupInPath, Params, flag, read_json};
+use crate::response::annotations::Fails;
+use crate::state::AppState;
+
+/// The rights and the hubs of a group.
+#[derive(Serialize, ToSchema)]
+struct GroupRights {
+    /// The collections in which each leaf reads and writes the ids with its own name as their prefix.
+    own: Vec<String>,
+    /// What else the leaves receive. `*` stands for all.
+    read: Vec<String>,
+    /// What else they may write.
+    write: Vec<String>,
+    /// What `own` had before. Leaves accept no new writes there, and still hand in earlier ones.
+    former_own: Vec<String>,
+    /// The same for `write`.
+    former_write: Vec<String>,
+    /// The former rights under which hubs take nothing.
+    refused: Vec<String>,
+    /// The hubs that the leaves dial first.
+    peers: Vec<String>,
+}
+
+impl From<GroupSettings> for GroupRights {
+    fn from(settings: GroupSettings) -> Self {
+        let GroupSettings { own, read, write, former_own, former_write, refused, peers, .. } = settings;
+        Self { own, read, write, former_own, former_write, refused, peers }
+    }
+}
+
+#[derive(Serialize, ToSchema)]
+pub(crate) struct ListedGroups {
+    groups: Vec<ListedGroup>,
+}
+
+#[derive(Serialize, ToSchema)]
+pub(crate) struct ListedGroup {
+    name: String,
+    #[serde(flatten)]
+    rights: GroupRights,
+    /// Number of its leaves that are not revoked.
+    count: usize,
+    /// How many of them have not connected with the present settings yet.
+    outdated: usize,
+    enrollments: Vec<ListedEnrollment>,
+    /// The leaves, ordered by name. Missing in the list of all groups.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    devices: Option<Vec<PlacedLeaf>>,
+}
+
+impl ListedGroup {
+    fn new(group: GroupInfo, has_devices: bool) -> Self {
+        let enrollments = group.enrollments.iter().map(|it| ListedEnrollment {
+            key: it.key.to_string(),
+            max: (!it.needs_approval).then_some(it.devices_count_max),
+            count: it.devices_count,
+            revoked: it.is_revoked,
+        });
+        Self {
+            name: group.name.to_string(),
+            rights: group.settings.into(),
+            count: group.devices.len(),
+            outdated: group.devices.iter().filter(|device| device.is_outdated).count(),
+            enrollments: enrollments.collect(),
+            devices: has_devices.then(|| group.devices.into_iter().map(PlacedLeaf::from).collect()),
+        }
+    }
+}
+
+#[derive(Serialize, ToSchema)]
+struct ListedEnrollment {
+    /// The public part of the key in the line.
+    key: String,
+    /// Most devices that join by themselves. Null if each one needs approval.
+    max: Option<u32>,
+    /// The devices that have joined, with those that were moved or revoked later.
+    count: usize,
+    revoked: bool,
+}
+
+/// A leaf in a group.
+#[derive(Serialize, ToSchema)]
+pub(super) struct PlacedLeaf {
+    name: String,
+    key: String,
+    /// Whether it has not connected with the present settings of its group yet.
+    outdated: bool,
+    /// The enrollment key with which it has joined. Null if it came with an invitation.
+    enrollment: Option<String>,
+    #[schema(format = DateTime)]
+    enrolled_at: Option<String>,
+}
+
+impl From<GroupDevice> for PlacedLeaf {
+    fn from(device: GroupDevice) -> Self {
+        let ms =
+            |at: SystemTime| at.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default().as_millis() as i64;
+        Self {
+            name: device.name.to_string(),
+            key: device.key.to_string(),
+            outdated: device.is_outdated,
+            enrollment: device.enrolled.map(|(by, _)| by.to_string()),
+            enrolled_at: device.enrolled.map(|(_, at)| print_moment(ms(at))),
+        }
+    }
+}
+
+/// A change of a group. A missing field keeps its value, and an empty list clears it.
+#[derive(Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+#[schema(example = json!({"own": ["orders"], "read": ["depots"], "peers": ["hub-0@hub-0.example.org:11204"]}))]
+struct WantedGroup {
+    /// The collections in which each leaf reads and writes the ids with its own name as their prefix.
+    own: Option<Vec<String>>,
+    /// What else the leaves receive: `collection` or `collection/prefix`. `*` stands for all.
+    read: Option<Vec<String>>,
+    /// What else they may write.
+    write: Option<Vec<String>>,
+    /// Former write rights to end at the hubs. Writes that a leaf has not handed in yet then stay on that leaf.
+    refuse: Option<Vec<String>>,
+    /// The hubs that the leaves dial first: `name@host:port` or `name@relay`.
+    peers: Option<Vec<String>>,
+}
+
+#[derive(Serialize, ToSchema)]
+pub(crate) struct ChangedGroup {
+    /// Whether `after` differs from `before`.
+    changed: bool,
+    /// Null for a new group.
+    before: Option<GroupRights>,
+    after: GroupRights,
+    /// Number of its leaves.
+    count: usize,
+    /// The rights that they gain, such as `read depots`. These need `confirm`.
+    wider: Vec<String>,
+}
+
+/// All devices that match one of the names or one of the keys. Each name and key must match.
+#[derive(Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+#[schema(example = json!({"names": ["truck-*"]}))]
+struct LeavesToAdd {
+    /// `*` stands for any text.
+    #[serde(default)]
+    names: Vec<String>,
+    /// At least 10 hex digits of each key. Only a key chooses a leaf of a secret that the hubs no longer have.
+    #[serde(default)]
+    keys: Vec<String>,
+    /// The group that the leaves are in. Without it, only leaves without a group are added.
+    from: Option<String>,
+}
+
+#[derive(Serialize, ToSchema)]
+pub(crate) struct PlacedDevices {
+    /// The devices that are new in the group.
+    added: Vec<NotedDevice>,
+    /// Those that were in it already.
+    unchanged: Vec<NotedDevice>,
+    /// Those that match, but stay where they are. Each has the reason as its note.
+    skipped: Vec<NotedDevice>,
+}
+
+impl From<Placement> for PlacedDevices {
+    fn from(placement: Placement) -> Self {
+        let [added, unchanged, skipped] =
+            [placement.added, placement.unchanged, placement.skipped].map(NotedDevice::all);
+        Self { added, unchanged, skipped }
+    }
+}
+
+#[derive(Serialize, ToSchema)]
+pub(super) struct NotedDevice {
+    name: String,
+    key: String,
+    /// What an admin should know about the device, for people.
+    note: Option<String>,
+}
+
+impl NotedDevice {
+    pub(super) fn all(devices: Vec<ChosenDevice>) -> Vec<Self> {
+        let one =
+            |it: ChosenDevice| Self { name: it.name.to_string(), key: it.key.to_string(), note: it.note };
+        devices.into_iter().map(one).collect()
+    }
+}
+
+/// Lists the groups.
+#[utoipa::path(
+    get, path = "/api/v1/groups", tag = "Access", operation_id = "list_groups",
+    responses((status = 200, description = "The groups, ordered by name", body = ListedGroups)),
+)]
+pub(crate) async fn list(app: AppState, params: Params) -> Result<Json<ListedGroups>, ApiError> {
+    let [] = params.only([])?;
+    Ok(Json(ListedGroups {
+        groups: app.node.groups()?.into_iter().map(|it| ListedGroup::new(it, false)).collect(),
+    }))
+}
+
+/// Returns a group with its leaves.
+#[utoipa::path(
+    get, path = "/api/v1/groups/{group}", tag = "Access", operation_id = "get_group", params(GroupInPath),
+    responses((status = 200, description = "The group", body = ListedGroup), Fails<404>),
+)]
+pub(crate) async fn read(
+    app: AppState,
+    GroupInPath(name): GroupInPath,
+    params: Params,
+) -> Result<Json<ListedGroup>, ApiError> {
+    let [] = params.only([])?;
+    let group = app.node.groups()?.into_iter().find(|group| group.name.as_str() == name);
+    Ok(Json(ListedGroup::new(group.ok_or(MemberError::Group(GroupError::Unknown(name)))?, true)))
+}
+
+/// Creates or changes a group. Each of its leaves gets the change when it next connects.
+#[utoipa::path(
+    put, path = "/api/v1/groups/{group}", tag = "Access", operation_id = "put_group", request_body = WantedGroup,
+    params(
+        GroupInPath,
+        ("confirm" = Option<bool>, Query, description = "Allow wider rights for a group that has leaves or an enrollment line"),
+        ("force" = Option<bool>, Query, description = "Go on although a hub is older than version 0.5, another hub does not sync \
+            a collection that the leaves write, or `refuse` can strand writes"),
+        ("dry_run" = Option<bool>, Query, description = "Check the request, and change nothing. It needs no `confirm`"),
+    ),
+    responses((status = 200, description = "The change", body = ChangedGroup), Fails<408, 409, 413, 415, 507>),
+)]
+pub(crate) async fn write(
+    app: AppState,
+    GroupInPath(name): GroupInPath,
+    params: Params,
+    headers: HeaderMap,
+    body: Body,
+) -> Result<Json<ChangedGroup>, ApiError> {
+    let [confirm, force, dry_run] = params.only(["confirm", "force", "dry_run"])?;
+    let mut change = GroupChange::default().confirm(flag("confirm", confirm)?).force(flag("force", force)?);
+    let is_dry_run = flag("dry_run", dry_run)?;
+    let WantedGroup { own, read, write, refuse, peers } = read_json(&app, &headers, body, "a group").await?;
+    let setters: [fn(GroupChange, String) -> GroupChange; 5] =
+        [GroupChange::own, GroupChange::read, GroupChange::write, GroupChange::refuse, GroupChange::peers];
+    for (set, list) in setters.into_iter().zip([own, read, write, refuse, peers]) {
+        if let Some(list) = list {
+            change = set(change, list.join(","));
+        }
+    }
+    let done = match is_dry_run {
+        true => app.node.preview_group(&name, change).await?,
+        false => app.node.set_group(&name, change).await?,
+    };
+    Ok(Json(ChangedGroup {
+        changed: done.is_change(),
+        before: done.before.map(Into::into),
+        after: done.after.into(),
+        count: done.devices_count,
+        wider: done.wider,
+    }))
+}
+
+/// Puts invited leaves into a group, or moves them there.
+#[utoipa::path(
+    post, path = "/api/v1/groups/{group}/devices", tag = "Access", operation_id = "add_to_group", request_body = LeavesToAdd,
+    params(
+        GroupInPath,
+        ("force" = Option<bool>, Query, description = "Go on although a hub is older than version 0.5"),
+        ("dry_run" = Option<bool>, Query, description = "List the leaves, and change nothing"),
+    ),
+    responses(
+        (status = 200, description = "The leaves that match. Check `skipped`", body = PlacedDevices),
+        Fails<404, 408, 409, 413, 415, 507>,
+    ),
+)]
+pub(crate) async fn add(
+    app: AppState,
+    GroupInPath(group): GroupInPath,
+    params: Params,
+    headers: HeaderMap,
+    body: Body,
+) -> Result<Json<PlacedDevices>, ApiError> {
+    let [force, dry_run] = params.only(["force", "dry_run"])?;
+    let choice = DeviceChoice::default().force(flag("force", force)?).dry_run(flag("dry_run", dry_run)?);
+    let LeavesToAdd { names, keys, from } = read_json(&app, &headers, body, "names or keys").await?;
+    Ok(Json(app.node.add_to_group(&group, choice.names(names).keys(keys).from_group(from)).await?.into()))
+}

@@ -1,0 +1,89 @@
+//! Routes that let the member list outlast a disk or a secret: its records for a backup, and who is carried over to a new secret.
+
+use axum::Json;
+use axum::body::Body;
+use axum::http::HeaderMap;
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+use super::groups::NotedDevice;
+use crate::error::ApiError;
+use crate::request::{Params, read_json};
+use crate::response::annotations::Fails;
+use crate::state::AppState;
+
+/// Records of the member list. They have no private key.
+#[derive(Deserialize, Serialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+#[schema(example = json!({"records": ["group:…"]}))]
+pub(crate) struct SavedRecords {
+    /// Lines that begin with `revoked:`, `invited:` or `group:`. A restore in several requests must keep their order.
+    records: Vec<String>,
+}
+
+#[derive(Serialize, ToSchema)]
+pub(crate) struct RestoredRecords {
+    /// Number of records that the node did not have.
+    added: usize,
+    /// Number of records of groups that stay unknown, because neither a secret of the node nor a retired one has signed them.
+    lost_groups: usize,
+}
+
+#[derive(Serialize, ToSchema)]
+pub(crate) struct RetiredSecret {
+    /// Whether this node still has the secret.
+    present: bool,
+    /// The leaves in groups that have connected with a newer secret.
+    renewed: Vec<NotedDevice>,
+    /// The other leaves in groups. They get a newer secret whenever they return.
+    carried_over: Vec<NotedDevice>,
+    /// The members that lose their access. Each has the remedy as its note.
+    cut_off: Vec<NotedDevice>,
+    /// The lines `retired:…` for the secret file, also those of earlier changes. Empty without groups.
+    lines: Vec<String>,
+}
+
+/// Returns the whole member list, for a backup.
+#[utoipa::path(
+    get, path = "/api/v1/members/records", tag = "Access", operation_id = "save_members",
+    responses((status = 200, description = "The records", body = SavedRecords)),
+)]
+pub(crate) async fn list(app: AppState, params: Params) -> Result<Json<SavedRecords>, ApiError> {
+    let [] = params.only([])?;
+    Ok(Json(SavedRecords { records: app.node.member_lines().await? }))
+}
+
+/// Merges the member list of a backup. Later changes and revocations stay.
+///
+/// The node signs again what a retired secret has signed about groups, and each revocation. It ignores other records of secrets that it
+/// does not have.
+#[utoipa::path(
+    post, path = "/api/v1/members/records", tag = "Access", operation_id = "restore_members", request_body = SavedRecords,
+    responses((status = 200, description = "The records are stored", body = RestoredRecords), Fails<408, 413, 415, 507>),
+)]
+pub(crate) async fn restore(
+    app: AppState,
+    params: Params,
+    headers: HeaderMap,
+    body: Body,
+) -> Result<Json<RestoredRecords>, ApiError> {
+    let [] = params.only([])?;
+    let SavedRecords { records } = read_json(&app, &headers, body, "records").await?;
+    let done = app.node.restore_member_lines(records).await?;
+    Ok(Json(RestoredRecords { added: done.added_count, lost_groups: done.lost_groups_count }))
+}
+
+/// Tells who is carried over, and who is cut off, when the hubs no longer have a secret.
+#[utoipa::path(
+    get, path = "/api/v1/members/retirement", tag = "Access", operation_id = "get_retirement",
+    params(("secret" = String, Query, description = "The id of the older secret", example = "3fa9c1")),
+    responses((status = 200, description = "The members", body = RetiredSecret), Fails<404, 409>),
+)]
+pub(crate) async fn retirement(app: AppState, params: Params) -> Result<Json<RetiredSecret>, ApiError> {
+    let [secret] = params.only(["secret"])?;
+    let id = secret.ok_or_else(|| ApiError::Malformed("the parameter secret is missing".to_owned()))?;
+    let found = app.node.retirement(&id).await?;
+    let [renewed, carried_over, cut_off] =
+        [found.renewed, found.carried_over, found.cut_off].map(NotedDevice::all);
+    Ok(Json(RetiredSecret { present: found.is_present, renewed, carried_over, cut_off, lines: found.lines }))
+}

@@ -1,0 +1,142 @@
+//! All that a hub knows about one device, and what a leaf knows about its own stranded writes.
+
+use std::time::Duration;
+
+use peat_mesh_core::NodeName;
+use peat_mesh_core::membership::MemberRights;
+use peat_mesh_core::wire::{DeviceProblem, LeafSession, SessionEnd, SpaceUse, StrandedWrites};
+use tokio::sync::oneshot;
+use tokio::time::{sleep, timeout};
+
+use super::{LeafStatus, Node, WriterCommand};
+use crate::error::ReadError;
+
+/// Longest wait for the count of a share. A large store takes longer after the first question.
+const SHARE_WAIT: Duration = Duration::from_secs(1);
+/// Time between two questions during that wait.
+const SHARE_PAUSE: Duration = Duration::from_millis(50);
+
+/// One device of the fleet. See [`Node::device`].
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct DeviceStatus {
+    /// Its row in the fleet view.
+    pub leaf: LeafStatus,
+    /// The rows of the other keys with its name.
+    pub other_keys: Vec<LeafStatus>,
+    /// The rights of its group, or else those in its invitation; `None` if the hubs no longer have the secret that has signed it.
+    pub rights: Option<MemberRights>,
+    /// How long its process had run at the last contact.
+    pub uptime: Option<Duration>,
+    /// The file system of its data folder. This field and the next two are `None` until a device and a hub of version 0.5 have met.
+    pub disk: Option<SpaceUse>,
+    /// The store of its documents.
+    pub store: Option<SpaceUse>,
+    /// Its blobs.
+    pub files: Option<SpaceUse>,
+    /// What its documents use of its share of this hub; `None` while the hub counts them.
+    pub store_share: Option<SpaceUse>,
+    /// What its blobs use of its share of this hub.
+    pub files_share: Option<SpaceUse>,
+    /// What was wrong on the device at the last contact.
+    pub problems: Vec<DeviceProblem>,
+    /// Its last connections to any hub, the newest one first.
+    pub connections: Vec<DeviceConnection>,
+    /// How long ago this hub has refused it, and why. `None` if this hub has accepted it since.
+    pub refusal: Option<(Duration, String)>,
+}
+
+/// A connection between a device and a hub.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct DeviceConnection {
+    /// The name of the hub.
+    pub hub: NodeName,
+    /// How long ago it began.
+    pub began: Duration,
+    /// How long it has lasted.
+    pub duration: Duration,
+    /// Why it has ended: the name in the HTTP API, and a text for people. `None` while it works.
+    pub end: Option<(&'static str, String)>,
+}
+
+impl DeviceConnection {
+    fn new(session: &LeafSession, leaf: &LeafStatus, now_ms: u64) -> Self {
+        let began = Duration::from_millis(now_ms.saturating_sub(session.began_ms));
+        let named = |end: &SessionEnd| (end.as_str(), end.to_string());
+        let (duration, end) = match &session.end {
+            Some((duration_ms, end)) => (Duration::from_millis(*duration_ms), Some(named(end))),
+            None if leaf.is_connected => (began, None),
+            None => {
+                let reason = "no end is reported yet: the device has fallen silent, or its hub has stopped";
+                (
+                    began.saturating_sub(leaf.last_contact.unwrap_or_default()),
+                    Some(("unknown", reason.to_owned())),
+                )
+            }
+        };
+        Self { hub: session.hub.clone(), began, duration, end }
+    }
+}
+
+impl Node {
+    /// Returns the leaf with this name or key; `None` if the [fleet](Node::fleet) has none. Of several keys with one name, this is the
+    /// one that has connected last.
+    ///
+    /// # Errors
+    /// When the caller cannot see the fleet, or the node stops.
+    pub async fn device(&self, name_or_key: &str) -> Result<Option<DeviceStatus>, ReadError> {
+        self.check_fleet()?;
+        let node = self.clone();
+        let mut fleet =
+            tokio::task::spawn_blocking(move || node.fleet()).await.map_err(|_| ReadError::Stopped)?;
+        let key = name_or_key.parse().ok();
+        let is_asked = |leaf: &LeafStatus| {
+            Some(leaf.key) == key || leaf.name.as_str() == name_or_key && !leaf.is_inactive_key
+        };
+        let Some(leaf) = fleet.iter().position(is_asked).map(|at| fleet.remove(at)) else { return Ok(None) };
+        fleet.retain(|other| other.name == leaf.name && other.pending.is_some() == leaf.pending.is_some());
+        let list = self.member_list();
+        let of_group = list.group_of(leaf.key).map(|(_, group)| group.rights(&leaf.name));
+        let known = self.shared.fleet.borrow().known.clone();
+        let details = known.report(leaf.key).and_then(|report| report.details.as_deref());
+        let health = details.and_then(|details| details.health.as_deref());
+        let now_ms = self.now_ms().unsigned_abs();
+        let sessions = details.iter().flat_map(|details| &details.sessions);
+        Ok(Some(DeviceStatus {
+            other_keys: fleet,
+            rights: of_group.or_else(|| list.invitation(leaf.key).map(|record| record.rights().clone())),
+            uptime: details.and_then(|details| details.uptime_ms).map(Duration::from_millis),
+            disk: health.map(|health| health.disk),
+            store: health.map(|health| health.store),
+            files: health.map(|health| health.files),
+            problems: health.map(|health| health.problems.clone()).unwrap_or_default(),
+            connections: sessions.map(|session| DeviceConnection::new(session, &leaf, now_ms)).collect(),
+            refusal: known
+                .refusal(leaf.key)
+                .map(|it| (self.uptime().saturating_sub(Duration::from_millis(it.at_ms)), it.reason.clone())),
+            files_share: self.shared.blob_store.as_ref().map(|blobs| blobs.share_use(&leaf.name)),
+            store_share: timeout(SHARE_WAIT, self.store_share(&leaf.name)).await.ok().flatten(),
+            leaf,
+        }))
+    }
+
+    /// Waits until the writer has counted the documents of a leaf.
+    async fn store_share(&self, leaf: &NodeName) -> Option<SpaceUse> {
+        loop {
+            let (reply, answer) = oneshot::channel();
+            self.order(WriterCommand::Share(leaf.clone(), reply)).await.ok()?;
+            match answer.await.ok()? {
+                Some(used) => return Some(used),
+                None => sleep(SHARE_PAUSE).await,
+            }
+        }
+    }
+
+    /// Returns the writes of this leaf that no hub has confirmed, and that its invitation no longer lets it send. They are counted in
+    /// the background after the start.
+    #[must_use]
+    pub fn stranded_writes(&self) -> Vec<StrandedWrites> {
+        self.shared.health.borrow().as_ref().map(|health| health.stranded.clone()).unwrap_or_default()
+    }
+}

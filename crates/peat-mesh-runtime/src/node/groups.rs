@@ -1,0 +1,200 @@
+//! The groups of a fleet, as an admin sees them. One order reaches all devices, so each part refuses what is likely a slip.
+//!
+//! - `change`: rights and hubs. `placing`: which leaves are in a group. `enrolling`: the line for a disk image, and approvals.
+//! - `revoking`: the enrollment key of a stolen device. `retiring`: who outlasts a secret. `records`: the list in a backup.
+
+mod change;
+mod enrolling;
+mod placing;
+mod records;
+mod retiring;
+mod revoking;
+
+use std::collections::BTreeMap;
+use std::time::{Duration, SystemTime};
+
+use peat_mesh_core::membership::{Group, GroupError, LeafPlace, ListRecord, MemberList};
+use peat_mesh_core::scope::Collections;
+use peat_mesh_core::{EndpointId, NodeName};
+
+pub use self::change::{GroupChange, GroupPreview};
+pub use self::enrolling::{NewEnrollment, PendingLeaf};
+pub use self::placing::{ChosenDevice, DeviceChoice, Placement};
+pub use self::records::RestoredMembers;
+pub use self::retiring::SecretRetirement;
+pub use self::revoking::{AffectedEnrollment, RevokeOptions, enrollment_name};
+use super::{MemberError, Node};
+use crate::error::first_names;
+
+/// Most records in one input of the engine, which checks each signature while its peers wait.
+const RECORDS_PER_INPUT_COUNT_MAX: usize = 256;
+
+/// The rights and the hubs of a group. Each list of rights has `collection` and `collection/prefix`, or only `*`.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct GroupSettings {
+    /// The collections in which each leaf reads and writes the ids with its own name as their prefix.
+    pub own: Vec<String>,
+    /// What else the leaves receive.
+    pub read: Vec<String>,
+    /// What else they may write.
+    pub write: Vec<String>,
+    /// What `own` had before. Leaves accept no new writes there, and still hand in earlier ones.
+    pub former_own: Vec<String>,
+    /// The same for `write`.
+    pub former_write: Vec<String>,
+    /// The former rights under which hubs take nothing.
+    pub refused: Vec<String>,
+    /// The hubs that the leaves dial first: `name@host:port` or `name@relay`.
+    pub peers: Vec<String>,
+}
+
+impl GroupSettings {
+    fn of(group: &Group) -> Self {
+        let names = |set: &Collections| set.to_string().split_terminator(',').map(str::to_owned).collect();
+        Self {
+            own: names(&group.own),
+            read: names(&group.read),
+            write: names(&group.write),
+            former_own: names(&group.former_own),
+            former_write: names(&group.former_write),
+            refused: names(&group.refused),
+            peers: group.hubs.iter().map(|hub| format!("{}@{}", hub.name, hub.address)).collect(),
+        }
+    }
+}
+
+/// A group with its leaves.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct GroupInfo {
+    /// The name of the group.
+    pub name: NodeName,
+    /// Its rights and hubs.
+    pub settings: GroupSettings,
+    /// Its leaves that are not revoked, ordered by name.
+    pub devices: Vec<GroupDevice>,
+    /// The lines that were printed for it, also the revoked ones.
+    pub enrollments: Vec<EnrollmentInfo>,
+}
+
+/// A leaf in a group.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct GroupDevice {
+    /// The name of the leaf.
+    pub name: NodeName,
+    /// The endpoint id of the leaf.
+    pub key: EndpointId,
+    /// The enrollment key with which it came, and when. `None` if it came with an invitation.
+    pub enrolled: Option<(EndpointId, SystemTime)>,
+    /// Whether it has not connected with the present settings of its group yet.
+    pub is_outdated: bool,
+}
+
+impl GroupDevice {
+    fn of(list: &MemberList, place: &LeafPlace) -> Self {
+        let time = |at_ms| SystemTime::UNIX_EPOCH + Duration::from_millis(at_ms);
+        Self {
+            name: place.name.clone(),
+            key: place.key,
+            enrolled: place.enrolled.map(|(by, at_ms)| (by, time(at_ms))),
+            is_outdated: list.current_holding(place.key).is_none(),
+        }
+    }
+}
+
+/// What an enrollment line allows, and how much of that is used.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct EnrollmentInfo {
+    /// The public part of the key in the line.
+    pub key: EndpointId,
+    /// Most devices that join without approval.
+    pub devices_count_max: u32,
+    /// The devices that have joined, with those that were moved or revoked later.
+    pub devices_count: usize,
+    /// Whether each device chooses its name, and waits for an admin.
+    pub needs_approval: bool,
+    /// Whether the key is revoked. Further devices then wait for an admin.
+    pub is_revoked: bool,
+}
+
+/// Returns the places in a group whose keys are not revoked.
+fn places_in<'a>(list: &'a MemberList, group: &'a str) -> impl Iterator<Item = &'a LeafPlace> {
+    list.places().filter(move |place| place.group.as_str() == group && !list.is_revoked(place.key))
+}
+
+fn known_group<'a>(list: &'a MemberList, name: &str) -> Result<&'a Group, GroupError> {
+    list.group(name).ok_or_else(|| GroupError::Unknown(name.to_owned()))
+}
+
+impl Node {
+    /// Returns the groups, ordered by name.
+    ///
+    /// # Errors
+    /// When the caller is no admin.
+    pub fn groups(&self) -> Result<Vec<GroupInfo>, MemberError> {
+        self.check_admin()?;
+        let list = self.member_list();
+        let info = |group: &Group| GroupInfo {
+            name: group.name.clone(),
+            settings: GroupSettings::of(group),
+            devices: Vec::new(),
+            enrollments: Vec::new(),
+        };
+        let mut groups = BTreeMap::from_iter(list.groups().map(|group| (&group.name, info(group))));
+        let mut enrolled = BTreeMap::<EndpointId, usize>::new();
+        for place in list.places() {
+            if let Some((by, _)) = place.enrolled {
+                *enrolled.entry(by).or_default() += 1;
+            }
+            if let Some(group) = groups.get_mut(&place.group).filter(|_| !list.is_revoked(place.key)) {
+                group.devices.push(GroupDevice::of(&list, place));
+            }
+        }
+        for enrollment in list.enrollments() {
+            let Some(group) = groups.get_mut(&enrollment.group) else { continue };
+            group.enrollments.push(EnrollmentInfo {
+                key: enrollment.key,
+                devices_count_max: enrollment.devices_count_max,
+                devices_count: enrolled.get(&enrollment.key).copied().unwrap_or_default(),
+                needs_approval: enrollment.needs_approval,
+                is_revoked: list.is_revoked(enrollment.key),
+            });
+        }
+        groups.values_mut().for_each(|group| group.devices.sort_by(|a, b| a.name.cmp(&b.name)));
+        Ok(groups.into_values().collect())
+    }
+
+    /// Runs work that signs or checks many records on a thread that may block.
+    async fn with_list<T: Send + 'static>(
+        &self,
+        work: impl FnOnce(&Self, &MemberList) -> Result<T, MemberError> + Send + 'static,
+    ) -> Result<T, MemberError> {
+        self.check_admin()?;
+        let node = self.clone();
+        let done = tokio::task::spawn_blocking(move || work(&node, &node.member_list())).await;
+        done.map_err(|_| MemberError::Stopped)?
+    }
+
+    async fn add_many_records(&self, trusted: Vec<ListRecord>) -> Result<(), MemberError> {
+        let mut result = Ok(());
+        for records in trusted.chunks(RECORDS_PER_INPUT_COUNT_MAX) {
+            // The error of a full disk says that the change applies, so all of it must.
+            result = self.add_records(records.to_vec()).await;
+        }
+        result
+    }
+
+    /// Refuses while a hub is known that enforces no group.
+    fn check_hubs_know_groups(&self) -> Result<(), MemberError> {
+        match &self.hubs_before_0_5()[..] {
+            [] => Ok(()),
+            older => Err(MemberError::NeedsForce(format!(
+                "hubs before version 0.5 enforce no group, so upgrade these first: {}",
+                first_names(older)
+            ))),
+        }
+    }
+}

@@ -1,0 +1,272 @@
+//! Sets the rights and the hubs of a group.
+
+use std::collections::BTreeSet;
+
+use peat_mesh_core::membership::{Group, GroupEdit, GroupError, HubAddress, MemberList};
+
+use super::{GroupSettings, places_in};
+use crate::discovery::static_list::StaticPeer;
+use crate::error::first_names;
+use crate::node::{MemberError, Node};
+
+/// A change of a group. What it does not name stays as it is. Each list has commas between its entries, and can be empty.
+#[derive(Debug, Clone, Default)]
+#[must_use]
+pub struct GroupChange {
+    edit: GroupEdit,
+    peers: Option<String>,
+    is_confirmed: bool,
+    is_forced: bool,
+}
+
+impl GroupChange {
+    /// Sets the collections in which each leaf reads and writes the ids with its own name as their prefix.
+    pub fn own(mut self, collections: impl Into<String>) -> Self {
+        self.edit.own = Some(collections.into());
+        self
+    }
+
+    /// Sets what else the leaves receive: `collection` and `collection/prefix`, or `*`.
+    pub fn read(mut self, collections: impl Into<String>) -> Self {
+        self.edit.read = Some(collections.into());
+        self
+    }
+
+    /// Sets what else the leaves may write, in the same form.
+    pub fn write(mut self, collections: impl Into<String>) -> Self {
+        self.edit.write = Some(collections.into());
+        self
+    }
+
+    /// Ends former write rights at the hubs; `*` ends all. Writes that a leaf has not handed in yet then stay on that leaf.
+    pub fn refuse(mut self, collections: impl Into<String>) -> Self {
+        self.edit.refuse = Some(collections.into());
+        self
+    }
+
+    /// Sets the hubs that the leaves dial first: `name@host:port` or `name@relay`.
+    pub fn peers(mut self, peers: impl Into<String>) -> Self {
+        self.peers = Some(peers.into());
+        self
+    }
+
+    /// Sets whether the change may give devices [wider rights](GroupPreview::wider).
+    pub fn confirm(self, is_confirmed: bool) -> Self {
+        Self { is_confirmed, ..self }
+    }
+
+    /// Sets whether the change goes on in spite of [`MemberError::NeedsForce`].
+    pub fn force(self, is_forced: bool) -> Self {
+        Self { is_forced, ..self }
+    }
+
+    fn to_edit(&self) -> Result<GroupEdit, GroupError> {
+        let address = |peer: StaticPeer| match peer.name() {
+            Some(name) => Ok(HubAddress { name: name.clone(), address: peer.place.to_string() }),
+            None => Err(GroupError::Peers("give names instead of endpoint ids".to_owned())),
+        };
+        let parse = |text: &String| {
+            let peers = StaticPeer::parse_list(text).map_err(|all| GroupError::Peers(all.join("; ")))?;
+            peers.into_iter().map(address).collect()
+        };
+        Ok(GroupEdit { hubs: self.peers.as_ref().map(parse).transpose()?, ..self.edit.clone() })
+    }
+}
+
+/// What a change does to a group.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct GroupPreview {
+    /// `None` for a new group.
+    pub before: Option<GroupSettings>,
+    /// The group with the change.
+    pub after: GroupSettings,
+    /// The number of its leaves.
+    pub devices_count: usize,
+    /// The rights that its leaves gain, such as `read depots`. They need [a confirmation](GroupChange::confirm). Empty while the group
+    /// has neither a leaf nor an enrollment line.
+    pub wider: Vec<String>,
+}
+
+impl GroupPreview {
+    /// Returns whether the change makes a difference.
+    #[must_use]
+    pub fn is_change(&self) -> bool {
+        self.before.as_ref() != Some(&self.after)
+    }
+}
+
+fn collection_in(right: &str) -> &str {
+    right.split_once('/').map_or(right, |(collection, _)| collection)
+}
+
+fn covers(rights: &[String], right: &str) -> bool {
+    rights.iter().any(|it| it == "*" || it == right || it == collection_in(right))
+}
+
+fn gained(before: &GroupSettings, after: &GroupSettings) -> Vec<String> {
+    let had_all = |name: &str| covers(&before.read, name) && covers(&before.write, name);
+    let own = after.own.iter().filter(|name| !covers(&before.own, name) && !had_all(name));
+    let read = after.read.iter().filter(|right| !covers(&before.read, right));
+    let write = after.write.iter().filter(|right| !covers(&before.write, right));
+    let all =
+        own.map(|it| ("own", it)).chain(read.map(|it| ("read", it))).chain(write.map(|it| ("write", it)));
+    all.map(|(kind, right)| format!("{kind} {right}")).collect()
+}
+
+/// Returns the collections that a hub must take to serve the leaves of a group. None if the group names only other hubs.
+fn asked_of<'a>(settings: &'a GroupSettings, hub: &str) -> BTreeSet<&'a str> {
+    let is_it = |peer: &String| peer.split('@').next() == Some(hub);
+    let is_used = settings.peers.is_empty() || settings.peers.iter().any(is_it);
+    settings.own.iter().chain(&settings.write).filter(|_| is_used).map(|it| collection_in(it)).collect()
+}
+
+impl Node {
+    /// Checks a change as [`Node::set_group`] does, apart from its confirmation, and changes nothing.
+    ///
+    /// # Errors
+    /// As [`Node::set_group`].
+    pub async fn preview_group(&self, name: &str, change: GroupChange) -> Result<GroupPreview, MemberError> {
+        let name = name.to_owned();
+        self.with_list(move |node, list| node.checked_change(list, &name, &change)).await
+    }
+
+    /// Creates or changes a group. Each of its leaves gets the change when it next connects, and keeps its key.
+    ///
+    /// # Errors
+    /// When the caller is no admin, this node has no secret, the change is not valid, or it needs a confirmation or force.
+    ///
+    /// # Examples
+    /// ```
+    /// # use peat_mesh_runtime as peat_mesh;
+    /// use peat_mesh::{GroupChange, Node, NodeName};
+    ///
+    /// # #[tokio::main]
+    /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+    /// # let folder = tempfile::tempdir()?;
+    /// # let hub = Node::builder("hub", peat_mesh::FormationSecret::generate())
+    /// #     .data_dir(folder.path()).bind([127, 0, 0, 1].into()).discovery([]).start().await?;
+    /// hub.set_group("trucks", GroupChange::default().own("orders").peers("hub@hub.example.org:11204")).await?;
+    /// let line = hub.invite_into(&NodeName::new("truck-7")?, "trucks").await?.to_text();
+    ///
+    /// // A year later, without a visit to the truck:
+    /// let done = hub.set_group("trucks", GroupChange::default().read("depots").confirm(true)).await?;
+    /// assert_eq!(done.wider, ["read depots"]);
+    /// # hub.shutdown().await;
+    /// # Ok(())
+    /// # }
+    /// ```
+    pub async fn set_group(&self, name: &str, change: GroupChange) -> Result<GroupPreview, MemberError> {
+        let name = name.to_owned();
+        let sign = move |node: &Self, list: &MemberList| {
+            let preview = node.checked_change(list, &name, &change)?;
+            if !preview.wider.is_empty() && !change.is_confirmed {
+                let GroupPreview { wider, devices_count, .. } = preview;
+                return Err(MemberError::Unconfirmed { wider, devices_count });
+            }
+            Ok((list.set_group(&name, &change.to_edit()?, node.now_ms().unsigned_abs())?, preview))
+        };
+        let (record, preview) = self.with_list(sign).await?;
+        self.add_many_records(Vec::from_iter(record.map(Into::into))).await?;
+        Ok(preview)
+    }
+
+    fn checked_change(
+        &self,
+        list: &MemberList,
+        name: &str,
+        change: &GroupChange,
+    ) -> Result<GroupPreview, MemberError> {
+        let edit = change.to_edit()?;
+        let group = list.edited_group(name, &edit)?;
+        let (before, after) = (list.group(name).map(GroupSettings::of), GroupSettings::of(&group));
+        let devices_count = places_in(list, name).count();
+        let has_line = list.enrollments().any(|it| it.group == group.name && !list.is_revoked(it.key));
+        let old = before.clone().unwrap_or_default();
+        let wider = if devices_count > 0 || has_line { gained(&old, &after) } else { Vec::new() };
+        let preview = GroupPreview { before, after, devices_count, wider };
+        let mut refused = edit.refuse.iter().flat_map(|list| list.split(',')).map(str::trim);
+        let is_present = |right: &&str| {
+            !["", "*"].contains(right)
+                && (covers(&preview.after.own, right) || covers(&preview.after.write, right))
+        };
+        if let Some(right) = refused.find(is_present) {
+            let reason = format!("the group may still write {right}, and only a former right can be refused");
+            return Err(GroupError::Rights(reason).into());
+        }
+        if !preview.is_change() {
+            return Ok(preview);
+        }
+        // Also finds a group that is too large, and a node without the secret.
+        list.set_group(name, &edit, 0)?;
+        let checks = [
+            self.check_taken_by_hubs(list, [&old, &preview.after]),
+            self.check_hubs_know_groups(),
+            edit.refuse.as_ref().map_or(Ok(()), |_| self.check_handed_in(list, &group)),
+        ];
+        // One force gets past all reasons, so the admin must see all.
+        let mut reasons = Vec::new();
+        for check in checks {
+            match check {
+                Err(MemberError::NeedsForce(reason)) => reasons.push(reason),
+                other => other?,
+            }
+        }
+        if !reasons.is_empty() && !change.is_forced {
+            return Err(MemberError::NeedsForce(reasons.join(". Also, ")));
+        }
+        Ok(preview)
+    }
+
+    /// A hub turns away each leaf that may write what the hub does not take. Only what a change adds is checked.
+    fn check_taken_by_hubs(
+        &self,
+        list: &MemberList,
+        [before, after]: [&GroupSettings; 2],
+    ) -> Result<(), MemberError> {
+        let added = |hub: &str| &asked_of(after, hub) - &asked_of(before, hub);
+        let taken = self.shared.changes.taken().clone();
+        let is_taken = |name: &str| if name == "*" { taken.names().is_none() } else { taken.has(name) };
+        if let Some(name) = added(self.name().as_str()).into_iter().find(|name| !is_taken(name)) {
+            return Err(MemberError::Refused(format!(
+                "the hub {} does not take {name}, and would turn these leaves away; change that with `peat-mesh-node take`",
+                self.name()
+            )));
+        }
+        let views = self.shared.peers.borrow().clone();
+        for view in views.iter().filter(|view| list.invitation(view.peer).is_none()) {
+            let Some(hub) = &view.name else { continue };
+            // A scope between two hubs looks the same from here, so force gets past this.
+            let is_missing = |name: &&str| is_taken(name) && !view.compared.has_part(name);
+            if let Some(name) = added(hub.as_str()).into_iter().find(is_missing) {
+                return Err(MemberError::NeedsForce(format!(
+                    "the hub {hub} does not sync {name} with this node; if it does not take {name}, it turns these leaves away"
+                )));
+            }
+        }
+        Ok(())
+    }
+
+    /// Refuses while a leaf can still have writes under a former right.
+    fn check_handed_in(&self, list: &MemberList, after: &Group) -> Result<(), MemberError> {
+        let (known, moment) = (self.shared.fleet.borrow().known.clone(), self.fleet_moment());
+        let has_same_writes = list
+            .group(after.name.as_str())
+            .is_some_and(|it| (&it.own, &it.write) == (&after.own, &after.write));
+        let has_handed_in = |key| {
+            list.current_holding(key).zip(known.leaf(key)).is_some_and(|(holding, leaf)| {
+                leaf.report.is_in_sync && moment.is_connected(leaf)
+                    || leaf.report.in_sync_ms > holding.since_ms
+            })
+        };
+        let open =
+            places_in(list, after.name.as_str()).filter(|it| !has_same_writes || !has_handed_in(it.key));
+        match BTreeSet::from_iter(open.map(|place| &place.name)) {
+            names if names.is_empty() => Ok(()),
+            names => Err(MemberError::NeedsForce(format!(
+                "these devices have not been in sync under their present rights, so the refusal can strand their writes: {}",
+                first_names(names)
+            ))),
+        }
+    }
+}

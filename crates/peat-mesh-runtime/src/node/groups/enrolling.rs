@@ -1,0 +1,138 @@
+//! Prints the line for a disk image, and approves the devices that wait.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+
+use peat_mesh_core::membership::{MemberList, PendingDevice, PendingReason};
+use peat_mesh_core::{EndpointId, NodeName};
+use zeroize::Zeroizing;
+
+use super::{ChosenDevice, DeviceChoice, Placement, known_group};
+use crate::node::{MemberError, Node};
+
+/// A line that lets many devices join a group, each under a key of its own.
+#[non_exhaustive]
+pub struct NewEnrollment {
+    /// The public part of the key in the line, by which it is listed and revoked.
+    pub key: EndpointId,
+    /// What a device gets instead of the formation secret. It cannot be read again.
+    pub line: Zeroizing<String>,
+}
+
+impl fmt::Debug for NewEnrollment {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("NewEnrollment").field("key", &self.key).finish_non_exhaustive()
+    }
+}
+
+/// A device that has asked this hub to enroll it, and waits for an admin.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct PendingLeaf {
+    /// The name that it claims. Anyone who has the line can claim any name.
+    pub name: NodeName,
+    /// The endpoint id of the device.
+    pub key: EndpointId,
+    /// The group of its line.
+    pub group: NodeName,
+    /// The enrollment key of its line.
+    pub enrollment: EndpointId,
+    /// Why it waits.
+    pub reason: PendingReason,
+    /// Why it is approved only by its key, and not by its name.
+    pub objection: Option<&'static str>,
+}
+
+impl Node {
+    /// Creates an enrollment line for a group. The first `devices_count_max` devices join by themselves, under names that come from their
+    /// keys. With `None`, each device chooses its name, and waits for [`Node::approve`].
+    ///
+    /// # Errors
+    /// When the caller is no admin, this node has no secret, or the group is unknown.
+    pub async fn enroll(
+        &self,
+        group: &str,
+        devices_count_max: Option<u32>,
+    ) -> Result<NewEnrollment, MemberError> {
+        self.check_admin()?;
+        let limit = (devices_count_max.unwrap_or_default(), devices_count_max.is_none());
+        let random = Zeroizing::new(rand::random());
+        let line = self.member_list().enroll(&random, group, limit, self.now_ms().unsigned_abs())?;
+        self.add_records(line.records().iter().cloned().map(Into::into).collect()).await?;
+        Ok(NewEnrollment { key: line.enrollment().key, line: line.to_text() })
+    }
+
+    /// Returns the devices that wait at this hub, without judging their names.
+    pub(crate) fn waiting_devices(&self) -> Vec<PendingDevice> {
+        let (list, all) = (self.member_list(), self.shared.members.pending.borrow().clone());
+        all.iter().filter(|device| list.is_pending(device)).cloned().collect()
+    }
+
+    /// Returns the devices that wait at this hub, ordered by name. After a restart of the hub, each is listed when it asks again.
+    ///
+    /// # Errors
+    /// When the caller is no admin.
+    pub async fn pending_leaves(&self) -> Result<Vec<PendingLeaf>, MemberError> {
+        self.with_list(|node, list| Ok(node.judged_devices(list))).await
+    }
+
+    fn judged_devices(&self, list: &MemberList) -> Vec<PendingLeaf> {
+        let (all, known) =
+            (self.shared.members.pending.borrow().clone(), self.shared.fleet.borrow().known.clone());
+        let topology = self.topology();
+        // The list has no record of a node with the secret, or of a leaf of an earlier secret.
+        let mut taken = BTreeSet::from_iter(topology.nodes.iter().map(|node| &node.name));
+        taken.extend(list.groups().flat_map(|group| &group.hubs).map(|hub| &hub.name));
+        taken.extend(known.reports().map(|report| &report.name).chain([self.name()]));
+        let judged = |device: &PendingDevice| PendingLeaf {
+            name: device.name.clone(),
+            key: device.key,
+            group: device.group.clone(),
+            enrollment: device.enrollment,
+            reason: device.reason,
+            objection: list
+                .objection(device, &all)
+                .or(taken.contains(&device.name).then_some("another node has this name, or had it")),
+        };
+        let mut devices = Vec::from_iter(all.iter().filter(|device| list.is_pending(device)).map(judged));
+        devices.sort_by(|one, other| one.name.cmp(&other.name));
+        devices
+    }
+
+    /// Lets pending devices into a group. A name chooses no device with an [objection](PendingLeaf::objection), or with the line of
+    /// another group.
+    ///
+    /// # Errors
+    /// When the caller is no admin, this node has no secret, the group is unknown, or a name or key matches no pending device.
+    pub async fn approve(&self, group: &str, choice: DeviceChoice) -> Result<Placement, MemberError> {
+        let (group, is_dry_run) = (group.to_owned(), choice.is_dry_run);
+        let sign = move |node: &Self, list: &MemberList| {
+            known_group(list, &group)?;
+            let pending = BTreeMap::from_iter(node.judged_devices(list).into_iter().map(|it| (it.key, it)));
+            let names = pending.values().map(|device| (device.key, &device.name)).collect();
+            let (mut placement, mut records) = (Placement::default(), Vec::new());
+            for (name, key, is_by_key) in choice.among(&names, "pending device")? {
+                let Some(PendingLeaf { objection, enrollment, group: of_line, .. }) = pending.get(&key)
+                else {
+                    continue;
+                };
+                let other_line =
+                    (of_line.as_str() != group).then(|| format!("its line is for the group {of_line}"));
+                let device = ChosenDevice::new(name, key, objection.map(str::to_owned).or(other_line));
+                if device.note.is_some() && !is_by_key {
+                    placement.skipped.push(device);
+                } else {
+                    let place =
+                        list.set_place((name, key), &group, Some(*enrollment), node.now_ms().unsigned_abs());
+                    records.extend(placement.note(device, place)?);
+                }
+            }
+            Ok((placement, records))
+        };
+        let (placement, records) = self.with_list(sign).await?;
+        if !is_dry_run {
+            self.add_many_records(records).await?;
+        }
+        Ok(placement)
+    }
+}

@@ -1,0 +1,255 @@
+//! Puts leaves into groups: new ones, those that have no group, and those of another group.
+
+use std::collections::BTreeMap;
+
+use peat_mesh_core::membership::{GroupError, Invitation, ListRecord, MemberList};
+use peat_mesh_core::{EndpointId, NodeName};
+
+use super::{GroupSettings, known_group};
+use crate::node::members::KEY_DIGITS_MIN;
+use crate::node::{MemberError, Node, invited_leaves};
+
+/// The devices that an order is for: all that match one of the names or one of the keys.
+#[derive(Debug, Clone, Default)]
+#[must_use]
+pub struct DeviceChoice {
+    names: Vec<String>,
+    keys: Vec<String>,
+    from: Option<String>,
+    pub(super) is_dry_run: bool,
+    is_forced: bool,
+}
+
+impl DeviceChoice {
+    /// Adds names, in which `*` stands for any text.
+    pub fn names(mut self, patterns: impl IntoIterator<Item = impl Into<String>>) -> Self {
+        self.names.extend(patterns.into_iter().map(Into::into));
+        self
+    }
+
+    /// Adds keys, each by at least 10 hex digits.
+    pub fn keys(mut self, keys: impl IntoIterator<Item = impl Into<String>>) -> Self {
+        self.keys.extend(keys.into_iter().map(|digits| digits.into().to_ascii_lowercase()));
+        self
+    }
+
+    /// Makes [`Node::add_to_group`] take the leaves of this group, instead of those without one.
+    pub fn from_group(self, group: Option<String>) -> Self {
+        Self { from: group, ..self }
+    }
+
+    /// Sets whether the order only returns what it would do.
+    pub fn dry_run(self, is_dry_run: bool) -> Self {
+        Self { is_dry_run, ..self }
+    }
+
+    /// Sets whether the order goes on in spite of [`MemberError::NeedsForce`].
+    pub fn force(self, is_forced: bool) -> Self {
+        Self { is_forced, ..self }
+    }
+
+    /// Returns the chosen devices, ordered by name, each with whether its key was given. Each name and key must match.
+    pub(super) fn among<'a>(
+        &self,
+        all: &BTreeMap<EndpointId, &'a NodeName>,
+        what: &str,
+    ) -> Result<Vec<(&'a NodeName, EndpointId, bool)>, MemberError> {
+        if self.names.is_empty() && self.keys.is_empty()
+            || self.keys.iter().any(|it| it.len() < KEY_DIGITS_MIN)
+        {
+            return Err(MemberError::Selection);
+        }
+        let unknown =
+            |text: &str| MemberError::NoMatch(format!("this node knows no {what} that matches {text:?}"));
+        let mut chosen = BTreeMap::new();
+        for pattern in &self.names {
+            let found = Vec::from_iter(all.iter().filter(|(_, name)| matches(pattern, name.as_str())));
+            found.first().ok_or_else(|| unknown(pattern))?;
+            chosen.extend(found.into_iter().map(|(key, name)| ((*name, *key), false)));
+        }
+        let printed = BTreeMap::from_iter(all.iter().map(|(key, name)| (key.to_string(), (*name, *key))));
+        for digits in &self.keys {
+            let mut found = printed.range(digits.clone()..).take_while(|(key, _)| key.starts_with(digits));
+            chosen.insert(*found.next().ok_or_else(|| unknown(digits))?.1, true);
+            if found.next().is_some() {
+                return Err(MemberError::Refused(format!(
+                    "several keys begin with {digits}; give all 64 digits"
+                )));
+            }
+        }
+        Ok(chosen.into_iter().map(|((name, key), is_by_key)| (name, key, is_by_key)).collect())
+    }
+}
+
+/// Returns whether a name fits a pattern in which `*` stands for any text.
+fn matches(pattern: &str, name: &str) -> bool {
+    let Some((start, rest)) = pattern.split_once('*') else { return pattern == name };
+    let (middle, end) = rest.rsplit_once('*').unwrap_or(("", rest));
+    let between = name.strip_prefix(start).and_then(|name| name.strip_suffix(end));
+    between
+        .and_then(|text| middle.split('*').try_fold(text, |text, part| Some(text.split_once(part)?.1)))
+        .is_some()
+}
+
+/// A device that an order concerns.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct ChosenDevice {
+    /// The name of the device.
+    pub name: NodeName,
+    /// The endpoint id of the device.
+    pub key: EndpointId,
+    /// What the admin should know about it, for people.
+    pub note: Option<String>,
+}
+
+impl ChosenDevice {
+    pub(super) fn new(name: &NodeName, key: EndpointId, note: Option<String>) -> Self {
+        Self { name: name.clone(), key, note }
+    }
+}
+
+/// The result of adding or approving devices. Each list is ordered by name.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Placement {
+    /// The devices that are new in the group.
+    pub added: Vec<ChosenDevice>,
+    /// Those that were in it already.
+    pub unchanged: Vec<ChosenDevice>,
+    /// Those that match, but stay where they are. Each has the reason as its note.
+    pub skipped: Vec<ChosenDevice>,
+}
+
+impl Placement {
+    /// Notes the result of signing a place. A device that cannot be in the group must not hold up the others.
+    pub(super) fn note<R: Into<ListRecord>>(
+        &mut self,
+        device: ChosenDevice,
+        signed: Result<R, GroupError>,
+    ) -> Result<Option<ListRecord>, GroupError> {
+        match signed {
+            Err(GroupError::Device(_, reason)) => {
+                self.skipped.push(ChosenDevice { note: Some(reason), ..device });
+                Ok(None)
+            }
+            signed => signed.map(|record| {
+                self.added.push(device);
+                Some(record.into())
+            }),
+        }
+    }
+}
+
+impl Node {
+    /// Invites a leaf with the rights and the hubs of a group, and puts it into that group.
+    ///
+    /// # Errors
+    /// When the caller is no admin, this node has no secret, or the group is unknown.
+    pub async fn invite_into(&self, name: &NodeName, group: &str) -> Result<Invitation, MemberError> {
+        self.check_admin()?;
+        let list = self.member_list();
+        let known = known_group(&list, group)?;
+        let peers = GroupSettings::of(known).peers.join(",");
+        let invitation = self.shared.members.secret.invite(name, known.rights(name), &peers, &[])?;
+        let place =
+            list.set_place((name, invitation.record().key()), group, None, self.now_ms().unsigned_abs())?;
+        self.add_records(vec![invitation.record().clone().into(), place.into()]).await?;
+        Ok(invitation)
+    }
+
+    /// Puts invited leaves into a group. Each gets the rights and the hubs of the group when it next connects. A leaf of a secret that
+    /// the hubs no longer have is chosen only by its key. If this node has never heard of it, give its name and all digits of its key.
+    ///
+    /// # Errors
+    /// When the caller is no admin, this node has no secret, a group is unknown, or a name or key matches no leaf.
+    pub async fn add_to_group(&self, group: &str, choice: DeviceChoice) -> Result<Placement, MemberError> {
+        let (group, is_dry_run) = (group.to_owned(), choice.is_dry_run);
+        let (placement, records) =
+            self.with_list(move |node, list| node.sign_places(list, &group, choice)).await?;
+        if !is_dry_run {
+            self.add_many_records(records).await?;
+        }
+        Ok(placement)
+    }
+
+    fn sign_places(
+        &self,
+        list: &MemberList,
+        group: &str,
+        mut choice: DeviceChoice,
+    ) -> Result<(Placement, Vec<ListRecord>), MemberError> {
+        known_group(list, group)?;
+        choice.from.as_deref().map(|from| known_group(list, from)).transpose()?;
+        if !choice.is_forced {
+            self.check_hubs_know_groups()?;
+        }
+        let known = self.shared.fleet.borrow().known.clone();
+        let whole_keys =
+            Vec::from_iter(choice.keys.iter().filter_map(|digits| digits.parse::<EndpointId>().ok()));
+        let retired = whole_keys.iter().filter_map(|key| list.retired_invitation(*key));
+        let mut all = BTreeMap::from_iter(known.reports().map(|report| (report.key, &report.name)));
+        all.extend(
+            retired
+                .filter(|it| it.rights().is_leaf())
+                .chain(invited_leaves(list))
+                .map(|it| (it.key(), it.name())),
+        );
+        let named = match (&choice.names[..], &whole_keys[..]) {
+            ([name], [key]) if !all.contains_key(key) => NodeName::new(name).ok().zip(Some(*key)),
+            _ => None,
+        };
+        if let Some((name, key)) = &named {
+            if self.waiting_devices().iter().any(|device| device.key == *key) {
+                return Err(MemberError::Refused(format!("{name} is pending; use `peat-mesh-node approve`")));
+            }
+            choice.names.clear();
+            all.insert(*key, name);
+        }
+        all.retain(|key, _| !list.is_revoked(*key));
+        let (mut placement, mut records) = (Placement::default(), Vec::new());
+        let now_ms = self.now_ms().unsigned_abs();
+        for (name, key, is_by_key) in choice.among(&all, "leaf")? {
+            let present = list.place(key).map(|place| place.group.as_str());
+            let obstacle = match present {
+                Some(present) if present == group => {
+                    placement.unchanged.push(ChosenDevice::new(name, key, None));
+                    continue;
+                }
+                Some(present) if choice.from.as_deref() != Some(present) => {
+                    Some(format!("it is in the group {present}; to move it, add --from {present}"))
+                }
+                None if choice.from.is_some() => {
+                    Some("it has no group; to add it, leave out --from".to_owned())
+                }
+                // Admins rely on a change of the secret to shed forgotten devices.
+                None if !is_by_key && list.invitation(key).is_none() => Some(
+                    "its invitation has ended with its secret; to let it in again, give its --key".to_owned(),
+                ),
+                _ => None,
+            };
+            match ChosenDevice::new(name, key, obstacle) {
+                device if device.note.is_some() => placement.skipped.push(device),
+                device => {
+                    records.extend(placement.note(device, list.set_place((name, key), group, None, now_ms))?)
+                }
+            }
+        }
+        Ok((placement, records))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::matches;
+
+    #[test]
+    fn star_stands_for_any_text() {
+        for pattern in ["truck-17", "*", "truck-*", "*17", "t*-*7", "truck-17*", "**"] {
+            assert!(matches(pattern, "truck-17"), "{pattern}");
+        }
+        for pattern in ["", "truck-1", "van-*", "truck-17*7", "*-*-*", "*k*u*"] {
+            assert!(!matches(pattern, "truck-17"), "{pattern}");
+        }
+    }
+}

@@ -1,0 +1,95 @@
+//! Tells who outlasts the end of a secret. The secret files of the hubs decide when it ends.
+
+use std::collections::BTreeMap;
+
+use peat_mesh_core::membership::{MemberKind, MemberList};
+
+use super::ChosenDevice;
+use crate::node::fleet::former_leaves;
+use crate::node::older_nodes::is_before;
+use crate::node::{MemberError, Node};
+
+/// What the end of a secret means for the members. Each list is ordered by name.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct SecretRetirement {
+    /// Whether this node still has the secret.
+    pub is_present: bool,
+    /// The leaves in groups that have connected with a newer secret.
+    pub renewed: Vec<ChosenDevice>,
+    /// The other leaves in groups. They get a newer secret whenever they return.
+    pub carried_over: Vec<ChosenDevice>,
+    /// The members that lose their access. Each has the remedy as its note.
+    pub cut_off: Vec<ChosenDevice>,
+    /// The lines `retired:…` for the secret file, also those of earlier changes. They have only public data. Empty without groups.
+    pub lines: Vec<String>,
+}
+
+impl Node {
+    /// Returns what happens when the hubs no longer have the secret with this [id](crate::FormationSecret::ids). Changes nothing.
+    ///
+    /// # Errors
+    /// When the caller is no admin, or this node has no secret that succeeds the given one.
+    pub async fn retirement(&self, secret_id: &str) -> Result<SecretRetirement, MemberError> {
+        let id = secret_id.to_ascii_lowercase();
+        self.with_list(move |node, list| node.judge_retirement(list, &id)).await
+    }
+
+    fn judge_retirement(&self, list: &MemberList, id: &str) -> Result<SecretRetirement, MemberError> {
+        let trusted = Vec::from_iter(list.keyring().secrets().map(|secret| secret.id().to_string()));
+        let lines =
+            BTreeMap::from_iter(list.successions().map(|it| (it.to_string(), it.ids().0.to_string())));
+        let newer = match trusted.iter().position(|it| it == id) {
+            _ if trusted.is_empty() => return Err(peat_mesh_core::membership::GroupError::NoSecret.into()),
+            Some(0) => {
+                return Err(MemberError::Refused(format!(
+                    "{id} is the newest secret of this node; first give the hubs a new one, and this one after `previous:`"
+                )));
+            }
+            Some(position) => &trusted[..position],
+            None if lines.values().any(|old| old == id) => &trusted[..],
+            None => {
+                return Err(MemberError::NoMatch(format!(
+                    "this node neither has nor succeeds the secret {id:?}; `peat-mesh-node secret list` shows the ids"
+                )));
+            }
+        };
+        let mut result = SecretRetirement {
+            is_present: newer.len() < trusted.len(),
+            lines: lines.into_iter().filter(|(_, old)| !newer.contains(old)).map(|(line, _)| line).collect(),
+            ..SecretRetirement::default()
+        };
+        let known = self.shared.fleet.borrow().known.clone();
+        for member in self.members() {
+            let device =
+                |note: Option<&str>| ChosenDevice::new(&member.name, member.key, note.map(str::to_owned));
+            let has_newer = member.secrets.iter().any(|it| newer.contains(it));
+            let is_older = known.report(member.key).is_some_and(|it| is_before(it.version.as_str(), [0, 5]));
+            let remedy = match member.kind {
+                Some(MemberKind::Revoked) => continue,
+                _ if member.group.is_some() && has_newer => {
+                    result.renewed.push(device(None));
+                    continue;
+                }
+                _ if member.group.is_some() && !is_older => {
+                    result.carried_over.push(device(None));
+                    continue;
+                }
+                _ if member.group.is_some() => {
+                    "its program is older than version 0.5; it returns after its upgrade"
+                }
+                _ if has_newer || !member.secrets.iter().any(|it| it == id) => continue,
+                _ if member.rights.is_leaf() => "it has no group; `peat-mesh-node group add` keeps it",
+                Some(MemberKind::Invited) => "it is no leaf, and needs a new invitation",
+                _ => "it does not have the new secret",
+            };
+            result.cut_off.push(device(Some(remedy)));
+        }
+        let remedy =
+            "it has no group, and its secret has ended; `peat-mesh-node group add --key` lets it in again";
+        let former = former_leaves(list, &known);
+        result.cut_off.extend(former.map(|it| ChosenDevice::new(&it.name, it.key, Some(remedy.to_owned()))));
+        result.cut_off.sort_by(|one, other| one.name.cmp(&other.name));
+        Ok(result)
+    }
+}

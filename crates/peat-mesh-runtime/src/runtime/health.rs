@@ -1,0 +1,168 @@
+//! Measures the health of a leaf for the engine, and stores how far hubs have confirmed its writes.
+
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::{Duration, Instant};
+
+use peat_mesh_core::fleet::{HubConfirmation, stranded_writes};
+use peat_mesh_core::index::blob_refs::Policies;
+use peat_mesh_core::wire::{DeviceProblem, LeafHealth, SpaceUse, StrandedWrites};
+use tokio::sync::watch;
+use tracing::{debug, warn};
+
+use super::watchdog::WriterProgress;
+use crate::node::Node;
+use crate::status::CheckName;
+use crate::store::RedbStore;
+
+/// Time between two measurements.
+const MEASURE_EVERY: Duration = Duration::from_secs(5);
+/// Shortest time between two notes about the same collections. Each costs a commit, and a clean stop writes the last one.
+const NOTE_EVERY: Duration = Duration::from_secs(15 * 60);
+/// How long the store counts as full after its limit has refused a write, although smaller ones fit.
+const REFUSAL_LASTS: Duration = Duration::from_secs(5 * 60);
+/// Stranded writes are counted again after this many times as long as the last count took.
+const RECOUNT_FACTOR: u32 = 1_000;
+
+/// The task of a leaf that measures it.
+pub(super) struct HealthMeter {
+    pub(super) node: Node,
+    pub(super) database: Arc<RedbStore>,
+    pub(super) folder: PathBuf,
+    pub(super) policies: Policies,
+    pub(super) writer: Arc<WriterProgress>,
+    pub(super) confirmations: watch::Receiver<Option<Arc<HubConfirmation>>>,
+    pub(super) health: watch::Sender<Option<Arc<LeafHealth>>>,
+}
+
+/// What the meter keeps between two measurements.
+#[derive(Default)]
+struct MeterState {
+    /// The last stored confirmation, and when that was.
+    noted: Option<(Arc<HubConfirmation>, Instant)>,
+    /// The last count, and until when it is used.
+    stranded: Option<(Vec<StrandedWrites>, Instant)>,
+    limit_refusals_count: u64,
+    /// When the limit was last seen to refuse a write; `None` once there is space again.
+    refused_at: Option<Instant>,
+}
+
+impl HealthMeter {
+    /// Ends when the node stops.
+    pub(super) async fn run(self) {
+        let stopping = self.node.shared().stopping.clone();
+        let mut parts = (self, MeterState::default());
+        loop {
+            let step = tokio::task::spawn_blocking(move || {
+                parts.0.step(&mut parts.1);
+                parts
+            });
+            let Ok(next) = step.await else { return };
+            parts = next;
+            if stopping.run_until_cancelled(tokio::time::sleep(MEASURE_EVERY)).await.is_none() {
+                return;
+            }
+        }
+    }
+
+    fn step(&self, state: &mut MeterState) {
+        self.note_confirmation(state);
+        self.count_stranded(state);
+        let health = Some(Arc::new(self.measure(state)));
+        self.health.send_if_modified(|old| std::mem::replace(old, health.clone()) != health);
+    }
+
+    fn note_confirmation(&self, state: &mut MeterState) {
+        let Some(newest) = self.confirmations.borrow().clone() else { return };
+        if state
+            .noted
+            .as_ref()
+            .is_none_or(|(noted, at)| !noted.covers_same(&newest) || at.elapsed() >= NOTE_EVERY)
+        {
+            // The store reports a full or broken disk.
+            if let Err(cause) = newest.keep(&*self.database) {
+                debug!(%cause, "Cannot note which writes a hub has");
+            }
+            state.noted = Some((newest, Instant::now()));
+        }
+    }
+
+    /// The rights of a run are fixed, so the count can only fall.
+    fn count_stranded(&self, state: &mut MeterState) {
+        let begun = Instant::now();
+        if state.stranded.as_ref().is_some_and(|(found, until)| found.is_empty() || begun < *until) {
+            return;
+        }
+        // A leaf in a group still hands in the writes of its former rights.
+        let rights = &self.node.shared().members.invited;
+        // The next step tries again.
+        let Ok(found) = stranded_writes(&*self.database, self.node.endpoint_id().tag(), rights) else {
+            return;
+        };
+        for StrandedWrites { collection, documents, .. } in found.iter().filter(|_| state.stranded.is_none())
+        {
+            warn!(
+                collection,
+                documents,
+                "This device has writes that no hub has confirmed, and its invitation does not let it send them; \
+                 invite it with the right to write this collection"
+            );
+        }
+        state.stranded = Some((found, begun + begun.elapsed() * RECOUNT_FACTOR));
+    }
+
+    fn measure(&self, state: &mut MeterState) -> LeafHealth {
+        let is_near_limit = self.writer.is_near_limit.load(Ordering::Relaxed);
+        let refusals_count = self.writer.limit_refusals_count.load(Ordering::Relaxed);
+        if std::mem::replace(&mut state.limit_refusals_count, refusals_count) != refusals_count {
+            state.refused_at = Some(Instant::now());
+        }
+        state.refused_at.take_if(|at| !is_near_limit && at.elapsed() >= REFUSAL_LASTS);
+        let mut checks = self.node.checks();
+        // The hub sees by itself whether the leaf has found it, and is in sync.
+        checks.retain(|check| !check.ok && !matches!(check.name, CheckName::Sync | CheckName::Discovery));
+        let mut problems =
+            Vec::from_iter(checks.iter().map(|it| DeviceProblem::new(it.name.as_str(), &it.detail)));
+        if state.refused_at.is_some() {
+            let detail = "the store is at PEAT_STORE_MAX_BYTES, and refuses writes; delete documents, or raise the limit";
+            problems.push(DeviceProblem::new("store", detail));
+        } else if is_near_limit {
+            problems.push(DeviceProblem::new("store", "the store is near PEAT_STORE_MAX_BYTES"));
+        }
+        problems.extend(self.other_problems());
+        let blobs = self.node.blobs().counts();
+        LeafHealth {
+            store: self.database.space_use(),
+            files: SpaceUse::new(blobs.bytes, blobs.bytes_max),
+            disk: crate::store::disk_use(&self.folder),
+            refuses_writes: state.refused_at.is_some()
+                || checks.iter().any(|check| check.name == CheckName::Store),
+            problems,
+            stranded: state.stranded.as_ref().map(|(found, _)| found.clone()).unwrap_or_default(),
+            policies: Some(self.policies.clone()),
+            take: Some(self.node.shared().changes.taken().clone()),
+        }
+    }
+
+    /// Returns the problems that leave a node ready. They name no document, because the right to see the fleet opens none.
+    fn other_problems(&self) -> impl Iterator<Item = DeviceProblem> {
+        let node = &self.node;
+        let counts = [
+            ("quarantine", node.quarantined().len() as u64, "documents of its hub that the device refuses"),
+            (
+                "dropped_writes",
+                node.dropped_writes().count,
+                "writes that were dropped, because their documents were erased",
+            ),
+            ("corrupt_blobs", node.blobs().counts().corrupt, "files that are corrupt on the disk"),
+            (
+                "refused_blobs",
+                node.undelivered_blobs().map_or(0, |it| it.refused),
+                "files that the hub cannot store",
+            ),
+        ];
+        let found = counts.into_iter().filter(|(_, count, _)| *count > 0);
+        found.map(|(kind, count, what)| DeviceProblem::new(kind, &format!("{what}: {count}")))
+    }
+}

@@ -1,0 +1,105 @@
+//! `device`: shows all that a hub knows about one leaf.
+
+use std::process::ExitCode;
+
+use clap::Args;
+use indicatif::DecimalBytes;
+use serde_json::{Value, json};
+
+use crate::client::{
+    self, AFTER_HELP, Client, ClientError, Format, Options, or_stopped, percent_encoded, print,
+};
+use crate::env::Strings;
+use crate::fleet::{ago, span};
+
+#[derive(Debug, Args)]
+#[command(after_help = AFTER_HELP)]
+pub(crate) struct DeviceArguments {
+    /// Name or key of the device
+    device: String,
+    #[command(flatten)]
+    options: Options,
+}
+
+pub(crate) async fn run(
+    arguments: DeviceArguments,
+    strings: &dyn Strings,
+    stop: impl Future<Output = ()>,
+) -> ExitCode {
+    let DeviceArguments { device, options: Options { node, output } } = arguments;
+    client::run(node, strings, async |client| or_stopped(show(client, &device, output), stop).await).await
+}
+
+async fn show(client: &Client, name: &str, output: Format) -> Result<(), ClientError> {
+    let path = format!("/fleet/devices/{}", percent_encoded(name));
+    let device: Value = client.get(&path).await?.good().await?.json().await?;
+    print(output.text(&device, || page(&device)).as_bytes())
+}
+
+/// Returns a value as one line. A device cannot send control characters to the terminal.
+fn text(value: &Value) -> String {
+    value.as_str().unwrap_or("-").replace(char::is_control, "\u{fffd}")
+}
+
+fn list(value: &Value) -> impl Iterator<Item = &Value> {
+    value.as_array().into_iter().flatten()
+}
+
+fn space(space: &Value) -> Value {
+    json!(space["bytes"].as_u64().map(|bytes| match space["bytes_max"].as_u64() {
+        Some(max) => format!("{} of {}", DecimalBytes(bytes), DecimalBytes(max)),
+        None => DecimalBytes(bytes).to_string(),
+    }))
+}
+
+fn page(device: &Value) -> String {
+    let names = |field: &str| {
+        let names = Vec::from_iter(list(&device[field]).map(text));
+        json!((!names.is_empty()).then(|| names.join(",")))
+    };
+    let contact = |device: &Value| device["last_contact_secs"].as_u64().map_or("never".to_owned(), ago);
+    let facts = [
+        ("device", device["name"].clone()),
+        ("key", device["key"].clone()),
+        ("state", json!(text(&device["state"]).replace('_', " "))),
+        ("group", device["group"].clone()),
+        ("hub", device["hub"].clone()),
+        ("last contact", json!(contact(device))),
+        ("version", device["version"].clone()),
+        ("uptime", json!(device["uptime_secs"].as_u64().map(span))),
+        ("reads", names("read")),
+        ("writes", names("write")),
+        ("disk", space(&device["disk"])),
+        ("store", space(&device["store"])),
+        ("files", space(&device["files"])),
+        ("store share", space(&device["store_share"])),
+        ("files share", space(&device["files_share"])),
+    ];
+    let mut page =
+        String::from_iter(facts.iter().map(|(name, value)| format!("{name:<14}{}\n", text(value))));
+    let mut section = |title: &str, lines: Vec<String>| {
+        if !lines.is_empty() {
+            page.push_str(&format!("\n{title}\n  {}\n", lines.join("\n  ")));
+        }
+    };
+    let secs = |value: &Value| value.as_u64().unwrap_or_default();
+    let problem = |it: &Value| format!("{}: {}", text(&it["kind"]), text(&it["message"]));
+    section("Problems", list(&device["problems"]).map(problem).collect());
+    let refusal = device["refusal"]
+        .as_object()
+        .map(|it| format!("{}: {}", ago(secs(&it["ago_secs"])), text(&it["reason"])));
+    section("Refused by this hub", refusal.into_iter().collect());
+    let connection = |it: &Value| {
+        let end = if it["end"].is_null() { "connected".to_owned() } else { text(&it["reason"]) };
+        format!(
+            "{} to {}, for {}: {end}",
+            ago(secs(&it["began_secs"])),
+            text(&it["hub"]),
+            span(secs(&it["duration_secs"]))
+        )
+    };
+    section("Connections", list(&device["connections"]).map(connection).collect());
+    let key = |other: &Value| format!("{}, last contact: {}", text(&other["key"]), contact(other));
+    section("Other keys with this name", list(&device["other_keys"]).map(key).collect());
+    page
+}

@@ -1,0 +1,146 @@
+//! The commands `enroll` and `approve`: one line for many devices, and the devices that wait for an admin.
+
+use std::process::ExitCode;
+
+use clap::Subcommand;
+use reqwest::Method;
+use serde::Deserialize;
+use serde_json::{Value, json};
+
+use crate::client::{
+    self, Client, ClientError, Format, NodeOption, Options, PrintedTable, confirm, or_stopped, print,
+};
+use crate::env::Strings;
+use crate::group::{PlacedRows, group_name, key_cell, require_groups};
+use crate::terminal::counted;
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum EnrollCommand {
+    /// Print one line for a disk image: each device that has it joins a group under a key of its own
+    #[command(after_help = client::AFTER_HELP)]
+    Enroll {
+        #[command(flatten)]
+        node: NodeOption,
+        #[arg(value_parser = group_name, help = "The group")]
+        group: String,
+        /// Most devices that join by themselves, under names that come from their keys; further ones wait for `approve`
+        #[arg(long, value_name = "COUNT", required_unless_present = "approve", value_parser = clap::value_parser!(u32).range(1..))]
+        max: Option<u32>,
+        /// Let each device take its HOSTNAME as its name, and wait for `approve`
+        #[arg(long)]
+        approve: bool,
+    },
+    /// Let pending devices into a group; without names and keys, list the pending devices
+    #[command(after_help = client::AFTER_HELP)]
+    Approve {
+        #[command(flatten)]
+        options: Options,
+        #[arg(value_parser = group_name, help = "The group")]
+        group: Option<String>,
+        /// Names of devices, in which * stands for any text: 'truck-*'. A name skips each device that may be a thief's
+        names: Vec<String>,
+        /// A device by its key, which `identity` prints on it: at least 10 digits; can be repeated
+        #[arg(long = "key", value_name = "KEY", requires = "group")]
+        keys: Vec<String>,
+        /// Do not ask first; needed without a terminal
+        #[arg(long)]
+        yes: bool,
+    },
+}
+
+/// Runs the command until it ends or `stop` completes. Prints errors to standard error.
+pub(crate) async fn run(
+    command: EnrollCommand,
+    strings: &dyn Strings,
+    stop: impl Future<Output = ()>,
+) -> ExitCode {
+    match command {
+        EnrollCommand::Enroll { max: Some(_), approve: true, .. } => {
+            client::misused("with --approve, no device joins by itself, so leave out --max")
+        }
+        EnrollCommand::Enroll { node, group, max, .. } => {
+            client::run(node, strings, async |client| or_stopped(enroll(client, &group, max), stop).await)
+                .await
+        }
+        EnrollCommand::Approve { options: Options { node, output }, group, names, keys, yes } => {
+            let work = async |client: &Client| {
+                require_groups(client).await?;
+                match &group {
+                    Some(group) if !names.is_empty() || !keys.is_empty() => {
+                        approve(client, group, json!({"names": names, "keys": keys}), yes).await
+                    }
+                    _ => list_pending(client, group.as_deref(), output).await,
+                }
+            };
+            client::run(node, strings, async |client| or_stopped(work(client), stop).await).await
+        }
+    }
+}
+
+async fn enroll(client: &Client, group: &str, max: Option<u32>) -> Result<(), ClientError> {
+    #[derive(Deserialize)]
+    struct Created {
+        key: String,
+        line: String,
+    }
+    let groups = require_groups(client).await?;
+    let (path, body) =
+        (format!("/groups/{group}/enrollments"), json!({"max": max, "approve": max.is_none()}));
+    let Created { key, line } = client.send_json(Method::POST, &path, &body).await?.json().await?;
+    let effect = match max {
+        Some(max) => format!("Up to {} can join with it", counted(max.into(), "device")),
+        None => "Each device with it waits for `peat-mesh-node approve`".to_owned(),
+    };
+    changed!("created an enrollment line for {group} (key {key:.10}). {effect}.");
+    print(format!("{line}\n").as_bytes())?;
+    note!(
+        "Put it into the image instead of the formation secret, with an empty data folder. It is shown only once."
+    );
+    if groups.iter().any(|it| it["name"] == group && it["peers"] == json!([])) {
+        note!(
+            "The group has no --peer, so each device needs PEAT_STATIC_PEERS or another way to find a hub."
+        );
+    }
+    Ok(())
+}
+
+async fn list_pending(client: &Client, group: Option<&str>, format: Format) -> Result<(), ClientError> {
+    let listed: Value = client.get("/members/pending").await?.good().await?.json().await?;
+    let heads = ["name", "key", "group", "reason", "objection"];
+    let mut table = PrintedTable::new(heads, format);
+    for device in listed["devices"].as_array().into_iter().flatten() {
+        if group.is_none_or(|group| device["group"] == group) {
+            table.row(heads.map(|head| {
+                if head == "key" { key_cell(&device[head], format) } else { device[head].clone() }
+            }));
+        }
+    }
+    table.print()
+}
+
+async fn approve(client: &Client, group: &str, choice: Value, yes: bool) -> Result<(), ClientError> {
+    let send = async |body: Value, is_dry_run: bool| -> Result<PlacedRows, ClientError> {
+        let path = format!("/groups/{group}/approvals?dry_run={is_dry_run}");
+        client.send_json(Method::POST, &path, &body).await?.json().await
+    };
+    let planned = send(choice, true).await?;
+    planned.skipped.iter().for_each(|device| say!("skipped {device}"));
+    if !planned.skipped.is_empty() {
+        note!("Compare such a key with `peat-mesh-node identity` on your device, and give it as --key.");
+    }
+    if planned.added.is_empty() {
+        unchanged!("no device is left to approve");
+        return Err(ClientError::Told);
+    }
+    if !yes {
+        planned.added.iter().for_each(|device| note!("  {device}"));
+    }
+    confirm(&format!("this lets {} into {group}", counted(planned.added.len() as u64, "device")), yes)
+        .await?;
+    // By their keys, so that no device gets in that has asked since the list was shown.
+    let done =
+        send(json!({"keys": Vec::from_iter(planned.added.iter().map(|device| &device.key))}), false).await?;
+    done.added.iter().for_each(|device| changed!("approved {device}"));
+    done.skipped.iter().for_each(|device| say!("skipped {device}"));
+    Ok(())
+}

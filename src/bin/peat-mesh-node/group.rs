@@ -1,0 +1,322 @@
+//! The command `group`: the rights and hubs of many leaves, and which leaves have them.
+
+use std::process::ExitCode;
+
+use clap::{Args, Subcommand};
+use peat_mesh::NodeName;
+use reqwest::Method;
+use serde::Deserialize;
+use serde_json::{Map, Value, json};
+
+use crate::client::{self, Client, ClientError, Format, GroupOptions, PrintedTable, confirm, or_stopped};
+use crate::env::Strings;
+use crate::terminal::counted;
+
+/// The lists of a group, in the order in which they are shown.
+const LISTS: [&str; 7] = ["own", "read", "write", "peers", "former_own", "former_write", "refused"];
+
+/// The arguments of `group`.
+#[derive(Debug, Args)]
+#[command(after_help = client::AFTER_HELP)]
+pub(crate) struct GroupArguments {
+    #[command(flatten)]
+    options: GroupOptions,
+    #[command(subcommand)]
+    command: GroupCommand,
+}
+
+#[derive(Debug, Subcommand)]
+enum GroupCommand {
+    /// Create a group, or change the options that you give; '' clears one. Each leaf gets the change when it next connects
+    Set(GroupSetArguments),
+    /// Put invited leaves into a group, or move them there
+    Add {
+        #[arg(value_parser = group_name, help = "The group")]
+        group: String,
+        #[command(flatten)]
+        devices: ChosenNames,
+        /// Move the leaves of this group [add only leaves without a group]
+        #[arg(long, value_name = "GROUP")]
+        from: Option<String>,
+        /// List the leaves, but change nothing
+        #[arg(long)]
+        dry_run: bool,
+        /// Go on although a hub is older than version 0.5, and so enforces no group
+        #[arg(long)]
+        force: bool,
+    },
+    /// List the groups, or the leaves of one
+    List {
+        #[arg(value_parser = group_name, help = "The group whose leaves to list")]
+        group: Option<String>,
+        /// List the enrollment lines instead
+        #[arg(long)]
+        enrollments: bool,
+    },
+}
+
+#[derive(Debug, Args)]
+struct GroupSetArguments {
+    #[arg(value_parser = group_name, help = "The group")]
+    group: String,
+    /// Collections in which each leaf reads and writes the ids NAME and NAME:…
+    #[arg(long, value_name = "COLLECTIONS")]
+    own: Vec<String>,
+    /// What else the leaves receive: collection or collection/prefix with commas, or '*'
+    #[arg(long, value_name = "COLLECTIONS")]
+    read: Vec<String>,
+    /// What else the leaves may write, in the same form
+    #[arg(long, value_name = "COLLECTIONS")]
+    write: Vec<String>,
+    /// Hub that the leaves dial, as name@host:port or name@relay; repeat it for all hubs
+    #[arg(long = "peer", value_name = "PEER")]
+    peers: Vec<String>,
+    /// Former write rights under which hubs take nothing any more, also no earlier write; '*' is all
+    #[arg(long, value_name = "COLLECTIONS")]
+    refuse: Vec<String>,
+    /// Print what would change, but change nothing
+    #[arg(long)]
+    dry_run: bool,
+    /// Do not ask before wider rights; needed without a terminal
+    #[arg(long)]
+    yes: bool,
+    /// Go on although a hub is older than version 0.5 or does not sync a collection, or --refuse can strand writes
+    #[arg(long)]
+    force: bool,
+}
+
+/// Devices by their names or keys.
+#[derive(Debug, Args)]
+pub(crate) struct ChosenNames {
+    /// Names of devices, in which * stands for any text: 'truck-*'
+    #[arg(required_unless_present = "keys")]
+    pub(crate) names: Vec<String>,
+    /// A device by its key: at least 10 of its digits; can be repeated
+    #[arg(long = "key", value_name = "KEY")]
+    pub(crate) keys: Vec<String>,
+}
+
+/// A device in the answer of a node.
+#[derive(Deserialize)]
+pub(crate) struct DeviceRow {
+    pub(crate) name: String,
+    pub(crate) key: String,
+    note: Option<String>,
+}
+
+impl std::fmt::Display for DeviceRow {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        let digits = if f.alternate() { self.key.len() } else { 10 };
+        write!(f, "{} (key {:.digits$})", self.name, self.key)?;
+        self.note.iter().try_for_each(|note| write!(f, ": {note}"))
+    }
+}
+
+/// What a node answers when it adds or approves devices.
+#[derive(Deserialize)]
+pub(crate) struct PlacedRows {
+    pub(crate) added: Vec<DeviceRow>,
+    unchanged: Vec<DeviceRow>,
+    pub(crate) skipped: Vec<DeviceRow>,
+}
+
+/// What a node answers to a change of a group.
+#[derive(Deserialize)]
+pub(crate) struct GroupDifference {
+    pub(crate) changed: bool,
+    pub(crate) before: Option<Value>,
+    pub(crate) after: Value,
+    pub(crate) count: u64,
+    pub(crate) wider: Vec<String>,
+}
+
+impl GroupDifference {
+    /// Returns the lists that change, for people.
+    pub(crate) fn describe(&self, group: &str) -> String {
+        let change = |list: &str| {
+            let (old, new) = (self.before.as_ref().map(|it| joined(&it[list])), joined(&self.after[list]));
+            let shown = |names: &str| if names.is_empty() { "none".to_owned() } else { names.to_owned() };
+            match old {
+                None => (!new.is_empty()).then(|| format!("{list} {new}")),
+                Some(old) => {
+                    (old != new).then(|| format!("{list} {} (before: {})", shown(&new), shown(&old)))
+                }
+            }
+        };
+        match Vec::from_iter(LISTS.into_iter().filter_map(change)).join("; ") {
+            changes if changes.is_empty() => format!("group {group}, without rights"),
+            changes => format!("group {group}: {changes}"),
+        }
+    }
+
+    /// Returns what needs a confirmation.
+    pub(crate) fn widening(&self, group: &str) -> Option<String> {
+        let (devices, rights) = (counted(self.count, "device"), self.wider.join(", "));
+        (!rights.is_empty())
+            .then(|| format!("this gives {devices} of {group}, and all that join it, wider rights: {rights}"))
+    }
+}
+
+fn joined(list: &Value) -> String {
+    Vec::from_iter(list.as_array().into_iter().flatten().filter_map(Value::as_str)).join(",")
+}
+
+/// Checks the name of a group, which becomes a part of a path.
+pub(crate) fn group_name(text: &str) -> Result<String, String> {
+    let is_valid = NodeName::new(text).is_ok() && !text.contains('/') && !text.trim_matches('.').is_empty();
+    is_valid.then(|| text.to_owned()).ok_or_else(|| "use letters a-z A-Z, digits and - _ .".to_owned())
+}
+
+/// Returns all groups. An older node answers 404, which would read as an unknown group.
+pub(crate) async fn require_groups(client: &Client) -> Result<Vec<Value>, ClientError> {
+    let too_old = || ClientError::Stopped("groups need a node of version 0.5 or newer".to_owned());
+    let listed = client.find("/groups").await?.ok_or_else(too_old)?;
+    Ok(listed["groups"].as_array().cloned().unwrap_or_default())
+}
+
+/// Runs the command until it ends or `stop` completes. Prints errors to standard error.
+pub(crate) async fn run(
+    arguments: GroupArguments,
+    strings: &dyn Strings,
+    stop: impl Future<Output = ()>,
+) -> ExitCode {
+    let GroupArguments { options: GroupOptions { node, output }, command } = arguments;
+    let work = async |client: &Client| {
+        let mut groups = require_groups(client).await?;
+        match command {
+            GroupCommand::Set(arguments) => set(client, arguments).await,
+            GroupCommand::Add { group, devices, from, dry_run, force } => {
+                let path = format!("/groups/{group}/devices?dry_run={dry_run}&force={force}");
+                let body = json!({"names": devices.names, "keys": devices.keys, "from": from});
+                tell_added(
+                    &group,
+                    &client.send_json(Method::POST, &path, &body).await?.json().await?,
+                    dry_run,
+                )
+            }
+            GroupCommand::List { group, enrollments } => {
+                if let Some(group) = &group {
+                    groups = vec![client.get(&format!("/groups/{group}")).await?.good().await?.json().await?];
+                }
+                match group {
+                    _ if enrollments => list_enrollments(&groups, output),
+                    Some(_) => list_devices(&groups, output),
+                    None => list(&groups, output),
+                }
+            }
+        }
+    };
+    client::run(node, strings, async |client| or_stopped(work(client), stop).await).await
+}
+
+async fn set(client: &Client, arguments: GroupSetArguments) -> Result<(), ClientError> {
+    let GroupSetArguments { group, own, read, write, peers, refuse, dry_run, yes, force } = arguments;
+    let lists = [("own", own), ("read", read), ("write", write), ("peers", peers), ("refuse", refuse)];
+    let given = lists.into_iter().filter(|(_, list)| !list.is_empty());
+    let body = Value::Object(Map::from_iter(given.map(|(name, list)| (name.to_owned(), list.into()))));
+    let send = async |option: String| -> Result<GroupDifference, ClientError> {
+        client
+            .send_json(Method::PUT, &format!("/groups/{group}?force={force}&{option}"), &body)
+            .await?
+            .json()
+            .await
+    };
+    let planned = send("dry_run=true".to_owned()).await?;
+    let verb = if planned.before.is_some() { "update" } else { "create" };
+    if !planned.changed {
+        unchanged!("the group {group} has these settings already");
+        return Ok(());
+    }
+    if dry_run {
+        client::print(format!("would {verb} {}\n", planned.describe(&group)).as_bytes())?;
+        planned.widening(&group).inspect(|effect| say!("{effect}"));
+        unchanged!("this is a dry run");
+        return Ok(());
+    }
+    if let Some(effect) = planned.widening(&group).filter(|_| !yes) {
+        say!("would {verb} {}", planned.describe(&group));
+        confirm(&effect, false).await?;
+    }
+    let done = send(format!("confirm={}", !planned.wider.is_empty())).await?;
+    changed!("{verb}d {}", done.describe(&group));
+    if done.count > 0 {
+        note!("It has {}. Each gets the change when it next connects.", counted(done.count, "device"));
+    }
+    Ok(())
+}
+
+/// Fails if devices match, and none of them is in the group afterwards.
+fn tell_added(group: &str, placed: &PlacedRows, is_dry_run: bool) -> Result<(), ClientError> {
+    placed.skipped.iter().for_each(|device| say!("skipped {device}"));
+    if is_dry_run {
+        client::print(
+            String::from_iter(placed.added.iter().map(|it| format!("would add {it}\n"))).as_bytes(),
+        )?;
+        unchanged!("this is a dry run");
+    } else if placed.added.is_empty() && placed.unchanged.is_empty() {
+        unchanged!("all matching devices were skipped");
+    } else if placed.added.is_empty() {
+        unchanged!("{} in {group} already", counted(placed.unchanged.len() as u64, "matching device"));
+    } else {
+        placed.added.iter().for_each(|device| changed!("added {device} to {group}"));
+    }
+    if placed.added.is_empty() && placed.unchanged.is_empty() { Err(ClientError::Told) } else { Ok(()) }
+}
+
+fn list(groups: &[Value], format: Format) -> Result<(), ClientError> {
+    let heads = [
+        "name",
+        "devices",
+        "outdated",
+        "own",
+        "read",
+        "write",
+        "former_own",
+        "former_write",
+        "refused",
+        "peers",
+    ];
+    let mut table = PrintedTable::new(heads, format);
+    for group in groups {
+        table.row(heads.map(|head| match &group[if head == "devices" { "count" } else { head }] {
+            names @ Value::Array(_) if format == Format::Table => {
+                json!(Some(joined(names)).filter(|it| !it.is_empty()))
+            }
+            other => other.clone(),
+        }));
+    }
+    table.print()
+}
+
+/// Shortens a key for people.
+pub(crate) fn key_cell(key: &Value, format: Format) -> Value {
+    key.as_str()
+        .filter(|_| format == Format::Table)
+        .map_or_else(|| key.clone(), |key| format!("{key:.10}").into())
+}
+
+fn list_devices(groups: &[Value], format: Format) -> Result<(), ClientError> {
+    let mut table = PrintedTable::new(["name", "key", "outdated", "enrollment", "enrolled_at"], format);
+    for device in groups.iter().filter_map(|group| group["devices"].as_array()).flatten() {
+        let [key, enrollment] = ["key", "enrollment"].map(|field| key_cell(&device[field], format));
+        table.row([
+            device["name"].clone(),
+            key,
+            device["outdated"].clone(),
+            enrollment,
+            device["enrolled_at"].clone(),
+        ]);
+    }
+    table.print()
+}
+
+fn list_enrollments(groups: &[Value], format: Format) -> Result<(), ClientError> {
+    let mut table = PrintedTable::new(["group", "key", "devices", "max", "revoked"], format);
+    for group in groups {
+        for line in group["enrollments"].as_array().into_iter().flatten() {
+            let [count, max, revoked] = ["count", "max", "revoked"].map(|field| line[field].clone());
+            table.row([group["name"].clone(), key_cell(&line["key"], format), count, max, revoked]);
+        }
+    }
+    table.print()
+}
