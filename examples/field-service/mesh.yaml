@@ -10,8 +10,11 @@ collections:
       required: [customer, state]
       properties:
         customer: {type: string, minLength: 2}
+        task: {type: string}
+        address: {type: string}
+        due: {type: string, format: date-time}
         state: {enum: [open, done]}
-        note: {type: string}
+        note: {type: string, maxLength: 500}
         photos: {type: array}
         cargo_celsius: {type: number}
   locations:

@@ -19,7 +19,8 @@ async def report_positions(mesh: AsyncClient, truck: str) -> None:
 
 
 async def record_temperatures(mesh: AsyncClient) -> None:
-    async for order in mesh.watch("work-orders", "doc.state == 'done' && !has(doc.cargo_celsius)"):
+    unmeasured = "doc.state == 'done' && !has(doc.cargo_celsius) && !has(doc.moved_to)"
+    async for order in mesh.watch("work-orders", unmeasured):
         if order.document is not None:
             # The office can delete the order at any moment.
             with suppress(NotFound):

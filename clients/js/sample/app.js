@@ -2,7 +2,7 @@ import { open } from './peat-mesh.js';
 import { offerProviders, signOn } from './sso.js';
 
 navigator.serviceWorker?.register('worker.js');
-const mesh = await open({ nodes: [location.origin], keep: { tasks: 'true' }, ...signOn });
+const mesh = await open({ nodes: [location.origin], keep: { tasks: 'true' }, dates: true, ...signOn });
 const tasks = mesh.collection('tasks');
 const $ = (selector) => document.querySelector(selector);
 function tag(name, properties, ...children) {
@@ -12,11 +12,11 @@ function tag(name, properties, ...children) {
 }
 const button = (text, onclick) => tag('button', { onclick }, text);
 
-mesh.status(({ user, node, needsLogin, waiting, refused }) => {
+mesh.status(({ user, node, needsLogin, waiting, refusedDocuments }) => {
   $('#status').textContent = `${needsLogin ? 'Scan your QR code' : node ? user : 'Offline'}, ${waiting} waiting`;
   offerProviders(needsLogin);
   const show = ({ reason, retry, discard }) => tag('li', {}, reason, button('Retry', retry), button('Discard', discard));
-  $('#refused').replaceChildren(...refused.map(show));
+  $('#refused').replaceChildren(...refusedDocuments.map(show));
 });
 
 let position;
@@ -31,7 +31,8 @@ $('form').onsubmit = async (event) => {
 function item({ $id, $waiting, title, done, photo }) {
   const box = tag('input', { type: 'checkbox', checked: done, onchange: () => tasks.update($id, { done: box.checked }) });
   const image = tag('img', { alt: '', onload: () => URL.revokeObjectURL(image.src) });
-  if (photo) tasks.open(photo).then((blob) => (image.src = URL.createObjectURL(blob)), () => (image.alt = 'Photo not here yet'));
+  // Not the type of the reference: in a tab of its own, an SVG would run its scripts with the login of this app.
+  if (photo) tasks.open({ ...photo, type: 'application/octet-stream' }).then((blob) => (image.src = URL.createObjectURL(blob)), () => (image.alt = 'Photo not here yet'));
   const rename = button('Rename', () => tasks.update($id, { title: prompt('Title', title) || title }));
   const past = button('History', async () => {
     const lines = (edits) => edits.map(({ by, fields }) => `${by}: ${fields.join(', ')}`).join('\n');

@@ -6,7 +6,7 @@ import type { Edit } from './row.js';
 /** Most steps that a node takes in one patch. */
 const STEPS_COUNT_MAX = 10_000;
 
-const pointerOf = (path: string[]) => path.map((name) => `/${name.replaceAll('~', '~0').replaceAll('/', '~1')}`).join('');
+export const pointerOf = (path: string[]) => path.map((name) => `/${name.replaceAll('~', '~0').replaceAll('/', '~1')}`).join('');
 const hasCounter = (value: unknown): boolean => isObject(value) && ('$counter' in value || Object.values(value).some(hasCounter));
 
 /** Returns the JSON patch with the effect of a merge patch. */

@@ -1,5 +1,6 @@
 // HTTP requests to one node.
 
+import { wellFormed } from './json.js';
 import type { components } from './openapi.js';
 import { Offline, Refused } from './types.js';
 import { within } from './waiting.js';
@@ -18,6 +19,8 @@ interface Request {
   credentials?: 'omit';
   /** The media type with which a node answers. The login page of a proxy has status 200, too. */
   type?: string;
+  /** Gets the body of a successful response instead of the caller, piece by piece. */
+  onPiece?: (piece: Uint8Array<ArrayBuffer>, status: number) => Promise<void>;
 }
 
 export const hasStatus = (error: unknown, ...statuses: number[]): error is Refused =>
@@ -44,18 +47,19 @@ export class Api {
 
   /** Sends a GET, or a POST if there is a body. */
   async json<T>(path: string, body?: object, request: Request = {}): Promise<T> {
-    const sent = body && new Blob([JSON.stringify(body)], { type: 'application/json' });
+    const sent = body && new Blob([wellFormed(JSON.stringify(body))], { type: 'application/json' });
     const answer = await jsonIn(await this.bytes(path, sent, request));
     if (answer) return answer;
     throw new Offline(`the answer of ${this.url} is cut off`);
   }
 
-  async bytes(path: string, body?: Blob, { method, headers, credentials, type = 'application/json', timeoutMs = SILENCE_MS_MAX }: Request = {}): Promise<Blob> {
+  async bytes(path: string, body?: Blob, { method, headers, credentials, onPiece, type = 'application/json', timeoutMs = SILENCE_MS_MAX }: Request = {}): Promise<Blob> {
     const request = within(this.signal);
     const limit = (ms: number) => setTimeout(() => request.abort(), ms);
     let timer = limit(timeoutMs + (body?.size ?? 0) / BYTES_PER_MS_MIN);
     let response: Response;
     const parts = [];
+    const isExpected = () => response.ok && response.headers.get('content-type')?.toLowerCase().startsWith(type);
     try {
       response = await fetch(`${this.url}/api/v1${path}`, {
         method: method ?? (body ? 'POST' : 'GET'),
@@ -67,8 +71,9 @@ export class Api {
       });
       const reader = response.body?.getReader();
       for (let part; (part = (await reader?.read())?.value); ) {
-        parts.push(part);
         clearTimeout(timer);
+        if (onPiece && isExpected()) await onPiece(part, response.status);
+        else parts.push(part);
         timer = limit(timeoutMs);
       }
     } catch (cause) {
@@ -78,8 +83,8 @@ export class Api {
       request.abort();
     }
     const content = new Blob(parts);
-    const { ok, status, statusText } = response;
-    if (status === 204 || (ok && response.headers.get('content-type')?.toLowerCase().startsWith(type))) return content;
+    const { status, statusText } = response;
+    if (status === 204 || isExpected()) return content;
     const error: Schemas['Error'] | undefined = await jsonIn(content);
     // Spring's gateway has the fields of a node, and `path`.
     if (typeof error?.error === 'string' && error.status === status && !('path' in error)) throw new Refused(status, error.error, error);

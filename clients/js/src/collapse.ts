@@ -2,7 +2,7 @@
 // Also joins a refused draft with the edits that may have corrected it.
 
 import { stepsOf } from './adding.js';
-import { type Json, field, isObject, patched } from './json.js';
+import { type Json, accumulates, field, isObject, patched, same } from './json.js';
 import { type Edit, type Row, confirmedOf, edited } from './row.js';
 
 /** Up to this many edits, each attempt joins one more. Then their number doubles, because each attempt takes a request. */
@@ -40,6 +40,24 @@ export function collapsed(row: Row): Row {
 
 /** Returns the edits of a row as the app has made them. */
 export const unjoined = (row: Row): Row => ({ ...row, edits: row.edits.flatMap((edit) => edit.drafts ?? edit) });
+
+/** Returns whether an edit sets all fields of an earlier one again. Changes of lists, texts and counters add up instead. */
+function overwrites(later: Edit, earlier: Edit) {
+  const isPlain = ({ op, base, isLost, change }: Edit) => op === 'patch' && !base && !isLost && !accumulates(change);
+  return isPlain(earlier) && isPlain(later) && earlier.by === later.by && same(composed(earlier.change!, later.change!), later.change);
+}
+
+/**
+ * Returns the refused first edit and its repetitions, as far as the person has overwritten them since, as with the keystrokes in an input.
+ * Only the last value is worth a question.
+ */
+export function overwritten(edits: Edit[]): Edit[] {
+  let count = 0;
+  while (edits[count + 1] && overwrites(edits[count + 1]!, edits[count]!) && overwrites(edits[count]!, edits[count + 1]!)) count++;
+  // The last repetition may be the correction, so it gets an attempt of its own.
+  if (count) return edits.slice(0, count);
+  return edits.slice(1).some((later) => overwrites(later, edits[0]!)) ? [edits[0]!] : [];
+}
 
 /** Returns the row for another attempt at its refused first edit, which then stands for more of them. Returns nothing if no more can join. */
 export function corrected(row: Row, refusal: Edit['refusal']): Row | undefined {

@@ -6,17 +6,16 @@ import type { Copy } from './copy.js';
 import { attach, openFile } from './files.js';
 import { historyOf, touches } from './history.js';
 import type { PrefixOf } from './ids.js';
-import { type Json, bytesOf, field, hasFields, isObject, patched, same } from './json.js';
+import { type Json, field, hasFields, patched, same } from './json.js';
 import { type Link, pathOf } from './link.js';
 import { refresh } from './lookup.js';
 import { partOf } from './prefixes.js';
 import { type Edit, type Row, contentOf, newId } from './row.js';
 import { type Collection, type Delivery, type Doc, Offline, type PastEdit } from './types.js';
+import { argumentsFrom, contentFrom, forApp, withoutKnownNulls } from './values.js';
 import { Bell, within } from './waiting.js';
 import { type Preview, conflictMark, docOf, watch, watchOne } from './watch.js';
 
-/** Largest document that a node accepts, in bytes of JSON. */
-const DOCUMENT_BYTES_MAX = 4 << 20;
 /** Attempts of a claim while other clients change the document. */
 const CLAIM_ATTEMPTS_MAX = 20;
 /** How long a claim waits for earlier edits of its document, in milliseconds. */
@@ -28,27 +27,9 @@ export function checkCollection(name: string) {
   if (!/^[\w.-]{1,64}$/.test(name)) throw new TypeError(`"${name}" is no name of a collection: use up to 64 of a-z A-Z 0-9 - _ .`);
 }
 
-/** Returns the JSON of an object of the app, without the fields that the client adds. A value that JSON lacks, such as `NaN`, becomes `null`. */
-function contentFrom(value: unknown, isPatch = false): Json {
-  if (!isObject(value) || value instanceof Promise) throw new TypeError('a document must be a plain object');
-  const { $id, $waiting, $nodes, $ahead, $hasConflicts, ...content } = value;
-  // The objects in which `null` removes a field: those of a patch, outside of its lists.
-  const merged = new Set<unknown>();
-  const text = JSON.stringify(content, function (this: Json, name, item) {
-    const isMerged = merged.has(this);
-    if (isObject(item)) merged[isMerged || (isPatch && item === content) ? 'add' : 'delete'](item);
-    if (isMerged && (typeof item === 'number' ? !Number.isFinite(item) : item === null && this[name] instanceof Date)) {
-      throw new TypeError(`the field ${name} is ${this[name]}, which JSON cannot store; use null to remove a field`);
-    }
-    if (item instanceof Blob) throw new TypeError(`the field ${name} has a file; store the result of attach() instead`);
-    return item;
-  });
-  if (bytesOf(content) > DOCUMENT_BYTES_MAX) throw new RangeError(`a document can have ${DOCUMENT_BYTES_MAX} bytes; use attach() for files`);
-  return JSON.parse(text);
-}
-
-export function openCollection<T extends object>(name: string, copy: Copy, connected: () => Promise<Link>, prefixOf: PrefixOf, closed: AbortSignal): Collection<T> {
+export function openCollection<T extends object>(name: string, copy: Copy, connected: () => Promise<Link>, prefixOf: PrefixOf, closed: AbortSignal, hasDates?: boolean): Collection<T> {
   checkCollection(name);
+  const read = <V>(value: V) => forApp(value, hasDates);
   const addressOf = (id: string) => {
     if (typeof id === 'string' && /^(?!\.\.?$)[\w.:@+=~,-]{1,192}$/.test(id)) return `${name}/${id}`;
     throw new TypeError(`"${id}" is no id: use up to 192 of a-z A-Z 0-9 - _ . : @ + = ~ ,`);
@@ -71,12 +52,12 @@ export function openCollection<T extends object>(name: string, copy: Copy, conne
   function editPresent(id: string, editOf: (content: Json, document: Doc<T>) => Made) {
     const [preview] = previewsOf(id);
     const shown = preview?.content();
-    const expected = shown && editOf(shown, structuredClone(preview!.document()) as Doc<T>);
+    const expected = shown && editOf(shown, read(structuredClone(preview!.document()) as Doc<T>));
     return store(id, (row) => {
       const document = docOf<T>(id, structuredClone(row));
       if (!document) throw new Error(`document ${name}/${id} is not on this device`);
       const content = contentOf(row)!;
-      return expected && same(content, shown) ? expected : editOf(content, document);
+      return expected && same(content, shown) ? expected : editOf(content, read(document));
     }, expected);
   }
 
@@ -100,11 +81,15 @@ export function openCollection<T extends object>(name: string, copy: Copy, conne
   }
 
   return {
-    get: async (id) => docOf(id, await copy.get('row', addressOf(id))),
-    watch: (query, show) => stoppable((signal) => watch(copy, name, query, show, signal)),
-    watchOne: (id, show, { optimistic } = {}) => stoppable((signal) => watchOne(copy, addressOf(id), show, signal, optimistic ? previews : undefined)),
+    get: async (id) => read(docOf(id, await copy.get('row', addressOf(id)))),
+    watch(query, show) {
+      const { where } = query;
+      const adapted = hasDates && where ? { ...query, where: (document: Doc<T>) => where(read(document)) } : query;
+      return stoppable((signal) => watch(copy, name, adapted, (page) => show({ ...page, documents: page.documents.map(read) }), signal));
+    },
+    watchOne: (id, show, { optimistic } = {}) => stoppable((signal) => watchOne<T>(copy, addressOf(id), (document) => show(read(document)), signal, optimistic ? previews : undefined)),
     async create(document: T, options?: { prefix?: string }) {
-      const change = contentFrom(document);
+      const change = contentFrom(document, hasDates);
       const unique = newId();
       const wanted = options?.prefix ?? prefixOf(name);
       const [prefix, people] = wanted instanceof Promise ? await Promise.all([wanted, copy.author(name)]) : [wanted];
@@ -117,13 +102,19 @@ export function openCollection<T extends object>(name: string, copy: Copy, conne
       });
       return id;
     },
-    put: async (id, document) => edit(id, { op: 'put', change: contentFrom(document) }),
+    put: async (id, document) => edit(id, { op: 'put', change: contentFrom(document, hasDates) }),
     async update(id, change) {
-      if (typeof change !== 'function') return edit(id, { op: 'patch', change: contentFrom(change, true) });
-      return editPresent(id, (content, document) => counting(content, contentFrom(change(document), true)));
+      if (typeof change === 'function') {
+        return editPresent(id, (content, document) => counting(content, withoutKnownNulls(contentFrom(change(document), hasDates, true), content)));
+      }
+      const patch = contentFrom(change, hasDates, true);
+      // A spread document repeats its nulls. In any other object, the app has written them to remove fields.
+      const isSpread = '$id' in change;
+      const editOf = (content: unknown): Made => ({ op: 'patch', change: isSpread ? withoutKnownNulls(patch, content) : patch });
+      return store(id, (row) => editOf(isSpread && contentOf(row)), editOf(previewsOf(id)[0]?.content()));
     },
     async append(id, key, item) {
-      const { value = null } = contentFrom({ value: item });
+      const { value = null } = contentFrom({ value: item }, hasDates);
       return editPresent(id, (content) => adding(content, [key].flat() as string[], { op: 'append', value }));
     },
     async increment(id, key, by = 1) {
@@ -137,12 +128,14 @@ export function openCollection<T extends object>(name: string, copy: Copy, conne
     async search(query) {
       const link = await connected();
       const conflicts = link.conflicts ? (await partOf(link, name)).conflicts : undefined;
-      const { documents, next = null } = await link.api.json<Schemas['Page']>('/query', { ...query, collection: name, conflicts });
-      return { documents: documents.map(({ id, document, has_conflicts }) => ({ ...document, $id: id, $waiting: false, ...conflictMark(has_conflicts) }) as Doc<T>), next };
+      // At an older node, a date finds only the form in which this app stores it.
+      const args = query.args && argumentsFrom(query.args, link.hasInstants ? '$instant' : hasDates ? '$timestamp' : undefined);
+      const { documents, next = null, notes } = await link.api.json<Schemas['Page']>('/query', { ...query, args, collection: name, conflicts });
+      return { documents: documents.map(({ id, document, has_conflicts }) => ({ ...read(document), $id: id, $waiting: false, ...conflictMark(has_conflicts) }) as Doc<T>), next, ...(notes && { notes }) };
     },
 
     async claim(id, key, value) {
-      const [address, link, change] = [addressOf(id), await connected(), contentFrom({ [key]: value }, true)];
+      const [address, link, change] = [addressOf(id), await connected(), contentFrom({ [key]: value }, hasDates, true)];
       await untilSent(address);
       for (let attempt = 1; ; attempt++) {
         const { document, version } = await link.api.json<Schemas['Document']>(pathOf(address));
@@ -164,6 +157,18 @@ export function openCollection<T extends object>(name: string, copy: Copy, conne
       }
     },
 
+    async move(id, to) {
+      const [address, target, link] = [addressOf(id), addressOf(to), await connected()];
+      await untilSent(address);
+      try {
+        await link.api.json(`${pathOf(address)}/move`, { to });
+      } catch (error) {
+        // The answer to an earlier call can have been lost.
+        if (!hasStatus(error, 409) || field((await link.api.json<Schemas['Document']>(pathOf(address))).document, 'moved_to') !== to) throw error;
+      }
+      if (link.keep.has(name)) await refresh(link, [address, target]).catch(() => {});
+    },
+
     async history(id) {
       const [address, { api }] = [addressOf(id), await connected()];
       const edits: PastEdit[] = [];
@@ -179,7 +184,7 @@ export function openCollection<T extends object>(name: string, copy: Copy, conne
     async conflicts(id) {
       const [address, { api }] = [addressOf(id), await connected()];
       const { conflicts } = await api.json<Schemas['Conflicts']>(`${pathOf(address)}/conflicts`);
-      return conflicts.map((conflict) => ({ by: null, node: null, ...conflict, kind: conflict.kind ?? 'value' }));
+      return conflicts.map((conflict) => ({ by: null, node: null, ...read(conflict), kind: conflict.kind ?? 'value' }));
     },
 
     async resolve(id, { use = [], discard = [] }) {

@@ -8,7 +8,7 @@ import { type Json, accumulates, difference, hasFields, patched, same } from './
 import { type Storage, type Writes, withoutTable } from './platform.js';
 import { type Rights, may } from './rights.js';
 import { type Edit, type Markers, type Row, confirmedOf, contentOf, edited, emptyRow, isBlind, newId, traced } from './row.js';
-import { type File, Offline, type Violation } from './types.js';
+import { type File, Offline, type RefusalCode, type Violation } from './types.js';
 
 export interface StoredLogin {
   token: string;
@@ -40,7 +40,7 @@ interface Tables {
   /** By address, for each row that has edits or is stale. `first` is the key of its oldest edit. */
   task: { edits: number; first: string };
   /** By the key of the edit. `isBlind` is that of its row. `madeOn` is that row without edits, if another node may take the edit: see `forbidden.ts`. */
-  refused: { address: string; reason: string; violations?: Violation[]; erased?: true; isBlind?: boolean; madeOn?: Row } & ({ edit: Edit } | { file: File });
+  refused: { address: string; reason: string; code?: RefusalCode; violations?: Violation[]; erased?: true; isBlind?: boolean; madeOn?: Row } & ({ edit: Edit } | { file: File });
   /** By the key of the edit. */
   receipt: Receipt;
   /**
@@ -240,12 +240,12 @@ export class Copy {
   }
 }
 
-export function refuse(write: Write, address: string, edit: Edit, reason: string) {
-  write('refused', edit.key, { address, edit, reason });
+export function refuse(write: Write, address: string, edit: Edit, reason: string, code: RefusalCode) {
+  write('refused', edit.key, { address, edit, reason, code });
 }
 
 /** Returns a row without the edits that have a reason. Lists, texts and counters are whole values, so such edits keep their base. */
-export function withoutRefused(write: Write, address: string, row: Row, reasonOf: (edit: Edit) => string | undefined, more?: { violations?: Violation[]; madeOn?: Row }): Row {
+export function withoutRefused(write: Write, address: string, row: Row, reasonOf: (edit: Edit) => string | undefined, more?: { code: RefusalCode; violations?: Violation[]; madeOn?: Row }): Row {
   const edits: Edit[] = [];
   const isUntied = isBlind(row);
   let content = confirmedOf(row);

@@ -1,34 +1,22 @@
 // Files on this device: those that wait for their upload, and those that were opened.
 
-import { blake3 } from '@noble/hashes/blake3.js';
-import { type Api, type Schemas, hasStatus } from './api.js';
+import { type Api, type Schemas } from './api.js';
 import { CACHE_BYTES_MAX, makeRoom } from './cache.js';
 import { AUTHOR, type Copy, authorIn } from './copy.js';
+import { download, hashOf } from './downloads.js';
 import { hashesIn, isHash } from './json.js';
 import { type Link, pathOf } from './link.js';
-import { hex, newId } from './row.js';
-import { type File, Offline, Refused } from './types.js';
+import { newId } from './row.js';
+import { type File, Refused } from './types.js';
+import { sendPiece } from './uploads.js';
 import { DAY_MS, isOverdue, isWithin } from './waiting.js';
 
-/** The page can react after each piece of a hash, in bytes. */
-const PIECE_BYTES = 1 << 20;
 /** Pause before a node gets a file again that it has refused, in milliseconds. */
 const REFUSED_PAUSE_MS = 600_000;
-/** After this many broken uploads to a node that answers other requests, the file counts as refused there. */
-const BREAKS_COUNT_MAX = 3;
 /** How long the device offers an attached file to other nodes, in milliseconds. */
 const OFFER_MS_MAX = 30 * DAY_MS;
 /** Most documents that the device notes for an opened file. */
 const DOCUMENTS_COUNT_MAX = 4;
-
-async function hashOf(bytes: Uint8Array) {
-  const hash = blake3.create();
-  for (let at = 0; at < bytes.length; at += PIECE_BYTES) {
-    if (at) await new Promise((resume) => setTimeout(resume));
-    hash.update(bytes.subarray(at, at + PIECE_BYTES));
-  }
-  return hex(hash.digest());
-}
 
 export async function attach(copy: Copy, collection: string, blob: Blob): Promise<File> {
   const owner = (await copy.author(collection))[0];
@@ -66,9 +54,7 @@ export async function openFile(copy: Copy, { $blob: hash, size, type }: File, co
   const link = await connected();
   // If this fails, the next sweep asks again.
   const asked = documentsWith(link.api, hash).catch(() => []);
-  const blob = await link.api.bytes(`/blobs/${hash}`, undefined, { type: 'application/octet-stream' });
-  // A proxy can end a part as if it were the whole. But the size in a reference can be wrong or missing.
-  if (blob.size !== size && (await hashOf(new Uint8Array(await blob.arrayBuffer()))) !== hash) throw new Offline(`the download from ${link.api.url} is cut off`);
+  const blob = await download(link, connected, hash, size, asked);
   if (blob.size <= CACHE_BYTES_MAX) {
     const [bytes, documents] = [new Uint8Array(await blob.arrayBuffer()), await asked];
     await makeRoom(copy);
@@ -82,36 +68,20 @@ export async function openFile(copy: Copy, { $blob: hash, size, type }: File, co
   return blob.slice(0, blob.size, type);
 }
 
-/** Sends a file to the node. Returns the reason if it is refused. */
-async function upload({ api, copy }: Link, hash: string) {
-  const bytes = await copy.get('bytes', hash);
-  if (!bytes) return 'the file is no longer on this device';
-  try {
-    for (let breaks = 0; breaks < BREAKS_COUNT_MAX; breaks++) {
-      try {
-        return void (await api.bytes('/blobs', new Blob([bytes])));
-      } catch (error) {
-        if (!(error instanceof Offline && error.cause instanceof TypeError)) throw error;
-      }
-      // `fetch` hides a refusal that comes before the end of the body, or without CORS. An empty file shows each cause but the size.
-      await api.bytes('/blobs', new Blob());
-    }
-    return `${api.url} ends each upload of this file early; check the size limits of the node, and of a proxy in front of it`;
-  } catch (error) {
-    if (!hasStatus(error, 403, 413, 507)) throw error;
-    return error.message;
-  }
-}
-
-/** Uploads one file, except for collections that are held. Returns `false` if none waits. A file is refused once all nodes have refused it. */
+/**
+ * Sends a piece of the smallest file, except for collections that are held. Returns `false` if none waits.
+ * A file is refused once all nodes have refused it.
+ */
 export async function uploadNext(link: Link, nodes: string[], isHeld: (collection: string) => boolean) {
-  const [{ api, copy, node }, at] = [link, Date.now()];
-  const next = (await copy.list('upload')).find(
+  const { api, copy, node } = link;
+  const next = (await copy.list('upload')).sort(([, one], [, other]) => one.file.size - other.file.size).find(
     ([, { collection, refusals }]) => !isHeld(collection) && !isWithin(REFUSED_PAUSE_MS, refusals?.[api.url]),
   );
   if (!next) return false;
+  const [outcome, at] = [await sendPiece(link, next[0]), Date.now()];
+  if (!outcome) return true;
   const [hash, { collection, file, refusals: earlier, since = at }] = next;
-  const [reason, refusals] = [await upload(link, hash), { ...earlier, [api.url]: at }];
+  const [{ reason }, refusals] = [outcome, { ...earlier, [api.url]: at }];
   await copy.write((write) => {
     if (reason && !isOverdue(since) && nodes.some((url) => !refusals[url])) {
       return write('upload', hash, { collection, file, refusals, since, reason: `a file waits for another node than ${node}: ${reason}` });
@@ -153,14 +123,21 @@ export async function confirmFiles({ copy }: Link, address: string, changes: unk
   }
 }
 
-/** Gives the node the attached files that it lacks, if it has their documents. The node that got them first can be lost. */
-export async function offerFiles(link: Link) {
+/**
+ * Gives the node the attached files that it lacks, if it has their documents. The node that got them first can be lost.
+ * New files go first: `sendNew` is `uploadNext`.
+ */
+export async function offerFiles(link: Link, sendNew: () => Promise<boolean>) {
   const { api, copy, node, run } = link;
   for (const [hash, { address, holders = [], at }] of await copy.list('file')) {
     if (!address || holders.includes(run) || Date.now() - at > OFFER_MS_MAX) continue;
     try {
       if (!hashesIn(await api.json(pathOf(address))).includes(hash)) continue;
-      if ((await api.json<Schemas['BlobStatus']>(`/blobs/${hash}/status`)).state !== 'complete') await upload(link, hash);
+      const { state } = await api.json<Schemas['BlobStatus']>(`/blobs/${hash}/status`);
+      // An erasure can take the file away in between.
+      while (state !== 'complete' && (await copy.get('file', hash))) {
+        if (!(await sendNew()) && (await sendPiece(link, hash))) break;
+      }
     } catch (error) {
       // The node lacks the document, or does not show it.
       if (error instanceof Refused) continue;

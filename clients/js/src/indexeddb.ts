@@ -19,7 +19,7 @@ export async function openIndexedDb(name: string): Promise<Storage> {
   const connect = async (): Promise<IDBDatabase> => {
     const request = indexedDB.open(name, 1);
     request.onupgradeneeded = () => request.result.createObjectStore(STORE);
-    return Object.assign(await done(request), { onversionchange: close, onclose: () => storage.onLoss?.() });
+    return Object.assign(await done(request), { onversionchange: () => (close(), storage.onLoss?.()), onclose: () => storage.onLoss?.() });
   };
   let database = await connect();
 

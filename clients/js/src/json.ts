@@ -13,6 +13,9 @@ export const field = (object: unknown, name: string) => (isObject(object) && Obj
 
 export const bytesOf = (value: unknown) => new TextEncoder().encode(JSON.stringify(value)).length;
 
+/** Replaces each half of a surrogate pair, which no node takes, in a result of `JSON.stringify`. That escapes only such halves. */
+export const wellFormed = (text: string) => text.replace(/\\\\|\\ud[89a-f]../g, (escape) => (escape.length > 2 ? '\ufffd' : escape));
+
 export function same(one: unknown, other: unknown): boolean {
   if (Array.isArray(one) && Array.isArray(other)) return one.length === other.length && one.every((item, at) => same(item, other[at]));
   if (!isObject(one) || !isObject(other)) return one === other;

@@ -11,6 +11,8 @@ export interface Link {
   run: string;
   /** Whether the version of the node is before 0.4. */
   cannotErase?: boolean;
+  /** Whether the node is known to take `$instant` as an argument of a filter. */
+  hasInstants?: boolean;
   user?: string;
   /** Fails once its epoch has ended. */
   copy: Copy;

@@ -90,7 +90,7 @@ export async function giveUp(link: Link, address: string) {
     if (present.includes(undefined)) return;
     for (const { edit, node: loser } of lost) {
       write('receipt', edit.key, undefined);
-      refuse(write, address, edit, loser === node ? `${node} had confirmed this edit, and has lost it` : `this edit ${late}`);
+      refuse(write, address, edit, loser === node ? `${node} had confirmed this edit, and has lost it` : `this edit ${late}`, loser === node ? 'lost' : 'overdue');
     }
     // The name of a node is no run, so a retry uploads these files first.
     files.forEach((file, at) => file && write('file', hashes[at]!, { size: file.size, at: file.at, node }));
@@ -100,8 +100,8 @@ export async function giveUp(link: Link, address: string) {
       // All nodes can have returned to a backup from before an erasure.
       write('erasure', address, whole!.erasures ?? undefined);
       const base = confirmedOf(row);
-      if (base && !lost.length && !own!.behind && seenElsewhere(row, node).length) refuse(write, address, { key: newId(), op: 'put', change: base }, `this content ${late}`);
-      withoutRefused(write, address, row, () => (own!.behind ? `${node} has lost the edited version` : `the edited version ${late}`));
+      if (base && !lost.length && !own!.behind && seenElsewhere(row, node).length) refuse(write, address, { key: newId(), op: 'put', change: base }, `this content ${late}`, 'overdue');
+      withoutRefused(write, address, row, () => (own!.behind ? `${node} has lost the edited version` : `the edited version ${late}`), { code: own!.behind ? 'lost' : 'overdue' });
       return { base, seen: {}, edits: [], isHidden: row.isHidden, isStale: true };
     });
   });

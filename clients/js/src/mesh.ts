@@ -9,9 +9,10 @@ import type { Link } from './link.js';
 import { logOut, offer, takeLinkToken } from './login.js';
 import { hasUnsent, isForeign } from './owner.js';
 import type { Platform } from './platform.js';
-import { statusOf } from './status.js';
+import { statusOf, withoutStorage } from './status.js';
 import { type Connection, type Settings, Sync } from './sync.js';
-import { type Collection, type Mesh, Offline, type Options } from './types.js';
+import { errorCodeOf, observed } from './trouble.js';
+import { type Collection, type Mesh, Offline, type Options, type Status } from './types.js';
 import { Bell, coalesced, within } from './waiting.js';
 
 /** Interval at which the status checks the end of the login, in milliseconds. */
@@ -38,7 +39,7 @@ function checkedKeep(keep: Options['keep']) {
 }
 
 export async function start(settings: Settings, platform: Platform): Promise<Mesh> {
-  const { storage, tabs } = platform;
+  const { tabs } = platform;
   const life = new AbortController();
   const { signal } = life;
   const watchers = new Set<() => void>();
@@ -47,12 +48,21 @@ export async function start(settings: Settings, platform: Platform): Promise<Mes
   /** Aborts when this tab stops syncing. */
   let turn: AbortSignal | undefined;
   let closing: Promise<void> | undefined;
+  /** Why the storage does not work. */
+  let failure: string | undefined;
 
   const tell = (message: TabMessage) => signal.aborted || tabs?.postMessage(message);
   const setConnection = (now: Connection) => {
     connection = now;
     watchers.forEach((watcher) => watcher());
   };
+  const storage = observed(platform.storage, (now) => {
+    if (now === failure) return;
+    failure = now;
+    watchers.forEach((watcher) => watcher());
+    // The watches have missed the changes that they could not read.
+    if (!now) copy.changed(['epoch/shown']);
+  });
   const copy = new Copy(storage, tell);
   const sync = new Sync(settings, platform, copy, (now) => {
     if (turn?.aborted || same(now, connection)) return;
@@ -78,7 +88,7 @@ export async function start(settings: Settings, platform: Platform): Promise<Mes
     const { at, error } = now;
     if (!at) throw new Offline(error ?? 'no node can be reached');
     const keep = new Map(Object.entries(settings.keep));
-    return { api: new Api(at.url, at.token, signal), node: at.node, run: at.run, copy: copy.during(at.epoch), keep, conflicts: settings.conflicts, reported: new Map() };
+    return { api: new Api(at.url, at.token, signal), node: at.node, run: at.run, hasInstants: at.hasInstants, copy: copy.during(at.epoch), keep, conflicts: settings.conflicts, reported: new Map() };
   }
 
   function restart() {
@@ -123,7 +133,7 @@ export async function start(settings: Settings, platform: Platform): Promise<Mes
     else if (!isSyncing) setConnection(data);
   });
   copy.listen(['keep/chosen'], signal, async () => (settings.keep = (await copy.get('keep', 'chosen').catch(() => {})) ?? settings.keep));
-  storage.onLoss = () => copy.changed(['epoch/id']);
+  platform.storage.onLoss = () => copy.changed(['epoch/id']);
   // A suspended tab can miss the messages of other tabs.
   globalThis.document?.addEventListener('visibilitychange', () => document.hidden || (copy.changed(['epoch/shown']), insist()), { signal });
   // A full device must still open.
@@ -137,12 +147,12 @@ export async function start(settings: Settings, platform: Platform): Promise<Mes
   const prefixOf = await openPrefixes(copy, settings.nodes[0]!, connected, signal);
   const clock = setInterval(() => setConnection(connection), STATUS_EVERY_MS);
   globalThis.addEventListener?.('hashchange', followLink, { signal });
-  const leading = platform.lead(signal, (ended) => sync.run((turn = ended))).catch((error) => setConnection({ error: reasonOf(error) }));
+  const leading = platform.lead(signal, (ended) => sync.run((turn = ended))).catch((error) => setConnection({ error: reasonOf(error), errorCode: errorCodeOf(error) }));
 
   return {
     // Always the same object, so that it can be a dependency of a hook.
     collection: <T extends object>(name: string) =>
-      (collections.get(name) ?? collections.set(name, openCollection(name, copy, connected, prefixOf, signal)).get(name)) as unknown as Collection<T>,
+      (collections.get(name) ?? collections.set(name, openCollection(name, copy, connected, prefixOf, signal, settings.dates)).get(name)) as unknown as Collection<T>,
     login,
     logout: () => logOut(copy).then(restart),
     async keep(filters) {
@@ -154,13 +164,23 @@ export async function start(settings: Settings, platform: Platform): Promise<Mes
     status(show) {
       const watching = within(signal);
       let shown: string;
-      const update = coalesced(async () => {
-        const [status, keys] = await statusOf(copy, await current());
-        const text = JSON.stringify([status, keys]);
+      let last: [Status, string[]] | undefined;
+      const report = () => {
+        const status = failure ? withoutStorage(last?.[0], failure) : last![0];
+        const text = JSON.stringify([status, last?.[1]]);
         if (text === shown || watching.signal.aborted) return;
         shown = text;
         show(status);
+      };
+      const read = coalesced(async () => {
+        last = await statusOf(copy, await current(), settings.dates);
+        report();
       }, watching.signal);
+      // A failure is reported without a read, which may never end.
+      const update = () => {
+        if (failure) Promise.resolve().then(() => failure && report()).catch(console.error);
+        read();
+      };
       copy.listen(['task/', 'upload/', 'refused/', 'denied/', 'user/', 'login/', 'epoch/'], watching.signal, update);
       watchers.add(update);
       update();

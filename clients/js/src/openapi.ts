@@ -39,6 +39,8 @@ export interface components {
             collection: string;
             conflicts?: boolean;
             filter?: string | null;
+            limit?: number | null;
+            order?: string | null;
             prefix?: string | null;
             query: string;
             since?: string | null;
@@ -88,9 +90,11 @@ export interface components {
             at: string;
             by?: string | null;
             field: string;
+            from?: string;
             id: string;
             kind: string;
             node?: string | null;
+            previous?: unknown;
             value: unknown;
             version: string;
         };
@@ -159,6 +163,7 @@ export interface components {
             expired?: boolean;
             has_conflicts?: boolean | null;
             id?: string | null;
+            index?: number | null;
             markers?: string[];
             n?: number | null;
             origin?: string | null;
@@ -213,6 +218,7 @@ export interface components {
             documents: components["schemas"]["PageItem"][];
             explain?: components["schemas"]["Explanation"];
             next?: string | null;
+            notes?: string[];
             total?: number | null;
         };
         PageItem: {
@@ -238,6 +244,12 @@ export interface components {
             path: string;
         };
         SnapshotChoice: boolean | string;
+        Upload: {
+            hash?: string | null;
+            id: string;
+            offset: number;
+            size: number;
+        };
         Who: {
             ends?: number | null;
             expires?: number | null;

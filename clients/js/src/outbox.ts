@@ -5,7 +5,7 @@
 
 import { type Schemas, hasStatus, unless } from './api.js';
 import { followBranch, needsBranch, sendOnBranch } from './branch.js';
-import { collapsed, corrected, unjoined } from './collapse.js';
+import { collapsed, corrected, overwritten, unjoined } from './collapse.js';
 import { type Write, byCollection, split, withoutRefused } from './copy.js';
 import { areUploaded, confirmFiles } from './files.js';
 import { forbiddenIn, resume } from './forbidden.js';
@@ -13,9 +13,12 @@ import { accumulates, bytesOf, hashesIn, same } from './json.js';
 import type { Link } from './link.js';
 import { giveUp, isLost, noteReceipt } from './losses.js';
 import { forgetParts, partOf, whyOutside } from './prefixes.js';
+import { refusalCodeOf } from './refusals.js';
 import { noteReplaced } from './repair.js';
+import { fetchBases, mayReplace } from './replacing.js';
 import { type Edit, type Row, confirmedOf, edited, emptyRow, isBlind, markersOf, seenElsewhere, traced } from './row.js';
-import { Refused } from './types.js';
+import { errorCodeOfStatus } from './trouble.js';
+import { type ErrorCode, type RefusalCode, Refused } from './types.js';
 import { DOCUMENTS_COUNT_MAX, ask, checkErasures, lookUp, seenOf } from './versions.js';
 import { WAIT_DAYS_MAX, isOverdue, isWithin } from './waiting.js';
 
@@ -45,6 +48,8 @@ interface Pause {
   reason?: string | null;
   /** What the node lacks: the collection or prefix, or a version of the document. */
   lacks?: 'part' | 'version';
+  /** The status of the answer, if the node lacks nothing. */
+  status?: number;
   misses: number;
 }
 
@@ -59,6 +64,8 @@ export class Outbox {
   #suspects: string[] = [];
   /** The keys of the edits of the next request that were made without their document, with its address. */
   #blind: [key: string, address: string][] = [];
+  /** The rows of the next request whose put may replace a document outside the filter. */
+  #replacing: [string, Row][] = [];
   #editsMax = EDITS_COUNT_MAX;
   #partsAtMs = 0;
 
@@ -69,8 +76,9 @@ export class Outbox {
   ) {}
 
   /** Why an edit waits although a node is connected. */
-  get error() {
-    return this.#paused.values().next().value?.reason;
+  get trouble(): [error: string, code: ErrorCode] | undefined {
+    const { reason, lacks, status = 0 } = this.#paused.values().next().value ?? {};
+    if (reason) return [reason, lacks === 'version' ? 'behind' : lacks ? 'elsewhere' : errorCodeOfStatus(status)];
   }
 
   /** Whether an edit waits for something that another node may have. */
@@ -94,6 +102,11 @@ export class Outbox {
     const operations = await this.#collect(addresses, unsure);
     await this.#check(unsure);
     if (!operations.length) return unsure.length > 0;
+    if ((await fetchBases(this.link, this.#replacing.splice(0))).size) {
+      // The next call collects the same edits again, and keeps their order.
+      this.#blind = [];
+      return true;
+    }
     const unchecked = await checkErasures(this.link, this.#suspects.splice(0));
     const blind = this.#blind.splice(0).filter(([, address]) => !unchecked.has(address));
     const failed = [...unchecked].filter(([, error]) => hasStatus(error, 500));
@@ -135,7 +148,7 @@ export class Outbox {
       const { operation, result: { status, error } } = all.find(({ result }) => result.error) ?? all[0]!;
       if (status === 409) this.#pause(address, error, operation.based_on || operation.seen ? 'version' : 'part');
       else if (!NODE_STATUSES.includes(status)) this.#paused.delete(address);
-      else if (this.#pause(address, error) > FAILING_MS_MAX) throw new Refused(status, error!);
+      else if (this.#pause(address, error, undefined, status) > FAILING_MS_MAX) throw new Refused(status, error!);
     }
     return true;
   }
@@ -213,6 +226,8 @@ export class Outbox {
       // If the answer is lost, another node can get the edit, too. It counts once only if both have the same, confirmed base.
       // Without history, the later edits can still collapse.
       if (!isNext && (isLatest || stored.branch || edit.base || accumulates(change) || (op === 'delete' && !version))) return;
+      const needsLookup = !base && mayReplace(link, address, edit);
+      if (needsLookup && !isNext) return;
       // The base of a retried edit would create a document that is gone.
       if (edit.base && isKept && (base || op === 'put')) [base, version] = [base && edit.base, undefined];
       if (edit.isLost) version = undefined;
@@ -221,11 +236,11 @@ export class Outbox {
       if (isKept && change && mayBeGone) {
         const [found] = (await lookUp(link, [[address, seen]], 'true').catch(unless(403, 409))) ?? [];
         base = found?.document || found?.behind ? (edit.base ?? base) : null;
-        if (found && !base && op === 'put') return this.#refuse(address, `document ${address} is deleted`, key);
+        if (found && !base && op === 'put') return this.#refuse(address, `document ${address} is deleted`, 'deleted', key);
       }
       if (edit.isTied && hashesIn(change).length) await checkErasures(link, [address]);
       const files = await areUploaded(link, collection, change, base);
-      if (typeof files === 'string') await this.#refuse(address, files, key);
+      if (typeof files === 'string') await this.#refuse(address, files, 'file', key);
       if (files !== true) return;
       const operation: Operation = { op, collection, id, key, ...(change && { [op === 'put' ? 'document' : 'patch']: change }) };
       // Without history, the node adds the difference to `base`, and edits can still collapse.
@@ -242,6 +257,7 @@ export class Outbox {
         if (this.#earlier!.delete(address) || edit.isTied || (base && !version) || isBlind(row)) this.#suspects.push(address);
         if (isBlind(row)) this.#blind.push([key, address]);
       }
+      if (needsLookup) this.#replacing.push([address, row]);
       yield operation;
       // That base is not the content on which the next edit was made.
       if (edit.base) return;
@@ -267,7 +283,7 @@ export class Outbox {
       for (const [at, { behind, version }] of results.entries()) {
         const [[address, row], pause] = [rows[at]!, this.#paused.get(rows[at]![0])];
         if (behind && !isHeld && isOverdue(row.aheadSince)) {
-          await this.#refuse(address, `${node} has lacked the collection for ${WAIT_DAYS_MAX} days`);
+          await this.#refuse(address, `${node} has lacked the collection for ${WAIT_DAYS_MAX} days`, 'overdue');
         } else if (behind && isHeld && (await isLost(this.link, address, row))) {
           await giveUp(this.link, address);
         } else if (behind && this.#isPatient(address, row)) {
@@ -304,13 +320,13 @@ export class Outbox {
     await copy.changeRows([address], (row, _, write) => {
       const edits = row.edits.map((edit) => ({ ...edit, forbiddenAt: [...new Set(edit.forbiddenAt).add(api.url)] }));
       const madeOn = { ...row, edits: [], aheadSince: undefined, isHidden: undefined };
-      return withoutRefused(write, address, same(edits, row.edits) ? row : { ...row, edits }, (edit) => (isFinal(edit) ? reason : undefined), { madeOn });
+      return withoutRefused(write, address, same(edits, row.edits) ? row : { ...row, edits }, (edit) => (isFinal(edit) ? reason : undefined), { code: 'forbidden', madeOn });
     });
   }
 
   /** Refuses the edit with this key, or all edits of a document. */
-  #refuse(address: string, reason: string, key?: string) {
-    return this.link.copy.changeRows([address], (row, _, write) => withoutRefused(write, address, row, (edit) => (!key || edit.key === key ? reason : undefined)));
+  #refuse(address: string, reason: string, code: RefusalCode, key?: string) {
+    return this.link.copy.changeRows([address], (row, _, write) => withoutRefused(write, address, row, (edit) => (!key || edit.key === key ? reason : undefined), { code }));
   }
 
   async #post(operations: Operation[]): Promise<Result[]> {
@@ -369,17 +385,20 @@ export class Outbox {
       const apart = unjoined(row);
       // Without its base, a retry would pass the erased content off as new.
       if (result.status === 410) apart.edits[0] = { base: confirmedOf(row)!, ...apart.edits[0]! };
-      next.edits = withoutRefused(write, address, apart, (one) => (one === apart.edits[0] ? (refusal.error ?? '') : undefined), { violations: refusal.violations ?? undefined }).edits;
+      const drafts = overwritten(apart.edits);
+      const leaving = new Set([apart.edits[0], ...drafts]);
+      const cause = { code: refusalCodeOf(refusal.status), violations: refusal.violations ?? undefined };
+      next.edits = withoutRefused(drafts.length ? () => {} : write, address, apart, (one) => (leaving.has(one) ? (refusal.error ?? '') : undefined), cause).edits;
     }
     return isKept || next.edits.length ? next : emptyRow();
   }
 
   /** Returns how long the document has waited, in milliseconds. */
-  #pause(address: string, reason?: string | null, lacks?: Pause['lacks']) {
+  #pause(address: string, reason?: string | null, lacks?: Pause['lacks'], status?: number) {
     const now = Date.now();
     const { sinceMs = now, misses = 0 } = this.#paused.get(address) ?? {};
     const untilMs = now + Math.min(PAUSE_MS_MIN + (now - sinceMs) / 4, PAUSE_MS_MAX);
-    this.#paused.set(address, { sinceMs, untilMs, reason, lacks, misses });
+    this.#paused.set(address, { sinceMs, untilMs, reason, lacks, status, misses });
     return now - sinceMs;
   }
 }

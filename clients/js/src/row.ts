@@ -26,6 +26,8 @@ export interface Edit {
   isLost?: boolean;
   /** Whether an erasure covers the edit although its row lacks the document: a node may have the edit, or the device had the document before a retry. */
   isTied?: boolean;
+  /** Whether a node was asked for the document that this put replaces. See `replacing.ts`. */
+  isLookedUp?: boolean;
   /** The edits that this one stands for, because the first of them was refused, and why it was. */
   drafts?: Edit[];
   refusal?: Schemas['EditResult'];

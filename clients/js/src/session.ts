@@ -14,7 +14,8 @@ import { LONE_HUB, STANDING_EVERY_MS, standingOf } from './standing.js';
 import { NO_CURSOR, Subscription } from './subscription.js';
 import { sweepAll, sweepUnsent } from './sweep.js';
 import type { Settings } from './sync.js';
-import { Offline } from './types.js';
+import { NoWebSocket } from './trouble.js';
+import { type ErrorCode, Offline } from './types.js';
 import { Bell, isWithin } from './waiting.js';
 
 /** Interval of pings, and of new attempts at queries that have failed and rows that are ahead, in milliseconds. */
@@ -24,7 +25,7 @@ const SILENT_TICKS_MAX = 3;
 /** Interval of the offers of attached files, and of the search for lost edits, in milliseconds. */
 const OFFER_EVERY_MS = 60_000;
 
-type Report = (live: boolean, error: string | null, needsLogin?: boolean) => void;
+type Report = (live: boolean, trouble?: [error: string, code: ErrorCode], needsLogin?: boolean) => void;
 
 export class Session {
   /** See `standing.ts`. Missing until the node has told. */
@@ -121,7 +122,7 @@ export class Session {
     if (socket.readyState !== 1) {
       // Browsers do not tell why. If the node is away, this request says so.
       await this.link.api.json('/node', undefined, { timeoutMs: TICK_MS });
-      throw new Error(`${url} answers HTTP, but no WebSocket; a proxy in front of it must pass on the headers Upgrade and Connection`);
+      throw new NoWebSocket(`${url} answers HTTP, but no WebSocket; a proxy in front of it must pass on the headers Upgrade and Connection`);
     }
     if (token && !this.who.open) this.#send({ type: 'login', token });
   }
@@ -130,7 +131,7 @@ export class Session {
     const { signal } = this.ended;
     const all = [...this.#subscriptions.values()];
     this.link.copy.listen(['task/', 'upload/'], signal, this.#work.ring);
-    report(false, null);
+    report(false);
     for (let tickMs = 0; !signal.aborted; ) {
       if (!isWithin(TICK_MS, tickMs)) {
         tickMs = Date.now();
@@ -143,8 +144,8 @@ export class Session {
       const waiting = tasks.flatMap(([address, { edits }]) => (edits ? address : []));
       const allowed = waiting.filter((address) => !this.#needsLogin(split(address)[0]));
       const hasSent = await this.#outbox.send(allowed);
-      const error = this.#denial ?? all.find(({ error }) => error)?.error ?? this.#outbox.error ?? null;
-      report(!this.#denial && all.every(({ isLive }) => isLive), error, allowed.length < waiting.length);
+      const error = this.#denial ?? all.find(({ error }) => error)?.error;
+      report(!this.#denial && all.every(({ isLive }) => isLive), error ? [error, this.#denial ? 'denied' : 'collection'] : this.#outbox.trouble, allowed.length < waiting.length);
       if (!hasSent) await this.#work.wait(Math.min(tickMs + TICK_MS, this.#outbox.dueMs) - Date.now(), signal);
     }
   }
@@ -196,15 +197,16 @@ export class Session {
     const [bell, { signal }] = [new Bell(), this.ended];
     this.link.copy.listen(['upload/'], signal, bell.ring);
     await sweepUnsent(this.link);
+    const sendNew = () => uploadNext(this.link, this.settings.nodes, this.#needsLogin);
     let standing: number | undefined;
     for (let offeredMs = 0; !signal.aborted; ) {
-      if (await uploadNext(this.link, this.settings.nodes, this.#needsLogin)) continue;
+      if (await sendNew()) continue;
       // A node with a new disk shows what it has lost as soon as it has caught up.
       if (standing !== this.standing || !isWithin(OFFER_EVERY_MS, offeredMs)) {
         standing = this.standing;
         await audit(this.link, !offeredMs);
         if (standing! >= LONE_HUB) await sweepAll(this.link);
-        await offerFiles(this.link);
+        await offerFiles(this.link, sendNew);
         offeredMs = Date.now();
       }
       await bell.wait(TICK_MS, signal);

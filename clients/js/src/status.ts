@@ -3,6 +3,7 @@
 import { type Copy, split } from './copy.js';
 import { claimsOf } from './login.js';
 import { authorOf } from './owner.js';
+import { byDocument, refusedEditOf } from './refusals.js';
 import type { Connection } from './sync.js';
 import type { Status } from './types.js';
 
@@ -10,7 +11,8 @@ import type { Status } from './types.js';
 const WARNING_SHARE = 3 / 4;
 
 /** Returns the status, and the keys of its refused edits. */
-export async function statusOf(copy: Copy, { at, live = false, upToDate = false, needsLogin = false, error }: Connection): Promise<[Status, string[]]> {
+export async function statusOf(copy: Copy, connection: Connection, hasDates?: boolean): Promise<[Status, string[]]> {
+  const { at, live = false, upToDate = false, needsLogin = false, error, errorCode = 'other' } = connection;
   const [tasks, uploads, all, denied, user = null, login] = await Promise.all([
     copy.list('task'),
     copy.list('upload'),
@@ -21,24 +23,20 @@ export async function statusOf(copy: Copy, { at, live = false, upToDate = false,
   ]);
   const isDenied = (address: string) => denied.some(([collection]) => collection === split(address)[0]);
   const refusals = all.filter(([, refusal]) => !isDenied(refusal.address) && (authorOf(refusal) ?? user) === user);
-  const refused = refusals.map(([key, refusal]) => {
-    const [collection, id] = split(refusal.address);
-    return {
-      collection,
-      id,
-      change: 'file' in refusal ? refusal.file : refusal.edit.change,
-      reason: refusal.reason,
-      violations: refusal.violations,
-      erased: refusal.erased,
-      retry: () => copy.retry(key, refusal.address),
-      discard: () => copy.write((write) => write('refused', key, undefined)),
-    };
-  });
+  const refused = refusals.map((entry) => refusedEditOf(copy, entry, hasDates));
   const waiting = tasks.reduce((sum, [, { edits }]) => sum + edits, uploads.length);
   const { iat = 0, exp = Infinity, renew } = claimsOf(login?.token);
   // A renewed token keeps the `iat` of the first one.
   const startSecs = renew ? exp - renew.secs : iat;
   const loginEnds = Date.now() / 1000 > startSecs + WARNING_SHARE * (exp - startSecs) ? new Date(exp * 1000).toISOString() : null;
   const reason = error ?? uploads.find(([, upload]) => upload.reason)?.[1].reason ?? null;
-  return [{ node: at?.url ?? null, live, upToDate, user, needsLogin, loginEnds, error: reason, waiting, refused }, refusals.map(([key]) => key)];
+  const status: Status = { node: at?.url ?? null, live, upToDate, user, needsLogin, loginEnds, error: reason, waiting, refused, refusedDocuments: byDocument(refused) };
+  if (reason) status.errorCode = error ? errorCode : 'elsewhere';
+  return [status, refusals.map(([key]) => key)];
+}
+
+/** Returns the status while the storage fails. Its numbers are the last ones that could be read. */
+export function withoutStorage(last: Status | undefined, error: string): Status {
+  const unknown = { user: null, needsLogin: false, loginEnds: null, waiting: 0, refused: [], refusedDocuments: [] };
+  return { ...unknown, ...last, node: null, live: false, upToDate: false, error, errorCode: 'storage' };
 }

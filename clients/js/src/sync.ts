@@ -8,7 +8,8 @@ import { runOf } from './losses.js';
 import type { Platform } from './platform.js';
 import { Session, TICK_MS } from './session.js';
 import { STANDING_EVERY_MS, UP_TO_DATE, standingOf } from './standing.js';
-import { Offline, type Options } from './types.js';
+import { errorCodeOf } from './trouble.js';
+import { type ErrorCode, Offline, type Options } from './types.js';
 import { Bell, isWithin, within } from './waiting.js';
 
 /** Shortest and longest pause after all nodes have failed, in milliseconds. */
@@ -25,13 +26,14 @@ export type Settings = Options & { name: string; catchUpMs: number };
 
 /** The state that the syncing tab shares with the others. */
 export interface Connection {
-  at?: { url: string; node: string; run: string; token?: string; epoch?: string };
+  at?: { url: string; node: string; run: string; token?: string; epoch?: string; hasInstants?: boolean };
   /** Whether an attempt is under way that requests should wait for. */
   isStarting?: boolean;
   live?: boolean;
   upToDate?: boolean;
   needsLogin?: boolean;
   error?: string | null;
+  errorCode?: ErrorCode;
 }
 
 export class Sync {
@@ -75,7 +77,9 @@ export class Sync {
         if (!(reason instanceof Offline || hasStatus(reason, 503))) this.#failedAtMs.set(url, Date.now());
       }
       if (errors.includes(RESTART) || signal.aborted) continue;
-      this.report({ needsLogin: errors.some((error) => hasStatus(error, 401)), error: errors.map(reasonOf).join('; ') });
+      // That a node is out of reach is the usual case, so any other cause says more.
+      const errorCode = errors.map(errorCodeOf).find((code) => code !== 'offline') ?? 'offline';
+      this.report({ needsLogin: errors.some((error) => hasStatus(error, 401)), error: errors.map(reasonOf).join('; '), errorCode });
       await this.#retry.wait(this.#pauseMs * (0.5 + Math.random() / 2), signal);
       this.#pauseMs = Math.min(2 * this.#pauseMs, RETRY_MS_MAX);
     }
@@ -98,9 +102,11 @@ export class Sync {
     const link = { api, node, run, cannotErase: /^0\.[0-3]\./.test(info.version), user: who.name ?? undefined, copy, keep, conflicts: this.settings.conflicts, reported: new Map() };
     const session = new Session(link, who, ended, this.settings);
     const improving = this.#improve(link, who, session).catch((error) => ended.abort(error));
-    await session.run(this.platform.socket, (live, error, needsLogin) => {
+    const hasInstants = !/^0\.[0-4]\./.test(info.version);
+    await session.run(this.platform.socket, (live, trouble, needsLogin) => {
+      const [error = null, errorCode] = trouble ?? [];
       if (live) this.#pauseMs = RETRY_MS_MIN;
-      this.report({ at: { url, node, run, token: api.token, epoch: copy.epoch }, live, upToDate: live && session.standing === UP_TO_DATE, error, needsLogin });
+      this.report({ at: { url, node, run, token: api.token, epoch: copy.epoch, hasInstants }, live, upToDate: live && session.standing === UP_TO_DATE, error, errorCode, needsLogin });
     });
     this.report({ isStarting: true });
     await improving;

@@ -14,6 +14,8 @@ export interface Options {
   exchange?: boolean;
   /** Whether documents get `$hasConflicts`. The node then reads the history of each document that it sends. */
   conflicts?: boolean;
+  /** Whether a `Date` is stored as a `$timestamp`, and each `$timestamp` is read as a `Date`. Without it, a `Date` is stored as a text. */
+  dates?: boolean;
   /** The database in a browser, or the folder in Node. Default: `peat-mesh`. */
   name?: string;
   /**
@@ -58,10 +60,40 @@ export interface Status {
   loginEnds: string | null;
   /** Why the client is not connected, why a collection does not sync, or what an edit waits for. */
   error: string | null;
+  /** The kind of `error`, if there is one. Decide by this code: the text is for people, and can change. */
+  errorCode?: ErrorCode;
   /** The number of edits and files that are on their way to a node. */
   waiting: number;
   /** The oldest first. */
   refused: RefusedEdit[];
+  /** The same edits with one entry for each document, so that a person is asked once. */
+  refusedDocuments: RefusedDocument[];
+}
+
+/** The README explains each code. Later versions can add some. */
+export type ErrorCode = 'offline' | 'login' | 'denied' | 'collection' | 'behind' | 'elsewhere' | 'full' | 'node' | 'websocket' | 'storage' | 'other';
+
+/** The README explains each code. Later versions can add some. */
+export type RefusalCode = 'forbidden' | 'invalid' | 'deleted' | 'changed' | 'erased' | 'size' | 'file' | 'lost' | 'overdue' | 'other';
+
+/** A value that a person has entered. */
+export interface RefusedField {
+  /** Such as `['note']` or `['checks', 2, 'ok']`. */
+  path: (string | number)[];
+  /** `undefined` if the edit removes the field. */
+  value: unknown;
+}
+
+/** All refused edits of one document, or one refused file. `code` and `reason` are those of the last edit. */
+export interface RefusedDocument extends Pick<RefusedEdit, 'collection' | 'id' | 'action' | 'code' | 'reason'> {
+  /** The last value of each field. */
+  fields: RefusedField[];
+  violations: Violation[];
+  /** The oldest first. */
+  edits: RefusedEdit[];
+  /** Makes all edits again, in their order. */
+  retry(): Promise<void>;
+  discard(): Promise<void>;
 }
 
 /**
@@ -74,6 +106,11 @@ export interface RefusedEdit {
   id: string;
   /** The document, the changed fields, or the file; `null` for a removal. */
   change: object | null;
+  /** `put` also stands for `create`, and `update` for `append` and `increment`. */
+  action: 'put' | 'update' | 'remove' | 'attach';
+  /** What the edit changes. Empty for a removal and a file. */
+  fields: RefusedField[];
+  code: RefusalCode;
   reason: string;
   /** Set if the edit breaks the schema of the collection. */
   violations?: Violation[];
@@ -91,6 +128,8 @@ export interface Violation {
   /** The keyword of JSON Schema, such as `minimum`. */
   keyword: string;
   message: string;
+  /** In a refused edit: the value that the edit has at `path`. */
+  value?: unknown;
 }
 
 /** How many of the leaves that may read a document have its present version, with all its files. */
@@ -118,7 +157,7 @@ export type Doc<T> = T & {
 
 /** A merge patch: objects merge, and `null` removes a field. */
 export type Change<T> = { [K in keyof T]?: Changed<T[K]> | null };
-type Changed<V> = V extends readonly unknown[] | File ? V : V extends object ? Change<V> : V;
+type Changed<V> = V extends readonly unknown[] | File | Date | Uint8Array | ReadonlySet<unknown> | ReadonlyMap<unknown, unknown> ? V : V extends object ? Change<V> : V;
 
 type ItemOf<V> = NonNullable<V> extends readonly (infer Item)[] ? Item : unknown;
 
@@ -142,6 +181,7 @@ export interface Page<T> {
 
 export interface Search {
   filter: string;
+  /** A `Date` finds timestamps, and texts in the form of `toISOString`. */
   args?: object;
   order?: string;
   limit?: number;
@@ -161,12 +201,19 @@ export interface PastEdit {
 export interface Conflict {
   /** Missing at nodes before 0.4. */
   id?: string;
-  /** `value`, `moved`, `removed`, `deleted` or `doubled`. For `doubled`, both choices remove the second copy, and `use` gives its content to the first. */
+  /**
+   * `value`, `moved`, `removed`, `deleted` or `doubled`. For `doubled`, both choices remove the second copy, and `use` gives its content to the first.
+   * After a `move`, `late` is work for an old id, of which `use` applies the difference. `forked` is a second move, to the id `value`; `use` deletes this copy.
+   */
   kind?: string;
   /** Such as `doc.status`. */
   field: string;
   /** The value that has lost. */
   value: unknown;
+  /** After a `move`, the id that has got the write. */
+  from?: string;
+  /** For `late`, the value that the writer has changed. Missing if the field is new. */
+  previous?: unknown;
   at: string;
   by: string | null;
   node: string | null;
@@ -184,9 +231,12 @@ export interface Collection<T extends object> {
   create(document: T, options?: { prefix?: string }): Promise<string>;
   // Keeps `documents.map(tasks.create)` valid.
   create(document: T): Promise<string>;
-  /** Creates or replaces a document. Changes that the copy has not seen stay. */
+  /** Creates or replaces a document. Changes that the copy has not seen stay, unless the filter of `keep` hides the document. */
   put(id: string, document: T): Promise<void>;
-  /** Changes some fields of a document, which must exist. A function gets the present document: use it for lists and counters. */
+  /**
+   * Changes some fields of a document, which must exist. A function gets the present document: use it for lists and counters.
+   * `null` removes a field, unless the field is `null` already, and the change comes from a function or is a spread document.
+   */
   update(id: string, change: Change<T> | ((document: Doc<T>) => Change<T>)): Promise<void>;
   /**
    * Adds an item to a list of a document on this device. Creates a missing list so that the first items of all devices stay.
@@ -202,18 +252,26 @@ export interface Collection<T extends object> {
   /** Rejects with `Offline` if the file is not on this device, and no node can be reached. */
   open(file: File): Promise<Blob>;
 
-  /** Finds documents at a node, also those that this device does not keep. Rejects with `Offline`. */
-  search(query: Search): Promise<{ documents: Doc<T>[]; next: string | null }>;
+  /**
+   * Finds documents at a node, also those that this device does not keep. Rejects with `Offline`.
+   * If none matches, `notes` can name a likely mistake in the filter, such as a text that is compared with a time.
+   */
+  search(query: Search): Promise<{ documents: Doc<T>[]; next: string | null; notes?: string[] }>;
   /**
    * Sets an empty field. Returns `false` if it is set at this node, unless the same user has set the same value.
    * Separated nodes can both return `true`. Rejects with `Offline`.
    */
   claim<K extends keyof T>(id: string, field: K, value: T[K]): Promise<boolean>;
+  /**
+   * Copies a document to the id `to`, and sets `moved_to` in the old one. Edits that arrive for the old id later are `conflicts` of the new one.
+   * Rejects with `Offline`, and with status 409 if `to` exists and the document has not come from there.
+   */
+  move(id: string, to: string): Promise<void>;
   /** Returns the edits that a node has, the newest first. Rejects with `Offline`. */
   history(id: string): Promise<PastEdit[]>;
   /** Returns which leaves have the document; `undefined` unless the connected node is a hub with leaves. Rejects with `Offline`. */
   delivery(id: string): Promise<Delivery | undefined>;
-  /** Returns the values that have lost against concurrent edits. Writing a field ends its conflict. Rejects with `Offline`. */
+  /** Returns the values that have lost against concurrent edits. Writing a field ends its conflict, unless that is `late`. Rejects with `Offline`. */
   conflicts(id: string): Promise<Conflict[]>;
   /** Applies some conflicts, and drops others, in one write. Rejects with `Offline`, and with status 412 if one is resolved already. */
   resolve(id: string, choice: { use?: Conflict[]; discard?: Conflict[] }): Promise<void>;

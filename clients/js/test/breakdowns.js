@@ -1,6 +1,6 @@
 // Two phones and an office edit orders while radios, the uplink of a leaf and its disk fail at random. The seed decides the steps, but
 // not their timing. In the end, and after a retry of what the leaf has lost, each edit must have had exactly its effect.
-// The office also erases some orders, of which nothing may remain.
+// The office also erases some orders, of which nothing may remain. And it moves one job from id to id, while phones edit the id that they know.
 
 import assert from 'node:assert/strict';
 import { createHash, randomInt } from 'node:crypto';
@@ -23,6 +23,8 @@ export async function breakdowns(t, hub) {
   for (const [id, order] of expected) await hub.put(`orders/${id}`, order);
   const doomed = ['van:u', 'van:v', 'van:w', 'van:x', 'van:y', 'van:z'];
   for (const id of doomed) await hub.put(`orders/${id}`, { name: 'SECRET' });
+  const job = { ids: ['van:job-1', 'van:job-2', 'van:job-3'], id: 'van:job-1', order: newOrder() };
+  await hub.put(`orders/${job.id}`, job.order);
   const van = await startLeaf(t, hub, 'van', { own: ['orders'] });
   const phones = [];
   for (const name of ['anna', 'ben']) {
@@ -49,7 +51,29 @@ export async function breakdowns(t, hub) {
     expected.set(id, pick([undefined, newOrder()]));
     if (expected.get(id)) await hub.put(`orders/${id}`, newOrder());
   }
+  async function useLateWork() {
+    const path = `/documents/orders/${job.id}/conflicts`;
+    const { conflicts } = await hub.call('GET', path);
+    // More work on a field changes its conflict, which the office then sees the next time.
+    if (conflicts.length) await hub.call('POST', path, { use: conflicts.map(({ id }) => id) }).catch((error) => assert.match(error.message, /"status":412/));
+  }
   const steps = {
+    async handOver() {
+      const to = pick(job.ids.filter((id) => id !== job.id));
+      await hub.call('POST', `/documents/orders/${job.id}/move`, { to });
+      job.id = to;
+    },
+    async work(one, mark) {
+      const copies = await Promise.all(job.ids.map(one.read));
+      const id = job.ids.find((_, at) => copies[at] && !copies[at].moved_to) ?? job.ids[0];
+      const made = pick([
+        () => one.docs.update(id, () => ({ [mark]: true })).then(() => (job.order[mark] = true)),
+        () => one.docs.append(id, 'items', mark).then(() => job.order.items.push(mark)),
+        () => one.docs.increment(id, 'n').then(() => job.order.n.$counter++),
+      ]);
+      await made().catch((error) => assert.match(error.message, /not on this device/));
+    },
+    useLateWork,
     erase: () => erase(pick(doomed)),
     async confide(one, mark) {
       const change = pick([{ [mark]: 'SECRET' }, { items: [`SECRET ${mark}`] }]);
@@ -76,7 +100,7 @@ export async function breakdowns(t, hub) {
     rest: () => skip(6),
     retry,
   };
-  const weights = { note: 15, add: 15, count: 12, create: 3, dispatch: 6, radio: 8, arrive: 18, reload: 4, uplink: 8, disk: 3, rest: 5, retry: 3, confide: 15, erase: 3 };
+  const weights = { note: 15, add: 15, count: 12, create: 3, dispatch: 6, radio: 8, arrive: 18, reload: 4, uplink: 8, disk: 3, rest: 5, retry: 3, confide: 15, erase: 3, handOver: 5, work: 20, useLateWork: 3 };
   const deck = Object.entries(weights).flatMap(([name, weight]) => Array(weight).fill(name));
   for (let step = 0; step < STEPS; step++) await steps[pick(deck)](pick(phones), `m${step}`);
 
@@ -92,7 +116,8 @@ export async function breakdowns(t, hub) {
       if (/may have it/.test(error)) one.radios[1].set('on');
       assert.equal(waiting, 0, `SEED=${seed}: ${error}`);
     }
-    for (const [id, order] of expected) {
+    await useLateWork();
+    for (const [id, order] of [...expected, [job.id, job.order]]) {
       const copies = await Promise.all([hub.get(`orders/${id}`), ...phones.map((one) => one.read(id))]);
       assert.deepEqual(copies.map(sorted), copies.map(() => sorted(order)));
     }

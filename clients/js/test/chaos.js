@@ -21,6 +21,18 @@ async function edit({ mesh, id, change, added }) {
   await mesh.collection('chaos').update(id, (document) => ({ ...change, marks: (over = document).marks.concat(added) }));
   return over;
 }
+async function attach({ mesh, id, size }) {
+  const photos = mesh.collection('photos');
+  const photo = await photos.attach(new Blob([new Uint8Array(size).map((_, at) => (at + size) % 251)]));
+  await photos.put(id, { photo });
+  return photo;
+}
+/** Returns whether a photo has its content, or the reason why it does not open. */
+const check = ({ mesh, photo }) =>
+  mesh.collection('photos').open(photo).then(
+    async (blob) => blob.size === photo.size && new Uint8Array(await blob.arrayBuffer()).every((byte, at) => byte === (at + photo.size) % 251),
+    (error) => `${error}`,
+  );
 export const status = ({ mesh }) =>
   new Promise((resolve) => {
     const stop = mesh.status((status) => (stop(), resolve(JSON.parse(JSON.stringify(status)))));
@@ -64,13 +76,15 @@ export async function chaos(nodes, { isPatient }, start) {
   const phones = [];
   for (const [name, order] of [['anna', nodes], ['ben', nodes.toReversed()]]) {
     const radios = await Promise.all(order.map(radio));
-    const options = { nodes: radios.map(({ url }) => url), keep: { chaos: 'true' }, catchUpMs: isPatient ? undefined : 0 };
+    const options = { nodes: radios.map(({ url }) => url), keep: { chaos: 'true', photos: 'true' }, catchUpMs: isPatient ? undefined : 0 };
     phones.push({ name, radios, ...(await start(options, await nodes[0].token(name))) });
   }
   const isLive = async (phone) => (await phone.run(status)).live;
   for (const phone of phones) await until(() => isLive(phone));
 
   const marks = [];
+  // A collection of their own keeps them out of the history.
+  const photos = [];
   const steps = {
     async edit(phone, step) {
       const [id, mark] = [pick(edited), `m${step}`];
@@ -97,6 +111,15 @@ export async function chaos(nodes, { isPatient }, start) {
       await read(pick(nodes), pick(edited));
     },
     radio: (phone) => pick(phone.radios).set(pick(['on', 'off', 'losing'])),
+    attach: async (phone, step) => photos.push(await phone.run(attach, { id: `p${step}`, size: pick([1e3, 1e5, 6e5]) + step })),
+    async open(phone) {
+      // Without a link to the node that has the photo, the node of the phone would wait for it.
+      const [photo, { node }] = [pick([undefined, ...photos]), await phone.run(status)];
+      const holder = nodes.find(({ port }) => port === phone.radios.find(({ url }) => url === node)?.nodePort);
+      if (!photo || !holder || (await holder.call('GET', `/blobs/${photo.$blob}/status`)).state !== 'complete') return;
+      assert.notEqual(await phone.run(check, { photo }), false);
+    },
+    patchy: (phone) => Object.assign(pick(phone.radios), { breakEvery: pick([5e4, 2e5, undefined]), isTotal: pick([true, false]) }),
     deadZone: (phone) => phone.radios.forEach((link) => link.set('off')),
     async move(phone) {
       const near = pick(phone.radios);
@@ -107,7 +130,7 @@ export async function chaos(nodes, { isPatient }, start) {
     partition: () => nodes[0].setOnline(pick([true, false])),
     crash: () => pick(nodes).crash(),
   };
-  const weights = { edit: 40, read: 20, radio: 12, move: 10, reload: 5, partition: 5, deadZone: 3, create: 2, remove: 2, crash: 1 };
+  const weights = { edit: 40, read: 20, radio: 12, move: 10, reload: 5, partition: 5, deadZone: 3, create: 2, remove: 2, crash: 1, attach: 5, open: 6, patchy: 6 };
   const deck = Object.entries(weights).flatMap(([name, weight]) => Array(weight).fill(name));
   for (let step = 0; step < STEPS; step++) {
     const [name, phone] = [pick(deck), pick(phones)];
@@ -123,6 +146,7 @@ export async function chaos(nodes, { isPatient }, start) {
       assert.deepEqual(now, { ...now, live: true, waiting: 0, refused: [] });
     });
   }
+  for (const phone of phones) for (const photo of photos) await becomes(() => phone.run(check, { photo }), true);
   const [holders, ids] = [[...nodes, ...phones], [...edited, ...doomed]];
   for (const id of ids) {
     await until(async () => {

@@ -192,6 +192,7 @@ test('one claim wins, and requests need a node', async (t) => {
   for (const one of [anna, anna, ben]) assert.equal(await one.docs.claim(id, 'taken', true), one === anna);
   await anna.reload();
   assert.deepEqual((await anna.docs.search({ filter: 'doc.n < args.n', args: { n: 2 } })).documents.map(({ $id }) => $id), ['a']);
+  assert.match((await anna.docs.search({ filter: 'doc.n == "1"' })).notes[0], /doc.n is a number/);
   await assert.rejects(anna.docs.search({ filter: '(' }), { name: 'Refused', status: 400 });
   await anna.offline();
   await assert.rejects(anna.docs.search({ filter: 'true' }), Offline);
@@ -206,7 +207,7 @@ test('mistakes of the app name their cause, and hold up nothing', async (t) => {
   await assert.rejects(anna.docs.create([]), /plain object/);
   await assert.rejects(anna.docs.create({ photo: new Blob([]) }), /attach/);
   await assert.rejects(anna.docs.create({ text: 'x'.repeat(5 << 20) }), RangeError);
-  await anna.docs.create({ broken: '\ud800' });
+  await anna.docs.create({ broken: { $counter: 'one' } });
   await anna.docs.update('missing', { n: 1 });
   await anna.mesh.collection('bad').create({});
   await anna.docs.put('a', {});

@@ -205,7 +205,7 @@ test('retry of a lost edit does not bring an erased document back', async (t) =>
   await lost.retry();
   await anna.synced();
   assert.deepEqual([await hub.get(address), anna.stores('SECRET')], [undefined, false]);
-  assert.deepEqual(anna.radios[1].requests.filter((route) => ['edits', 'blobs'].includes(route)), []);
+  assert.deepEqual(anna.radios[1].requests.filter((route) => ['edits', 'blobs', 'uploads'].includes(route)), []);
 });
 
 test('edits and files of a document that has left the copy go within a day', async (t) => {

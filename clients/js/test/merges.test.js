@@ -92,3 +92,34 @@ test('documents say whether they have conflicts, until these are resolved', asyn
   await anna.synced();
   assert.deepEqual([lost.kind, await office.get('marked/b')], ['value', { n: lost.value }]);
 });
+
+test('offline work on a moved job reaches the dispatcher as a conflict with its file', async (t) => {
+  await office.put('jobs/van-1:7', { photos: [] });
+  const keep = { jobs: '!has(doc.moved_to)' };
+  const driverToken = await office.token('ben');
+  const [driver, dispatcher] = [await start(t, 'jobs', vehicle, { keep, token: () => driverToken }), await start(t, 'jobs', office, { keep, conflicts: true })];
+  for (const one of [driver, dispatcher]) await becomes(() => one.read('van-1:7'), { photos: [] });
+  await driver.offline();
+  await assert.rejects(driver.docs.move('van-1:7', 'van-3:7'), { name: 'Offline' });
+  await dispatcher.docs.update('van-1:7', { urgent: true });
+  for (let calls = 0; calls < 2; calls++) await dispatcher.docs.move('van-1:7', 'van-2:7');
+  await assert.rejects(dispatcher.docs.move('van-1:7', 'van-3:7'), { status: 409 });
+  await becomes(() => Promise.all(['van-1:7', 'van-2:7'].map(dispatcher.read)), [undefined, { photos: [], urgent: true }]);
+
+  for (const note of ['gas', 'gas leak']) await driver.docs.update('van-1:7', { note });
+  const photo = await driver.docs.attach(new Blob(['a valve']));
+  await driver.docs.append('van-1:7', 'photos', photo);
+  await dispatcher.offline();
+  await driver.moveTo(0).then(driver.synced);
+  await becomes(async () => (await office.get('jobs/van-1:7')).photos, [photo]);
+  await dispatcher.moveTo(0);
+  await becomes(async () => (await dispatcher.docs.get('van-2:7')).$hasConflicts, true);
+  const late = await dispatcher.docs.conflicts('van-2:7');
+  assert.deepEqual(late.map(({ kind, from, by, value }) => [kind, from, by, value]), [['late', 'van-1:7', 'ben', 'gas leak'], ['late', 'van-1:7', 'ben', [photo]]]);
+  assert.equal(await (await dispatcher.docs.open(photo)).text(), 'a valve');
+
+  await dispatcher.docs.resolve('van-2:7', { use: late });
+  await dispatcher.docs.move('van-2:7', 'van-1:7');
+  await becomes(() => driver.read('van-1:7'), { note: 'gas leak', photos: [photo], urgent: true });
+  assert.deepEqual(await dispatcher.docs.conflicts('van-1:7'), []);
+});

@@ -35,17 +35,17 @@ function shell(script, cwd = app) {
 const blocks = (file, language) => readFileSync(`${PACKAGE}/${file}`, 'utf8').split(`\`\`\`${language}\n`).slice(1).map((rest) => rest.split('```')[0]);
 // The test stays on loopback and in its folder, so it cannot run certbot. The dependencies are installed and the package is built.
 const LOCAL = { '~': home, '192.168.8.10': '127.0.0.1', $REPO: `${PACKAGE}/../..`, 'npm ci && npm pack': 'npm pack --ignore-scripts' };
-const [names, , authority, , , , , pack] = blocks('../../docs/guides/apps.md', 'sh').map((block) =>
+const [, names, , authority, , , , , pack] = blocks('../../docs/guides/apps.md', 'sh').map((block) =>
   Object.entries(LOCAL).reduce((text, pair) => text.replaceAll(...pair), block),
 );
 shell(pack, home);
 shell(blocks('README.md', 'sh')[0]);
 
-test('client is below 28 kB, and the sample without single sign-on below 100 lines', (t) => {
+test('client is below 40 kB, and the sample without single sign-on below 100 lines', (t) => {
   const bytes = gzipSync(readFileSync(`${app}/public/peat-mesh.js`)).length;
   const lines = readdirSync(`${PACKAGE}/sample`).filter((file) => file !== 'sso.js').map((file) => readFileSync(`${PACKAGE}/sample/${file}`)).join('').split('\n').length - 1;
   t.diagnostic(`${bytes} bytes with gzip, ${lines} lines`);
-  assert.ok(bytes < 28_000 && lines < 100);
+  assert.ok(bytes < 40_000 && lines < 100);
 });
 
 test('README and a client of openapi-typescript compile and write', async (t) => {

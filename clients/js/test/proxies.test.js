@@ -115,6 +115,19 @@ for (const [reason, refuse] of [[/client_max_body_size/, (response) => response.
   });
 }
 
+for (const [cause, intercept] of Object.entries({
+  'an older node': ({ url }, response) => url.includes('/uploads') && response.writeHead(404).end('{"status":404,"error":"no route"}'),
+  'a proxy that forbids PATCH': ({ method }, response) => method === 'PATCH' && response.writeHead(405).end(),
+  'a proxy that limits requests to 35 kB': ({ headers }, response) => headers['content-length'] > 35_000 && response.writeHead(413).end(),
+})) {
+  test(`file passes ${cause}`, async (t) => {
+    const { anna } = await start(t, { intercept });
+    const photo = await anna.docs.attach(new Blob([cause.padEnd(40_000)]));
+    assert.deepEqual((await anna.synced()).refused, []);
+    await node.call('DELETE', `/blobs/${photo.$blob}`);
+  });
+}
+
 test('missing WebSocket is named', async (t) => says((await start(t, { dropped: 'upgrade' })).anna, /answers HTTP, but no WebSocket/));
 
 test('login works after a logout although the proxy forbids DELETE', async (t) => {

@@ -152,9 +152,18 @@ export async function listen(server) {
 /** The radio between a phone and a node. It is `on`, `off`, `silent`, or `losing`: it goes off instead of confirming edits. */
 export async function radio(node) {
   const sockets = new Set();
+  /** The bytes since the last break. */
+  const passed = { up: 0, down: 0 };
   const link = {
     state: 'on',
+    nodePort: node.port,
+    sentBytes: 0,
     receivedBytes: 0,
+    /** Each time that this many bytes have passed in one direction, their connection breaks. If the break `isTotal`, all others break with it. */
+    breakEvery: undefined,
+    isTotal: false,
+    breaks: 0,
+    onBreak: undefined,
     requests: [],
     openSockets: 0,
     /** While this is a list, it collects the answers of the node until `release`. */
@@ -176,18 +185,32 @@ export async function radio(node) {
       sockets.add(one.unref());
       one.on('error', () => {}).on('close', () => (sockets.delete(one), other.end()));
     }
+    /** Sends the bytes before the next break. */
+    function forward(bytes, to) {
+      if (phone.destroyed || to.writableEnded) return;
+      const direction = to === far ? 'up' : 'down';
+      const room = Math.max((link.breakEvery ?? Infinity) - passed[direction], 0);
+      passed[direction] = link.breakEvery && bytes.length <= room ? passed[direction] + bytes.length : 0;
+      to.write(bytes.subarray(0, room));
+      if (bytes.length <= room) return;
+      link.breaks++;
+      for (const socket of link.isTotal ? sockets : [phone, far]) if (socket !== to) socket.destroy();
+      to.end();
+      link.onBreak?.();
+    }
     phone.on('close', () => route === 'ws' && link.openSockets--);
     phone.on('data', (bytes) => {
       const found = bytes.toString('latin1', 0, 40).match(/^(?:GET|POST) \/api\/v1\/(\w+)/);
       if (found) link.requests.push((route = found[1]));
       if (found && route === 'ws') link.openSockets++;
-      if (link.state !== 'silent') far.write(bytes);
+      link.sentBytes += bytes.length;
+      if (link.state !== 'silent') forward(bytes, far);
     });
     far.on('data', (bytes) => {
       link.receivedBytes += bytes.length;
       if (link.state === 'losing' && route === 'edits') link.set('off');
       else if (link.held) link.held.push([phone, bytes]);
-      else if (link.state !== 'silent') phone.write(bytes);
+      else if (link.state !== 'silent') forward(bytes, phone);
     });
   });
   link.url = `http://127.0.0.1:${await listen(server)}`;

@@ -11,12 +11,16 @@ PIECE_BYTES = 65536
 
 class Link:
     def __init__(self, node_port: int) -> None:
-        self.sent = b""
+        self.sent = bytearray()
         """All that clients have sent."""
         self.answers: list[bytes] = []
         """Responses for the next requests, which then do not reach the node."""
         self.is_silent = False
         """Whether responses get lost, while the connection stays open."""
+        self.break_every_bytes: int | None = None
+        """The link cuts all connections each time that it has passed this many bytes, in both directions together."""
+        self.passed_bytes = 0
+        self.breaks_count = 0
         self._node_port = node_port
         self._left_bytes: int | None = None
         self._after_break: Callable[[], object] = lambda: None
@@ -41,6 +45,16 @@ class Link:
             self._listener.shutdown(socket.SHUT_RDWR)
         self.cut()
 
+    def _forward(self, piece: bytes, to: socket.socket) -> None:
+        every = self.break_every_bytes
+        room = every - self.passed_bytes % every if every else len(piece) + 1
+        self.passed_bytes += min(room, len(piece))
+        to.sendall(piece[:room])
+        if room <= len(piece):
+            self.breaks_count += 1
+            self.cut()
+            raise ConnectionAbortedError
+
     def _accept(self) -> None:
         with suppress(OSError), self._listener:
             while True:
@@ -60,7 +74,7 @@ class Link:
                     while client.recv(PIECE_BYTES):
                         pass
                     break
-                node.sendall(piece)
+                self._forward(piece, node)
             node.shutdown(socket.SHUT_RDWR)
 
     def _pass_responses(self, node: socket.socket, client: socket.socket) -> None:
@@ -74,7 +88,7 @@ class Link:
                         break
                     self._left_bytes -= len(piece)
                 if not self.is_silent:
-                    client.sendall(piece)
+                    self._forward(piece, client)
             client.shutdown(socket.SHUT_RDWR)
 
 

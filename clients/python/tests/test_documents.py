@@ -95,6 +95,14 @@ def test_query_filters_orders_and_aggregates(mesh: Client, ships: str) -> None:
     created = mesh.create(ships, {"odd": 1}, prefix="new")
     assert [ship.id for ship in mesh.query(ships, prefix="new")] == [created.id]
     assert mesh.aggregate(ships, "count", group="doc.odd") == [{"count": 3, "doc.odd": 0}, {"count": 3, "doc.odd": 1}]
+    assert mesh.aggregate(ships, "count", group="doc.odd", order="-doc.odd", limit=1) == [{"count": 3, "doc.odd": 1}]
+
+
+def test_query_without_a_match_logs_the_note(mesh: Client, ships: str, caplog: pytest.LogCaptureFixture) -> None:
+    mesh.put(ships, "1", {"at": "2026-03-01T10:00:00Z"})
+    assert list(mesh.query(ships, "doc.at < now()")) == []
+    assert mesh.aggregate(ships, "count", filter="doc.at < now()") == [{"count": 0}]
+    assert caplog.text.count("write timestamp(doc.at)") == 2
 
 
 def test_import_of_several_parts_names_its_failed_record_and_is_read_in_pages(node: Node, ships: str) -> None:

@@ -42,6 +42,17 @@ def test_conflict_shows_in_reads_queries_and_events(mesh: Client, ships: str) ->
     assert (mesh.get(ships, "ada"), mesh.conflicts(ships, "ada")) == ({"knots": lost.value}, [])
 
 
+def test_work_for_the_old_id_is_a_conflict_after_a_move(mesh: Client, ships: str) -> None:
+    first = mesh.put(ships, "kiel:ada", {"knots": 1})
+    moved = mesh.move(ships, "kiel:ada", "oslo:ada", key="move-1")
+    assert mesh.move(ships, "kiel:ada", "oslo:ada", key="move-1") == moved
+    mesh.patch(ships, "kiel:ada", {"knots": 2}, based_on=first.version)
+    [late] = mesh.conflicts(ships, moved.id)
+    assert (late.kind, late.from_id, late.previous, late.value) == ("late", "kiel:ada", 1, 2)
+    mesh.resolve(ships, moved.id, use=[late])
+    assert mesh.get(ships, "oslo:ada") == {"knots": 2}
+
+
 def test_history_has_all_pages(mesh: Client, ships: str) -> None:
     versions = [mesh.put(ships, "ada", {"knots": knots}).version for knots in range(110)]
     changes = list(mesh.history(ships, "ada"))

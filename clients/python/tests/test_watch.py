@@ -31,6 +31,18 @@ def test_watch_has_the_snapshot_and_then_the_changes(mesh: Client, ships: str) -
     assert next(events).action == "leave"
 
 
+def test_watch_with_a_limit_keeps_the_first_documents(mesh: Client, ships: str) -> None:
+    for name, knots in [("ada", 5), ("bea", 9), ("cleo", 1)]:
+        mesh.put(ships, name, {"knots": knots})
+    events = mesh.watch(ships, order="-doc.knots", limit=2)
+    assert until_live(events) == ["enter bea", "enter ada"]
+    mesh.put(ships, "cleo", {"knots": 7})
+    left, entered, live = next(events), next(events), next(events)
+    assert (left.action, left.id, entered.id, entered.index, live.action) == ("leave", "ada", "cleo", 1, "live")
+    resumed = mesh.watch(ships, order="-doc.knots", limit=2, since=live.cursor)
+    assert until_live(resumed) == ["reset", "enter bea", "enter cleo"]
+
+
 def test_watch_resumes_after_a_crash_of_the_node(connect: Connect, tmp_path: Path) -> None:
     with Node(tmp_path, "crashing") as node:
         mesh = connect(node.url)

@@ -1,54 +1,56 @@
-// The frame of both pages: who is logged in, the connection, and the edits that need a decision.
+// The frame of both pages: who is logged in, the connection, and the edits that are not saved.
 
-import type { RefusedEdit, Status } from 'peat-mesh';
+import { type ErrorCode, Offline, type Status } from 'peat-mesh';
 import { useStatus } from 'peat-mesh/react';
 import { createRoot } from 'react-dom/client';
 import { Dispatcher } from './dispatcher';
 import { Driver } from './driver';
+import { Icon } from './icon';
 import { isDispatcher, mesh } from './mesh';
+import { Refused } from './refused';
+import { nameOf } from './words';
 
-function connectionOf({ node, upToDate, needsLogin }: Status) {
-  if (needsLogin) return 'needs a new login link';
-  if (!node) return 'offline';
-  return upToDate ? 'up to date' : 'connected, but orders can be missing';
-}
+const ERRORS: Partial<Record<ErrorCode, string>> = {
+  offline: 'Keep working. Your edits will be sent later.',
+  login: 'Ask the office for a new login link. Your edits are kept.',
+  behind: 'Some edits wait until the truck and the office are in touch again.',
+  node: 'The server is not ready. Your edits are kept.',
+  full: 'The server is full. Your edits are kept.',
+  storage: 'This device cannot save your work. Reload the page.',
+};
 
-function Refused({ edits }: { edits: RefusedEdit[] }) {
-  async function retry() {
-    for (const edit of edits) await edit.retry();
-  }
-  return (
-    <section role="alert">
-      <strong>These edits are not saved</strong>
-      {edits.map(({ change, reason, violations, erased, discard }, at) => (
-        <div key={at}>
-          {!erased && <code>{JSON.stringify(change)}: </code>}
-          {violations?.map(({ path, message }) => `${path} ${message}`).join(', ') ?? reason} <button onClick={discard}>Discard</button>
-        </div>
-      ))}
-      {edits.some(({ erased }) => !erased) && <button onClick={retry}>Send again</button>}
-    </section>
-  );
+function Connection({ status: { node, upToDate, needsLogin, waiting } }: { status: Status }) {
+  const text = needsLogin ? 'Login needed' : !node ? 'Offline' : upToDate ? 'Up to date' : 'Catching up';
+  return <span role="status" className={upToDate ? 'badge good' : 'badge warn'}>{text}{waiting > 0 && ' · unsent work'}</span>;
 }
 
 function App() {
   const status = useStatus(mesh);
   if (!status) return null;
-  if (!status.user) return <p role="status">Open your login link.</p>;
+  if (!status.user) return <main><h1>Field service</h1><p role="status" className="empty">Open your login link.</p></main>;
   return (
     <>
-      <header>
-        <p role="status">{status.user}: {connectionOf(status)}, {status.waiting} waiting</p>
+      <header className="row">
+        <Icon name="truck" />
+        <strong className="wide-only">Field service ·</strong>
+        <span className="grow">{nameOf(status.user)}</span>
+        <Connection status={status} />
         <button onClick={mesh.logout}>Log out</button>
       </header>
-      {status.error && <small>{status.error}</small>}
-      {status.refused.length > 0 && <Refused edits={status.refused} />}
-      {isDispatcher ? <Dispatcher /> : <Driver />}
+      <main>
+        <div className="pinned stack">{status.refusedDocuments.map((refusal) => <Refused key={refusal.id} refusal={refusal} />)}</div>
+        {isDispatcher ? <Dispatcher /> : <Driver />}
+      </main>
+      {status.errorCode && <footer title={status.error!}>{ERRORS[status.errorCode] ?? status.error}</footer>}
     </>
   );
 }
 
-// An edit rejects if the device cannot store it, as when its disk is full.
-addEventListener('unhandledrejection', ({ reason }) => alert(reason));
+// An edit rejects if the device cannot store it. A handover, and a decision on a conflict, also need a node that agrees.
+addEventListener('unhandledrejection', (event) => {
+  if (!(event.reason instanceof Offline)) return alert(`That did not work: ${event.reason.message}`);
+  event.preventDefault();
+  alert('This needs a connection. Try again later.');
+});
 navigator.serviceWorker?.register('/worker.js').catch(console.warn);
 createRoot(document.getElementById('app')!).render(<App />);

@@ -1,56 +1,54 @@
-// The dispatcher's page: gives orders to trucks, and shows whether they have arrived there.
+// The dispatcher's page: gives orders to trucks, shows whether they have arrived, and hands them over.
 
 import type { Doc } from 'peat-mesh';
 import { useDelivery, useList } from 'peat-mesh/react';
-import { type Location, type Order, locations, orders } from './mesh';
-import { Photos } from './photos';
+import { Icon } from './icon';
+import { type Order, locations, orders, truckOf } from './mesh';
+import { NewOrder } from './new-order';
+import { Orders, Title } from './orders';
+import { nameOf } from './words';
 
-/** The page shows this many of the newest orders of each truck. */
-const ORDERS_COUNT_MAX = 50;
-
-function Row({ order }: { order: Doc<Order> }) {
+function Delivery({ order }: { order: Doc<Order> }) {
   const delivery = useDelivery(orders, order);
-  return (
-    <tr>
-      <td>{order.customer}</td>
-      <td>{order.$ahead ? 'the hub lacks this version' : delivery?.delivered ? 'delivered' : delivery?.pending ? 'pending' : 'unknown'}</td>
-      <td>{order.state}</td>
-      <td>{order.note}</td>
-      <td>{order.cargo_celsius?.toFixed(1)}</td>
-      <td><Photos files={order.photos} /></td>
-    </tr>
-  );
+  if (order.$ahead) return <span className="badge warn">The hub lacks this version</span>;
+  if (delivery?.delivered) return <small className="row"><Icon name="check" /> Received by the truck</small>;
+  return delivery?.pending ? <span className="badge warn">Not received yet</span> : <small>No receipt</small>;
 }
 
-function Truck({ location: { $id: truck, position } }: { location: Doc<Location> }) {
-  const page = useList(orders, { where: ({ $id }) => $id.startsWith(`${truck}:`), descending: true, limit: ORDERS_COUNT_MAX }, [truck]);
-  async function addOrder(form: FormData) {
-    await orders.create({ customer: form.get('customer') as string, state: 'open' }, { prefix: truck });
-  }
+function Actions({ order }: { order: Doc<Order> }) {
+  const others = useList(locations)?.documents.filter(({ $id }) => $id !== truckOf(order.$id));
+  // Only the prefix changes, so an order that is handed back gets its old id again.
+  const handOver = (truck: string) => orders.move(order.$id, order.$id.replace(/^[^:]*/, truck));
   return (
-    <article>
-      <h2>{truck}</h2>
-      <small>Last seen at {position.lat.toFixed(3)}, {position.lon.toFixed(3)}</small>
-      <form action={addOrder}>
-        <input name="customer" aria-label="Customer" placeholder="Customer" autoComplete="off" required />
-        <button>Add</button>
-      </form>
-      <table>
-        <thead>
-          <tr><th>Customer</th><th>To the truck</th><th>State</th><th>Note</th><th>Cargo, °C</th><th>Photos</th></tr>
-        </thead>
-        <tbody>{page?.documents.map((order) => <Row key={order.$id} order={order} />)}</tbody>
-      </table>
-    </article>
+    <>
+      <div className="row grow"><Delivery order={order} /></div>
+      <select aria-label="Hand over" value="" onChange={({ target }) => handOver(target.value)}>
+        <option value="" hidden>Hand over</option>
+        {others?.map(({ $id }) => <option key={$id} value={$id}>to {nameOf($id)}</option>)}
+      </select>
+    </>
   );
 }
 
 export function Dispatcher() {
-  const trucks = useList(locations);
+  const trucks = useList(locations)?.documents ?? [];
+  const toReview = useList(orders, { where: (order) => !!order.$hasConflicts })?.documents ?? [];
   return (
     <>
-      <h1>Dispatch</h1>
-      {trucks?.documents.map((location) => <Truck key={location.$id} location={location} />)}
+      <div className="row"><Title>Dispatch</Title><NewOrder trucks={trucks.map(({ $id }) => $id)} /></div>
+      {toReview.length > 0 && <p className="notice warn"><strong>To review:</strong> {toReview.map(({ customer }) => customer).join(', ')}</p>}
+      <div className="columns">
+        {trucks.map(({ $id, position }) => (
+          <section key={$id} className="truck stack" aria-label={nameOf($id)}>
+            <div className="row">
+              <Icon name="truck" />
+              <h2 className="grow">{nameOf($id)}</h2>
+              <small className="place" title="Last position"><Icon name="pin" /> {position.lat.toFixed(3)}°, {position.lon.toFixed(3)}°</small>
+            </div>
+            <Orders truck={$id} Actions={Actions} />
+          </section>
+        ))}
+      </div>
     </>
   );
 }

@@ -1,47 +1,33 @@
-// The driver's page. All of it works without a node.
-// Inputs turn autocomplete off, because an erasure cannot reach the browser's suggestions.
+// The driver's page. All its edits work without a node.
 
-import { useDocument, useList } from 'peat-mesh/react';
-import { orders } from './mesh';
-import { Photos } from './photos';
+import type { Doc } from 'peat-mesh';
+import { Icon } from './icon';
+import { type Order, orders } from './mesh';
+import { NewOrder } from './new-order';
+import { Orders, Title } from './orders';
 
-/** The page shows this many of the newest orders. */
-const ORDERS_COUNT_MAX = 100;
-
-function Visit({ id }: { id: string }) {
-  const order = useDocument(orders, id);
-  if (!order) return null;
+function Actions({ order: { $id, state } }: { order: Doc<Order> }) {
   async function addPhoto(input: HTMLInputElement) {
-    for (const file of input.files ?? []) await orders.append(id, 'photos', await orders.attach(file));
+    for (const file of input.files ?? []) await orders.append($id, 'photos', await orders.attach(file));
     input.value = '';
   }
   return (
-    <article>
-      <h2>{order.customer}</h2>
-      <input aria-label="Note" placeholder="Note" autoComplete="off" value={order.note ?? ''} onChange={({ target }) => orders.update(id, { note: target.value })} />
-      <input aria-label="Photo" type="file" accept="image/*" onChange={({ target }) => addPhoto(target)} />
-      <Photos files={order.photos} />
-      <label>
-        <input type="checkbox" checked={order.state === 'done'} onChange={({ target }) => orders.update(id, { state: target.checked ? 'done' : 'open' })} /> Done
+    <>
+      <label className="button grow">
+        <Icon name="camera" /> Add photo <input type="file" accept="image/*" onChange={({ target }) => addPhoto(target)} />
       </label>
-    </article>
+      {state === 'done'
+        ? <button className="grow" onClick={() => orders.update($id, { state: 'open' })}>Reopen</button>
+        : <button className="primary grow" onClick={() => orders.update($id, { state: 'done' })}><Icon name="check" /> Complete</button>}
+    </>
   );
 }
 
-async function addVisit(form: FormData) {
-  await orders.create({ customer: form.get('customer') as string, state: 'open' });
-}
-
 export function Driver() {
-  const page = useList(orders, { descending: true, limit: ORDERS_COUNT_MAX });
   return (
     <>
-      <h1>Your orders</h1>
-      <form action={addVisit}>
-        <input name="customer" aria-label="Customer" placeholder="Customer" autoComplete="off" required />
-        <button>Add</button>
-      </form>
-      {page?.documents.map(({ $id }) => <Visit key={$id} id={$id} />)}
+      <div className="row"><Title>Your orders</Title><NewOrder /></div>
+      <Orders Actions={Actions} />
     </>
   );
 }

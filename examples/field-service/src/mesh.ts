@@ -7,6 +7,9 @@ declare const HUB: string;
 
 export interface Order {
   customer: string;
+  task?: string;
+  address?: string;
+  due?: Date;
   state: 'open' | 'done';
   note?: string;
   photos?: File[];
@@ -21,12 +24,18 @@ export interface Location {
 
 export const isDispatcher = location.pathname === '/dispatch';
 
-// An order that has moved to another truck leaves its old document behind.
+/** The prefix of an order's id is its truck. */
+export const truckOf = (id: string) => id.replace(/:.*/, '');
+
+// An order that was handed over leaves its old document behind. Later edits of that one become conflicts of the new one.
 const keep = { 'work-orders': '!has(doc.moved_to)' };
 
-// A driver loads the page from the truck, so the truck comes first, and new orders get its prefix.
-export const mesh = await open(
-  isDispatcher ? { nodes: [HUB], keep: { ...keep, locations: 'true' } } : { nodes: [location.origin, HUB], keep },
-);
+export const mesh = await open({
+  // A driver loads the page from the truck, so the truck comes first, and new orders get its prefix.
+  nodes: isDispatcher ? [HUB] : [location.origin, HUB],
+  keep: isDispatcher ? { ...keep, locations: 'true' } : keep,
+  conflicts: true,
+  dates: true,
+});
 export const orders = mesh.collection<Order>('work-orders');
 export const locations = mesh.collection<Location>('locations');

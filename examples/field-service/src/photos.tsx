@@ -6,7 +6,10 @@ import { orders } from './mesh';
 
 function Photo({ file }: { file: File }) {
   const url = useFile(orders, file);
-  return url ? <img src={url} alt={file.name} /> : <span>Photo not here yet. </span>;
+  if (!url) return <small className="photo">Photo is loading</small>;
+  return <a className="row" href={url} target="_blank"><img className="photo" src={url} alt={file.name} /></a>;
 }
 
-export const Photos = ({ files = [] }: { files?: File[] }) => <div>{files.map((file, at) => <Photo key={at} file={file} />)}</div>;
+export function Photos({ files = [] }: { files?: File[] }) {
+  return files.length > 0 && <div className="row wrap">{files.map((file, at) => <Photo key={at} file={file} />)}</div>;
+}

@@ -10,10 +10,21 @@ Each operation is written once, as a generator of the steps in `_steps`. The two
 
 from ._async import AsyncClient
 from ._blocking import Client
-from ._errors import AcksTimeout, Erased, NotFound, PeatError, PreconditionFailed, Refused, Unavailable, Violation
+from ._errors import (
+    AcksTimeout,
+    Erased,
+    NotFound,
+    PeatError,
+    PreconditionFailed,
+    Refused,
+    StartFailed,
+    Unavailable,
+    Violation,
+)
 from ._history import Change, Conflict
 from ._import import FailedRecord, ImportReport, Record
-from ._json import Document
+from ._json import Document, plain
+from ._local import LocalNode, start_node, start_node_async
 from ._reads import Stored
 from ._steps import Progress
 from ._watch import Event
@@ -30,6 +41,7 @@ __all__ = [
     "Event",
     "FailedRecord",
     "ImportReport",
+    "LocalNode",
     "NotFound",
     "Operation",
     "Patch",
@@ -38,8 +50,12 @@ __all__ = [
     "Progress",
     "Record",
     "Refused",
+    "StartFailed",
     "Stored",
     "Unavailable",
     "Violation",
     "Written",
+    "plain",
+    "start_node",
+    "start_node_async",
 ]

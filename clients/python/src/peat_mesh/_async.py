@@ -120,6 +120,7 @@ class AsyncClient(BaseClient):
     delete = _method(_writes.delete)
     delete_matching = _method(_writes.delete_matching)
     resolve = _method(_writes.resolve)
+    move = _method(_writes.move)
     batch = _method(_writes.batch)
     import_documents = _method(_import.import_documents)
     upload = _method(_files.upload)

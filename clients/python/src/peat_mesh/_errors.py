@@ -85,6 +85,10 @@ class Unavailable(PeatError):
         return str(self.args[0])
 
 
+class StartFailed(PeatError):
+    """`start_node` has not found the program, or the node cannot start. The text has the cause and the remedy."""
+
+
 class ForeignAnswer(httpx.RemoteProtocolError):
     """An answer that is not a node's. Like a broken connection, it says nothing about a document or a write."""
 

@@ -6,15 +6,16 @@ import os
 from functools import partial
 from pathlib import Path
 from typing import Any, BinaryIO
-from uuid import uuid4
 
 import httpx
 
 from ._json import without_none
-from ._limits import STREAM_SILENCE_SECS_MAX
+from ._limits import STREAM_SILENCE_SECS_MAX, TUS_PIECE_BYTES_MIN
 from ._nodes import Nodes, Request, path_of
+from ._part import close_unless_locked, open_part
 from ._retry import FAILURES, Attempts, call, return_if_due
 from ._steps import Block, Progress, Receive, Steps, Upload
+from ._tus import send_in_pieces
 
 
 def upload(
@@ -27,34 +28,51 @@ def upload(
 ) -> Steps[dict[str, Any]]:
     """Stores the file at a path, or bytes. Returns the reference to put into a document.
 
-    `name` is by default that of the file, and the media `type` is guessed from it.
+    `name` is by default that of the file, and the media `type` is guessed from it. After a break, the upload
+    continues, also in a later call with the same content.
     """
     if name is None and not isinstance(source, bytes):
         name = Path(source).name
     with io.BytesIO(source) if isinstance(source, bytes) else open(source, "rb") as file:
         body = Upload(file, file.seek(0, os.SEEK_END), progress)
-        # The hash names a file, so a repeat is safe without a key.
-        request = Request("POST", "/blobs", body=body, silence_secs_min=STREAM_SILENCE_SECS_MAX)
-        request.headers["Content-Length"] = str(body.size_bytes)
-        blob = yield from call(nodes, request)
+        blob = (yield from send_in_pieces(nodes, body)) if body.size_bytes > TUS_PIECE_BYTES_MIN else None
+        if blob is None:
+            # The hash names a file, so a repeat is safe without a key.
+            request = Request("POST", "/blobs", body=body, silence_secs_min=STREAM_SILENCE_SECS_MAX)
+            request.headers["Content-Length"] = str(body.size_bytes)
+            blob = yield from call(nodes, request)
     type = type or mimetypes.guess_type(name or "")[0]
     return without_none({"$blob": blob["hash"], "size": blob["size"], "name": name, "type": type})
 
 
 def download(
-    nodes: Nodes, blob: str | dict[str, Any], target: str | os.PathLike[str], *, progress: Progress | None = None
+    nodes: Nodes,
+    blob: str | dict[str, Any],
+    target: str | os.PathLike[str],
+    *,
+    progress: Progress | None = None,
+    keep_part: bool = False,
 ) -> Steps[None]:
-    """Writes the file with this reference or hash to `target`, which it replaces only when the file is complete."""
-    path = path_of("blobs", blob if isinstance(blob, str) else blob["$blob"])
-    part = Path(target).with_name(f".{uuid4().hex}.part")
-    try:
-        with part.open("xb") as file:
+    """Writes the file with this reference or hash to `target`, which it replaces only when the file is complete.
+
+    Until then, the bytes are in a hidden file beside `target`, where the next call continues if this process is killed.
+    With `keep_part`, that file also stays after an exception.
+    """
+    blob_hash = blob if isinstance(blob, str) else blob["$blob"]
+    path = path_of("blobs", blob_hash)
+    part, file = open_part(Path(target), blob_hash)
+    with file:
+        try:
             yield from _receive(nodes, path, file, progress)
             yield Block(file.flush)
             yield Block(partial(os.fsync, file.fileno()))
-        part.replace(target)
-    finally:
-        part.unlink(missing_ok=True)
+            close_unless_locked(file)
+            part.replace(target)
+        except BaseException:
+            close_unless_locked(file)
+            if not (keep_part and blob_hash in part.name):
+                part.unlink(missing_ok=True)
+            raise
 
 
 def _receive(nodes: Nodes, path: str, file: BinaryIO, progress: Progress | None) -> Steps[None]:
@@ -63,7 +81,7 @@ def _receive(nodes: Nodes, path: str, file: BinaryIO, progress: Progress | None)
     request.headers["Accept-Encoding"] = "identity"
     yield from return_if_due(nodes)
     attempts = Attempts(nodes, request, nodes.retry_secs)
-    furthest_bytes = 0
+    furthest_bytes = file.tell()
     while True:
         request.headers.pop("Range", None)
         if file.tell():

@@ -37,9 +37,15 @@ class Conflict(_Origin):
     """`value`, `moved`, `removed`, `deleted` or `doubled`.
 
     For `doubled`, both choices remove the second copy, and `use` gives its content to the first.
+    After a `move`, `late` is work for an old id, of which `use` applies the difference. `forked` is a second move, to
+    the id `value`; `use` deletes this copy.
     """
     field: str
     value: Any
+    from_id: str | None = None
+    """After a `move`, the id that has got the write."""
+    previous: Any = None
+    """For `late`, the value that the writer has changed."""
 
 
 def _origin(entry: dict[str, Any]) -> tuple[str, datetime, str | None, str | None]:
@@ -64,6 +70,14 @@ def conflicts(nodes: Nodes, collection: str, id: str) -> Steps[list[Conflict]]:
     """Returns the writes that have lost against concurrent ones."""
     answer = yield from call(nodes, Request("GET", path_of("documents", collection, id, "conflicts")))
     return [
-        Conflict(*_origin(one), one.get("id"), one.get("kind", "value"), one["field"], one["value"])
+        Conflict(
+            *_origin(one),
+            one.get("id"),
+            one.get("kind", "value"),
+            one["field"],
+            one["value"],
+            one.get("from"),
+            one.get("previous"),
+        )
         for one in answer["conflicts"]
     ]

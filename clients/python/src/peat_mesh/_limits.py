@@ -31,7 +31,18 @@ PAGE_DOCUMENTS_MAX = 1000
 EVENT_BYTES_MAX = 16 * 1024 * 1024
 UPLOAD_PIECE_BYTES = 256 * 1024
 
+# One request of a resumable upload, which stays in memory. A file that fits into the smallest one needs no such upload.
+TUS_PIECE_BYTES_MIN = 32 * 1024
+TUS_PIECE_BYTES_MAX = 8 * 1024 * 1024
+# Pieces grow while they take less time.
+TUS_PIECE_SECS = 2.0
+# After this many failed pieces without progress, the file goes in one request. Each failure halves the pieces.
+TUS_FAILURES_COUNT_MAX = 10
+
 # One request of an import, which stays in memory for a retry. Its last record can exceed the bytes.
 IMPORT_PART_RECORDS_MAX = 1000
 IMPORT_PART_BYTES_MAX = 1024 * 1024
 IMPORT_ERRORS_COUNT_MAX = 100
+
+# How long a local node gets to stop before it is killed. It gives requests 10 s, and then its peers 10 s.
+STOP_SECS_MAX = 60.0

@@ -8,7 +8,7 @@ from ._errors import NotFound
 from ._json import Document, encode, without_none
 from ._limits import PAGE_DOCUMENTS_MAX
 from ._nodes import Nodes, Request, path_of
-from ._retry import call
+from ._retry import call, log
 from ._steps import Emit, Items, Steps
 
 
@@ -29,6 +29,12 @@ def _stored(found: dict[str, Any]) -> Stored:
 
 def _joined(names: str | Sequence[str] | None) -> str | None:
     return names if names is None or isinstance(names, str) else ",".join(names)
+
+
+def _log_notes(collection: str, answer: dict[str, Any]) -> None:
+    """Tells why the node has found nothing. The result is an iterator or a list, which has no place for that."""
+    for note in answer.get("notes", ()):
+        log.warning("no match in %s: %s", collection, note)
 
 
 def get(nodes: Nodes, collection: str, id: str) -> Steps[Document | None]:
@@ -67,6 +73,7 @@ def query(
         wanted = PAGE_DOCUMENTS_MAX if limit is None else min(limit - count, PAGE_DOCUMENTS_MAX)
         content = encode(without_none({**body, "limit": wanted, "after": after}))
         page = yield from call(nodes, Request("POST", "/query", body=content))
+        _log_notes(collection, page)
         for found in page["documents"]:
             yield Emit(_stored(found))
         count += len(page["documents"])
@@ -84,9 +91,12 @@ def aggregate(
     filter: str | None = None,
     args: Mapping[str, Any] | None = None,
     prefix: str | None = None,
+    order: str | Sequence[str] | None = None,
+    limit: int | None = None,
 ) -> Steps[list[dict[str, Any]]]:
     """Returns the values of functions such as `count` and `avg(doc.x)`, as one dict for each group."""
-    body = {"collection": collection, "filter": filter, "args": dict(args or {}), "prefix": prefix}
-    body |= {"aggregate": _joined(functions), "group": _joined(group)}
+    body: dict[str, Any] = {"collection": collection, "filter": filter, "args": dict(args or {}), "prefix": prefix}
+    body |= {"aggregate": _joined(functions), "group": _joined(group), "order": _joined(order), "limit": limit}
     answer = yield from call(nodes, Request("POST", "/query", body=encode(without_none(body))))
+    _log_notes(collection, answer)
     return list(answer["groups"])

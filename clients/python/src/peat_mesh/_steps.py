@@ -26,9 +26,9 @@ class Upload:
     size_bytes: int
     progress: Progress | None
 
-    def read(self, offset: int) -> bytes:
+    def read(self, offset: int, bytes_max: int = UPLOAD_PIECE_BYTES) -> bytes:
         self.file.seek(offset)
-        piece = self.file.read(min(UPLOAD_PIECE_BYTES, self.size_bytes - offset))
+        piece = self.file.read(min(bytes_max, self.size_bytes - offset))
         if not piece:
             raise OSError("the file became shorter during its upload; upload it when it is complete")
         return piece

@@ -2,7 +2,7 @@
 
 import json
 import math
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any, Literal
 
@@ -11,6 +11,7 @@ import httpx
 from ._json import Document, encode, without_none
 from ._limits import STREAM_SILENCE_SECS_MAX
 from ._nodes import Nodes, Request
+from ._reads import _joined
 from ._retry import FAILURES, Attempts
 from ._sse import Parser
 from ._steps import Emit, Items, Receive
@@ -34,6 +35,8 @@ class Event:
     """Only with `conflicts=True`, for `enter` and `update`."""
     erased: bool = False
     """For `leave`: whether an admin has erased the document. Then also remove what you have derived from it."""
+    index: int | None = None
+    """Only with `order` or `limit`, for `enter` and `update`: the new place of the document in your list."""
 
 
 def watch(
@@ -43,14 +46,19 @@ def watch(
     *,
     args: Mapping[str, Any] | None = None,
     prefix: str | None = None,
+    order: str | Sequence[str] | None = None,
+    limit: int | None = None,
     since: str | None = None,
     conflicts: bool = False,
     retry_secs: float = math.inf,
 ) -> Items[Event]:
-    """Yields the documents that match, then `live`, then each change. Reconnects and resumes by itself."""
+    """Yields the documents that match, then `live`, then each change. Reconnects and resumes by itself.
+
+    With `order` or `limit`, the result has only its first documents, and `live` follows each group of changes.
+    """
     params = without_none({"collection": collection, "snapshot": "true", "filter": filter, "prefix": prefix})
     params |= {f"args.{name}": encode(value).decode() for name, value in (args or {}).items()}
-    params |= without_none({"conflicts": conflicts or None})
+    params |= without_none({"conflicts": conflicts or None, "order": _joined(order), "limit": limit})
     request = Request("GET", "/events", media_type="text/event-stream", silence_secs_min=STREAM_SILENCE_SECS_MAX)
     attempts = Attempts(nodes, request, retry_secs)
     cursor = since
@@ -76,7 +84,8 @@ def watch(
                     if action in ACTIONS:
                         is_caller_empty = action == "reset"
                         content = (data.get("id", ""), data.get("document"), data.get("version"))
-                        yield Emit(Event(action, *content, cursor, data.get("has_conflicts"), bool(data.get("erased"))))
+                        details = (data.get("has_conflicts"), bool(data.get("erased")), data.get("index"))
+                        yield Emit(Event(action, *content, cursor, *details))
                 if nodes.returns_count != returns_count and attempts.url != nodes.current:
                     # The caller must see the documents of the node that gets its writes.
                     attempts.url = nodes.current

@@ -191,6 +191,17 @@ def resolve(
     )
 
 
+def move(
+    nodes: Nodes, collection: str, id: str, to: str, *, if_version: str | None = None, **options: "Unpack[Options]"
+) -> Steps[Written]:
+    """Copies a document to the id `to`, and sets `moved_to` in the old one. Late edits become conflicts of `to`."""
+    request = _request("POST", path_of("documents", collection, id, "move"), {"to": to}, options)
+    _add_conditions(request, None, if_version)
+    # A second node could copy another version, and the lists of the two copies would conflict.
+    request.is_movable = False
+    return _written((yield from call(nodes, request)))
+
+
 def batch(nodes: Nodes, operations: Iterable[Operation], **options: "Unpack[ContentOptions]") -> Steps[list[Written]]:
     """Makes all writes in one commit of one node, or none. Returns the results in the same order."""
     request = _request("POST", "/batch", {"operations": list(operations)}, options)

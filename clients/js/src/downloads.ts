@@ -1,0 +1,139 @@
+// Gets a file from a node, and continues after a break.
+//
+// What has arrived goes into the cache in parts, so that it outlasts a reload. Each part is stored like an opened file of the same
+// documents, under a hash of its own. So it leaves with a logout, an erasure or a full cache, as the file would.
+
+import { blake3 } from '@noble/hashes/blake3.js';
+import { hasStatus } from './api.js';
+import { CACHE_BYTES_MAX, makeRoom } from './cache.js';
+import type { Copy } from './copy.js';
+import type { Link } from './link.js';
+import { hex } from './row.js';
+import { Offline } from './types.js';
+import { isWithin } from './waiting.js';
+
+/** The page can react after each piece of a hash, in bytes. */
+const PIECE_BYTES = 1 << 20;
+/** Interval in which a running download stores what has arrived, in milliseconds. */
+const SAVE_EVERY_MS = 1_000;
+/** A download that has got some bytes tries again for this long after the last one, in milliseconds. */
+const PATIENCE_MS = 10_000;
+/** Pause after an attempt without progress, in milliseconds. */
+const PAUSE_MS = 250;
+
+export async function hashOf(bytes: Uint8Array) {
+  const hash = blake3.create();
+  for (let at = 0; at < bytes.length; at += PIECE_BYTES) {
+    if (at) await new Promise((resume) => setTimeout(resume));
+    hash.update(bytes.subarray(at, at + PIECE_BYTES));
+  }
+  return hex(hash.digest());
+}
+
+const bytesIn = async (blob: Blob) => new Uint8Array(await blob.arrayBuffer());
+
+/** The start of a file. */
+class Received {
+  pieces: Uint8Array<ArrayBuffer>[] = [];
+  size = 0;
+  savedMs = Date.now();
+  #savedSize = 0;
+  /** How many of the pieces are stored. */
+  #savedCount = 0;
+  #keys: string[] = [];
+
+  constructor(
+    private copy: Copy,
+    private hash: string,
+    private documents: Promise<string[]>,
+  ) {}
+
+  add(piece: Uint8Array<ArrayBuffer>) {
+    this.pieces.push(piece);
+    this.size += piece.length;
+  }
+
+  #nextKey = () => hashOf(new TextEncoder().encode(`part ${this.hash} ${this.#savedSize}`));
+
+  async load() {
+    for (;;) {
+      const key = await this.#nextKey();
+      const part = (await this.copy.get('file', key)) && (await this.copy.get('bytes', key));
+      if (!part) return;
+      this.add(part);
+      this.#noteSaved(key);
+    }
+  }
+
+  #noteSaved(key: string) {
+    this.#keys.push(key);
+    [this.#savedSize, this.#savedCount] = [this.size, this.pieces.length];
+  }
+
+  async save() {
+    const documents = await this.documents;
+    // No erasure could reach a part without documents.
+    if (documents.length && this.size > this.#savedSize && this.size <= CACHE_BYTES_MAX) {
+      const [key, bytes] = [await this.#nextKey(), await bytesIn(new Blob(this.pieces.slice(this.#savedCount)))];
+      await makeRoom(this.copy);
+      const saved = this.copy.write((write) => {
+        write('bytes', key, bytes);
+        write('file', key, { size: bytes.length, at: Date.now(), documents });
+      });
+      // A device without space continues from its memory.
+      await saved.then(() => this.#noteSaved(key), () => {});
+    }
+    this.savedMs = Date.now();
+  }
+
+  async clear() {
+    const keys = this.#keys.splice(0);
+    [this.pieces, this.size, this.#savedSize, this.#savedCount] = [[], 0, 0, 0];
+    if (keys.length) await this.copy.write((write) => keys.forEach((key) => (write('file', key, undefined), write('bytes', key, undefined)))).catch(() => {});
+  }
+}
+
+/** Requests the rest of a file. */
+async function receive({ api }: Link, hash: string, received: Received) {
+  let isFirst = true;
+  const onPiece = async (piece: Uint8Array<ArrayBuffer>, status: number) => {
+    // A proxy can ignore the range.
+    if (isFirst && status !== 206) await received.clear();
+    isFirst = false;
+    received.add(piece);
+    if (!isWithin(SAVE_EVERY_MS, received.savedMs)) await received.save();
+  };
+  const headers = received.size ? { range: `bytes=${received.size}-` } : undefined;
+  await api.bytes(`/blobs/${hash}`, undefined, { type: 'application/octet-stream', headers, onPiece });
+}
+
+/** Returns a file. `size` is that of its reference, and `documents` are some that have the reference. */
+export async function download(first: Link, connected: () => Promise<Link>, hash: string, size: unknown, documents: Promise<string[]>) {
+  const received = new Received(first.copy, hash, documents);
+  await received.load();
+  let [furthest, progressMs, isJoined] = [received.size, 0, false];
+  for (let link: Link | undefined = first; ; link = undefined) {
+    // Fails after a logout: the next person must not get the file of the one before.
+    await first.copy.get('epoch', 'id');
+    try {
+      link ??= await connected();
+      isJoined ||= received.size > 0;
+      await receive(link, hash, received);
+      break;
+    } catch (error) {
+      // The break came after the last byte.
+      if (hasStatus(error, 416)) break;
+      if (hasStatus(error, 403, 404)) await received.clear();
+      else await received.save().catch(() => {});
+      if (!(error instanceof Offline || hasStatus(error, 502, 503)) || link?.api.signal.aborted) throw error;
+      if (received.size > furthest) [furthest, progressMs] = [received.size, Date.now()];
+      else if (isWithin(PATIENCE_MS, progressMs)) await new Promise((resume) => setTimeout(resume, PAUSE_MS));
+      else throw error;
+    }
+  }
+  const blob = new Blob(received.pieces);
+  await received.clear();
+  // A proxy can end a part as if it were the whole. But the size in a reference can be wrong or missing.
+  if ((isJoined || blob.size !== size) && (await hashOf(await bytesIn(blob))) !== hash) throw new Offline(`the download from ${first.api.url} is cut off`);
+  return blob;
+}

@@ -1,0 +1,93 @@
+// Turns the values of an app into JSON, and timestamps back into dates.
+
+import { type Json, bytesOf, field, hasFields, isObject, wellFormed } from './json.js';
+
+/** Largest document that a node accepts, in bytes of JSON. */
+const DOCUMENT_BYTES_MAX = 4 << 20;
+/** A `$timestamp` has a year from 0 to this one. */
+const YEAR_MAX = 9999;
+/** Bytes in one call of `String.fromCharCode`, which takes them on the stack. */
+const PIECE_BYTES = 8192;
+
+function base64(bytes: Uint8Array): string {
+  let text = '';
+  for (let at = 0; at < bytes.length; at += PIECE_BYTES) text += String.fromCharCode(...bytes.subarray(at, at + PIECE_BYTES));
+  return btoa(text);
+}
+
+/** Converts the containers whose content `JSON.stringify` would lose. */
+function unwrapped(value: unknown): unknown {
+  if (value instanceof Set) return [...value];
+  if (value instanceof Uint8Array) return { $bytes: base64(value) };
+  if (!(value instanceof Map)) return value;
+  // All objects would become the same key.
+  if ([...value.keys()].some(isObject)) throw new TypeError('the keys of a Map must be texts or numbers');
+  return Object.fromEntries(value);
+}
+
+/** Returns whether a member is a valid date, unless the app has tagged it already, as in `{ $timestamp: date }`. */
+const isBareDate = (name: string, value: unknown): value is Date =>
+  value instanceof Date && !Number.isNaN(value.getTime()) && !['$timestamp', '$text', '$input', '$instant'].includes(name);
+
+function timestampOf(name: string, date: Date): Json {
+  const year = date.getUTCFullYear();
+  if (year < 0 || year > YEAR_MAX) throw new RangeError(`the field ${name} has the year ${year}; a timestamp takes 0 to ${YEAR_MAX}`);
+  return { $timestamp: date.toISOString() };
+}
+
+/** Returns the JSON of an object of the app, without the fields that the client adds. A value that JSON lacks, such as `NaN`, becomes `null`. */
+export function contentFrom(value: unknown, hasDates?: boolean, isPatch = false): Json {
+  const object = unwrapped(value);
+  if (!isObject(object) || object instanceof Promise) throw new TypeError('a document must be a plain object');
+  const content = { ...object };
+  for (const mark of ['$id', '$waiting', '$nodes', '$ahead', '$hasConflicts']) delete content[mark];
+  // The objects in which `null` removes a field: those of a patch, outside of its lists.
+  const merged = new Set<unknown>();
+  const text = JSON.stringify(content, function (this: Json, name: string, given: unknown) {
+    // `given` is the result of `toJSON`.
+    const source = this[name];
+    const item = hasDates && isBareDate(name, source) ? timestampOf(name, source) : unwrapped(given);
+    const isMerged = merged.has(this);
+    if (isObject(item)) merged[isMerged || (isPatch && item === content) ? 'add' : 'delete'](item);
+    if (isMerged && (typeof item === 'number' ? !Number.isFinite(item) : item === null && source instanceof Date)) {
+      throw new TypeError(`the field ${name} is ${source}, which JSON cannot store; use null to remove a field`);
+    }
+    if (item instanceof Blob) throw new TypeError(`the field ${name} has a file; store the result of attach() instead`);
+    return item;
+  });
+  const json: Json = JSON.parse(wellFormed(text));
+  if (bytesOf(json) > DOCUMENT_BYTES_MAX) throw new RangeError(`a document can have ${DOCUMENT_BYTES_MAX} bytes; use attach() for files`);
+  return json;
+}
+
+/** Returns the JSON of the arguments of a filter. `tag` marks each date; without one, dates are texts. */
+export function argumentsFrom(args: object, tag?: '$instant' | '$timestamp'): Json {
+  const text = JSON.stringify(args, function (this: Json, name: string, given: unknown) {
+    return tag && typeof given === 'string' && isBareDate(name, this[name]) ? { [tag]: given } : unwrapped(given);
+  });
+  return JSON.parse(text);
+}
+
+/** Returns a patch without the nulls that repeat those of the document. They would remove their fields. */
+export function withoutKnownNulls(patch: Json, content: unknown): Json {
+  const changes = Object.entries(patch).filter(([name, value]) => value !== null || field(content, name) !== null);
+  return Object.fromEntries(changes.map(([name, value]) => [name, hasFields(value) ? withoutKnownNulls(value, field(content, name)) : value]));
+}
+
+function revived(value: unknown): unknown {
+  if (Array.isArray(value)) return value.map(revived);
+  if (!isObject(value)) return value;
+  const members = Object.entries(value);
+  const ms = members.length === 1 && typeof value.$timestamp === 'string' ? Date.parse(value.$timestamp) : NaN;
+  return Number.isNaN(ms) ? Object.fromEntries(members.map(([name, member]) => [name, revived(member)])) : new Date(ms);
+}
+
+/** So that a document which has not changed keeps its identity. */
+const revivals = new WeakMap<object, unknown>();
+
+/** Returns a value as the app gets it: with the option `dates`, each `$timestamp` in it is a `Date`. */
+export function forApp<T>(value: T, hasDates?: boolean): T {
+  if (!hasDates || typeof value !== 'object' || !value) return value;
+  if (!revivals.has(value)) revivals.set(value, revived(value));
+  return revivals.get(value) as T;
+}
