@@ -30,8 +30,13 @@ RUN groupadd --gid 65532 peat \
         logsave mount openssl passwd tzdata util-linux util-linux-extra \
     # Last, because the removal of the others needs them.
     && $purge debconf perl-base \
+    # Libraries that only the removed packages have needed.
+    && $purge libgcrypt20 libgpg-error0 liblz4-1 \
     # Tables for old character sets, which only iconv uses.
     && rm -rf /usr/lib/*-linux-gnu/gconv \
+    # Libraries that no program here loads, a second copy of tini, and what only the installation of packages needs.
+    && rm -f /usr/lib/*-linux-gnu/libmvec.so* /usr/lib/*-linux-gnu/libbrotlienc.so* /usr/bin/tini-static /usr/bin/localedef \
+        /sbin/ldconfig /var/lib/dpkg/info/*.symbols /var/lib/dpkg/info/*.templates \
     && rm -rf /etc/apt /var/cache/apt /var/cache/debconf /var/lib/apt /var/log/* /tmp/* /etc/*- \
     && mkdir -p /data
 
@@ -81,12 +86,7 @@ LABEL org.opencontainers.image.title="peat-mesh-node" \
     org.opencontainers.image.version="${VERSION}" \
     org.opencontainers.image.revision="${REVISION}"
 
-# MALLOC_…: by default, glibc keeps freed memory for each thread. That adds up while a node syncs many documents.
 ENV PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin \
-    MALLOC_ARENA_MAX=1 \
-    MALLOC_MMAP_THRESHOLD_=16384 \
-    MALLOC_TRIM_THRESHOLD_=32768 \
-    MALLOC_TOP_PAD_=16384 \
     PEAT_BROKER_BIND=0.0.0.0 \
     PEAT_DATA_DIR=/data
 USER 65532:65532
@@ -94,7 +94,8 @@ VOLUME /data
 EXPOSE 8081/tcp 11204/udp
 STOPSIGNAL SIGTERM
 # 0.0.0.0 and :: include 127.0.0.1. Any other IPv6 address needs brackets.
-HEALTHCHECK --interval=10s --timeout=5s --start-period=30s --retries=3 CMD \
+# The check of a large store after a crash must not count as a failure. The first success ends the start period.
+HEALTHCHECK --interval=10s --timeout=5s --start-period=1h --retries=3 CMD \
     bind="$PEAT_BROKER_BIND"; \
     case "$bind" in 0.0.0.0 | ::) bind=127.0.0.1 ;; *:*) bind="[$bind]" ;; esac; \
     exec curl -fsS -o /dev/null --noproxy '*' "http://$bind:${PEAT_BROKER_PORT:-8081}/api/v1/health"

@@ -70,6 +70,7 @@ line = any_of.fixed_dictionaries({
 })
 lines = any_of.lists(line.map(json.dumps) | any_of.text(), max_size=20).map("\n".join)
 schemathesis.serializer.alias("application/x-ndjson", "text/plain")
+schemathesis.serializer.alias("application/offset+octet-stream", "application/octet-stream")
 
 
 @schemathesis.hook
@@ -97,6 +98,8 @@ negative_data_rejection.enabled = false
 # A new blob has no fetch, and a deleted blob still has a status.
 ensure_resource_availability.enabled = false
 use_after_free.enabled = false
+# tus demands 412 for a request without its version.
+missing_required_header.expected-statuses = [400, 401, 403, 406, 412, 415, 422]
 
 # Generated names alone would find no document, and generated expressions would never be valid.
 [dictionaries]

@@ -2,7 +2,8 @@
 # Uses the last commit from outside the repository. Needs jq. The argument is one of:
 #
 #   install    `cargo install --git` into target/from-git, and runs a program that has the library as a git dependency. Both share
-#              a build with the profile `demo`. With CARGO_BUILD_TARGET, RUNNER is the command that starts the programs.
+#              a build with the profile `demo`. ZIG_TARGET builds for this target like scripts/package.sh, and RUNNER is the
+#              command that starts the programs then.
 #   features   checks that this program compiles without features, and with each one and the types that it adds
 #   crates     checks that it compiles with the files that `cargo package` puts into the packages
 set -euo pipefail
@@ -46,12 +47,14 @@ END
 
 case ${1:-} in
 install)
-    cargo install --git "$url" peat-mesh --locked --profile demo --force --root "$CARGO_TARGET_DIR/from-git"
+    cargo=(cargo)
+    if [ -n "${ZIG_TARGET:-}" ]; then cargo=("$root/scripts/zig-cargo.sh" "$ZIG_TARGET"); fi
+    "${cargo[@]}" install --git "$url" peat-mesh --locked --profile demo --force --root "$CARGO_TARGET_DIR/from-git"
     # Only the whole node has a relay.
     "${runner[@]}" "$CARGO_TARGET_DIR/from-git/bin/peat-mesh-node" relay --help
     write_program "git = \"$url\""
-    cargo build --manifest-path outside/Cargo.toml --profile demo
-    "${runner[@]}" "$CARGO_TARGET_DIR/${CARGO_BUILD_TARGET:-}/demo/outside" |
+    "${cargo[@]}" build --manifest-path outside/Cargo.toml --profile demo
+    "${runner[@]}" "$CARGO_TARGET_DIR/${ZIG_TARGET:-}/demo/outside" |
         diff - <(printf '%s: {"cargo":"water","driver":"Ann"}\n' alice bob)
     echo "PASS: the node installs from git, and a program outside merges two edits"
     ;;

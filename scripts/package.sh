@@ -1,12 +1,13 @@
 #!/usr/bin/env bash
-# Makes an archive and a Debian package of the node for x86-64 and ARM64, in target/packages.
+# Packs the node for x86-64 and ARM64, in target/packages: as an archive, a Debian package, a wheel and an npm package.
 #
 #   scripts/package.sh                        both
 #   scripts/package.sh arm64                  one: amd64 or arm64
 #   scripts/package.sh amd64=PROGRAM arm64    takes a program instead of compiling it
 #
-# Needs Linux, dpkg-deb, rustup, and a C compiler for each architecture. PROFILE selects another profile of Cargo than `image`.
-# DEBFULLNAME and DEBEMAIL name the maintainer of the package.
+# What it compiles starts with glibc 2.28. The packages of a given program ask for the glibc that this program needs.
+# Needs Linux, dpkg-deb, binutils, rustup, a C compiler and Python 3 with venv. PROFILE selects another profile of Cargo than `image`.
+# DEBFULLNAME and DEBEMAIL name the maintainer of the Debian package.
 set -euo pipefail
 root=$(realpath "$(dirname "$0")/..")
 profile=${PROFILE:-image}
@@ -17,6 +18,7 @@ packages=$CARGO_TARGET_DIR/packages
 die() { echo "package.sh: $*" >&2 && exit 1; }
 manifest() { sed -n "s/^$1 = \"\(.*\)\"/\1/p" "$root/Cargo.toml"; }
 version=$(manifest version)
+oldest_glibc=$("$root/scripts/zig-cargo.sh" --glibc)
 maintainer="${DEBFULLNAME:-peat-mesh maintainers} <${DEBEMAIL:-maintainers@peat-mesh.invalid}>"
 
 # Sets the variables that the other functions use.
@@ -24,8 +26,8 @@ choose() { # <argument>
     architecture=${1%%=*} program=
     if [[ $1 == *=* ]]; then program=${1#*=}; fi
     case $architecture in
-    amd64) machine=x86_64 ;;
-    arm64) machine=aarch64 ;;
+    amd64) machine=x86_64 cpu=x64 elf_machine=X86-64 ;;
+    arm64) machine=aarch64 cpu=arm64 elf_machine=AArch64 ;;
     *) die "expected amd64 or arm64, not $architecture" ;;
     esac
     target=$machine-unknown-linux-gnu tools=$machine-linux-gnu-
@@ -34,15 +36,39 @@ choose() { # <argument>
 
 check_tools() {
     command -v dpkg-deb >/dev/null || die "dpkg-deb is missing; install the package dpkg"
-    command -v "${tools}gcc" >/dev/null ||
-        die "${tools}gcc is missing; on Debian: apt-get install ${tools:+cross}build-essential${tools:+-$architecture}"
-    if [ -z "$program" ] && [ ! -d "$(rustc --print target-libdir --target "$target")" ]; then rustup target add "$target"; fi
+    command -v readelf >/dev/null || die "readelf is missing; install the package binutils"
+    command -v python3 >/dev/null || die "python3 is missing; on Debian: apt-get install python3-venv"
+    if [ -n "$program" ]; then
+        [[ $(readelf --file-header "$program") == *Machine:*"$elf_machine"* ]] || die "$program is not a program for $architecture"
+        command -v "${tools}strip" >/dev/null || die "${tools}strip is missing; on Debian: apt-get install binutils-${machine/_/-}-linux-gnu"
+    elif [ ! -d "$(rustc --print target-libdir --target "$target")" ]; then
+        rustup target add "$target"
+    fi
 }
 
 compile() {
-    cargo build --manifest-path "$root/Cargo.toml" --locked --profile "$profile" --target "$target" \
-        --config "target.$target.linker='${tools}gcc'"
-    program=$CARGO_TARGET_DIR/$target/${profile/#dev/debug}/peat-mesh-node
+    "$root/scripts/zig-cargo.sh" "$target" build --manifest-path "$root/Cargo.toml" --locked --profile "$profile" \
+        --config "profile.$profile.strip=true"
+    install "$CARGO_TARGET_DIR/$target/${profile/#dev/debug}/peat-mesh-node" "$work"
+}
+
+# Sets `glibc` and `depends` from what the program asks of the loader. Only then can an installer refuse a system that is too old.
+read_needs() {
+    local needs need
+    needs=$(readelf --version-info "$work/peat-mesh-node" | grep -o 'GLIBC_[A-Z0-9_.]*') || die "the program for $architecture does not use glibc"
+    glibc=$oldest_glibc
+    for need in ${needs//GLIBC_ABI_DT_RELR/GLIBC_2.36}; do
+        [[ $need == GLIBC_2.* ]] || die "the program for $architecture needs $need, and this script does not know which glibc has that"
+        glibc=$(printf '%s\n' "$glibc" "${need#GLIBC_}" | sort -V | tail -n 1)
+    done
+    depends="libc6 (>= $glibc)"
+    for need in $(readelf --dynamic "$work/peat-mesh-node" | sed -n 's/.*(NEEDED).*\[\(.*\)\]/\1/p'); do
+        case $need in
+        libc.so.6 | libm.so.6 | libdl.so.2 | libpthread.so.0 | librt.so.1 | libutil.so.1 | ld-linux-*) ;;
+        libgcc_s.so.1) depends+=", libgcc-s1 | libgcc1" ;;
+        *) die "the program for $architecture needs $need, which a wheel cannot ask for; link it statically" ;;
+        esac
+    done
 }
 
 make_archive() {
@@ -72,7 +98,7 @@ END
 }
 
 make_deb() {
-    local tree=$work/$architecture glibc
+    local tree=$work/$architecture
     install -D -t "$tree/usr/bin" "$work/peat-mesh-node"
     make_documents "$tree/usr/share/doc/peat-mesh-node"
     install -d "$tree/usr/share/lintian/overrides"
@@ -86,14 +112,13 @@ END
     install -m 644 "$root/deploy/node.env" "$tree/etc/peat-mesh"
     install -D -t "$tree/DEBIAN" "$root"/deploy/debian/*
     echo /etc/peat-mesh/node.env >"$tree/DEBIAN/conffiles"
-    glibc=$("${tools}readelf" --version-info "$work/peat-mesh-node" | grep -o 'GLIBC_[0-9][0-9.]*' | sort -V | tail -n 1)
     cat >"$tree/DEBIAN/control" <<END
 Package: peat-mesh-node
 Version: ${version/-/\~}
 Architecture: $architecture
 Maintainer: $maintainer
 Installed-Size: $(du -sk "$tree" | cut -f 1)
-Depends: libc6 (>= ${glibc#GLIBC_}), libgcc-s1
+Depends: $depends
 Recommends: ca-certificates
 Section: database
 Priority: optional
@@ -104,6 +129,65 @@ Description: $(manifest description)
  This package has the node, its commands, and units for systemd.
 END
     dpkg-deb --root-owner-group -Zgzip -z6 --build "$tree" "$packages" >/dev/null
+}
+
+# Prints the README of the wheel and of the npm package.
+describe() { # <client> <its function>
+    cat <<END
+# peat-mesh-node
+
+$(manifest description).
+
+This package has the program \`peat-mesh-node\` for Linux on $machine, with glibc $glibc or newer. Try \`peat-mesh-node demo\`.
+In the $1 package \`peat-mesh\`, \`$2\` finds the program here, and starts a node for a test or a service.
+END
+}
+
+make_wheel() {
+    # Python spells 0.5.0-rc.1 as 0.5.0rc1.
+    local release tree=$work/wheel-$architecture tag=py3-none-manylinux_${glibc/./_}_$machine
+    release=$(sed -E 's/-([a-z]+)\.?/\1/' <<<"$version")
+    local name=peat_mesh_node-$release
+    install -D -t "$tree/$name.data/scripts" "$work/peat-mesh-node"
+    install -D -m 644 -t "$tree/$name.dist-info/licenses" "$root/LICENSE"
+    printf '%s\n' "Wheel-Version: 1.0" "Generator: package.sh" "Root-Is-Purelib: false" "Tag: $tag" >"$tree/$name.dist-info/WHEEL"
+    cat >"$tree/$name.dist-info/METADATA" <<END
+Metadata-Version: 2.4
+Name: peat-mesh-node
+Version: $release
+Summary: $(manifest description)
+License-Expression: Apache-2.0
+License-File: LICENSE
+Classifier: Operating System :: POSIX :: Linux
+Description-Content-Type: text/markdown
+
+$(describe Python start_node)
+END
+    # A wheel for another glibc has another name, and pip could prefer it.
+    rm -f "$packages/$name"-*_"$machine.whl"
+    python3 "$root/scripts/zip-wheel.py" "$tree" "$packages/$name-$tag.whl"
+}
+
+make_npm_package() {
+    local name=peat-mesh-node-linux-$cpu tree=$work/npm-$architecture/package
+    install -D -t "$tree/bin" "$work/peat-mesh-node"
+    install -m 644 "$root/LICENSE" "$tree"
+    describe npm startNode >"$tree/README.md"
+    # npm cannot check the version of glibc. `preferUnplugged` keeps Yarn from leaving the program in an archive.
+    cat >"$tree/package.json" <<END
+{
+  "name": "$name",
+  "version": "$version",
+  "description": "$(manifest description)",
+  "license": "Apache-2.0",
+  "os": ["linux"],
+  "cpu": ["$cpu"],
+  "libc": ["glibc"],
+  "bin": { "peat-mesh-node": "bin/peat-mesh-node" },
+  "preferUnplugged": true
+}
+END
+    tar -C "$tree/.." --owner=0 --group=0 -czf "$packages/$name-$version.tgz" package/{package.json,LICENSE,README.md,bin/peat-mesh-node}
 }
 
 [ $# -gt 0 ] || set -- amd64 arm64
@@ -118,10 +202,13 @@ trap 'rm -rf "$work"' EXIT
 mkdir -p "$packages"
 for argument; do
     choose "$argument"
-    [ -n "$program" ] || compile
-    "${tools}strip" -o "$work/peat-mesh-node" "$program"
+    if [ -n "$program" ]; then "${tools}strip" -o "$work/peat-mesh-node" "$program"; else compile; fi
+    read_needs
+    [ -n "$program" ] || [ "$glibc" = "$oldest_glibc" ] || die "the compiled program needs glibc $glibc instead of $oldest_glibc"
     make_archive
     make_deb
+    make_wheel
+    make_npm_package
 done
-(cd "$packages" && sha256sum peat-mesh-node* >SHA256SUMS)
+(cd "$packages" && sha256sum peat[-_]mesh[-_]node* >SHA256SUMS)
 ls "$packages"/*

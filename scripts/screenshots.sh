@@ -5,7 +5,7 @@ set -euo pipefail
 cd "$(dirname "$0")/.."
 
 mkdir -p docs/images
-PICTURES=docs/images scripts/console-test.sh partition
+PICTURES=docs/images scripts/console-test.sh partition fleet
 for picture in docs/images/*.png; do
-    grep -qF "$(basename "$picture")" README.md docs/*.md docs/*/*.md || rm "$picture"
+    grep -qF "$(basename "$picture")" README.md docs/*.md docs/*/*.md examples/*/README.md || rm "$picture"
 done

@@ -45,22 +45,40 @@ jobs:
           - { architecture: arm64, runner: ubuntu-24.04-arm }
     runs-on: ${{ matrix.runner }}
     timeout-minutes: 120
-    # A program needs the glibc of its build, and that of Debian 12 is older than the runner's.
     container: rust:1.95-bookworm
     steps:
       - uses: actions/checkout@v5
         with:
           persist-credentials: false
+      - run: apt-get update && apt-get install -y --no-install-recommends python3-venv
       - run: scripts/package.sh ${{ matrix.architecture }}
-      - name: Run the demo from the archive
-        run: |
-          tar -C "$RUNNER_TEMP" --strip-components=1 -xzf target/packages/*.tar.gz
-          "$RUNNER_TEMP/peat-mesh-node" demo --exit
       - uses: actions/upload-artifact@v4
         with:
           name: release-programs-${{ matrix.architecture }}
-          path: target/packages/peat-mesh-node*
+          path: target/packages/peat*
           if-no-files-found: error
+
+  # Debian 10 has glibc 2.28, and this image of it has npm.
+  oldest-glibc:
+    needs: programs
+    strategy:
+      matrix:
+        include:
+          - { architecture: amd64, runner: ubuntu-24.04 }
+          - { architecture: arm64, runner: ubuntu-24.04-arm }
+    runs-on: ${{ matrix.runner }}
+    timeout-minutes: 15
+    steps:
+      - uses: actions/download-artifact@v5
+        with:
+          name: release-programs-${{ matrix.architecture }}
+      - name: Run the demo from each package
+        run: |
+          run() { docker run --rm --network none --volume "$PWD:/packages:ro" --workdir /root "$1" sh -ec "$2"; }
+          run node:20-buster-slim 'tar --strip-components=1 -xzf /packages/*.tar.gz; ./peat-mesh-node demo --exit'
+          run node:20-buster-slim 'dpkg --install /packages/*.deb; peat-mesh-node demo --exit'
+          run node:20-buster-slim 'npm install --offline /packages/*.tgz; node_modules/.bin/peat-mesh-node demo --exit'
+          run python:3.10-slim-buster 'pip install --no-index /packages/*.whl; peat-mesh-node demo --exit'
 
   image:
     needs: version
@@ -114,7 +132,7 @@ jobs:
           if-no-files-found: error
 
   draft:
-    needs: [test, programs, image, clients]
+    needs: [test, oldest-glibc, image, clients]
     runs-on: ubuntu-24.04
     timeout-minutes: 15
     permissions:

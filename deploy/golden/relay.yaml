@@ -517,14 +517,14 @@ spec:
               protocol: TCP
           startupProbe:
             httpGet:
-              path: /api/v1/health
+              path: /api/v1/health?starting=ok
               port: http
             failureThreshold: 150
             periodSeconds: 2
             timeoutSeconds: 5
           livenessProbe:
             httpGet:
-              path: /api/v1/health
+              path: /api/v1/health?starting=ok
               port: http
             failureThreshold: 3
             periodSeconds: 10

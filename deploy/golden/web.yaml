@@ -466,6 +466,13 @@ spec:
           labels: {severity: warning}
           annotations:
             summary: 'Documents or files wait on {{ $labels.device }}, because they do not fit into its share of the hubs.'
+        # A hub that was away can have an old report, so the hub with the latest contact counts.
+        - alert: PeatMeshDeviceSilent
+          expr: min by (namespace, device) (peat_fleet_silent_seconds{namespace="default", pod=~"peat-mesh-[0-9]+"}) > 96 * 3600
+          for: 10m
+          labels: {severity: warning}
+          annotations:
+            summary: '{{ $labels.device }} has been silent for {{ $value | humanizeDuration }}. `peat-mesh-node device` shows how its last connection ended.'
         - alert: PeatMeshBlobsMissing
           expr: peat_blob_missing{namespace="default", pod=~"peat-mesh-[0-9]+"} > 0
           for: 30m
@@ -757,7 +764,7 @@ spec:
               protocol: TCP
           startupProbe:
             httpGet:
-              path: /api/v1/health
+              path: /api/v1/health?starting=ok
               port: http
               scheme: HTTPS
             failureThreshold: 150
@@ -765,7 +772,7 @@ spec:
             timeoutSeconds: 5
           livenessProbe:
             httpGet:
-              path: /api/v1/health
+              path: /api/v1/health?starting=ok
               port: http
               scheme: HTTPS
             failureThreshold: 3

@@ -13,9 +13,10 @@ BATCH_OPERATIONS = 500
 # iroh looks for a direct path once a minute.
 DIRECT_AGAIN_SECS = 90
 
-# The rights in an invitation, by layout.
+# The rights in an invitation or a group, by layout.
 RIGHTS: dict[str, Json] = {
     "leaf": {"own": ["orders", "positions"], "read": ["reference"]},
+    "group": {"own": ["orders", "positions"], "read": ["reference"]},
     "rights": {"read": ["orders", "reference"], "write": ["positions"]},
     "star": {"read": ["*"], "write": ["*"]},
 }
@@ -85,7 +86,11 @@ class Formation:
 
     def _invite(self, device: Machine) -> None:
         options = self.fleet.options
-        request = {"name": device.name, "peers": self.addresses} | RIGHTS[options.layout]
+        request = {"peers": self.addresses} | RIGHTS[options.layout]
+        if options.layout == "group":
+            self.fleet.hubs[0].must("PUT", "/groups/devices", request)
+            request = {"group": "devices"}
+        request |= {"name": device.name}
         invitation = self.fleet.hubs[0].must("POST", "/members/invite", request)["invitation"]
         variables = {"PEAT_FORMATION_SECRET": invitation, "PEAT_IROH_RELAY_URLS": self.relay_urls}
         device.variables = variables | options.variables

@@ -2,17 +2,20 @@
 
 import os
 import shutil
+import tempfile
+from collections.abc import Iterator
 from pathlib import Path
 
 import yaml
 
+import engine
 import jobs
 import platforms
 import rules
 
 
-def objects(helm, *sets):
-    made = helm.render(Path(__file__).with_name("values") / "additions.yaml", sets)
+def objects(helm, *sets, values=None):
+    made = helm.render(values or Path(__file__).with_name("values") / "additions.yaml", sets)
     found = (thing for path, text in made.items() if path != "NOTES.txt" for thing in yaml.safe_load_all(text) if thing)
     return {(thing["kind"], rules.name(thing)): thing for thing in found}
 
@@ -60,6 +63,20 @@ def pods_read_the_value_and_are_not_replaced_for_it(helm):
             yield files
 
 
+def file_reaches_pods_and_job_as_it_is(helm: engine.Library | engine.Binary) -> Iterator[object]:
+    text = "  # Köln\r\n  collections:\n    a: {schema: {enum: [NO, on, 010, '{{ x }}', \"\\t\"], <<: {}}}\n\n"
+    with tempfile.NamedTemporaryFile("w", suffix=".yaml") as values:
+        yaml.safe_dump({"existingSecret": "old", "networkPolicy": {"enabled": True}, "apply": {"file": text}}, values)
+        values.flush()
+        made = objects(helm, values=Path(values.name))
+    if made["ConfigMap", "peat-mesh-apply"]["data"] != {"mesh.json": text}:
+        yield made["ConfigMap", "peat-mesh-apply"]
+    if ("Job", "peat-mesh-apply") not in made:
+        yield "there is no job"
+    if rules.pod_of(platforms.objects(helm, "apply.file=a")) != rules.pod_of(platforms.objects(helm)):
+        yield "the file replaces the pods"
+
+
 def job_that_is_no_hook_binds_the_backup_claim(helm):
     names = set()
     for tag in ("old", "new"):
@@ -93,5 +110,6 @@ def job_applies_the_value_and_prunes_on_request(helm):
 
 ALL = (extra_objects_are_templates, each_gateway_has_its_own_load_balancer, policy_admits_the_job_of_apply)
 ALL += (pods_read_the_value_and_are_not_replaced_for_it, job_that_is_no_hook_binds_the_backup_claim)
+ALL += (file_reaches_pods_and_job_as_it_is,)
 if "NODE" in os.environ and shutil.which("curl"):
     ALL += (job_applies_the_value_and_prunes_on_request,)

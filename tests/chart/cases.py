@@ -18,11 +18,15 @@ RENDERED = {
 
 GOOD = f"formationSecret={SECRET}"
 
+RETIRED = "retired:" + "A" * 171
+
 # Name → (`--set` expressions, texts that the message must contain with every version of Helm)
 REFUSED = {
     "no-secret": ([], ["formationSecret is not set", '--set formationSecret="$(openssl rand -base64 32)"']),
     "unknown-blob-policy": ([GOOD, "blobPolicy=maps=now"], ["blobPolicy"]),
     "revoked-token-with-a-space": ([GOOD, "revoked={revoked:token:my app}"], ["revoked"]),
+    "retired-line-cut-off": ([GOOD, f"retired={{{RETIRED[:-1]}}}"], ["retired"]),
+    "retired-and-existing-secret": (["existingSecret=mine", f"retired={{{RETIRED}}}"], ["retired does not change existingSecret"]),
     "secret-no-base64": (["formationSecret=%%%%%%%%%%%%%%%%%%%%%%%%"], ["formationSecret is not base64"]),
     "secret-half-a-byte": (["formationSecret=AAAAAAAAAAAAAAAAAAAAAAAAA"], ["formationSecret is not base64"]),
     "secret-too-short": (["formationSecret=MDEyMzQ1Njc4OWFiY2Rl"], ["formationSecret is 15 bytes", "at least 16"]),
@@ -67,6 +71,7 @@ REFUSED = {
         ["need federation.service.type=LoadBalancer", "more entries than federation.gateways"],
     ),
     "typo-in-a-collection": ([GOOD, "apply.collections.orders.histroy=full"], ["histroy"]),
+    "file-beside-collections": ([GOOD, "apply.file=a,apply.collections.orders.history=full"], ["apply.file replaces"]),
     "port-too-high": ([GOOD, "irohBindPort=70000"], ["irohBindPort"]),
     "port-for-root": ([GOOD, "brokerPort=80"], ["brokerPort"]),
     "pull-policy": ([GOOD, "image.pullPolicy=never"], ["pullPolicy", "Never"]),
@@ -169,6 +174,7 @@ UPGRADES = {
     ),
     "the first step to a new secret": (OWN, BOTH, None),
     "the second step to a new secret": (["existingSecret=both"], NEW, None),
+    "the second step with the line of the retired secret": (["existingSecret=both"], [*NEW, f"retired={{{RETIRED}}}"], None),
     "the second step before the first has finished": (["existingSecret=both", HALF_WAY], NEW, ["only the previous secret"]),
     "back from an unfinished first step": (["existingSecret=both", HALF_WAY], [], None),
     "another Secret of the user with another secret": ([], ["existingSecret=other"], ["is not the installed one"]),

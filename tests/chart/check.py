@@ -149,6 +149,9 @@ def secrets_are_rendered_correctly(helm, load):
     lines = load(helm.render(None, values)["secret.yaml"])["stringData"]["formation-secret"]
     if lines != f"{secret}\nprevious:{cases.SECRET}\n{revoked}\nrevoked:token:app":
         yield f"the Secret has the lines {lines!r}"
+    lines = load(helm.render(None, [cases.GOOD, f"retired={{{cases.RETIRED}}}"])["secret.yaml"])["stringData"]["formation-secret"]
+    if lines != f"{cases.SECRET}\n{cases.RETIRED}":
+        yield f"the Secret has the lines {lines!r}"
 
 
 def checksum_hides_the_secret(helm, load):

@@ -27,7 +27,10 @@ previousSecret: ""
 # Lines that `peat-mesh-node revoke` has printed, and `revoked:token:NAME` for tokens. Running pods apply them, and they
 # outlast the loss of all pods.
 revoked: []
-# Name of your own Secret, instead of the three values above. It can have an invitation for each pod.
+# Lines that `peat-mesh-node secret retire` has printed. With them, devices in a group return after a change of the secret, also if
+# all pods were lost. They have only public data.
+retired: []
+# Name of your own Secret, instead of the four values above. It can have an invitation for each pod.
 # Changes of this Secret do not restart the pods.
 existingSecret: ""
 # Key in `existingSecret`.
@@ -231,6 +234,9 @@ apply:
   collections: {}
   # Also remove the indexes, rules and settings that `collections` does not name, in the whole formation.
   prune: false
+  # The whole settings file as a text, as with `--set-file apply.file=mesh.yaml`, instead of the values above. Helm does not
+  # parse it, so `NO` and `on` in a schema stay texts.
+  file: ""
 
 ## Starting, updating and stopping
 
@@ -243,7 +249,7 @@ minReadySeconds: 3
 preStopSleepSeconds: 3
 # At least `preStopSleepSeconds` plus 25. A pod that stops uses the time to hand over the files that only it has.
 terminationGracePeriodSeconds: 40
-# Time to open the store, which can take long after a crash: 5 minutes.
+# Time until the node first answers: 5 minutes. It answers after 5 s also while it checks its store after a crash.
 startupProbe:
   periodSeconds: 2
   timeoutSeconds: 5
@@ -375,10 +381,11 @@ podMonitor:
   enabled: false
   interval: 30s
   labels: {}
-# Alerts. See docs/kubernetes.md.
+# Alerts. See docs/kubernetes.md. A device of a fleet raises one after `deviceSilentHours` without contact; with 0, never.
 prometheusRule:
   enabled: false
   labels: {}
+  deviceSilentHours: 0
 # ConfigMap with a dashboard, which the sidecar of Grafana's chart finds by its labels. Use `annotations` for other
 # settings of the sidecar, such as `{grafana_folder: Mesh}`.
 grafanaDashboard:

@@ -10,6 +10,7 @@ auth:
   roles: "dispatch: read=* write=orders; ops: admin"
   metricsTokenSecret: metrics
 prometheusRule:
+  deviceSilentHours: 96
   enabled: true
 backup:
   enabled: true

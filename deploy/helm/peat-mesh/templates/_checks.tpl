@@ -18,6 +18,8 @@
 {{- $problems = append $problems "formationSecret and existingSecret are both set: set one of them" -}}
 {{- else if or .Values.previousSecret .Values.revoked -}}
 {{- $problems = append $problems "previousSecret and revoked do not change existingSecret: add the lines previous:… and revoked:… to your Secret" -}}
+{{- else if .Values.retired -}}
+{{- $problems = append $problems "retired does not change existingSecret: add the lines retired:… to your Secret" -}}
 {{- end -}}
 {{- else if not (include "peat-mesh.bareSecret" .Values.formationSecret) -}}
 {{- $problems = append $problems (printf "formationSecret is not set. For a new formation: %s; for an existing one: set the same secret again, or name its Secret in existingSecret" $make) -}}
@@ -26,8 +28,8 @@
 {{- with $secret := include "peat-mesh.bareSecret" (get $.Values $value) -}}
 {{- $digits := trimAll "=" $secret -}}
 {{- $bytes := div (mul 3 (len $digits)) 4 -}}
-{{- if regexMatch "(peat1|previous|revoked):" $secret -}}
-{{- $problems = append $problems (printf "%s takes one secret: put invitations into existingSecret, and other lines into previousSecret and revoked" $value) -}}
+{{- if regexMatch "(peat1|previous|revoked|retired):" $secret -}}
+{{- $problems = append $problems (printf "%s takes one secret: put invitations into existingSecret, and other lines into previousSecret, revoked and retired" $value) -}}
 {{- else if or
     (not (regexMatch "^([A-Za-z0-9+/]+|[A-Za-z0-9_-]+)={0,2}$" $secret))
     (eq (mod (len $digits) 4) 1)
@@ -76,7 +78,7 @@
 
 {{- /* The secrets in a secret file, newest first, each in one spelling. None if it has invitations, which only a node can compare. */ -}}
 {{- define "peat-mesh.secretsIn" -}}
-{{- $text := regexReplaceAll "#.*|revoked:.*|(export +)?PEAT_FORMATION_SECRET *[=:]" (replace "\x00" "" .) "" -}}
+{{- $text := regexReplaceAll "#.*|revoked:.*|retired:.*|(export +)?PEAT_FORMATION_SECRET *[=:]" (replace "\x00" "" .) "" -}}
 {{- $text = regexReplaceAll "[^A-Za-z0-9+/:]" ($text | replace "-" "+" | replace "_" "/") "" -}}
 {{- contains "peat1:" $text | ternary "" $text | splitList "previous:" | compact | uniq | toYaml -}}
 {{- end -}}
@@ -141,6 +143,9 @@
 {{- $least := add .Values.preStopSleepSeconds 25 -}}
 {{- if lt (int64 .Values.terminationGracePeriodSeconds) (int64 $least) -}}
 {{- $problems = append $problems (printf "terminationGracePeriodSeconds is %d but must be at least %d (preStopSleepSeconds and 25), or nodes can be killed before their peers have all documents" (int64 .Values.terminationGracePeriodSeconds) $least) -}}
+{{- end -}}
+{{- if and (.Values.apply).file (or .Values.apply.collections .Values.apply.groups) -}}
+{{- $problems = append $problems "apply.file replaces apply.collections and apply.groups: move these into the file, and remove them from the values" -}}
 {{- end -}}
 {{- $values := include "peat-mesh.variables" . | fromYaml -}}
 {{- range .Values.extraEnv -}}

@@ -95,6 +95,7 @@ readOnly: true
 {{- define "peat-mesh.secretLines" -}}
 {{- include "peat-mesh.bareSecret" .Values.formationSecret -}}
 {{- with include "peat-mesh.bareSecret" .Values.previousSecret }}{{ printf "\nprevious:%s" . }}{{ end -}}
+{{- range .Values.retired }}{{ printf "\n%s" . }}{{ end -}}
 {{- end -}}
 
 {{- /* Changes with the secret. Made with scrypt, so that users who can read the pod but not the Secret cannot quickly guess a

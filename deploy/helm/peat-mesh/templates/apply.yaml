@@ -7,10 +7,15 @@ metadata:
   labels:
     {{- include "peat-mesh.labels" . | nindent 4 }}
 data:
+  {{- /* The node tells YAML from JSON by the content. Another name would replace the pods. */}}
+  {{- if (.Values.apply).file }}
+  mesh.json: {{ toJson .Values.apply.file }}
+  {{- else }}
   mesh.json: |
     {{- dict "collections" ((.Values.apply).collections | default dict) | toPrettyJson | nindent 4 }}
+  {{- end }}
 {{- /* With `prune`, the job also runs without collections, so that the last one can be removed. */ -}}
-{{- if or (.Values.apply).collections (.Values.apply).prune }}
+{{- if or (.Values.apply).collections (.Values.apply).file (.Values.apply).prune }}
 ---
 # Runs `peat-mesh-node apply` at the first pod: it makes Helm fail on a mistake, prunes, returns to an earlier file, and serves
 # images before 0.4. The last job stays, because its log says what it has changed.

@@ -46,7 +46,7 @@ spec:
               app.kubernetes.io/instance: {{ $.Release.Name }}
               app.kubernetes.io/component: backup
         {{- end }}
-        {{- if or ($.Values.apply).collections ($.Values.apply).prune }}
+        {{- if or ($.Values.apply).collections ($.Values.apply).file ($.Values.apply).prune }}
         - podSelector:
             matchLabels:
               app.kubernetes.io/instance: {{ $.Release.Name }}

@@ -202,7 +202,7 @@ spec:
               protocol: TCP
           startupProbe:
             httpGet:
-              path: /api/v1/health
+              path: /api/v1/health?starting=ok
               port: http
               {{- if .Values.tlsSecret }}
               scheme: HTTPS
@@ -210,7 +210,7 @@ spec:
             {{- toYaml .Values.startupProbe | nindent 12 }}
           livenessProbe:
             httpGet:
-              path: /api/v1/health
+              path: /api/v1/health?starting=ok
               port: http
               {{- if .Values.tlsSecret }}
               scheme: HTTPS
