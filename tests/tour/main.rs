@@ -26,8 +26,12 @@ use session::Session;
 /// The first block of this page starts the nodes for all pages.
 const TUTORIAL: &str = "docs/guides/two-nodes.md";
 
-/// Pages that continue the examples of another one. They run directly after it, wherever the table of contents has them.
-const CONTINUED: [(&str, &str); 1] = [("docs/reference/fleet.md", "docs/guides/fleet.md")];
+/// The command with which every other page begins, so that a reader can come from a search.
+const ENTRY: &str = "source examples/tutorial.sh";
+
+/// Pages that use the trucks of another one. In one shell, they run directly after it, wherever the table of contents has them.
+const CONTINUED: [(&str, &str); 2] =
+    [("docs/guides/python.md", "docs/guides/fleet.md"), ("docs/reference/fleet.md", "docs/guides/fleet.md")];
 
 /// Pages without examples for this test, with the reason.
 const LEFT_OUT: [(&str, &str); 2] = [
@@ -84,21 +88,30 @@ fn check(session: &mut Session, page: &str, items: &[(usize, Item)]) {
     }
 }
 
-/// Returns a session in which the two nodes are ready, or `None` if a tool is missing.
-fn start() -> Option<Session> {
+/// Returns a session without nodes, or `None` if a tool is missing.
+fn open() -> Option<Session> {
     for tool in ["bash", "curl", "jq", "python3"] {
         if Command::new(tool).arg("--version").output().is_err() {
             skip(&format!("{tool} is not installed, which the examples of the manual need"));
             return None;
         }
     }
-    let mut session = Session::new();
+    Some(Session::new())
+}
+
+/// Returns a session in which the two nodes are ready, or `None` if a tool is missing.
+fn start() -> Option<Session> {
+    let mut session = open()?;
     check(&mut session, TUTORIAL, &local_items(TUTORIAL)[..1]);
     Some(session)
 }
 
 fn local_items(page: &str) -> Vec<(usize, Item)> {
     items(page).into_iter().filter(|(_, item)| !matches!(item, Item::Listed { .. })).collect()
+}
+
+fn starts_its_nodes(page: &str) -> bool {
+    matches!(local_items(page).first(), Some((_, Item::Commands(commands, _))) if commands.starts_with(ENTRY))
 }
 
 fn is_continuation(page: &str) -> bool {
@@ -119,10 +132,14 @@ fn read(session: &mut Session, page: &str) {
 fn examples_of_each_page_work_on_new_nodes() {
     let mut pages = pages();
     // The tutorial is the first page of the next test.
-    pages.retain(|page| page != TUTORIAL && !is_continuation(page) && !local_items(page).is_empty());
+    pages.retain(|page| page != TUTORIAL && !local_items(page).is_empty());
+    if let Ok(wanted) = std::env::var("PAGE") {
+        pages.retain(|page| *page == wanted);
+        assert!(!pages.is_empty(), "{wanted} has no examples for this test");
+    }
     let read_alone = |page: &String| {
-        let Some(mut session) = start() else { return };
-        read(&mut session, page);
+        let Some(mut session) = (if starts_its_nodes(page) { open() } else { start() }) else { return };
+        check(&mut session, page, &local_items(page));
     };
     // A session mostly waits for its nodes to start.
     std::thread::scope(|scope| {
@@ -139,6 +156,14 @@ fn examples_of_all_pages_work_one_after_the_other() {
     for page in pages().iter().filter(|page| !is_continuation(page)) {
         read(&mut session, page);
     }
+}
+
+#[test]
+fn each_guide_with_examples_starts_its_own_nodes() {
+    let mut pages = pages();
+    pages.retain(|page| page.starts_with("docs/guides/") && page != TUTORIAL);
+    pages.retain(|page| !local_items(page).is_empty() && !starts_its_nodes(page));
+    assert!(pages.is_empty(), "begin the examples of these pages with `{ENTRY}`: {pages:#?}");
 }
 
 #[test]

@@ -14,6 +14,9 @@ use tempfile::TempDir;
 /// The ports in the examples. Each shell replaces them by free ones.
 const PORTS: [&str; 10] = ["8081", "8082", "8083", "8084", "8085", "11204", "11205", "11206", "3340", "9000"];
 
+/// The script with which a page starts its nodes, and the pages that it reads. Each shell has a copy with its own ports.
+const COPIED: [&str; 3] = ["examples/tutorial.sh", "docs/guides/two-nodes.md", "docs/guides/fleet.md"];
+
 /// One process of bash, with a home folder of its own. Its background jobs end with it.
 pub struct Shell {
     bash: Child,
@@ -49,6 +52,11 @@ impl Shell {
         let stream = (Lines::follow(bash.stdout.take().unwrap()), 0);
         let statuses = (Lines::follow(bash.stderr.take().unwrap()), 0);
         let mut shell = Self { bash, stream, statuses, ports, folder };
+        for file in COPIED {
+            let text = fs::read_to_string(crate::root().join(file)).unwrap();
+            fs::create_dir_all(home.join(file).parent().unwrap()).unwrap();
+            fs::write(home.join(file), shell.with_ports(&text)).unwrap();
+        }
         shell.enter("set -o pipefail; trap 'tour_status=$?' ERR");
         shell
     }
