@@ -4,7 +4,7 @@
 // documents, under a hash of its own. So it leaves with a logout, an erasure or a full cache, as the file would.
 
 import { blake3 } from '@noble/hashes/blake3.js';
-import { hasStatus } from './api.js';
+import { type Api, hasStatus, type Schemas } from './api.js';
 import { CACHE_BYTES_MAX, makeRoom } from './cache.js';
 import type { Copy } from './copy.js';
 import type { Link } from './link.js';
@@ -20,6 +20,8 @@ const SAVE_EVERY_MS = 1_000;
 const PATIENCE_MS = 10_000;
 /** Pause after an attempt without progress, in milliseconds. */
 const PAUSE_MS = 250;
+/** Most documents that the device notes for an opened file. */
+const DOCUMENTS_COUNT_MAX = 4;
 
 export async function hashOf(bytes: Uint8Array) {
   const hash = blake3.create();
@@ -30,12 +32,20 @@ export async function hashOf(bytes: Uint8Array) {
   return hex(hash.digest());
 }
 
+/** Returns the addresses of some documents that reference a file, so that the file can leave with their erasure. */
+export async function documentsWith(api: Api, hash: string) {
+  // The list is sorted by hash and address, and this address comes before any that is in use.
+  const { attachments } = await api.json<Schemas['AttachmentPage']>(`/attachments?limit=${DOCUMENTS_COUNT_MAX}&after=${hash}/-/-`);
+  return attachments.flatMap((found) => (found.hash === hash ? `${found.collection}/${found.id}` : []));
+}
+
 const bytesIn = async (blob: Blob) => new Uint8Array(await blob.arrayBuffer());
 
 /** The start of a file. */
 class Received {
   pieces: Uint8Array<ArrayBuffer>[] = [];
   size = 0;
+  documents: string[] = [];
   savedMs = Date.now();
   #savedSize = 0;
   /** How many of the pieces are stored. */
@@ -45,7 +55,6 @@ class Received {
   constructor(
     private copy: Copy,
     private hash: string,
-    private documents: Promise<string[]>,
   ) {}
 
   add(piece: Uint8Array<ArrayBuffer>) {
@@ -71,7 +80,7 @@ class Received {
   }
 
   async save() {
-    const documents = await this.documents;
+    const { documents } = this;
     // No erasure could reach a part without documents.
     if (documents.length && this.size > this.#savedSize && this.size <= CACHE_BYTES_MAX) {
       const [key, bytes] = [await this.#nextKey(), await bytesIn(new Blob(this.pieces.slice(this.#savedCount)))];
@@ -95,6 +104,8 @@ class Received {
 
 /** Requests the rest of a file. */
 async function receive({ api }: Link, hash: string, received: Received) {
+  // Before the file, because a break would take this answer, too, and no part could be stored. If it never comes, the next sweep asks again.
+  if (!received.documents.length) received.documents = await documentsWith(api, hash).catch(() => []);
   let isFirst = true;
   const onPiece = async (piece: Uint8Array<ArrayBuffer>, status: number) => {
     // A proxy can ignore the range.
@@ -107,9 +118,9 @@ async function receive({ api }: Link, hash: string, received: Received) {
   await api.bytes(`/blobs/${hash}`, undefined, { type: 'application/octet-stream', headers, onPiece });
 }
 
-/** Returns a file. `size` is that of its reference, and `documents` are some that have the reference. */
-export async function download(first: Link, connected: () => Promise<Link>, hash: string, size: unknown, documents: Promise<string[]>) {
-  const received = new Received(first.copy, hash, documents);
+/** Returns a file, and some documents that have its reference. `size` is that of the reference. */
+export async function download(first: Link, connected: () => Promise<Link>, hash: string, size: unknown) {
+  const received = new Received(first.copy, hash);
   await received.load();
   let [furthest, progressMs, isJoined] = [received.size, 0, false];
   for (let link: Link | undefined = first; ; link = undefined) {
@@ -135,5 +146,5 @@ export async function download(first: Link, connected: () => Promise<Link>, hash
   await received.clear();
   // A proxy can end a part as if it were the whole. But the size in a reference can be wrong or missing.
   if ((isJoined || blob.size !== size) && (await hashOf(await bytesIn(blob))) !== hash) throw new Offline(`the download from ${first.api.url} is cut off`);
-  return blob;
+  return { blob, documents: received.documents };
 }

@@ -1,6 +1,6 @@
 // Files on this device: those that wait for their upload, and those that were opened.
 
-import { type Api, type Schemas } from './api.js';
+import type { Schemas } from './api.js';
 import { CACHE_BYTES_MAX, makeRoom } from './cache.js';
 import { AUTHOR, type Copy, authorIn } from './copy.js';
 import { download, hashOf } from './downloads.js';
@@ -15,8 +15,6 @@ import { DAY_MS, isOverdue, isWithin } from './waiting.js';
 const REFUSED_PAUSE_MS = 600_000;
 /** How long the device offers an attached file to other nodes, in milliseconds. */
 const OFFER_MS_MAX = 30 * DAY_MS;
-/** Most documents that the device notes for an opened file. */
-const DOCUMENTS_COUNT_MAX = 4;
 
 export async function attach(copy: Copy, collection: string, blob: Blob): Promise<File> {
   const owner = (await copy.author(collection))[0];
@@ -38,13 +36,6 @@ export async function attach(copy: Copy, collection: string, blob: Blob): Promis
   return file;
 }
 
-/** Returns the addresses of some documents that reference a file, so that the file can leave with their erasure. */
-export async function documentsWith(api: Api, hash: string) {
-  // The list is sorted by hash and address, and this address comes before any that is in use.
-  const { attachments } = await api.json<Schemas['AttachmentPage']>(`/attachments?limit=${DOCUMENTS_COUNT_MAX}&after=${hash}/-/-`);
-  return attachments.flatMap((found) => (found.hash === hash ? `${found.collection}/${found.id}` : []));
-}
-
 export async function openFile(copy: Copy, { $blob: hash, size, type }: File, connected: () => Promise<Link>): Promise<Blob> {
   // Other clients write the reference, and it becomes a path.
   if (!isHash(hash)) throw new TypeError(`${hash} is not the hash of a file`);
@@ -52,11 +43,9 @@ export async function openFile(copy: Copy, { $blob: hash, size, type }: File, co
   const stored = (await copy.get('file', hash)) && (await copy.get('bytes', hash));
   if (stored) return new Blob([stored], { type });
   const link = await connected();
-  // If this fails, the next sweep asks again.
-  const asked = documentsWith(link.api, hash).catch(() => []);
-  const blob = await download(link, connected, hash, size, asked);
+  const { blob, documents } = await download(link, connected, hash, size);
   if (blob.size <= CACHE_BYTES_MAX) {
-    const [bytes, documents] = [new Uint8Array(await blob.arrayBuffer()), await asked];
+    const bytes = new Uint8Array(await blob.arrayBuffer());
     await makeRoom(copy);
     const cached = link.copy.write((write) => {
       write('bytes', hash, bytes);

@@ -5,7 +5,7 @@ import { makeRoom } from './cache.js';
 import { byCollection } from './copy.js';
 import { checkCuts } from './cuts.js';
 import { documentsOf } from './erasures.js';
-import { documentsWith } from './files.js';
+import { documentsWith } from './downloads.js';
 import { hashesIn } from './json.js';
 import type { Link } from './link.js';
 import { covers, partOf } from './prefixes.js';

@@ -107,6 +107,37 @@ test('answer or file that is cut off is not taken for whole', async (t) => {
   assert.equal(await (await anna.docs.open({ $blob: photo.$blob })).text(), 'a whole photo');
 });
 
+test('download continues after a reload, although the link broke the first request for its documents', async (t) => {
+  const writer = (await start(t)).anna;
+  const photo = await writer.docs.attach(new Blob(['first half, second half']));
+  await writer.docs.put('halves', { photo });
+  await writer.synced();
+  const { proxy, anna } = await start(t);
+  await anna.synced();
+  const [ranges, asked] = [[], []];
+  let broken;
+  // A failed stream drops what was not read, so the break comes when the client has the half.
+  const { read } = ReadableStreamDefaultReader.prototype;
+  t.mock.method(ReadableStreamDefaultReader.prototype, 'read', async function () {
+    const piece = await read.call(this);
+    if (broken && piece.value?.length === 11) setImmediate(() => broken.destroy());
+    return piece;
+  });
+  const answers = [
+    (response) => ((broken = response).writeHead(200, { 'content-type': 'application/octet-stream' }).write('first half,'), true),
+    (response) => response.writeHead(500).end('{"status":500,"error":"stop"}'),
+  ];
+  proxy.intercept = ({ url, headers }, response) => {
+    if (url.includes('/attachments')) return asked.push(url) === 1 && response.destroy();
+    return url.includes('/blobs/') && ranges.push(headers.range) && answers.shift()?.(response);
+  };
+  await until(() => assert.rejects(anna.docs.open(photo), /stop/));
+  await anna.reload();
+  await anna.synced();
+  assert.equal(await (await anna.docs.open(photo)).text(), 'first half, second half');
+  assert.deepEqual(ranges, [undefined, 'bytes=11-', 'bytes=11-']);
+});
+
 for (const [reason, refuse] of [[/client_max_body_size/, (response) => response.writeHead(413).end()], [/size limits/, (response) => response.destroy()]]) {
   test(`refused upload names ${reason.source}`, async (t) => {
     const { anna } = await start(t, { intercept: ({ headers }, response) => headers['content-length'] > 10_000 && refuse(response) });

@@ -195,7 +195,8 @@ export async function radio(node) {
       if (bytes.length <= room) return;
       link.breaks++;
       for (const socket of link.isTotal ? sockets : [phone, far]) if (socket !== to) socket.destroy();
-      to.end();
+      // These bytes count as passed, so they arrive even if the radio goes off now.
+      sockets.delete(to.end());
       link.onBreak?.();
     }
     phone.on('close', () => route === 'ws' && link.openSockets--);
