@@ -22,6 +22,7 @@ use tokio_rustls::TlsAcceptor;
 use tokio_util::sync::CancellationToken;
 
 use super::connection::http;
+use super::router::without_tls;
 use super::socket::LingeringClose;
 use super::tls::HANDSHAKE;
 use crate::auth::guard::{Hosts, Sites};
@@ -85,10 +86,12 @@ async fn greet(
 ) -> io::Result<()> {
     let mut first = [0];
     socket.peek(&mut first).await?;
+    let is_local = socket.peer_addr()?.ip().to_canonical().is_loopback();
     let socket = LingeringClose::new(socket, started);
-    match tls.filter(|_| first == [HANDSHAKE]) {
-        Some(tls) => serve(tls.accept(socket).await?, routes).await,
-        None => serve(socket, routes).await,
+    match tls {
+        Some(tls) if first == [HANDSHAKE] => serve(tls.accept(socket).await?, routes).await,
+        Some(_) if !is_local => serve(socket, without_tls()).await,
+        _ => serve(socket, routes).await,
     }
 }
 
