@@ -19,26 +19,29 @@ pub(crate) struct Outline {
     /// The writes that deletes or expiry have ended.
     gone: KnownWrites,
     newest: (NodeTag, Stamp),
-    /// When the hub got the newest stamp, if that is from the future.
+    /// When the hub got the newest stamp, if that is from the future. The device raises its stamps after this time.
     ahead_since: Option<Stamp>,
     /// The oldest stamp in the row, if that is not the newest one. It tells an old document from a new one with the same id.
     oldest: Option<Stamp>,
 }
 
 impl Outline {
-    pub(crate) fn of(row: &Row<'_>, changed_ms: u64, device: NodeTag, ended_ms: u64) -> Self {
+    pub(crate) fn of(row: &Row<'_>, changed_ms: u64, device: NodeTag, now_ms: u64, ended_ms: u64) -> Self {
+        let own = row.known.writers.iter().find(|(writer, _)| *writer == device);
         let mut gone = row.gone.clone();
         if !row.lifetime().is_live(ended_ms) {
             // The device does not know deadlines of others. Its copy would come back after the row has left the store.
-            let own = row.known.writers.iter().find(|(writer, _)| *writer == device);
             gone.add(own.copied().as_slice(), row.known.floor);
         }
         let is_ahead =
             (CLOCK_MS_MIN..row.newest.stamp.ms().saturating_sub(STEP_MS_MIN)).contains(&changed_ms);
+        // If the time has gone back, a write that seems later can be one that the newest write has replaced. The device sees that only
+        // while these stamps are in the future.
+        let settled_ms = own.filter(|_| row.newest.stamp.ms() <= now_ms).map_or(0, |(_, stamp)| stamp.ms());
         Self {
             gone,
             newest: (row.newest.node, row.newest.stamp),
-            ahead_since: is_ahead.then_some(Stamp::at(changed_ms)),
+            ahead_since: is_ahead.then_some(Stamp::at(changed_ms.max(settled_ms))),
             oldest: Some(row.oldest_stamp()).filter(|stamp| *stamp < row.newest.stamp && !row.is_deleted()),
         }
     }

@@ -247,7 +247,9 @@ impl CommitDraft<'_> {
             return None;
         }
         let lead_ms = outline.newest.stamp.ms().saturating_sub(since_ms) as i64;
-        let is_later = |stamp: Stamp| stamp.ms() > since_ms && stamp < outline.newest.stamp;
+        // An own stamp from the future is from before the time went back. The write of the hub can be the answer to it.
+        let made_since = since_ms.saturating_add(1)..=self.now_ms + STEP_MS_MIN;
+        let is_later = |stamp: Stamp| made_since.contains(&stamp.ms()) && stamp < outline.newest.stamp;
         before.row.restamped(&Redating {
             node: self.node(),
             error: &|stamp| DateError { ms: if is_later(stamp) { lead_ms } else { 0 }, is_sent: false },

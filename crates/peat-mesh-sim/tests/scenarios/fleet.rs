@@ -68,6 +68,32 @@ fn forgotten_delete_reaches_a_row_whose_commit_was_stored_and_failed() {
     assert!(!has(&fleet, leaf, "p~/truck-7") && !has(&fleet, hub, "p~/truck-7"));
 }
 
+#[test]
+fn write_only_leaf_does_not_undo_an_edit_after_the_clock_of_its_hub_has_gone_back() {
+    // The leaf returns before and after the time has reached its stamp again.
+    for away_ms in [0, 7_200_000] {
+        let mut fleet = hubs(1, 1);
+        let hub = fleet.hubs[0];
+        let leaf = fleet.add([("sensor".to_owned(), rights("", "p/sensor").leaf(true))])[0];
+        settle(&mut fleet);
+        fleet.world.set_fields(leaf, "p~/sensor", json!({"by": "leaf"}), None);
+        settle(&mut fleet);
+        fleet.world.crash(leaf);
+        fleet.world.crash(hub);
+        fleet.world.set_clock_error_ms(hub, -3_600_000);
+        fleet.world.restart(hub);
+        fleet.world.run_for(5_000);
+        for by in ["office", "hub"] {
+            fleet.world.set_fields(hub, "p~/sensor", json!({ "by": by }), None);
+            fleet.world.run_for(5_000);
+        }
+        fleet.world.run_for(away_ms);
+        fleet.world.restart(leaf);
+        settle(&mut fleet);
+        assert_eq!(fleet.world.get(hub, "p~/sensor"), Some(json!({"by": "hub"})));
+    }
+}
+
 /// Returns the first violation of each seed. `SEED` replays one scenario with its trace, and `FLEET_SEEDS` sets their number.
 fn play_seeds(omitted: Option<OmittedRule>) -> Vec<String> {
     let number = |name| std::env::var(name).ok().map(|text| text.parse::<u64>().unwrap());

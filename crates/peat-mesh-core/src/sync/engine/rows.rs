@@ -148,13 +148,14 @@ impl Engine {
     /// Adds outlines to the requests for a peer.
     fn add_outlines(&self, conn: ConnId, answer: &mut ReadReply) {
         let Some(session) = self.sessions.get(&conn) else { return };
-        let ended_ms = self.clocks.ended_ms();
+        let (now_ms, ended_ms) = (self.clocks.now_ms(), self.clocks.ended_ms());
         let is_blind = |doc: &DocId| self.roster.as_ref().is_some_and(|it| it.is_peer_blind_for(conn, doc));
         for want in answer.wants.iter_mut().filter(|want| is_blind(&want.doc)) {
             if let Some(stored) = answer.compared.get(&want.doc)
                 && let Some((row, _)) = Row::unpack(&stored.bytes)
             {
-                want.have = Outline::of(&row, stored.changed_ms, session.peer.tag(), ended_ms).encode();
+                want.have =
+                    Outline::of(&row, stored.changed_ms, session.peer.tag(), now_ms, ended_ms).encode();
             }
         }
     }
