@@ -48,7 +48,7 @@ check_tools() {
 
 compile() {
     "$root/scripts/zig-cargo.sh" "$target" build --manifest-path "$root/Cargo.toml" --locked --profile "$profile" \
-        --config "profile.$profile.strip=true"
+        --config "profile.$profile.package.peat-mesh.strip=true"
     install "$CARGO_TARGET_DIR/$target/${profile/#dev/debug}/peat-mesh-node" "$work"
 }
 
