@@ -46,26 +46,27 @@ async fn joins(
     let second = formation.start("second", &[first]).await?;
     let ([peak, sender_peak], joined) = filled([&second, first], docs).await?;
     second.in_sync(1).await?;
-    sleep(Duration::from_millis(REST_MS)).await;
-    let after = second.usage()?.anonymous_bytes as f64;
+    let after = at_rest(&second).await?;
     second.stop().await?;
 
     let second = formation.start("second", &[first]).await?;
     let started = second.usage()?;
     second.in_sync(1).await?;
-    sleep(Duration::from_millis(REST_MS)).await;
-    let unused = second.usage()?.anonymous_bytes as f64;
-    // From now on, the cache of the database is as full as in a node that clients use.
+    let unused = at_rest(&second).await?;
     second.order("read").await?;
-    sleep(Duration::from_millis(REST_MS)).await;
-    let rest = second.usage()?.anonymous_bytes as f64;
+    let rest = at_rest(&second).await?;
+    // A join moves the histories through the cache of the database. The contents alone may not fill it.
+    second.order("read-histories").await?;
+    let cached = at_rest(&second).await?;
     report.add(Figure::new("anonymous memory: after a restart, before the first read", unused / MB, "MB"));
     report.add(Figure::new("anonymous memory: at rest, after all documents were read", rest / MB, "MB"));
+    report.add(Figure::new("anonymous memory: after their histories were read, too", cached / MB, "MB"));
     report.add(Figure::new("anonymous memory: peak while the node joined", peak / MB, "MB"));
     report.add(Figure::new("anonymous memory: 3 s after the node joined", after / MB, "MB"));
     report.add(Figure::new("anonymous memory: peak of the node that sent them", sender_peak / MB, "MB"));
     let highest = peak.max(sender_peak);
     report.add(Figure::new("anonymous memory: highest peak to rest", highest / rest, "x").budget_most(1.3));
+    report.add(Figure::new("anonymous memory: highest peak to rest with histories", highest / cached, "x"));
     report.add(Figure::new("CPU: start of an empty node until it has all documents", joined.cpu_s(), "s"));
     report.add(Figure::new("CPU: start with all documents until the node serves", started.cpu_s(), "s"));
 
@@ -79,6 +80,12 @@ async fn joins(
     ));
     third.stop().await?;
     Ok(second)
+}
+
+/// Returns the anonymous memory of a node after a pause, in bytes.
+async fn at_rest(node: &Node) -> Result<f64, Failed> {
+    sleep(Duration::from_millis(REST_MS)).await;
+    Ok(node.usage()?.anonymous_bytes as f64)
 }
 
 /// Waits until the first node has all documents. Returns the peak of the anonymous memory of each node, in bytes, and the
