@@ -3,7 +3,7 @@
 # Needs `rustup target add aarch64-apple-darwin`. Arguments go to `cargo check`.
 set -euo pipefail
 
-# Build scripts compile C, which needs Apple's SDK. A check does not use the result, so empty files are enough.
+# Build scripts compile C and C++, which needs Apple's SDK. A check does not use the result, so empty files are enough.
 tools=$(realpath -m "${CARGO_TARGET_DIR:-target}/macos-tools")
 mkdir -p "$tools"
 cat >"$tools/stand-in" <<'END'
@@ -14,5 +14,5 @@ done
 END
 chmod +x "$tools/stand-in"
 
-export CC_aarch64_apple_darwin=$tools/stand-in AR_aarch64_apple_darwin=$tools/stand-in
+export {CC,CXX,AR}_aarch64_apple_darwin="$tools/stand-in"
 cargo check --workspace --all-targets --all-features --locked --target aarch64-apple-darwin "$@"
