@@ -7,6 +7,7 @@ use peat_mesh_core::store::{ChunkWrite, IndexChanges, IndexKey, MemoryStore, Ori
 use super::super::dense_copy;
 use super::super::file::disk_bytes;
 use super::super::log;
+#[cfg(target_os = "linux")]
 use super::super::space::taken_bytes;
 use super::tests::{drop_database, killed, many, put};
 use super::*;
