@@ -224,6 +224,8 @@ impl CommitDraft<'_> {
                 theirs
             } else if is_replaced {
                 theirs
+            } else if self.is_outlived(request, &before.row, &other) {
+                return Ok(Committed { earlier, ..before.unchanged() });
             } else {
                 let (bytes, json) = merged.pack();
                 parsed(bytes, Some(json))
@@ -269,6 +271,15 @@ impl CommitDraft<'_> {
         theirs.has_seen(mine)
             || has_expired && theirs.deadline_stamp > mine.newest.stamp
             || theirs.is_reborn(mine)
+    }
+
+    /// Returns whether a node that may only read gets the former document of a reused id. It could tell no peer of a merge, so it
+    /// would keep the old fields for good. If the writers merge the two rows, their result replaces the stored one.
+    fn is_outlived(&self, request: &WriteRequest, mine: &Row<'_>, theirs: &Row<'_>) -> bool {
+        matches!(request.source, Source::Peer { .. })
+            && !self.rights.may_write_document(&request.doc)
+            && mine.is_reborn(theirs)
+            && !theirs.known.covers(&mine.known)
     }
 
     fn write_row(

@@ -251,3 +251,21 @@ fn marker_outlasts_the_secret_that_has_signed_it() {
     world.come_together();
     assert_eq!(world.get(bob, DOC), None);
 }
+
+#[test]
+fn evicted_write_gets_no_ack_for_a_marker_that_comes_later() {
+    let (mut world, [writer, other]) = formation(|_, _| {});
+    world.cut(writer, other);
+    world.run_for(SETTLE_MS);
+    world.put(writer, DOC, json!({ "password": "pasted", "note": 1 }));
+    world.purge(other, DOC, MarkerKind::Erase);
+    world.run_for(1_000);
+    world.wait_for_acks(writer, DOC, 1);
+    world.order_take(writer, "other", true);
+    world.run_for(SETTLE_MS);
+    world.take(writer, "*");
+    world.heal_all();
+    world.run_for(2 * SETTLE_MS);
+    assert_eq!(world.heads(writer, DOC), world.heads(other, DOC));
+    assert_eq!(world.acks_count(writer, 1), 0);
+}

@@ -71,6 +71,7 @@ impl Engine {
                 if !doc.is_row() {
                     // The commit can have added a purge marker.
                     self.ask_for_offers(now_ms, doc, heads);
+                    self.acks.lose_trace(doc);
                 }
                 // The content is unknown until `Engine::load_rules` reads it.
                 if doc.collection() == RULES {
@@ -80,6 +81,9 @@ impl Engine {
             }
             // The trace of a setting stays, because a leaf must not take its hub for one that has lost it.
             Ended | Evicted => {
+                if matches!(change, Evicted) {
+                    self.acks.lose_trace(doc);
+                }
                 self.rules.removed(doc);
                 false
             }

@@ -48,6 +48,8 @@ enum Wait {
         doc: DocId,
         /// The version that peers are asked for.
         heads: Heads,
+        /// Whether the stored document is known to descend from the write. Only then can a later version stand for it.
+        is_traced: bool,
         write: AwaitedWrite,
         confirmed: BTreeMap<EndpointId, NodeName>,
     },
@@ -97,7 +99,7 @@ impl Acks {
                 // The marker can have come between the commit and the wait.
                 let is_dropped = markers.has_dropped(&doc, &heads);
                 let write = if is_dropped { AwaitedWrite::Dropped } else { AwaitedWrite::Unmarked };
-                Wait::Document { doc, heads, write, confirmed: BTreeMap::new() }
+                Wait::Document { doc, heads, is_traced: true, write, confirmed: BTreeMap::new() }
             }
             WaitFor::Rule { collection } => Wait::Rule(collection),
             WaitFor::Sync | WaitFor::Comparison => {
@@ -123,7 +125,7 @@ impl Acks {
     /// Lets the waits for a row ask for its new version from now on, which includes the earlier ones.
     pub(crate) fn row_changed(&mut self, row: &DocId, new: &Heads) {
         for wait in self.open.values_mut() {
-            if let Wait::Document { doc, heads, .. } = wait
+            if let Wait::Document { doc, heads, is_traced: true, .. } = wait
                 && doc == row
             {
                 *heads = new.clone();
@@ -143,18 +145,31 @@ impl Acks {
         self.note_change();
         let lost: HashSet<&ChangeHash> = lost.iter().collect();
         for (id, wait) in &mut self.open {
-            if let Wait::Document { doc, heads, write, .. } = wait
+            if let Wait::Document { doc, heads, is_traced, write, .. } = wait
                 && doc == marked
             {
-                let before = std::mem::replace(heads, new.clone());
                 if *write == AwaitedWrite::Unmarked {
-                    *write = AwaitedWrite::Marked(before);
+                    *write = AwaitedWrite::Marked(heads.clone());
+                }
+                if *is_traced {
+                    *heads = new.clone();
                 }
                 if matches!(write, AwaitedWrite::Marked(own) if own.as_slice().iter().any(|it| lost.contains(it)))
                 {
                     *write = AwaitedWrite::Dropped;
                 }
                 self.to_ask.extend(without_leaves(sessions).map(|(conn, _)| (*conn, *id)));
+            }
+        }
+    }
+
+    /// Lets the waits for a document keep their versions, because its later ones here can lack their writes.
+    pub(crate) fn lose_trace(&mut self, changed: &DocId) {
+        for wait in self.open.values_mut() {
+            if let Wait::Document { doc, is_traced, .. } = wait
+                && doc == changed
+            {
+                *is_traced = false;
             }
         }
     }
@@ -184,7 +199,7 @@ impl Acks {
         let mut requests = Vec::new();
         let mut added_bytes: HashMap<ConnId, usize> = HashMap::new();
         for (conn, id) in std::mem::take(&mut self.to_ask) {
-            let (Some(session), Some(Wait::Document { doc, heads, confirmed, .. })) =
+            let (Some(session), Some(Wait::Document { doc, heads, is_traced, confirmed, .. })) =
                 (sessions.all.get(&conn), self.open.get_mut(&id))
             else {
                 continue;
@@ -199,8 +214,9 @@ impl Acks {
             }
             let here = sessions.fingerprints.state(doc);
             // The mirror of a peer also has the versions that its markers have dropped.
-            let is_here =
-                here.is_some_and(|here| doc.is_row() || here == HeadsHash::of(heads) && !session.offers(doc));
+            let is_here = here.is_some_and(|here| {
+                doc.is_row() && *is_traced || here == HeadsHash::of(heads) && !session.offers(doc)
+            });
             if is_here && sessions.is_in_sync(session) {
                 confirmed.insert(session.peer, session.hello.name.clone());
                 self.version += 1;

@@ -1,6 +1,8 @@
 //! Documents without history: their properties, wrong clocks, and nodes that return after the horizon.
 
+use peat_mesh_core::NodeName;
 use peat_mesh_core::latest::HORIZON_MS;
+use peat_mesh_core::membership::{Keyring, MemberRights};
 use peat_mesh_core::store::Store;
 use peat_mesh_sim::rows::{BrokenRule, walk};
 use peat_mesh_sim::{Script, Site, World, check, play_rows};
@@ -304,4 +306,49 @@ fn sites_that_only_an_older_node_joins_open_a_bridge_for_rows() {
     assert_eq!(rows_count(&world, z), 0);
     world.heal_all();
     world.run_until_converged(120_000).expect("the row crosses");
+}
+
+#[test]
+fn evicted_write_gets_no_ack_for_an_earlier_row_that_comes_back() {
+    let (mut world, [writer, other]) = formation(|_, _| {});
+    world.cut(writer, other);
+    world.run_for(30_000);
+    world.set_fields(writer, "p~/a", json!({ "n": 1 }), None);
+    world.run_for(1_000);
+    world.wait_for_acks(writer, "p~/a", 1);
+    world.order_take(writer, "other", true);
+    world.run_for(30_000);
+    world.take(writer, "*");
+    world.heal_all();
+    world.run_for(60_000);
+    assert_eq!(world.get(writer, "p~/a"), Some(json!({ "n": 0 })));
+    assert_eq!(world.acks_count(writer, 1), 0);
+}
+
+/// The display meets the returning node first. The depot drops its old row if that was deleted, and merges it if it is unknown.
+#[test]
+fn read_only_device_ends_with_the_row_of_its_peers_when_an_old_one_returns() {
+    for (doc, expected) in [("p~/a", json!({ "new": 1 })), ("p~/c", json!({ "n": 0, "new": 1 }))] {
+        let (mut world, [depot, away, display]) = formation(|world, [depot, away, display]| {
+            let secret = Keyring::of_secret(&[1; 32]);
+            let (name, rights) = (NodeName::new("n2").unwrap(), MemberRights::new("p", "").unwrap());
+            world.set_secret(display, &secret.invite(&[2; 32], &name, rights, Vec::new()).unwrap().to_text());
+            [depot, away].into_iter().for_each(|site| world.set_secret(site, &secret.to_text()));
+        });
+        world.set_fields(away, "p~/a", json!({ "n": 1 }), None);
+        world.run_for(120_000);
+        world.split(&[away], &[depot, display]);
+        world.run_for(30_000);
+        world.set_fields(away, "p~/c", json!({ "n": 0 }), None);
+        delete_long_ago(&mut world, depot, "p~/a");
+        world.set_fields(depot, doc, json!({ "new": 1 }), None);
+        world.run_for(30_000);
+        world.heal(away, display);
+        world.run_for(60_000);
+        world.heal_all();
+        world.run_for(120_000);
+        for site in [depot, away, display] {
+            assert_eq!(world.get(site, doc).as_ref(), Some(&expected), "{doc} at {}", world.name(site));
+        }
+    }
 }
