@@ -78,7 +78,7 @@ COPY --from=runtime / /
 RUN chown 65532:65532 /data
 COPY --from=builder /src/target/image/peat-mesh-node /usr/local/bin/
 
-ARG VERSION=0.5.0
+ARG VERSION=0.6.0
 ARG REVISION=unknown
 LABEL org.opencontainers.image.title="peat-mesh-node" \
     org.opencontainers.image.description="Syncs JSON documents and files between machines, without a central server" \
