@@ -10,9 +10,11 @@ use peat_mesh_testing::{Process, content, free_udp_port, released_program};
 use serde_json::{Value, json};
 
 use crate::api::{Documents, documents, history, send};
-use crate::files::{FIRST, FOURTH, SECOND, Stored, THIRD, node};
+use crate::files::{FIFTH, FIRST, FOURTH, SECOND, SINCE_FOURTH, Stored, THIRD, node};
 use crate::markers::check_markers;
-use crate::stored::{check_deletions, check_documents, check_schema_and_retention, listed};
+use crate::stored::{
+    check_deletions, check_documents, check_group_move_and_strict_schema, check_schema_and_retention, listed,
+};
 
 /// Number of changes of a document with a long history.
 const LONG_HISTORY: usize = 500;
@@ -164,9 +166,12 @@ impl Model {
     fn check(&self, node: &Process) {
         check_documents(node, &self.documents);
         check_deletions(node);
-        if self.release == FOURTH {
-            check_markers(node);
+        if SINCE_FOURTH.contains(&self.release) {
+            check_markers(node, self.release);
             check_schema_and_retention(node);
+        }
+        if self.release == FIFTH {
+            check_group_move_and_strict_schema(node);
         }
         let found = self.read_histories(node);
         for (doc, wanted) in &self.histories {
@@ -282,4 +287,16 @@ fn fourth_release_can_alternate_after_each_stop() {
 #[ignore = "extended: needs released programs"]
 fn fourth_release_can_alternate_after_each_kill_9() {
     upgrade_go_back_and_upgrade(FOURTH, "crashed", Process::kill);
+}
+
+#[test]
+#[ignore = "extended: needs released programs"]
+fn fifth_release_can_alternate_after_each_stop() {
+    upgrade_go_back_and_upgrade(FIFTH, "stopped", |node| drop(node.stop()));
+}
+
+#[test]
+#[ignore = "extended: needs released programs"]
+fn fifth_release_can_alternate_after_each_kill_9() {
+    upgrade_go_back_and_upgrade(FIFTH, "crashed", Process::kill);
 }

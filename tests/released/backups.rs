@@ -5,9 +5,9 @@ use std::path::{Path, PathBuf};
 use peat_mesh_testing::{Process, Setup, released_program};
 
 use crate::api::{documents, file, history};
-use crate::files::{FOURTH, RELEASES, Stored, node};
+use crate::files::{FIFTH, RELEASES, SINCE_FOURTH, Stored, node};
 use crate::markers::check_markers;
-use crate::stored::check_schema_and_retention;
+use crate::stored::{check_group_move_and_strict_schema, check_schema_and_retention};
 
 /// Runs a command of this program for a running node.
 fn run(program: &Path, node: &Process, arguments: &[&str]) {
@@ -51,9 +51,12 @@ fn restore_in_all_ways(release: &str) {
         let photo = wanted["notes/photo"]["photo"]["$blob"].as_str().unwrap();
         assert!(file(&empty, photo) == file(&full, photo));
         assert_eq!(empty.get("/api/v1/rules/orders").0, 200);
-        if release == FOURTH {
-            check_markers(&empty);
+        if SINCE_FOURTH.contains(&release) {
+            check_markers(&empty, release);
             check_schema_and_retention(&empty);
+        }
+        if release == FIFTH {
+            check_group_move_and_strict_schema(&empty);
         }
     }
 }

@@ -6,7 +6,7 @@ use peat_mesh_testing::{Process, Setup, free_udp_port, released_program};
 use serde_json::json;
 
 use crate::api::send;
-use crate::files::{FOURTH, SECOND, THIRD, node};
+use crate::files::{FIFTH, FOURTH, SECOND, THIRD, node};
 use crate::formation::put;
 
 const TODAY: &str = env!("CARGO_BIN_EXE_peat-mesh-node");
@@ -78,7 +78,7 @@ fn device_works_until_it_is_revoked(depot: &Path, other: &Path) {
 #[test]
 #[ignore = "extended: needs released programs"]
 fn released_device_joins_a_depot_of_today() {
-    for released in [SECOND, THIRD, FOURTH].into_iter().filter_map(released_program) {
+    for released in [SECOND, THIRD, FOURTH, FIFTH].into_iter().filter_map(released_program) {
         device_works_until_it_is_revoked(Path::new(TODAY), &released);
     }
 }
@@ -86,7 +86,7 @@ fn released_device_joins_a_depot_of_today() {
 #[test]
 #[ignore = "extended: needs released programs"]
 fn device_of_today_joins_a_released_depot() {
-    for released in [SECOND, THIRD, FOURTH].into_iter().filter_map(released_program) {
+    for released in [SECOND, THIRD, FOURTH, FIFTH].into_iter().filter_map(released_program) {
         device_works_until_it_is_revoked(&released, Path::new(TODAY));
     }
 }

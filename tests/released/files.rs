@@ -14,12 +14,16 @@ pub const SECOND: &str = "d925518";
 pub const THIRD: &str = "89ddaa7";
 /// The fourth release, with format 7. It adds purge markers, retention and schemas.
 pub const FOURTH: &str = "277f507";
+/// The fifth release, also with format 7. It adds groups, moves, resumable uploads and the keys of former secrets.
+pub const FIFTH: &str = "f36768d";
 /// The versions whose nodes can be in one formation with those of today.
-pub const RELEASES: [&str; 4] = [FIRST, SECOND, THIRD, FOURTH];
+pub const RELEASES: [&str; 5] = [FIRST, SECOND, THIRD, FOURTH, FIFTH];
 /// The releases that know neither purge markers nor schemas.
 pub const BEFORE_FOURTH: [&str; 3] = [FIRST, SECOND, THIRD];
 /// The releases that have leaves, and revoke earlier tokens.
-pub const SINCE_THIRD: [&str; 2] = [THIRD, FOURTH];
+pub const SINCE_THIRD: [&str; 3] = [THIRD, FOURTH, FIFTH];
+/// The releases that have purge markers, retention and schemas.
+pub const SINCE_FOURTH: [&str; 2] = [FOURTH, FIFTH];
 /// The last build with format 2 of the store.
 pub const FORMAT_2: &str = "2ffcc34";
 
@@ -37,7 +41,7 @@ pub struct Stored {
 }
 
 impl Stored {
-    /// Unpacks a data folder. `end` is `stopped`, `crashed`, or from the third release on `leaf`.
+    /// Unpacks a data folder. `end` is `stopped`, `crashed`, from the third release on `leaf`, or from the fifth on `enrolled`.
     pub fn unpack(version: &str, end: &str) -> Self {
         Self { data: unpack(version, &format!("{end}/data")), answers: unpack(version, end) }
     }
@@ -47,10 +51,10 @@ impl Stored {
         node("released-0", self.data.path())
     }
 
-    /// Prepares the leaf with this data and its invitation, which names no hub.
-    pub fn leaf(&self) -> Setup {
+    /// Prepares the leaf with this data and its invitation or enrollment line.
+    pub fn leaf(&self, name: &str) -> Setup {
         let invitation = std::fs::read_to_string(self.answers.path().join("invitation")).unwrap();
-        node("van-1", self.data.path()).set("PEAT_FORMATION_SECRET", invitation.trim())
+        node(name, self.data.path()).set("PEAT_FORMATION_SECRET", invitation.trim())
     }
 }
 
@@ -67,6 +71,7 @@ fn unpack(version: &str, folder: &str) -> TempDir {
     let unpacked = tempfile::tempdir().unwrap();
     let depth = format!("--strip-components={}", folder.split('/').count());
     let mut tar = Command::new("tar");
+    // With `m`, the files get the present time, so the stored upload has not expired.
     tar.args(["-xzmf", &archive, &depth, folder]).current_dir(unpacked.path());
     assert!(tar.status().unwrap().success(), "{tar:?}");
     unpacked

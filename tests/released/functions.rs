@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 
 use crate::api::send;
 use crate::devices::command;
-use crate::files::{FOURTH, SINCE_THIRD};
+use crate::files::{FOURTH, THIRD};
 use crate::formation::{Formation, put};
 use crate::rules::Client;
 
@@ -44,7 +44,7 @@ fn find(node: &Process, filter: &str) -> Value {
 #[ignore = "extended: needs released programs"]
 fn released_node_skips_an_index_over_a_time_and_builds_it_after_its_upgrade() {
     let late = "timestamp(doc.at) > timestamp('2026-01-01T00:00:00Z')";
-    for released in SINCE_THIRD.into_iter().filter_map(released_program) {
+    for released in [THIRD, FOURTH].into_iter().filter_map(released_program) {
         let formation = Formation::new(&[None, Some(&released)]);
         let (alice, bob) = (formation.nodes[0].serve(), formation.nodes[1].serve());
         define(&alice, "at", &json!({"fields": ["doc.n"]}));
@@ -98,7 +98,7 @@ fn indexes_have_what_was_written_while_the_node_was_back_at_the_fourth_release()
 #[test]
 #[ignore = "extended: needs released programs"]
 fn rule_with_a_macro_needs_force_while_a_released_node_is_known() {
-    for released in SINCE_THIRD.into_iter().filter_map(released_program) {
+    for released in [THIRD, FOURTH].into_iter().filter_map(released_program) {
         let formation = Formation::new(&[None, Some(&released)]);
         let [setup, older_setup] = [&formation.nodes[0], &formation.nodes[1]];
         let (alice, bob) = (setup.serve(), older_setup.serve());

@@ -19,7 +19,7 @@ const PHOTO_BYTES: usize = 100_000;
 fn deliver_unsent_write(release: &str, hub_program: &Path, leaf_program: &Path) {
     let stored_leaf = Stored::unpack(release, "leaf");
     let mut at_leaf = listed(&stored_leaf);
-    let offline = stored_leaf.leaf().listen();
+    let offline = stored_leaf.leaf("van-1").listen();
     check_documents(&offline, &at_leaf);
     offline.kill();
 
@@ -33,7 +33,7 @@ fn deliver_unsent_write(release: &str, hub_program: &Path, leaf_program: &Path) 
     }
     at_leaf.insert("jobs/van-1:2".to_owned(), json!({}));
 
-    let leaf = stored_leaf.leaf().program(leaf_program).peers(&[hub.entry()]).serve();
+    let leaf = stored_leaf.leaf("van-1").program(leaf_program).peers(&[hub.entry()]).serve();
     hub.until_document(UNSENT, &at_leaf[UNSENT]);
     assert_eq!(leaf.get("/api/v1/sync?wait_ms=25000").0, 200);
     check_documents(&hub, &at_hub);

@@ -12,6 +12,7 @@ mod authors;
 mod backups;
 mod copies;
 mod devices;
+mod enrolled;
 mod files;
 mod formation;
 mod functions;

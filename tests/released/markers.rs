@@ -1,4 +1,4 @@
-//! Erasures of the fourth release and of today: in one data folder, and in one formation.
+//! Erasures of the releases since the fourth, and of today: in one data folder, and in one formation.
 
 use std::path::Path;
 use std::process::Command;
@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 
 use crate::api::{add_file, difference, history, send};
 use crate::devices::command;
-use crate::files::{FOURTH, Stored, node};
+use crate::files::{FIFTH, FOURTH, SINCE_FOURTH, Stored, node};
 use crate::formation::{Formation, put};
 use crate::stored::{check_documents, listed};
 
@@ -23,16 +23,26 @@ fn lookup(node: &Process, ids: &[&str]) -> Value {
 }
 
 /// Checks that a node has the markers of the stored data, and nothing from before them. Phones keep the names of markers, so these
-/// must stay those that the fourth release has answered.
-pub fn check_markers(node: &Process) {
+/// must stay those that the release has answered.
+pub fn check_markers(node: &Process, release: &str) {
+    let [erased, reused, corrected] = match release {
+        FOURTH => ["46d6d56c7574e24c", "52c6baac312ff19f", "60aa19d477b32842"],
+        FIFTH => ["a0b01e7d548cd76b", "ae5206a7197f7f19", "12a6fd9c4639b6bf"],
+        _ => panic!("add the names of the markers of {release}"),
+    };
     let wanted = json!([
-        {"id": "erased", "erasures": ["46d6d56c7574e24c"], "document": null},
-        {"id": "reused", "erasures": ["52c6baac312ff19f"], "document": {"note": "another person"}},
-        {"id": "corrected", "cuts": ["60aa19d477b32842"], "document": {"note": "call back"}},
+        {"id": "erased", "erasures": [erased], "document": null},
+        {"id": "reused", "erasures": [reused], "document": {"note": "another person"}},
+        {"id": "corrected", "cuts": [corrected], "document": {"note": "call back"}},
     ]);
     let ids = ["erased", "reused", "corrected"];
     assert_eq!(difference(&wanted, &lookup(node, &ids)), None, "{}", node.name);
     assert_eq!(ids.map(|id| history(node, &format!("patients/{id}")).len()), [0, 1, 1], "{}", node.name);
+    if release == FIFTH {
+        // A former secret has signed this marker, so a node accepts it only with the stored key of that secret.
+        let wanted = json!([{"erasures": ["408a67280f617f45"], "document": null}]);
+        assert_eq!(difference(&wanted, &lookup(node, &["earlier"])), None, "{}", node.name);
+    }
 }
 
 fn until_in_sync(node: &Process) {
@@ -43,14 +53,16 @@ fn until_in_sync(node: &Process) {
 /// A node trusts the markers in its own store, so only another node shows that their signatures are still valid.
 #[test]
 fn new_node_accepts_the_stored_markers() {
-    let stored = Stored::unpack(FOURTH, "crashed");
-    let hub = stored.node().serve();
-    let folder = tempfile::tempdir().unwrap();
-    let peer = node("peer", folder.path()).peers(&[hub.entry()]).serve();
-    peer.until_ready();
-    until_in_sync(&peer);
-    check_documents(&peer, &listed(&stored));
-    check_markers(&peer);
+    for release in SINCE_FOURTH {
+        let stored = Stored::unpack(release, "crashed");
+        let hub = stored.node().serve();
+        let folder = tempfile::tempdir().unwrap();
+        let peer = node("peer", folder.path()).peers(&[hub.entry()]).serve();
+        peer.until_ready();
+        until_in_sync(&peer);
+        check_documents(&peer, &listed(&stored));
+        check_markers(&peer, release);
+    }
 }
 
 /// Waits for the compaction that a node begins by itself if it starts with a pending one.
@@ -66,7 +78,7 @@ fn pending_compaction_of_the_stored_data_runs_after_the_upgrade() {
     let node = stored.node().serve();
     until_scrubbed(&node);
     check_documents(&node, &listed(&stored));
-    check_markers(&node);
+    check_markers(&node, FOURTH);
 }
 
 /// Erases a document and the history of another one. Each has a file.

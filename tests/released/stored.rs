@@ -6,10 +6,11 @@ use peat_mesh_testing::Process;
 use serde_json::{Value, json};
 
 use crate::api::{Documents, difference, documents, file, history, send};
-use crate::files::{FIRST, FORMAT_2, FOURTH, SECOND, Stored, THIRD};
+use crate::files::{FIFTH, FIRST, FORMAT_2, FOURTH, SECOND, Stored, THIRD};
 use crate::markers::check_markers;
 
 const ENDS: [&str; 2] = ["stopped", "crashed"];
+const MOVED_CONFLICTS: &str = "/api/v1/documents/jobs/van-3:moved/conflicts";
 
 /// Reads the documents that the API listed.
 pub fn listed(stored: &Stored) -> Documents {
@@ -137,15 +138,82 @@ pub fn check_schema_and_retention(node: &Process) {
     assert_eq!(seal(), stored);
 }
 
+fn check_small_file(node: &Process) {
+    let receipt = node.document("receipts/1").unwrap();
+    assert_eq!(file(node, receipt["file"]["$blob"].as_str().unwrap()), b"a small receipt");
+}
+
 #[test]
 fn data_of_the_fourth_release_opens_complete() {
     check_release(FOURTH, 21, |node| {
         check_revocation_and_idempotency_key(node);
         check_fleet(node);
-        check_markers(node);
+        check_markers(node, FOURTH);
         check_schema_and_retention(node);
-        let receipt = node.document("receipts/1").unwrap();
-        assert_eq!(file(node, receipt["file"]["$blob"].as_str().unwrap()), b"a small receipt");
+        check_small_file(node);
+    });
+}
+
+/// Checks the group, the late work and the schema of the fifth release, without changing them.
+pub fn check_group_move_and_strict_schema(node: &Process) {
+    let group =
+        json!({"own": ["jobs", "reports"], "former_own": ["positions"], "devices": [{"name": "van-2"}]});
+    assert_eq!(difference(&group, &node.get("/api/v1/groups/vans").1), None);
+
+    let late = json!([{"kind": "late", "field": "doc.done"}, {"kind": "late", "field": "doc.parts"}]);
+    assert_eq!(difference(&late, &node.get(MOVED_CONFLICTS).1["conflicts"]), None);
+
+    // The same schema checks no `uuid` if the fourth release has stored it.
+    let (status, refused) = node.put("visits/wrong", &json!({"key": "no uuid"}));
+    assert_eq!((status, &refused["violations"][0]["path"]), (422, &json!("/key")), "{refused}");
+}
+
+/// Resolves the conflicts of the moved document, by the ids that the release has answered.
+fn apply_late_work(node: &Process) {
+    let choice = json!({"use": ["5bfe114042b3a058", "f5b5345b7d1a1066"]});
+    let (status, answer) = node.http().request("POST", MOVED_CONFLICTS, Some(&choice)).unwrap();
+    assert_eq!(status, 200, "{answer}");
+    let job = json!({"to": "Kiel", "parts": ["pump", "seal"], "done": true});
+    assert_eq!(node.document("jobs/van-3:moved"), Some(job));
+    assert_eq!(node.get(MOVED_CONFLICTS).1["conflicts"], json!([]));
+}
+
+/// Checks that a new entry of the index on `timestamp()` sorts between the stored entries.
+fn extend_time_index(node: &Process) {
+    assert_eq!(node.put("visits/4", &json!({"at": "2026-03-01T10:45:00+01:00"})).0, 201);
+    let visits = ["2", "0", "3", "4", "1"].map(|id| json!({"id": id}));
+    let wanted = json!({"documents": visits, "explain": {"index": "by-time"}});
+    let page = node.get("/api/v1/documents/visits?order=timestamp(doc.at)&explain=true").1;
+    assert_eq!(difference(&wanted, &page), None);
+}
+
+/// Finds the stored upload by its idempotency key, and sends its second half.
+fn finish_upload(node: &Process) {
+    let half = b"a video ".repeat(1_000);
+    let lines = "tus-resumable: 1.0.0\r\nupload-length: 16000\r\nidempotency-key: video\r\n";
+    let upload = node.http().exchange("POST", "/api/v1/uploads", lines, b"").unwrap().json();
+    assert_eq!(upload["offset"], half.len(), "{upload}");
+
+    let path = format!("/api/v1/uploads/{}", upload["id"].as_str().unwrap());
+    let lines =
+        "tus-resumable: 1.0.0\r\nupload-offset: 8000\r\ncontent-type: application/offset+octet-stream\r\n";
+    assert_eq!(node.http().exchange("PATCH", &path, lines, &half).unwrap().status, 204);
+    let upload = node.get(&path).1;
+    assert!(file(node, upload["hash"].as_str().unwrap()) == half.repeat(2));
+}
+
+#[test]
+fn data_of_the_fifth_release_opens_complete() {
+    check_release(FIFTH, 30, |node| {
+        check_revocation_and_idempotency_key(node);
+        check_fleet(node);
+        check_markers(node, FIFTH);
+        check_schema_and_retention(node);
+        check_small_file(node);
+        check_group_move_and_strict_schema(node);
+        apply_late_work(node);
+        extend_time_index(node);
+        finish_upload(node);
     });
 }
 
