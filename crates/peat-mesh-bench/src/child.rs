@@ -80,8 +80,7 @@ async fn obey(node: &Node, served_ms: u64, order: &str) -> Result<Value, Failed>
             let bytes = fill::grow(node, *count).await?;
             Ok(json!({"bytes": bytes, "s": begun.elapsed().as_secs_f64()}))
         }
-        ("read", []) => read(node, Reading::Contents).await,
-        ("read-histories", []) => read(node, Reading::Histories).await,
+        ("read", []) => read(node).await,
         ("holds", [seq]) => holds(node, *seq as u64).await,
         ("connected", [count]) => until(node, *count, |_| true).await,
         ("met", []) => {
@@ -125,15 +124,8 @@ fn uptime_ms(node: &Node) -> u64 {
     u64::try_from(node.uptime().as_millis()).unwrap_or(u64::MAX)
 }
 
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Reading {
-    Contents,
-    /// The contents, and the history of each document.
-    Histories,
-}
-
 /// Reads all documents, as a client that lists them.
-async fn read(node: &Node, reading: Reading) -> Result<Value, Failed> {
+async fn read(node: &Node) -> Result<Value, Failed> {
     let mut bytes = 0;
     for peat_mesh::CollectionInfo { name: collection, .. } in node.collections().await? {
         let documents = node.collection::<Value>(&collection)?;
@@ -141,11 +133,6 @@ async fn read(node: &Node, reading: Reading) -> Result<Value, Failed> {
         loop {
             let page = documents.list_json().after(after).limit(PAGE_DOCUMENTS_COUNT).await?;
             bytes += page.documents.iter().map(|document| document.len()).sum::<usize>();
-            if reading == Reading::Histories {
-                for document in &page.documents {
-                    documents.history(document.id(), None, 1).await?;
-                }
-            }
             after = page.next;
             if after.is_none() {
                 break;

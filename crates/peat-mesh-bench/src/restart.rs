@@ -16,6 +16,10 @@ use crate::samples::Samples;
 use crate::usage::Usage;
 
 const MB: f64 = 1e6;
+/// Budget for the anonymous memory of each of the two nodes in a join of up to [`BUDGET_DOCUMENTS_COUNT`] documents.
+const PEAK_MB_MAX: f64 = 64.0;
+/// A larger join has no budget, because each document adds to the memory of a node.
+const BUDGET_DOCUMENTS_COUNT: usize = 50_000;
 /// Interval between two reads of a node's memory, in milliseconds. The kernel records no peak of anonymous memory.
 const SAMPLE_MS: u64 = 5;
 /// How long a node runs before its memory at rest is measured, in milliseconds.
@@ -55,18 +59,15 @@ async fn joins(
     let unused = at_rest(&second).await?;
     second.order("read").await?;
     let rest = at_rest(&second).await?;
-    // A join moves the histories through the cache of the database. The contents alone may not fill it.
-    second.order("read-histories").await?;
-    let cached = at_rest(&second).await?;
+    let peak_figure = |what: &str, bytes: f64| {
+        let figure = Figure::new(what, bytes / MB, "MB");
+        if docs <= BUDGET_DOCUMENTS_COUNT { figure.budget_most(PEAK_MB_MAX) } else { figure }
+    };
     report.add(Figure::new("anonymous memory: after a restart, before the first read", unused / MB, "MB"));
     report.add(Figure::new("anonymous memory: at rest, after all documents were read", rest / MB, "MB"));
-    report.add(Figure::new("anonymous memory: after their histories were read, too", cached / MB, "MB"));
-    report.add(Figure::new("anonymous memory: peak while the node joined", peak / MB, "MB"));
+    report.add(peak_figure("anonymous memory: peak while the node joined", peak));
     report.add(Figure::new("anonymous memory: 3 s after the node joined", after / MB, "MB"));
-    report.add(Figure::new("anonymous memory: peak of the node that sent them", sender_peak / MB, "MB"));
-    let highest = peak.max(sender_peak);
-    report.add(Figure::new("anonymous memory: highest peak to rest", highest / rest, "x").budget_most(1.3));
-    report.add(Figure::new("anonymous memory: highest peak to rest with histories", highest / cached, "x"));
+    report.add(peak_figure("anonymous memory: peak of the node that sent them", sender_peak));
     report.add(Figure::new("CPU: start of an empty node until it has all documents", joined.cpu_s(), "s"));
     report.add(Figure::new("CPU: start with all documents until the node serves", started.cpu_s(), "s"));
 
