@@ -44,7 +44,7 @@ const NEEDS: [&str; 9] =
     ["cargo", "docker", "kubernetes", "root", "machines", "provider", "postgresql", "nats", "graphviz"];
 
 /// The pages of released versions whose examples must still work. The pages of one line run in one session.
-const RELEASED: [(&str, &[&str]); 14] = [
+const RELEASED: [(&str, &[&str]); 18] = [
     ("7436514", &["http.md", "events.md"]),
     ("7436514", &["queries.md"]),
     ("d925518", &["http.md", "events.md"]),
@@ -59,6 +59,10 @@ const RELEASED: [(&str, &[&str]); 14] = [
     ("277f507", &["reference/queries.md", "reference/tables.md", "reference/lifecycle.md"]),
     ("277f507", &["guides/fleet.md", "reference/fleet.md"]),
     ("277f507", &["guides/modeling.md", "guides/deleting.md", "reference/blobs.md"]),
+    ("f36768d", &["reference/http.md", "reference/events.md"]),
+    ("f36768d", &["reference/queries.md", "reference/blobs.md"]),
+    ("f36768d", &["guides/fleet.md", "reference/fleet.md"]),
+    ("f36768d", &["guides/run-a-fleet.md"]),
 ];
 
 /// A released page with fewer examples is probably not understood.
