@@ -94,6 +94,31 @@ fn write_only_leaf_does_not_undo_an_edit_after_the_clock_of_its_hub_has_gone_bac
     }
 }
 
+#[test]
+fn hub_asks_a_write_only_leaf_again_for_an_edit_that_its_disk_has_refused() {
+    let mut fleet = hubs(1, 1);
+    let hub = fleet.hubs[0];
+    let leaf = fleet.add([("sensor".to_owned(), rights("", "d/sensor").leaf(true))])[0];
+    settle(&mut fleet);
+    fleet.world.put(leaf, "d/sensor", json!({"n": 1}));
+    settle(&mut fleet);
+    fleet.world.crash(hub);
+    fleet.world.put(leaf, "d/sensor", json!({"n": 2}));
+    fleet.world.run_for(1_000);
+    fleet.world.crash(leaf);
+    fleet.world.restart(hub);
+    fleet.world.run_for(1_000);
+    fleet.world.set_disk_failing(hub, true);
+    fleet.world.restart(leaf);
+    fleet.world.run_for(3_000);
+    assert_eq!(fleet.world.get(hub, "d/sensor"), Some(json!({"n": 1})));
+
+    fleet.world.set_disk_failing(hub, false);
+    fleet.world.run_for(20_000);
+    assert_eq!(fleet.world.get(hub, "d/sensor"), Some(json!({"n": 2})));
+    fleet.check_leaves(|_| true).unwrap();
+}
+
 /// Returns the first violation of each seed. `SEED` replays one scenario with its trace, and `FLEET_SEEDS` sets their number.
 fn play_seeds(omitted: Option<OmittedRule>) -> Vec<String> {
     let number = |name| std::env::var(name).ok().map(|text| text.parse::<u64>().unwrap());

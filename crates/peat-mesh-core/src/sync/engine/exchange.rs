@@ -124,6 +124,9 @@ impl Engine {
             return self.forget_pending(from);
         };
         session.full_store.has_failed = matches!(result, Err(WriteError::Store(_)));
+        if session.full_store.has_failed {
+            session.scope.forget_request(doc);
+        }
         if let Ok(written) = result {
             session.note_merged(&mut self.fingerprints, doc, written, repair);
         }

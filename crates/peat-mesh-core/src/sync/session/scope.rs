@@ -5,7 +5,7 @@
 //! go in at least one direction.
 //!
 //! If a collection only goes in one direction, the receiver can have more than the sender, see `mirror`. The receiver requests
-//! each version of such a document at most once a minute.
+//! each version of such a document at most once a minute, unless its store has failed.
 
 #[cfg(test)]
 mod tests;
@@ -288,6 +288,13 @@ impl AgreedScope {
     pub(crate) fn forget_asked(&mut self) {
         if let Self::Bound(bounds) = self {
             bounds.asked.clear();
+        }
+    }
+
+    /// Lets this node request a document again at once, because its store has failed to take the answer.
+    pub(crate) fn forget_request(&mut self, doc: &DocId) {
+        if let Self::Bound(bounds) = self {
+            bounds.asked.remove(&IdHash::of(doc));
         }
     }
 
