@@ -1,6 +1,8 @@
 //! The clocks of one peer, and what that peer knows of the clocks of this node.
 
-use crate::clock::{CLOCK_MS_MIN, ClockReading, ClockState, PeerClock, TimeSource};
+use crate::clock::{
+    CLOCK_MS_MIN, ClockReading, ClockState, DIFFERENCE_MS_MAX, PeerClock, STEP_MS_MIN, TimeSource,
+};
 use crate::id::NodeTag;
 use crate::latest::SKEW_MS_MAX;
 use crate::wire::RowFrame;
@@ -9,6 +11,39 @@ use crate::wire::RowFrame;
 pub(crate) const REPORTED_MS_MIN: u64 = 250;
 /// Longest time between two reports, in milliseconds.
 const REPORT_EVERY_MS: u64 = 600_000;
+/// Time after which the report of a jump is repeated, in milliseconds. It doubles up to [`REPORT_EVERY_MS`].
+const REPEAT_MS_MIN: u64 = 15_000;
+
+/// The last report of this node's clocks to a peer.
+#[derive(Debug, Clone, Copy)]
+struct SentClocks {
+    /// The time of the report on the engine's clock, which stands still while the machine sleeps.
+    at_ms: u64,
+    /// The same moment as [`ClockReading::running_ms`], which includes sleep.
+    running_ms: u64,
+    bases: [i64; 3],
+    /// The time until the next report, if no clock changes, in milliseconds.
+    pause_ms: u64,
+}
+
+impl SentClocks {
+    /// Returns the pause after a new report, in milliseconds; `None` if no report is due.
+    ///
+    /// A peer takes a report for the time of its arrival. So a report that was under way during a sleep is wrong by the length of
+    /// that sleep, and a peer that has missed a report is wrong by the jump. Such a peer withholds rows, or keeps ended ones.
+    fn next_pause_ms(&self, now_ms: u64, running_ms: u64, bases: [i64; 3]) -> Option<u64> {
+        let awake_ms = now_ms.saturating_sub(self.at_ms);
+        let slept_ms = running_ms.saturating_sub(self.running_ms + awake_ms);
+        let moved_ms = self.bases.iter().zip(bases).map(|(old, new)| old.abs_diff(new)).fold(0, u64::max);
+        if moved_ms.max(slept_ms) > DIFFERENCE_MS_MAX {
+            Some(REPEAT_MS_MIN)
+        } else if awake_ms >= self.pause_ms {
+            Some((2 * self.pause_ms).min(REPORT_EVERY_MS))
+        } else {
+            (moved_ms > REPORTED_MS_MIN || slept_ms > STEP_MS_MIN).then_some(self.pause_ms)
+        }
+    }
+}
 
 /// What one session knows about clocks.
 #[derive(Debug, Default)]
@@ -22,8 +57,7 @@ pub(crate) struct SessionClock {
     wall_ahead_ms: Option<i64>,
     /// The time of the peer minus that of this node, in milliseconds.
     pub(crate) ahead_ms: i64,
-    /// When the peer got the clocks of this node, and their bases then.
-    told: Option<(u64, [i64; 3])>,
+    told: Option<SentClocks>,
 }
 
 impl SessionClock {
@@ -87,14 +121,12 @@ impl SessionClock {
         let [node_ms, ended_ms] = [time.now_ms, time.ended_ms].map(|ms| if is_known { ms } else { 0 });
         let bases =
             [reading.wall_ms, node_ms, ended_ms].map(|ms| if ms == 0 { 0 } else { reading.base_of(ms) });
-        let is_current = |(at_ms, told): (u64, [i64; 3])| {
-            now_ms < at_ms + REPORT_EVERY_MS
-                && told.iter().zip(bases).all(|(a, b)| a.abs_diff(b) <= REPORTED_MS_MIN)
+        let running_ms = reading.running_ms;
+        let pause_ms = match &self.told {
+            Some(told) => told.next_pause_ms(now_ms, running_ms, bases)?,
+            None => REPORT_EVERY_MS,
         };
-        if self.told.is_some_and(is_current) {
-            return None;
-        }
-        self.told = Some((now_ms, bases));
+        self.told = Some(SentClocks { at_ms: now_ms, running_ms, bases, pause_ms });
         Some(RowFrame::Time { now_ms: node_ms, ended_ms })
     }
 }

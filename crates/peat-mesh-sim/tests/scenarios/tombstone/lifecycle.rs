@@ -3,7 +3,7 @@
 use peat_mesh_core::latest::{HORIZON_MS, Lifetime, RowExpiry};
 use peat_mesh_core::store::Store;
 use peat_mesh_core::write::QueueRule;
-use peat_mesh_sim::{OmittedRule, Site, World, play_lifecycle};
+use peat_mesh_sim::{OmittedRule, Site, Weather, World, play_lifecycle};
 use serde_json::json;
 
 const HOUR_MS: u64 = 3_600_000;
@@ -203,4 +203,34 @@ fn first_copy_continues_although_documents_have_vanished_before_it_began() {
     world.crash(depot);
     world.restart(depot);
     assert_eq!((world.check_reader(depot, "p"), world.resets_count(depot, "p")), (Ok(()), 0));
+}
+
+#[test]
+fn peer_that_has_missed_the_correction_of_a_clock_sends_expiring_rows_again() {
+    let (mut world, depot, edge) = apart(0);
+    world.set_clock_error_ms(edge, HORIZON_MS as i64);
+    world.link(depot, edge);
+    world.run_for(10_000);
+    assert!(world.node_ms(edge) > world.node_ms(depot) + HORIZON_MS / 2);
+
+    world.set_weather(Weather { lost: 1.0, ..Weather::calm() });
+    world.set_clock_error_ms(edge, 0);
+    world.put_row(depot, ROW, json!({}), Some(HOUR_MS));
+    world.run_for(1_000);
+    world.set_weather(Weather::calm());
+    world.run_for(40_000);
+    assert_eq!(world.get(edge, ROW), Some(json!({})));
+}
+
+#[test]
+fn rows_end_on_both_nodes_after_a_sleep_during_a_report_of_the_time() {
+    let (mut world, depot, edge) = apart(0);
+    world.link(depot, edge);
+    world.put_row(depot, ROW, json!({}), Some(HOUR_MS));
+    world.come_together();
+    // This small step makes the box send its time, which arrives after the sleep.
+    world.set_clock_error_ms(edge, 500);
+    world.skip_ms(HOUR_MS - 120_000);
+    world.run_for(150_000);
+    assert_eq!([depot, edge].map(|site| world.heads(site, ROW)), [None, None]);
 }
