@@ -23,7 +23,6 @@ mod authored;
 mod clock;
 mod fleet;
 pub mod fuzz;
-pub mod history;
 mod large;
 mod ledger;
 mod membership;

@@ -19,7 +19,6 @@ use std::fmt;
 use peat_mesh_core::document::Thresholds;
 use peat_mesh_core::write::FormCounts;
 
-use crate::history;
 use crate::site::Edit;
 use crate::weather::Weather;
 
@@ -196,5 +195,5 @@ pub struct Report {
     /// Hash of all events. Equal runs have the same hash.
     pub trace_hash: u64,
     /// Statistics of the recorded history.
-    pub history: history::Summary,
+    pub history: peat_mesh_history::Summary,
 }

@@ -7,7 +7,7 @@ use std::sync::{Arc, Condvar, Mutex};
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
-use peat_mesh_sim::history::{Recorder, Summary, check};
+use peat_mesh_history::{Recorder, Summary, check};
 use serde_json::{Map, Value};
 
 use crate::{Http, PATIENCE};
@@ -215,7 +215,7 @@ impl Recording {
                 violations.iter().take(SHOWN_MAX).map(|violation| violation.to_string()).collect();
             panic!(
                 "SEED={seed}: {} violations of docs/consistency.md; the history is in {}, look at it with\n\
-                 cargo run -p peat-mesh-sim -- check {}\n{}",
+                 target/debug/sim check {}\n{}",
                 violations.len(),
                 file.display(),
                 file.display(),

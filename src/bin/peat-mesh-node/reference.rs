@@ -3,7 +3,7 @@
 use clap::{Arg, Command, CommandFactory};
 
 const PAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/docs/reference/commands.md");
-const UPDATE: &str = "UPDATE_DOCS=1 cargo test --all-features --bins page_of_the_commands";
+const UPDATE: &str = "UPDATE_DOCS=1 cargo test --workspace --all-features --bins page_of_the_commands";
 /// The page describes these options once, and not with each command.
 const COMMON: [&str; 2] = ["node", "token"];
 /// The help of `--output` begins like this where the introduction describes it. Other commands have an `--output` of their own.

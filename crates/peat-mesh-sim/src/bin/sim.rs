@@ -13,7 +13,7 @@ use std::sync::{Mutex, PoisonError};
 use std::time::Instant;
 
 use peat_mesh_core::document::Form;
-use peat_mesh_sim::history::{self, History};
+use peat_mesh_history::{self as history, History};
 use peat_mesh_sim::{
     Report, Script, THRESHOLDS, play, play_fleet, play_lifecycle, play_purges, play_recorded, play_rows,
 };
@@ -128,6 +128,7 @@ fn play_all((scenes, flag): Scenes, from: u64, seeds: u64) -> ExitCode {
         }
     });
     let results = results.into_inner().unwrap_or_else(PoisonError::into_inner);
+    let program = std::env::args().next().unwrap_or_else(|| "sim".to_owned());
     let (mut reports, mut failed) = (Vec::new(), 0);
     for (seed, result) in results {
         match result {
@@ -135,7 +136,7 @@ fn play_all((scenes, flag): Scenes, from: u64, seeds: u64) -> ExitCode {
             Err(error) => {
                 failed += 1;
                 println!("SEED={seed} failed:\n{error}");
-                println!("replay with: cargo run --release -p peat-mesh-sim --{flag} --seed {seed}\n");
+                println!("replay with: {program}{flag} --seed {seed}\n");
             }
         }
     }

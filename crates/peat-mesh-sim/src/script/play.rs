@@ -2,12 +2,12 @@
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
+use peat_mesh_history::{self as history, History};
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 use serde_json::json;
 
 use super::{Report, Script, Step, name};
-use crate::history::{self, History};
 use crate::site::{Edit, Op, Site};
 use crate::weather::Weather;
 use crate::world::checks;

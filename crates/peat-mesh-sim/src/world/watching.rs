@@ -2,9 +2,9 @@
 
 use peat_mesh_core::store::Store;
 use peat_mesh_core::write::{WriteError, WriteOp, WriteOutcome};
+use peat_mesh_history::{History, Recorder};
 
 use super::{Recorded, Reply, World, parse};
-use crate::history::{History, Recorder};
 use crate::site::{Op, Planned, Site, read};
 
 /// Maximum number of changes per read.

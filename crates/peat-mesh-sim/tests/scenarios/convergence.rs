@@ -7,15 +7,15 @@ use std::thread;
 use peat_mesh_core::document::{Form, Thresholds};
 use peat_mesh_sim::{Report, Script, Weather, World, check, play};
 
+use crate::SIM;
+
 const SEEDS: u64 = 200;
 const THREADS: u64 = 2;
 
 fn run(seed: u64, prints: bool) -> Report {
     let script = Script::random(seed);
     play(&script, prints).unwrap_or_else(|error| {
-        panic!(
-            "SEED={seed}\nreplay with: cargo run -p peat-mesh-sim -- --rough --seed {seed}\n{error}\n{script}"
-        )
+        panic!("SEED={seed}\nreplay with: {SIM} --rough --seed {seed}\n{error}\n{script}")
     })
 }
 

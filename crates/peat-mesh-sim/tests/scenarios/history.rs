@@ -1,6 +1,6 @@
 //! The history checker finds violations, names the operations, and accepts everything that the model allows.
 
-use peat_mesh_sim::history::{History, Promise, Record, Recorder, Violation, check};
+use peat_mesh_history::{History, Promise, Record, Recorder, Violation, check};
 use peat_mesh_sim::{Script, play_recorded};
 use serde_json::{Map, Value, json};
 

@@ -21,3 +21,6 @@ mod swarm;
 mod thin_link;
 mod tombstone;
 mod writer;
+
+/// The program that replays a seed. Cargo builds it together with these tests.
+const SIM: &str = env!("CARGO_BIN_EXE_sim");

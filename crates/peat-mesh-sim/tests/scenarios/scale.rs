@@ -1,19 +1,21 @@
 //! Meshes of 2 to 50 nodes, checked after each step.
 //!
-//! To run 1,000 seeds: `cargo run --release -p peat-mesh-sim -- --seeds 1000`.
+//! To run 1,000 seeds: `target/debug/sim --seeds 1000`.
 
 use peat_mesh_sim::{Script, play};
+
+use crate::SIM;
 
 fn run(seed: u64) {
     let script = Script::scaled(seed);
     if let Err(error) = play(&script, false) {
-        panic!("replay with: cargo run --release -p peat-mesh-sim -- --seed {seed}\n{error}\n{script}");
+        panic!("replay with: {SIM} --seed {seed}\n{error}\n{script}");
     }
 }
 
 #[test]
 fn small_meshes_keep_all_invariants_after_each_step() {
-    // Larger meshes take too long without optimization. `.ci/run` runs 100 seeds with it.
+    // Larger meshes take too long for a default test. `.ci/run` runs them with the program `sim`.
     (0..7).chain([11]).for_each(run);
 }
 

@@ -6,7 +6,7 @@ use serde_json::{Map, Value};
 
 /// The value at one path.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) enum Leaf {
+pub(crate) enum Leaf {
     /// A scalar. One of several concurrent writes wins.
     Register(String),
     /// A list, which merges element by element.
@@ -17,15 +17,15 @@ pub(super) enum Leaf {
 
 /// A flattened document.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(super) struct Flat {
+pub(crate) struct Flat {
     /// Values by path, which is a JSON pointer without the first slash.
-    pub(super) leaves: BTreeMap<String, Leaf>,
+    pub(crate) leaves: BTreeMap<String, Leaf>,
     /// Paths of the nested objects.
-    pub(super) objects: BTreeSet<String>,
+    pub(crate) objects: BTreeSet<String>,
 }
 
 impl Flat {
-    pub(super) fn new(object: &Map<String, Value>) -> Self {
+    pub(crate) fn new(object: &Map<String, Value>) -> Self {
         let mut flat = Self::default();
         flat.fill("", object);
         flat
@@ -49,7 +49,7 @@ impl Flat {
     }
 
     /// Returns the paths and values of all registers.
-    pub(super) fn registers(&self) -> impl Iterator<Item = (&str, &str)> {
+    pub(crate) fn registers(&self) -> impl Iterator<Item = (&str, &str)> {
         self.leaves.iter().filter_map(|(place, leaf)| match leaf {
             Leaf::Register(value) => Some((&place[..], &value[..])),
             _ => None,
@@ -62,6 +62,6 @@ fn is_tagged(object: &Map<String, Value>) -> bool {
 }
 
 /// Returns the paths of the objects around a path, the outermost first.
-pub(super) fn around(place: &str) -> impl Iterator<Item = &str> {
+pub(crate) fn around(place: &str) -> impl Iterator<Item = &str> {
     place.match_indices('/').map(|(at, _)| &place[..at])
 }

@@ -9,30 +9,30 @@ use super::{Promise, Request, Summary, Violation};
 
 /// A put or delete that may have taken effect.
 #[derive(Debug)]
-pub(super) struct Write<'a> {
-    pub(super) op: &'a Op<'a>,
+pub(crate) struct Write<'a> {
+    pub(crate) op: &'a Op<'a>,
     /// The new content. `None` for a delete.
-    pub(super) put: Option<Flat>,
+    pub(crate) put: Option<Flat>,
     /// The replaced content, if known.
-    pub(super) over: Option<Flat>,
-    pub(super) version: Option<&'a str>,
+    pub(crate) over: Option<Flat>,
+    pub(crate) version: Option<&'a str>,
     /// The node that acknowledged the write, and the number of its disk.
-    pub(super) acknowledged_at: Option<(usize, usize)>,
+    pub(crate) acknowledged_at: Option<(usize, usize)>,
 }
 
 /// A successful read.
 #[derive(Debug)]
-pub(super) struct Read<'a> {
-    pub(super) op: &'a Op<'a>,
-    pub(super) found: Option<Flat>,
-    pub(super) version: Option<&'a str>,
+pub(crate) struct Read<'a> {
+    pub(crate) op: &'a Op<'a>,
+    pub(crate) found: Option<Flat>,
+    pub(crate) version: Option<&'a str>,
     /// The node, and the number of its disk.
-    pub(super) place: (usize, usize),
+    pub(crate) place: (usize, usize),
 }
 
 /// Evidence of which writes a node had. The numbers are indexes of [`Doc::writes`] and [`Doc::reads`].
 #[derive(Debug, Clone, Copy)]
-pub(super) enum Moment<'a> {
+pub(crate) enum Moment<'a> {
     Invoked(usize),
     Written(usize),
     Asked(usize),
@@ -43,21 +43,21 @@ pub(super) enum Moment<'a> {
 
 /// All operations on one document.
 #[derive(Debug)]
-pub(super) struct Doc<'a> {
-    pub(super) name: &'a str,
-    pub(super) nodes: &'a [&'a str],
-    pub(super) writes: Vec<Write<'a>>,
-    pub(super) reads: Vec<Read<'a>>,
+pub(crate) struct Doc<'a> {
+    pub(crate) name: &'a str,
+    pub(crate) nodes: &'a [&'a str],
+    pub(crate) writes: Vec<Write<'a>>,
+    pub(crate) reads: Vec<Read<'a>>,
     /// Lines with their evidence, in order.
-    pub(super) moments: Vec<(usize, Moment<'a>)>,
+    pub(crate) moments: Vec<(usize, Moment<'a>)>,
     /// Content of each known version.
-    pub(super) contents: BTreeMap<&'a str, Flat>,
+    pub(crate) contents: BTreeMap<&'a str, Flat>,
     /// For each path and value, the puts that contain it.
-    pub(super) puts: BTreeMap<String, BTreeMap<String, Vec<usize>>>,
+    pub(crate) puts: BTreeMap<String, BTreeMap<String, Vec<usize>>>,
 }
 
 /// Groups the operations of a history by document.
-pub(super) fn documents<'a>(
+pub(crate) fn documents<'a>(
     book: &'a Book<'a>,
     told: &Told<'a>,
     violations: &mut Vec<Violation>,
@@ -179,7 +179,7 @@ impl<'a> Doc<'a> {
     }
 
     /// Returns whether a put may have changed the value, instead of repeating it.
-    pub(super) fn may_write(&self, write: usize, place: &str, value: &str) -> bool {
+    pub(crate) fn may_write(&self, write: usize, place: &str, value: &str) -> bool {
         let write = &self.writes[write];
         let is_old =
             |over: &Flat| matches!(over.leaves.get(place), Some(Leaf::Register(old)) if old == value);
@@ -187,7 +187,7 @@ impl<'a> Doc<'a> {
     }
 
     /// Returns the puts before line `until` that may have written a value.
-    pub(super) fn writers(&self, place: &str, value: &str, until: usize) -> Vec<usize> {
+    pub(crate) fn writers(&self, place: &str, value: &str, until: usize) -> Vec<usize> {
         let all = self.puts.get(place).and_then(|values| values.get(value)).map_or(&[][..], |all| all);
         let all: Vec<usize> = all.iter().copied().filter(|at| self.writes[*at].op.invoked < until).collect();
         let sure: Vec<usize> = all.iter().copied().filter(|at| self.may_write(*at, place, value)).collect();
@@ -195,11 +195,11 @@ impl<'a> Doc<'a> {
     }
 
     /// Returns all paths that are a register in any put.
-    pub(super) fn places(&self) -> BTreeSet<&str> {
+    pub(crate) fn places(&self) -> BTreeSet<&str> {
         self.puts.keys().map(|place| &place[..]).collect()
     }
 
-    pub(super) fn count(&self, summary: &mut Summary) {
+    pub(crate) fn count(&self, summary: &mut Summary) {
         let acknowledged = self.writes.iter().filter(|write| write.acknowledged_at.is_some()).count();
         summary.documents += 1;
         summary.acknowledged += acknowledged;

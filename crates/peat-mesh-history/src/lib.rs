@@ -5,7 +5,7 @@
 //! simulator and for real processes. `docs/consistency.md` describes the model.
 //!
 //! ```
-//! use peat_mesh_sim::history::{History, check};
+//! use peat_mesh_history::{History, check};
 //!
 //! let history = History::parse(concat!(
 //!     r#"{"type":"invoke","op":1,"client":"c","node":"alice","doc":"d/1","do":"put","value":{"a":1}}"#, "\n",

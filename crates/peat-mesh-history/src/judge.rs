@@ -11,7 +11,7 @@ use super::past::Pasts;
 use super::set::Set;
 use super::{Promise, Violation};
 
-pub(super) fn judge(doc: &Doc<'_>, pasts: &Pasts, violations: &mut Vec<Violation>) {
+pub(crate) fn judge(doc: &Doc<'_>, pasts: &Pasts, violations: &mut Vec<Violation>) {
     let mut judge = Judge { doc, pasts, excuses: BTreeMap::new(), violations };
     for number in 0..doc.reads.len() {
         judge.read(number);

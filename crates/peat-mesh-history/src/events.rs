@@ -11,17 +11,17 @@ type Place = (usize, usize);
 
 /// A change that a stream reported.
 #[derive(Debug, Clone)]
-pub(super) struct Tell<'a> {
-    pub(super) event: &'a Event,
-    pub(super) node: usize,
-    pub(super) line: usize,
+pub(crate) struct Tell<'a> {
+    pub(crate) event: &'a Event,
+    pub(crate) node: usize,
+    pub(crate) line: usize,
     /// Whether the stream may have skipped replaced changes.
     folds: bool,
 }
 
 /// State of a document before a change.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Before<'a> {
+pub(crate) enum Before<'a> {
     /// The document never existed.
     Nothing,
     /// The document was deleted.
@@ -41,7 +41,7 @@ struct Stream<'a> {
 
 /// All reported changes.
 #[derive(Debug, Default)]
-pub(super) struct Told<'a> {
+pub(crate) struct Told<'a> {
     by_number: BTreeMap<Place, BTreeMap<u64, Tell<'a>>>,
     /// Line of the first stream, and whether any stream started with the first change.
     listened: BTreeMap<Place, (usize, bool)>,
@@ -51,7 +51,7 @@ pub(super) struct Told<'a> {
 }
 
 impl<'a> Told<'a> {
-    pub(super) fn new(history: &'a History, book: &Book<'a>, violations: &mut Vec<Violation>) -> Self {
+    pub(crate) fn new(history: &'a History, book: &Book<'a>, violations: &mut Vec<Violation>) -> Self {
         let disks = (0..book.nodes.len()).map(|node| book.disk(node, usize::MAX)).collect();
         let mut told = Self { disks, ..Self::default() };
         let mut streams = BTreeMap::new();
@@ -129,17 +129,17 @@ impl<'a> Told<'a> {
         self.disks.get(node).is_none_or(|last| *last != disk)
     }
 
-    pub(super) fn count(&self) -> usize {
+    pub(crate) fn count(&self) -> usize {
         self.all.len()
     }
 
     /// Returns the reported changes of a document.
-    pub(super) fn of(&self, doc: &str) -> impl Iterator<Item = &Tell<'a>> {
+    pub(crate) fn of(&self, doc: &str) -> impl Iterator<Item = &Tell<'a>> {
         self.all.iter().filter(move |tell| tell.event.doc == doc)
     }
 
     /// Returns the state of a document at a node before `version`, or `None` if the events have a gap.
-    pub(super) fn before(&self, place: Place, doc: &str, version: &str) -> Option<Before<'a>> {
+    pub(crate) fn before(&self, place: Place, doc: &str, version: &str) -> Option<Before<'a>> {
         let tells = self.by_number.get(&place)?;
         let is_meant = |event: &Event| event.doc == doc && event.version == version;
         let mut wanted = *tells.iter().find(|(_, tell)| is_meant(tell.event))?.0;
@@ -158,7 +158,7 @@ impl<'a> Told<'a> {
 }
 
 /// Checks that streams reported each acknowledged write or a later change, and that final reads match the last event.
-pub(super) fn check_all_are_told(doc: &Doc<'_>, told: &Told<'_>, violations: &mut Vec<Violation>) {
+pub(crate) fn check_all_are_told(doc: &Doc<'_>, told: &Told<'_>, violations: &mut Vec<Violation>) {
     for write in &doc.writes {
         // Streams do not report changes of replaced disks.
         let Some(place) = write.acknowledged_at.filter(|place| !told.is_gone(*place)) else { continue };

@@ -9,24 +9,24 @@ use super::{Answer, History, Promise, Record, Request, Violation};
 
 /// A request and its outcome.
 #[derive(Debug)]
-pub(super) struct Op<'a> {
-    pub(super) id: u64,
+pub(crate) struct Op<'a> {
+    pub(crate) id: u64,
     client: &'a str,
-    pub(super) node: usize,
+    pub(crate) node: usize,
     node_name: &'a str,
-    pub(super) doc: &'a str,
-    pub(super) request: &'a Request,
+    pub(crate) doc: &'a str,
+    pub(crate) request: &'a Request,
     /// Line of the request, from 1.
-    pub(super) invoked: usize,
+    pub(crate) invoked: usize,
     /// Line of the response. `usize::MAX` if there is none, or if the outcome is unknown.
-    pub(super) ended: usize,
-    pub(super) outcome: Outcome<'a>,
+    pub(crate) ended: usize,
+    pub(crate) outcome: Outcome<'a>,
     /// Line of the last [`Record::Quiet`], if no write or disk loss came between it and the response.
-    pub(super) settled: Option<usize>,
+    pub(crate) settled: Option<usize>,
 }
 
 #[derive(Debug)]
-pub(super) enum Outcome<'a> {
+pub(crate) enum Outcome<'a> {
     Ok(&'a Answer),
     Fail,
     Unknown(Option<&'a Map<String, Value>>),
@@ -46,15 +46,15 @@ impl fmt::Display for Op<'_> {
 
 /// All operations of a history.
 #[derive(Debug, Default)]
-pub(super) struct Book<'a> {
-    pub(super) nodes: Vec<&'a str>,
-    pub(super) ops: Vec<Op<'a>>,
+pub(crate) struct Book<'a> {
+    pub(crate) nodes: Vec<&'a str>,
+    pub(crate) ops: Vec<Op<'a>>,
     /// Replaced disks, as line and node.
-    pub(super) lost: Vec<(usize, usize)>,
+    pub(crate) lost: Vec<(usize, usize)>,
 }
 
 impl<'a> Book<'a> {
-    pub(super) fn new(history: &'a History, violations: &mut Vec<Violation>) -> Self {
+    pub(crate) fn new(history: &'a History, violations: &mut Vec<Violation>) -> Self {
         let mut book = Self::default();
         let mut by_id = BTreeMap::new();
         let mut settled = None;
@@ -128,7 +128,7 @@ impl<'a> Book<'a> {
     }
 
     /// Returns the number of a node's disk at a line: how often it was replaced before.
-    pub(super) fn disk(&self, node: usize, line: usize) -> usize {
+    pub(crate) fn disk(&self, node: usize, line: usize) -> usize {
         self.lost.iter().filter(|(at, lost)| *lost == node && *at < line).count()
     }
 }

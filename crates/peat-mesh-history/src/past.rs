@@ -14,19 +14,19 @@ const ROUNDS: usize = 3;
 
 /// The causal past of all operations on a document.
 #[derive(Debug)]
-pub(super) struct Pasts {
+pub(crate) struct Pasts {
     /// For each write, the writes that its node had before.
-    pub(super) of_write: Vec<Set>,
+    pub(crate) of_write: Vec<Set>,
     /// For each read, the writes that its node had when the request was sent.
-    pub(super) before_read: Vec<Set>,
+    pub(crate) before_read: Vec<Set>,
     /// For each read, the writes that its response includes, with their pasts.
-    pub(super) shown: Vec<Set>,
+    pub(crate) shown: Vec<Set>,
     /// Writes that at least one node has on its last disk.
-    pub(super) surviving: Set,
+    pub(crate) surviving: Set,
 }
 
 impl Pasts {
-    pub(super) fn new(doc: &Doc<'_>) -> Self {
+    pub(crate) fn new(doc: &Doc<'_>) -> Self {
         let mut pasts = Self {
             of_write: vec![Set::default(); doc.writes.len()],
             before_read: vec![Set::default(); doc.reads.len()],
