@@ -3,9 +3,10 @@
 # Also checks the types of the console, with the same exceptions. The build of the package checks its own.
 set -euo pipefail
 cd "$(dirname "$0")/.."
+source tests/suite.sh
 
 package=clients/js
-[ $package/node_modules/.package-lock.json -nt $package/package-lock.json ] || npm ci --prefix $package --no-audit --no-fund --loglevel=error
+install_node_modules $package
 $package/node_modules/.bin/eslint --config $package/eslint.config.js --max-warnings 0 .
 
 # Each file opts in, because --checkJs would also check the exceptions that it imports.

@@ -3,21 +3,17 @@
 # Arguments select other folders.
 set -euo pipefail
 cd "$(dirname "$0")/.."
+source tests/suite.sh
 
 folders=(clients/python examples/field-service/truck.py examples/mqtt scripts/fleet scripts/load scripts/released-clients-test.py scripts/site scripts/zip-wheel.py tests/follow/signatures.py tests/mqtt)
 # These get no check of types.
 tests=(tests/console/{erasure,groups,moves,schemas}.py)
 [ $# = 0 ] || folders=("$@")
 
-venv=${CARGO_TARGET_DIR:-$PWD/target}/python-lint-venv
+venv=$target/python-lint-venv
 # mypy needs the types of what the code imports.
 mapfile -t packages < <(cat clients/python/tests/requirements.txt examples/mqtt/requirements.txt tests/follow/requirements.txt)
-packages+=(mypy==2.5.0 ruff==0.17.8)
-if [ "$(cat "$venv/packages" 2>/dev/null)" != "${packages[*]}" ]; then
-    python3 -m venv --clear "$venv"
-    "$venv/bin/pip" install --quiet --disable-pip-version-check "${packages[@]}"
-    echo "${packages[*]}" >"$venv/packages"
-fi
+install_venv "$venv" "${packages[@]}" mypy==2.5.0 ruff==0.17.8
 "$venv/bin/ruff" format --no-cache --check "${folders[@]}" "${tests[@]}"
 "$venv/bin/ruff" check --no-cache "${folders[@]}" "${tests[@]}"
 "$venv/bin/mypy" --strict --cache-dir "$venv/mypy-cache" "${folders[@]}"

@@ -1,11 +1,11 @@
 #!/usr/bin/env bash
 # Makes the pictures of the console for the documentation. Look at each one before you commit it.
-# NODE=target/release/peat-mesh-node shows this program instead of compiling one.
+# PROGRAMS=target/release shows the node of this folder instead of compiling one.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
 mkdir -p docs/images
-PICTURES=docs/images scripts/console-test.sh partition fleet
+PICTURES=docs/images tests/console/run partition fleet
 for picture in docs/images/*.png; do
     grep -qF "$(basename "$picture")" README.md docs/*.md docs/*/*.md examples/*/README.md || rm "$picture"
 done

@@ -101,7 +101,8 @@ const PRODUCT: [&str; 7] = [
     "crates/peat-mesh-schema/src",
 ];
 /// The source folders of the other crates.
-const TOOLS: [&str; 2] = ["crates/peat-mesh-sim/src", "crates/peat-mesh-bench/src"];
+const TOOLS: [&str; 3] =
+    ["crates/peat-mesh-sim/src", "crates/peat-mesh-history/src", "crates/peat-mesh-bench/src"];
 
 /// Returns the paths that begin with `crate::` or `super::` in the code of a module, from the root of the crate.
 fn used_paths<'a>(module: &'a str, code: &'a str) -> Vec<Vec<&'a str>> {
@@ -338,8 +339,8 @@ fn no_script_pipes_into_quiet_grep() {
     // `grep -q` ends at the first match. The command before it can get SIGPIPE then, and with `pipefail` the pipe fails
     // although the text was found.
     assert!(pipes_into_quiet_grep("echo x | grep -Fq x") && !pipes_into_quiet_grep("true || grep -q x file"));
-    let mut scripts = [all(".sh"), all(".md"), all(".yaml")].concat();
-    for path in [".ci/common", ".ci/release", ".ci/run"] {
+    let mut scripts = [all(".sh"), all("run"), all(".md"), all(".yaml")].concat();
+    for path in [".ci/common", ".ci/release", ".ci/run", ".ci/steps"] {
         scripts.push((path.into(), fs::read_to_string(root().join(path)).unwrap()));
     }
     let mut broken = Vec::new();

@@ -1,4 +1,4 @@
-//! `follow` with a server whose answers the test chooses. `scripts/follow-test.sh` uses PostgreSQL and NATS.
+//! `follow` with a server whose answers the test chooses. `tests/follow/run` uses PostgreSQL and NATS.
 
 mod answers;
 

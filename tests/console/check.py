@@ -1,4 +1,4 @@
-"""Uses the console as a person would, in Chromium and with real nodes. `scripts/console-test.sh` installs what this needs.
+"""Uses the console as a person would, in Chromium and with real nodes. `tests/console/run` installs what this needs.
 
 No page may report an error or an accessibility violation, or send a request to another host.
 """

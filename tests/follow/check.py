@@ -1,4 +1,4 @@
-"""Follows a collection into PostgreSQL and NATS while each process crashes once. scripts/follow-test.sh runs this."""
+"""Follows a collection into PostgreSQL and NATS while each process crashes once. tests/follow/run runs this."""
 
 import asyncio
 import json

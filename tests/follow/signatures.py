@@ -1,4 +1,4 @@
-"""Checks the requests of `follow` with the library of Standard Webhooks. scripts/follow-test.sh runs this."""
+"""Checks the requests of `follow` with the library of Standard Webhooks. tests/follow/run runs this."""
 
 import base64
 import json

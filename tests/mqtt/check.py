@@ -1,4 +1,4 @@
-"""Feeds a device from Mosquitto while each process stops once. scripts/mqtt-test.sh runs this."""
+"""Feeds a device from Mosquitto while each process stops once. tests/mqtt/run runs this."""
 
 import hashlib
 import json

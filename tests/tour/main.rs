@@ -35,7 +35,7 @@ const CONTINUED: [(&str, &str); 2] =
 
 /// Pages without examples for this test, with the reason.
 const LEFT_OUT: [(&str, &str); 2] = [
-    ("docs/guides/apps.md", "needs npm; scripts/js-test.sh runs it"),
+    ("docs/guides/apps.md", "needs npm; clients/js/test/run runs it"),
     ("docs/reference/commands.md", "is generated from the definitions of the commands"),
 ];
 
