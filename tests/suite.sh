@@ -1,5 +1,5 @@
 # shellcheck shell=bash
-# What the script suites and the linters share. They read this file in the root of the repository.
+# What the script suites, the linters and CI share. They read this file in the root of the repository.
 
 target=$(realpath -m "${CARGO_TARGET_DIR:-target}")
 
