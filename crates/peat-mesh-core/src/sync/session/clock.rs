@@ -11,7 +11,7 @@ use crate::wire::RowFrame;
 pub(crate) const REPORTED_MS_MIN: u64 = 250;
 /// Longest time between two reports, in milliseconds.
 const REPORT_EVERY_MS: u64 = 600_000;
-/// Time after which the report of a jump is repeated, in milliseconds. It doubles up to [`REPORT_EVERY_MS`].
+/// Time after which a first report, or that of a jump, can be repeated, in milliseconds. It doubles up to [`REPORT_EVERY_MS`].
 const REPEAT_MS_MIN: u64 = 15_000;
 
 /// The last report of this node's clocks to a peer.
@@ -22,7 +22,7 @@ struct SentClocks {
     /// The same moment as [`ClockReading::running_ms`], which includes sleep.
     running_ms: u64,
     bases: [i64; 3],
-    /// The time until the next report, if no clock changes, in milliseconds.
+    /// The time after which a peer that may have missed the report gets another, in milliseconds.
     pause_ms: u64,
 }
 
@@ -31,13 +31,19 @@ impl SentClocks {
     ///
     /// A peer takes a report for the time of its arrival. So a report that was under way during a sleep is wrong by the length of
     /// that sleep, and a peer that has missed a report is wrong by the jump. Such a peer withholds rows, or keeps ended ones.
-    fn next_pause_ms(&self, now_ms: u64, running_ms: u64, bases: [i64; 3]) -> Option<u64> {
+    fn next_pause_ms(
+        &self,
+        now_ms: u64,
+        running_ms: u64,
+        bases: [i64; 3],
+        may_be_missed: bool,
+    ) -> Option<u64> {
         let awake_ms = now_ms.saturating_sub(self.at_ms);
         let slept_ms = running_ms.saturating_sub(self.running_ms + awake_ms);
         let moved_ms = self.bases.iter().zip(bases).map(|(old, new)| old.abs_diff(new)).fold(0, u64::max);
         if moved_ms.max(slept_ms) > DIFFERENCE_MS_MAX {
             Some(REPEAT_MS_MIN)
-        } else if awake_ms >= self.pause_ms {
+        } else if awake_ms >= REPORT_EVERY_MS || may_be_missed && awake_ms >= self.pause_ms {
             Some((2 * self.pause_ms).min(REPORT_EVERY_MS))
         } else {
             (moved_ms > REPORTED_MS_MIN || slept_ms > STEP_MS_MIN).then_some(self.pause_ms)
@@ -108,12 +114,13 @@ impl SessionClock {
         self.wall_ahead_ms = self.wall_base.map(|theirs| theirs - state.wall_base);
     }
 
-    /// Returns the [`RowFrame::Time`] for the peer; `None` if the last one is still right.
+    /// Returns the [`RowFrame::Time`] for the peer; `None` if the last one is still right. `may_be_missed`: the peer may lack that one.
     pub(crate) fn report(
         &mut self,
         now_ms: u64,
         state: &ClockState,
         reading: ClockReading,
+        may_be_missed: bool,
     ) -> Option<RowFrame> {
         let time = state.at(reading);
         // A guess must not look like a time that the node knows.
@@ -123,8 +130,8 @@ impl SessionClock {
             [reading.wall_ms, node_ms, ended_ms].map(|ms| if ms == 0 { 0 } else { reading.base_of(ms) });
         let running_ms = reading.running_ms;
         let pause_ms = match &self.told {
-            Some(told) => told.next_pause_ms(now_ms, running_ms, bases)?,
-            None => REPORT_EVERY_MS,
+            Some(told) => told.next_pause_ms(now_ms, running_ms, bases, may_be_missed)?,
+            None => REPEAT_MS_MIN,
         };
         self.told = Some(SentClocks { at_ms: now_ms, running_ms, bases, pause_ms });
         Some(RowFrame::Time { now_ms: node_ms, ended_ms })

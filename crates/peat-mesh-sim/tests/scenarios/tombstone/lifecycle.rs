@@ -234,3 +234,23 @@ fn rows_end_on_both_nodes_after_a_sleep_during_a_report_of_the_time() {
     world.run_for(150_000);
     assert_eq!([depot, edge].map(|site| world.heads(site, ROW)), [None, None]);
 }
+
+#[test]
+fn rows_end_on_a_restarted_node_that_has_missed_the_first_report_of_the_time() {
+    let (mut world, depot, edge) = apart(0);
+    world.link(depot, edge);
+    world.put_row(depot, ROW, json!({}), Some(HOUR_MS));
+    world.come_together();
+    // The box cannot tell this downtime from a jump, so it keeps the row until a peer confirms the time.
+    world.crash(edge);
+    world.run_for(10_000);
+    world.skip_ms(2 * HOUR_MS);
+    world.set_weather(Weather { lost: 1.0, ..Weather::calm() });
+    world.restart(edge);
+    world.run_for(1_000);
+    assert!(world.heads(edge, ROW).is_some());
+
+    world.set_weather(Weather::calm());
+    world.run_for(40_000);
+    assert_eq!([depot, edge].map(|site| world.heads(site, ROW)), [None, None]);
+}
