@@ -9,7 +9,7 @@ import { becomes, fastClock, phone, startLeaf, until } from './rig.js';
 const STEPS = Number(process.env.STEPS ?? 200);
 
 const newOrder = () => ({ items: [], n: { $counter: 0 } });
-const sorted = (order) => order && { ...order, items: order.items.toSorted() };
+const sorted = (order) => order && { ...order, items: order.items?.toSorted() };
 
 export async function breakdowns(t, hub) {
   const seed = process.env.SEED ?? randomInt(1e9);
@@ -119,7 +119,7 @@ export async function breakdowns(t, hub) {
     await useLateWork();
     for (const [id, order] of [...expected, [job.id, job.order]]) {
       const copies = await Promise.all([hub.get(`orders/${id}`), ...phones.map((one) => one.read(id))]);
-      assert.deepEqual(copies.map(sorted), copies.map(() => sorted(order)));
+      assert.deepEqual({ [id]: copies.map(sorted) }, { [id]: copies.map(() => sorted(order)) });
     }
     for (const one of phones) assert.equal(one.stores('SECRET'), false);
   });
