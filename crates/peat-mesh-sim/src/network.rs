@@ -1,7 +1,8 @@
 //! The simulated network: delays, reorders, duplicates and loses frames.
 //!
 //! It is worse than QUIC on purpose. The ends of a connection open, close and time out independently. Only connections between
-//! two places keep all their frames in order, as QUIC does: far sessions rely on that.
+//! two places keep all their frames in order, as QUIC does: far sessions rely on that. Member records also outlast a cut that their
+//! connection survives, because nodes compare their lists only when they connect.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
@@ -50,7 +51,7 @@ pub(crate) struct End {
     admitted_ms: u64,
     free_ms: u64,
     last_arrival_ms: u64,
-    /// Frames of a far connection that this end gets after a cut.
+    /// Frames that this end gets after a cut.
     held: Vec<Vec<u8>>,
     /// Bytes that wait to be sent.
     pub(crate) unsent_bytes: usize,
@@ -114,6 +115,10 @@ fn other(conn: ConnId) -> ConnId {
 
 fn is_scope(frame: &[u8]) -> bool {
     matches!(Frame::decode(frame[0], frame[HEADER_BYTES..].to_vec().into()), Ok(Frame::Scope(_)))
+}
+
+fn has_member_records(frame: &[u8]) -> bool {
+    matches!(Frame::decode(frame[0], frame[HEADER_BYTES..].to_vec().into()), Ok(Frame::Members(_)))
 }
 
 fn silence() -> Disconnect {
@@ -276,9 +281,9 @@ impl Network {
         Some(link.free_us / 1_000 + self.thin_delay_ms)
     }
 
-    /// Keeps a frame that arrives during a cut, if its connection loses no frames.
+    /// Keeps a frame that arrives during a cut, if nodes rely on its delivery.
     pub(crate) fn hold(&mut self, conn: ConnId, frame: Vec<u8>) {
-        if self.distance(conn) == Distance::Far
+        if (self.distance(conn) == Distance::Far || has_member_records(&frame))
             && let Some(end) = self.end_mut(conn)
         {
             end.held.push(frame);
@@ -322,7 +327,7 @@ impl Network {
             weather.duplicated = 0.0;
         }
         let mut plan = Vec::new();
-        let through = self.is_through(conn) || crossed_ms.is_some();
+        let through = self.is_through(conn) || crossed_ms.is_some() || has_member_records(frame);
         let far_admitted_ms = self.far_end(conn).map_or(0, |far| far.admitted_ms);
         let speed = self.speed(conn);
         let Some(end) = self.end_mut(conn) else { return plan };

@@ -272,3 +272,19 @@ fn thousand_devices_renew_with_jitter_and_lose_no_needless_session() {
         assert!(list.places().all(|place| list.current_holding(place.key).is_some()), "{what}");
     }
 }
+
+#[test]
+fn group_reaches_a_hub_after_a_cut_that_the_connection_has_survived() {
+    let mut fleet = super::hubs(1, 2);
+    let [first, second] = [fleet.hubs[0], fleet.hubs[1]];
+    fleet.world.cut(first, second);
+    fleet.set_group(first, "vans", &GroupEdit::default()).unwrap();
+    fleet.world.run_for(100);
+    let agree =
+        |world: &World| world.members(first).unwrap().hashes() == world.members(second).unwrap().hashes();
+    assert!(!agree(&fleet.world));
+
+    fleet.world.heal(first, second);
+    fleet.world.run_for(1_000);
+    assert!(agree(&fleet.world));
+}
