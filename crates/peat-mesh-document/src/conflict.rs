@@ -6,6 +6,7 @@ use std::collections::BTreeSet;
 use data_encoding::HEXLOWER;
 use serde_json::{Map, Value};
 
+use crate::diff::reference::FILE_MEMBERS;
 use crate::heads::Version;
 use crate::id::NodeTag;
 use crate::json::parse::parse_value_up_to;
@@ -70,6 +71,8 @@ pub struct Conflict {
     pub(crate) path: Vec<FieldStep>,
     /// The position of the first copy of a doubled item.
     pub(crate) first_copy: Option<usize>,
+    /// Whether the value is a reference of which only the file has lost. Its other members have merged.
+    pub(crate) is_file: bool,
     /// What the note of a write must name to resolve the conflict.
     pub(crate) marks: Vec<String>,
 }
@@ -140,6 +143,13 @@ impl Resolution {
                         ));
                     }
                 }
+                _ if is_used && conflict.is_file && conflict.kind != ConflictKind::Removed => {
+                    let reference = parse(&conflict.json)?;
+                    values.extend(FILE_MEMBERS.map(|key| {
+                        let path = [&conflict.path[..], &[FieldStep::Key(key.to_owned())]].concat();
+                        (path, reference.get(key).cloned())
+                    }));
+                }
                 _ if is_used => values.push((conflict.path.clone(), Some(parse(&conflict.json)?))),
                 _ => {}
             }
@@ -156,7 +166,7 @@ impl Resolution {
     }
 }
 
-/// Writes a field, and creates what must be around it. Without a value, it removes an item.
+/// Writes a field, and creates what must be around it. Without a value, it removes the field or item.
 fn set(place: &mut Value, path: &[FieldStep], value: Option<Value>) {
     let Some((step, rest)) = path.split_first() else {
         *place = value.unwrap_or_default();
@@ -164,7 +174,10 @@ fn set(place: &mut Value, path: &[FieldStep], value: Option<Value>) {
     };
     match (step, &mut *place) {
         (FieldStep::Key(key), Value::Object(fields)) if !crate::json::value::is_tagged(fields) => {
-            set(fields.entry(key).or_insert(Value::Null), rest, value);
+            match (rest, value) {
+                ([], None) => _ = fields.remove(key),
+                (_, value) => set(fields.entry(key).or_insert(Value::Null), rest, value),
+            }
         }
         (FieldStep::Position(at), Value::Array(items)) if *at < items.len() => match (rest, value) {
             ([], None) => _ = items.remove(*at),

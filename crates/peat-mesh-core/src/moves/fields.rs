@@ -75,9 +75,14 @@ impl FieldChange {
         }
     }
 
-    /// Returns a content with this change. What others have added to a list, counter, text or object stays.
+    /// Returns a content with this change. What others have added to a list, counter, text or object stays. In a reference,
+    /// so does the caption after a new file, and the file after a new caption.
     pub(super) fn applied_to(&self, content: &Value) -> Result<Value, DocumentError> {
-        let before = if self.replaces() { self.value_in(content) } else { self.before.as_ref() };
+        let present = self.value_in(content);
+        let is_reference = |value: Option<&Value>| value.is_some_and(|value| value.get("$blob").is_some());
+        let edits_reference =
+            [self.before.as_ref(), self.after.as_ref(), present].into_iter().all(is_reference);
+        let before = if self.replaces() && !edits_reference { present } else { self.before.as_ref() };
         let [base, edited] = [before, self.after.as_ref()].map(|value| self.alone(value));
         let empty = Map::new();
         Ok(document::rebase([&base, &edited, content.as_object().unwrap_or(&empty)], true)?.into())

@@ -6,12 +6,12 @@
 
 use std::collections::BTreeMap;
 
-use automerge::{AutomergeError, ObjId, ObjType, Prop};
+use automerge::{AutomergeError, ObjId, Prop};
 
 use super::list::{self, ListEdit};
 use super::op_writer::{AutomergeWriter, OpWriter};
+use super::text;
 use super::walk::{self, DiffTarget, ValueShape};
-use super::{reference, text};
 use crate::Intent;
 use crate::json::value::{self, Scalar, ValueError, WantedContent};
 use crate::json::view::{MapNode, ViewField, ViewValue};
@@ -129,18 +129,6 @@ impl<'a> DiffTarget<'a> for ViewEdit<'_> {
         create(self.0, parent, prop, want)
     }
 
-    fn replace_reference(
-        &mut self,
-        slot: Self::Slot,
-        want: &'a BTreeMap<String, WantedContent>,
-    ) -> Result<(), AutomergeError> {
-        self.delete_hidden(slot)?;
-        let (parent, prop) = slot.address();
-        self.0.pause()?;
-        let map = self.0.put_object(parent, prop, ObjType::Map)?;
-        reference::members(want).try_for_each(|(key, member)| create(self.0, &map, key.as_str(), member))
-    }
-
     fn delete(&mut self, slot: Self::Slot) -> Result<(), AutomergeError> {
         let (parent, prop) = slot.address();
         self.0.delete(parent, prop)?;
@@ -175,9 +163,7 @@ pub(crate) fn adds_to_map(have: &MapNode, want: &BTreeMap<String, WantedContent>
 /// Returns whether the edit of one value must not count twice. `have` is `None` for a new value.
 pub(crate) fn adds(have: Option<&ViewValue>, want: &WantedContent) -> bool {
     match (have, want) {
-        (Some(ViewValue::Map(have)), WantedContent::Map(want)) if !reference::is_replaced(have, want) => {
-            adds_to_map(have, want)
-        }
+        (Some(ViewValue::Map(have)), WantedContent::Map(want)) => adds_to_map(have, want),
         (Some(ViewValue::List(_, have)), WantedContent::List(want)) => {
             want.len() > have.len()
                 || list::steps(have, want).iter().any(|step| match step {

@@ -20,7 +20,7 @@ pub(crate) fn is_continued(message: Option<&str>) -> bool {
     message == Some(PART) || crate::repeats::is_for_next(message)
 }
 
-/// An edit under way. It must touch each key once, and each list or text from the end to the start.
+/// An edit under way. It must touch each list or text from the end to the start, and each key once, or once more after a delete.
 pub(crate) trait OpWriter {
     /// Completes a part of the edit if it has enough operations. Call this before an operation, so that the last part is never
     /// empty.

@@ -72,12 +72,11 @@ impl Rebase {
         }
         let (Some(edited), Some(present)) = (edited, present) else { return edited.or(present).cloned() };
         Some(match (base, edited, present) {
-            _ if replaces_file(base, edited, present) => edited.clone(),
             (Some(WantedContent::Map(base)), WantedContent::Map(edited), WantedContent::Map(present)) => {
-                WantedContent::Map(self.fields(base, edited, present))
+                self.object(base, edited, present)
             }
             (_, WantedContent::Map(edited), WantedContent::Map(present)) => {
-                WantedContent::Map(self.fields(&BTreeMap::new(), edited, present))
+                self.object(&BTreeMap::new(), edited, present)
             }
             (Some(WantedContent::List(base)), WantedContent::List(edited), WantedContent::List(present)) => {
                 WantedContent::List(self.list(base, edited, present))
@@ -99,6 +98,21 @@ impl Rebase {
             }
             _ => edited.clone(),
         })
+    }
+
+    /// Merges an object. If the client has put a file where the present content has another one, their descriptions do not mix.
+    fn object(
+        &self,
+        base: &BTreeMap<String, WantedContent>,
+        edited: &BTreeMap<String, WantedContent>,
+        present: &BTreeMap<String, WantedContent>,
+    ) -> WantedContent {
+        let mut merged = self.fields(base, edited, present);
+        let [old, mine, theirs] = [base, edited, present].map(reference::hash);
+        if mine.is_some() && theirs.is_some() && mine != old && mine != theirs {
+            reference::take_file(&mut merged, edited);
+        }
+        WantedContent::Map(merged)
     }
 
     fn list(
@@ -160,15 +174,6 @@ impl Rebase {
         }
         text
     }
-}
-
-/// Returns whether the client has put a file where the present content has another one. Their members must not mix.
-fn replaces_file(base: Option<&WantedContent>, edited: &WantedContent, present: &WantedContent) -> bool {
-    let [base, edited, present] = [base, Some(edited), Some(present)].map(|value| match value {
-        Some(WantedContent::Map(fields)) => reference::hash(fields),
-        _ => None,
-    });
-    edited.is_some() && present.is_some() && edited != base && edited != present
 }
 
 /// Where an element of a merged list comes from.

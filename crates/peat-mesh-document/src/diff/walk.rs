@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 
 use super::list::ListEdit;
-use super::reference;
+use super::reference::{self, FILE_MEMBERS};
 use crate::json::value::{self, Scalar, WantedContent};
 
 /// Most deletions in one edit of a list. For more, the whole list is replaced, because each deletion slows down the next ones in
@@ -44,17 +44,10 @@ pub(crate) trait DiffTarget<'a> {
         Ok(())
     }
 
-    /// Writes a field that the map does not have.
+    /// Writes a field that the map does not have, or that this edit has deleted.
     fn add(&mut self, map: Self::Map, key: &'a str, want: &'a WantedContent) -> Result<(), Self::Error>;
 
     fn replace(&mut self, slot: Self::Slot, want: &'a WantedContent) -> Result<(), Self::Error>;
-
-    /// Writes an empty map over a value, and then the [members](reference::members) of a reference.
-    fn replace_reference(
-        &mut self,
-        slot: Self::Slot,
-        want: &'a BTreeMap<String, WantedContent>,
-    ) -> Result<(), Self::Error>;
 
     fn delete(&mut self, slot: Self::Slot) -> Result<(), Self::Error>;
 
@@ -72,11 +65,26 @@ pub(crate) fn map<'a, T: DiffTarget<'a>>(
     have: T::Map,
     want: &'a BTreeMap<String, WantedContent>,
 ) -> Result<(), T::Error> {
-    for (_, slot) in T::fields(have).filter(|(key, _)| !want.contains_key(*key)) {
+    map_rewriting(target, have, want, &[])
+}
+
+/// Works like [`map`], but first writes the fields `rewritten` in this order, also if they stay the same.
+fn map_rewriting<'a, T: DiffTarget<'a>>(
+    target: &mut T,
+    have: T::Map,
+    want: &'a BTreeMap<String, WantedContent>,
+    rewritten: &[&str],
+) -> Result<(), T::Error> {
+    let is_rewritten = |key: &str| rewritten.contains(&key);
+    // Automerge makes no operation for a value that a field has already.
+    for (_, slot) in T::fields(have).filter(|(key, _)| !want.contains_key(*key) || is_rewritten(key)) {
         target.pause()?;
         target.delete(slot)?;
     }
-    for (key, content) in value::in_order(want) {
+    for (key, content) in rewritten.iter().filter_map(|key| want.get_key_value(*key)) {
+        target.add(have, key, content)?;
+    }
+    for (key, content) in value::in_order(want).filter(|(key, _)| !is_rewritten(key)) {
         match T::field(have, key) {
             Some(slot) => change(target, slot, content)?,
             None => target.add(have, key, content)?,
@@ -85,7 +93,7 @@ pub(crate) fn map<'a, T: DiffTarget<'a>>(
     Ok(())
 }
 
-/// Makes a value equal to `want`. It is replaced if the type, a scalar or a file changes, or if the edit deletes too much at once.
+/// Makes a value equal to `want`. It is replaced if the type or a scalar changes, or if the edit deletes too much at once.
 fn change<'a, T: DiffTarget<'a>>(
     target: &mut T,
     slot: T::Slot,
@@ -96,11 +104,7 @@ fn change<'a, T: DiffTarget<'a>>(
             let is_other_file = reference::hash(want).is_some_and(|want| {
                 matches!(T::field(have, reference::HASH).map(T::shape), Some(ValueShape::Scalar(have)) if have != want)
             });
-            return if is_other_file {
-                target.replace_reference(slot, want)
-            } else {
-                map(target, have, want)
-            };
+            return map_rewriting(target, have, want, if is_other_file { &FILE_MEMBERS } else { &[] });
         }
         (ValueShape::List(have), WantedContent::List(want)) => list(target, have, want)?,
         (ValueShape::Text, WantedContent::Text(want)) => target.edit_text(slot, want)?,

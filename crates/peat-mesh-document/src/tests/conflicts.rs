@@ -184,6 +184,43 @@ fn one_of_two_files_wins_with_its_own_members_and_the_other_is_one_conflict() {
 }
 
 #[test]
+fn caption_merges_with_a_new_file_in_a_field_and_in_a_list() {
+    let order = |hash: &str, caption: &str| {
+        let file = json!({"$blob": hash, "name": "a.jpg", "size": hash.len(), "caption": caption});
+        json!({"cover": file, "photos": [file]}).to_string()
+    };
+    let [base, swapped, captioned, both] =
+        [("large", "pump"), ("s", "pump"), ("large", "leaks"), ("s", "leaks")]
+            .map(|(hash, text)| order(hash, text));
+    for (office, truck) in [(&swapped, &captioned), (&captioned, &swapped)] {
+        let doc = apart(&base, &[office], truck);
+        assert_eq!((doc.to_json().unwrap(), listed(&doc)), (both.clone(), vec![]));
+        assert_eq!(
+            crate::rebase([&object(&base), &object(office), &object(truck)], true).unwrap(),
+            object(&both)
+        );
+    }
+}
+
+#[test]
+fn use_of_a_lost_file_keeps_the_caption_and_drops_the_name_of_the_other_file() {
+    let office =
+        [r#"{"f":{"$blob":"x","caption":"old"}}"#, r#"{"f":{"$blob":"o","caption":"new","name":"o"}}"#];
+    let mut doc =
+        apart(r#"{"f":{"$blob":"d","caption":"old"}}"#, &office, r#"{"f":{"$blob":"t","caption":"old"}}"#);
+    assert_eq!(listed(&doc), [r#"value doc.f={"$blob":"t","caption":"old"}"#]);
+    assert!(FoundConflicts::read(&[doc.save()], 0).unwrap().files.contains("t"));
+    resolve(&mut doc, true);
+    assert_eq!((&*doc.to_json().unwrap(), listed(&doc)), (r#"{"f":{"$blob":"t","caption":"new"}}"#, vec![]));
+}
+
+#[test]
+fn new_file_in_a_removed_reference_is_a_conflict() {
+    let doc = apart(r#"{"f":{"$blob":"d","size":1}}"#, &["{}"], r#"{"f":{"$blob":"t","size":1}}"#);
+    assert_eq!(listed(&doc), [r#"removed doc.f={"$blob":"t","size":1}"#]);
+}
+
+#[test]
 fn file_without_a_name_wins_with_its_own_size_and_type() {
     let [named, bare] = [
         r#"{"f":{"$blob":"n","name":"n","size":1,"type":"n"}}"#,

@@ -6,7 +6,6 @@ use automerge::{ActorId, ObjType, ScalarValue};
 
 use super::present::{Fields, Present, PresentElement, PresentValue};
 use crate::diff::list::{self, ListEdit};
-use crate::diff::reference;
 use crate::diff::walk::{self, DiffTarget, ValueShape};
 use crate::format::legacy::{ElementId, Key, ObjectId, Op, OpId, OpType};
 use crate::forms::Unsupported;
@@ -194,19 +193,6 @@ impl<'a> DiffTarget<'a> for ChangeOperations<'a> {
     fn replace(&mut self, slot: Self::Slot, want: &'a WantedContent) -> Result<(), Unsupported> {
         let (object, key) = slot.address();
         self.put(&object, key, Some(slot.value), want);
-        Ok(())
-    }
-
-    fn replace_reference(
-        &mut self,
-        slot: Self::Slot,
-        want: &'a BTreeMap<String, WantedContent>,
-    ) -> Result<(), Unsupported> {
-        let (object, key) = slot.address();
-        let map = ObjectId::Id(self.push(&object, key, Some(slot.value), OpType::Make(ObjType::Map)));
-        for (key, member) in reference::members(want) {
-            self.put(&map, Key::Map(key.as_str().into()), None, member);
-        }
         Ok(())
     }
 

@@ -92,6 +92,7 @@ impl OpSet {
             path: path.to_vec(),
             sources: Vec::new(),
             first_copy: None,
+            is_file: false,
             marks: Vec::new(),
         }
     }

@@ -299,7 +299,8 @@ impl OpSet {
     pub(crate) fn leaving_files(self, stays: &[bool]) -> BTreeSet<String> {
         let Some(op_set) = self.unpacked() else { return BTreeSet::new() };
         let leaving = op_set.operations.iter().filter(|op| !stays[op.change as usize]);
-        let files = leaving.filter(|op| op_set.name(op) == Some(FILE_KEY));
+        // A delete has no value.
+        let files = leaving.filter(|op| op_set.name(op) == Some(FILE_KEY) && !op_set.value(op).is_empty());
         files.filter_map(|op| Some(str::from_utf8(op_set.value(op)).ok()?.to_owned())).collect()
     }
 }

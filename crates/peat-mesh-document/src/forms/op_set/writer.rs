@@ -1,6 +1,6 @@
 //! Adds the operations of an edit to the op set. They are those that Automerge would make.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::Range;
 use std::str;
 
@@ -21,6 +21,8 @@ pub(super) struct OpSetWriter<'a> {
     op_set: &'a mut OpSet,
     present: &'a PresentOps,
     lists: BTreeMap<u32, ListStart<'a>>,
+    /// The first value of each field that the edit has deleted. `present` still has it.
+    deleted: BTreeSet<u32>,
     /// The first op of each part.
     starts: Vec<usize>,
     compared_chars: usize,
@@ -63,6 +65,7 @@ impl<'a> OpSetWriter<'a> {
             op_set,
             present,
             lists: BTreeMap::new(),
+            deleted: BTreeSet::new(),
             compared_chars: 0,
         }
     }
@@ -144,7 +147,8 @@ impl<'a> OpSetWriter<'a> {
                 let all = self.present.within(object);
                 let rest = &all[all.partition_point(|op| order(op).is_lt())..];
                 let values = &rest[..rest.partition_point(|op| order(op).is_eq())];
-                Ok((self.field(object, &name), values))
+                let is_deleted = values.first().is_some_and(|value| self.deleted.contains(value));
+                Ok((self.field(object, &name), if is_deleted { &[] } else { values }))
             }
             Prop::Seq(at) => {
                 let values = self.take(object, at..at + 1)?;
@@ -261,6 +265,7 @@ impl OpWriter for OpSetWriter<'_> {
 
     fn delete(&mut self, parent: &ObjId, prop: Prop) -> Result<(), AutomergeError> {
         let (place, old) = self.find(parent, prop)?;
+        self.deleted.extend(old.first().filter(|_| place.is_field));
         self.add(place, actions::DELETE, old, |_| types::NULL);
         Ok(())
     }

@@ -23,19 +23,19 @@ pub(super) struct ConflictSearch<'a> {
     pub(super) resolvers: HashMap<u32, Vec<u32>>,
     /// The changes that have created the document again after a delete.
     new_lives: Vec<u32>,
-    found: FoundConflicts,
+    pub(super) found: FoundConflicts,
     count_max: usize,
 }
 
 /// Where a value is, or would be if clients saw it.
 #[derive(Clone)]
-struct ValueSite {
-    path: Vec<FieldStep>,
+pub(super) struct ValueSite {
+    pub(super) path: Vec<FieldStep>,
     /// The group that clients see there.
     shown: Vec<u32>,
     /// The changes that have removed the value, or something around it. What one of them knew is no conflict.
-    removers: Vec<u32>,
-    kind: ConflictKind,
+    pub(super) removers: Vec<u32>,
+    pub(super) kind: ConflictKind,
 }
 
 impl<'a> ConflictSearch<'a> {
@@ -86,12 +86,13 @@ impl<'a> ConflictSearch<'a> {
         for (reference, winner) in &lost {
             self.report(&[*reference], site, &[*winner])?;
         }
+        let reported = self.report_files(group, site)?;
         let mut position = 0;
         for place in self.tree.op_set.places(&content) {
             let winners = self.tree.winners(place);
             let shown = (is_shown && !winners.is_empty()).then_some((position, &winners[..]));
             position += usize::from(!winners.is_empty());
-            for &value in place.iter().filter(|value| !winners.contains(value)) {
+            for &value in place.iter().filter(|value| !winners.contains(value) && !reported.contains(value)) {
                 let object = self.tree.op_set.op(value).object;
                 if !self.may_hide_edits(value, site) || lost.iter().any(|(reference, _)| *reference == object)
                 {
@@ -189,7 +190,7 @@ impl<'a> ConflictSearch<'a> {
         Ok(())
     }
 
-    fn is_unseen(&self, op: u32, removers: &[u32]) -> bool {
+    pub(super) fn is_unseen(&self, op: u32, removers: &[u32]) -> bool {
         let change = self.tree.change(op);
         !self.tree.op_set.is_blank(change) && !self.ancestry.any_knows(removers, change)
     }
@@ -245,7 +246,7 @@ impl<'a> ConflictSearch<'a> {
         let hashes =
             files.into_iter().map(|file| String::from_utf8_lossy(op_set.value(op_set.op(file))).into_owned());
         self.found.files.extend(hashes);
-        if self.found.listed.len() >= self.count_max {
+        if self.is_full() {
             return Ok(());
         }
         let json = tree.json(group)?;
@@ -256,30 +257,46 @@ impl<'a> ConflictSearch<'a> {
         }
         let members = self.lost_members(value, rivals);
         let marks = group.iter().chain(&members).map(|value| mark(op_set, *value));
-        let writers = tree.writers(group).into_iter().filter(|at| !op_set.is_blank(*at));
-        let others =
-            self.ancestry.newest(writers.collect()).into_iter().filter(|at| *at != tree.change(edit));
-        let mut sources = Vec::from_iter(others.map(|at| op_set.version_after(at)));
-        sources.sort_by_key(Version::to_bytes);
-        let listed = &mut self.found.listed;
-        match listed.iter_mut().find(|other| !has_counted && other.path == site.path && other.json == json) {
-            Some(same) => same.marks.extend(marks),
-            None => listed.push(Conflict {
-                marks: marks.collect(),
-                sources,
-                ..op_set.conflict(site.kind, &site.path, json, tree.change(edit))
-            }),
+        let conflict = Conflict {
+            marks: marks.collect(),
+            sources: self.sources(group, tree.change(edit)),
+            ..op_set.conflict(site.kind, &site.path, json, tree.change(edit))
+        };
+        match has_counted {
+            true => self.found.listed.push(conflict),
+            false => self.list_once(conflict),
         }
         Ok(())
+    }
+
+    pub(super) fn is_full(&self) -> bool {
+        self.found.listed.len() >= self.count_max
+    }
+
+    /// Lists a conflict, or joins it with one that has the same field and value.
+    pub(super) fn list_once(&mut self, conflict: Conflict) {
+        let listed = &mut self.found.listed;
+        match listed.iter_mut().find(|other| other.path == conflict.path && other.json == conflict.json) {
+            Some(same) => same.marks.extend(conflict.marks),
+            None => listed.push(conflict),
+        }
+    }
+
+    /// Returns the [sources](Conflict::sources) of a conflict that has these values, and names this change.
+    pub(super) fn sources(&self, values: &[u32], change: u32) -> Vec<Version> {
+        let op_set = self.tree.op_set;
+        let writers = self.tree.writers(values).into_iter().filter(|at| !op_set.is_blank(*at));
+        let others = self.ancestry.newest(writers.collect()).into_iter().filter(|at| *at != change);
+        let mut sources = Vec::from_iter(others.map(|at| op_set.version_after(at)));
+        sources.sort_by_key(Version::to_bytes);
+        sources
     }
 
     /// Lists the further copies of the items that several writes have moved. An item without an id is known by its content.
     fn report_doubles(&mut self, list: u32, site: &ValueSite) -> Result<(), DocumentError> {
         let tree = &self.tree;
         let is_contested = |item: u32| tree.removals(item).nth(1).is_some();
-        if self.found.listed.len() >= self.count_max
-            || !tree.within(list).iter().any(|item| is_contested(*item))
-        {
+        if self.is_full() || !tree.within(list).iter().any(|item| is_contested(*item)) {
             return Ok(());
         }
         let mut by_id: BTreeMap<_, Vec<_>> = BTreeMap::new();
@@ -324,7 +341,7 @@ impl<'a> ConflictSearch<'a> {
 }
 
 /// Returns the name of a value in a note: the id of its operation. Part of the format.
-fn mark(op_set: &OpSet, value: u32) -> String {
+pub(super) fn mark(op_set: &OpSet, value: u32) -> String {
     let (number, actor) = op_set.id(value);
     format!("{number}@{}", HEXLOWER.encode(op_set.actor(actor)))
 }
