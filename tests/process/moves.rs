@@ -1,5 +1,7 @@
 //! Documents that move to another id, and the work that arrives for the old one.
 
+mod missed;
+
 use peat_mesh::{FormationSecret, Rights, Token};
 use peat_mesh_testing::{Pair, Process, Setup, secret_text};
 use serde_json::{Value, json};
@@ -10,6 +12,12 @@ const JSON: &str = "content-type: application/json\r\n";
 
 fn job() -> Value {
     json!({"customer": "Dairy", "log": ["created"], "parts": {"$counter": 1}, "site": {"gate": "north"}})
+}
+
+/// Returns the headers of a client with a token.
+fn login(name: &str, rights: Rights) -> String {
+    let key = secret_text(1).parse::<FormationSecret>().unwrap().token_key();
+    format!("{JSON}authorization: Bearer {}\r\n", key.sign(&Token::new(name, rights).unwrap()))
 }
 
 #[track_caller]
@@ -246,6 +254,41 @@ fn refused_move_writes_nothing() {
 }
 
 #[test]
+fn old_violations_of_a_schema_do_not_stop_a_move() {
+    let pair = Pair::new();
+    let node = pair.alice.serve();
+    node.put("p/a", &job());
+    move_to(&node, "a", "b", 201);
+    patch(&node, "b", None, &json!({"customer": 7}));
+    check(
+        &node,
+        "PUT schemas/p",
+        r#"{"required":["priority"],"properties":{"customer":{"type":"string"}}}"#,
+        200,
+    );
+    move_to(&node, "b", "a", 200);
+    move_to(&node, "a", "c", 201);
+    check(&node, "PUT schemas/p", r#"{"properties":{"customer":true},"additionalProperties":false}"#, 200);
+    assert_eq!(move_to(&node, "c", "d", 422)["violations"][0]["path"], "/moved_to");
+}
+
+#[test]
+fn late_caption_and_late_file_each_keep_the_other_at_the_new_id() {
+    let pair = Pair::new();
+    let node = pair.alice.serve();
+    let [large, small] = ["a", "b"].map(|digit| digit.repeat(64));
+    let (photo, file, caption) =
+        (json!({"$blob": large, "caption": "pump"}), json!({"$blob": small}), json!({"caption": "leaks"}));
+    node.put("p/a", &json!({"front": photo, "back": photo}));
+    move_to(&node, "a", "b", 201);
+    patch(&node, "a", None, &json!({"front": file, "back": caption}));
+    patch(&node, "b", None, &json!({"front": caption, "back": file}));
+    resolve(&node, "b", "use");
+    let both = json!({"$blob": small, "caption": "leaks"});
+    assert_eq!(node.document("p/b").unwrap(), json!({"front": both, "back": both}));
+}
+
+#[test]
 fn field_alone_links_no_documents_and_a_reused_id_gets_no_old_work() {
     let pair = Pair::new();
     let node = pair.alice.serve();
@@ -292,10 +335,6 @@ fn earlier_conflict_and_late_delete_follow_the_document_but_cleaning_up_is_no_wo
 fn rule_applies_to_both_ids_and_hides_late_work_from_who_reads_only_one() {
     let data = tempfile::tempdir().unwrap();
     let node = Setup::node("depot", data.path()).set("PEAT_HTTP_ACCESS", "token").serve();
-    let key = secret_text(1).parse::<FormationSecret>().unwrap().token_key();
-    let login = |name, rights| {
-        format!("{JSON}authorization: Bearer {}\r\n", key.sign(&Token::new(name, rights).unwrap()))
-    };
     let own = "id == auth.name || auth.name == 'office'";
     let rule = json!({"read": own, "write": own}).to_string();
     assert_eq!(send(&node, "PUT rules/p", &login("admin", Rights::admin()), &rule).status, 200);

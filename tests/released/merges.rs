@@ -56,6 +56,28 @@ fn work_at_a_released_node_is_late_work_after_a_move() {
 
 #[test]
 #[ignore = "extended: needs released programs"]
+fn released_nodes_merge_their_caption_with_a_new_file() {
+    let day = |digit: &str, caption| json!({"photo": {"$blob": digit.repeat(64), "name": "a.jpg", "caption": caption}});
+    for old in RELEASES.into_iter().filter_map(released_program) {
+        let formation = Formation::new(&[None, Some(&old)]);
+        let [new, old] = [0, 1].map(|at| formation.nodes[at].serve());
+        for digit in ["a", "b"] {
+            put(&new, "days/1", &day(digit, "pump"));
+            old.until_document("days/1", &day(digit, "pump"));
+        }
+        new.stop();
+        put(&old, "days/1", &day("b", "leaks"));
+        old.stop();
+        let new = formation.nodes[0].serve();
+        put(&new, "days/1", &day("c", "pump"));
+        for node in [&formation.nodes[1].serve(), &new] {
+            node.until_document("days/1", &day("c", "leaks"));
+        }
+    }
+}
+
+#[test]
+#[ignore = "extended: needs released programs"]
 fn upgrade_finds_the_files_of_stored_conflicts() {
     let Some(old) = released_program(THIRD) else { return };
     let formation = Formation::new(&[Some(&old), None]);

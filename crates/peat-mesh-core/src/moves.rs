@@ -5,11 +5,12 @@
 //! exchange nothing new, and nothing is applied without a person.
 //!
 //! `trail` tells which writes of one document no move has carried, `late` and `forks` turn them into conflicts, `resolve` applies
-//! these, and `plan` decides whether a document can move.
+//! these, `plan` decides whether a document can move, and `missed` what a write does whose client does not know the move.
 
 mod fields;
 mod forks;
 mod late;
+mod missed;
 mod plan;
 mod resolve;
 mod trail;
@@ -21,6 +22,7 @@ use data_encoding::HEXLOWER;
 use serde_json::Value;
 
 use self::fields::FieldChange;
+pub(crate) use self::missed::MissedMove;
 pub use self::plan::{MoveDecision, MovePlan};
 pub use self::resolve::LateAddition;
 use self::trail::Trail;
@@ -175,6 +177,12 @@ impl<'a> LinkedDocuments<'a> {
         Ok(conflicts)
     }
 
+    /// Returns whether the field `moved_to` of the document is that of a move, and not one that a client has written.
+    #[must_use]
+    pub fn has_moved(&self) -> bool {
+        self.trail.link().is_some()
+    }
+
     /// Returns the ids that have the content now, if the document has moved. Only a race of two moves leads to several.
     ///
     /// # Errors
@@ -264,8 +272,8 @@ impl<'a> LinkedDocuments<'a> {
         let bytes = document::past_bytes(&chunks);
         self.bytes += bytes;
         self.store.claim(MemoryClaim::History(self.bytes))?;
-        let mut document = with_memory(bytes, || read::load(&chunks))?;
-        let trail = Trail::read(doc, &mut document)?;
+        let document = with_memory(bytes, || read::load(&chunks))?;
+        let trail = Trail::read(doc, &document)?;
         Ok(Some((document, Rc::new(trail))))
     }
 

@@ -92,7 +92,7 @@ pub use self::json::value::ValueError;
 pub use self::kept::{BlindWriter, is_kept_actor};
 pub use self::marker::{MarkerId, MarkerKind, Marks, UnverifiedMarkers};
 pub use self::memory::text_work_bytes;
-pub use self::move_note::{MoveNote, MoveStep};
+pub use self::move_note::{MoveNote, MoveStep, UnawareNote};
 pub use self::repeats::{IdempotencyKey, Intent, KeyedBody, UsedKey, is_shared_actor};
 
 /// The message of a change that deletes a document. Part of the format: never change it.

@@ -1,12 +1,13 @@
-//! The note that a move leaves in both of its documents.
+//! The note that a move leaves in both of its documents, and that of a write which has missed the move.
 //!
-//! It is a word in the [note of a write](crate::repeats): `moved=<step>/<token>/<other id>`, and after a move back also
-//! `holds=<hash>.<hash>`. No field has it, so no put removes it, and no client can write it. Older nodes pass it on unread. All of
-//! this is part of the format.
+//! They are words in the [note of a write](crate::repeats): `moved=<step>/<token>/<other id>`, or `unaware`. A write that overwrites files
+//! of late work also has `holds=<hash>.<hash>`. No field has these words, so no put removes them, and no client can write them. Older
+//! nodes pass them on unread. All of this is part of the format.
 
 use crate::repeats::noted;
 
 const MOVED: &str = "moved=";
+const UNAWARE: &str = "unaware";
 /// The start of the word that names the held files.
 pub(crate) const HOLDS: &str = "holds=";
 
@@ -54,17 +55,40 @@ impl MoveNote {
             step: steps.into_iter().find(|step| step.as_str() == name)?,
             token: token.to_owned(),
             other: other.to_owned(),
-            held: noted(message, HOLDS)
-                .into_iter()
-                .flat_map(|all| all.split('.'))
-                .map(str::to_owned)
-                .collect(),
+            held: held_files(message).collect(),
         })
     }
 
     /// Returns the words for a note, with a space before each.
     pub(crate) fn words(&self) -> String {
-        let held = (!self.held.is_empty()).then(|| format!(" {HOLDS}{}", self.held.join(".")));
-        format!(" {MOVED}{}/{}/{}{}", self.step.as_str(), self.token, self.other, held.unwrap_or_default())
+        format!(" {MOVED}{}/{}/{}{}", self.step.as_str(), self.token, self.other, holding(&self.held))
     }
+}
+
+/// The note of a write to a moved document whose client has not seen the late work before it. That work stays listed.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct UnawareNote {
+    /// The hashes of files in late work that the write overwrites. They count as files of conflicts.
+    pub held: Vec<String>,
+}
+
+impl UnawareNote {
+    /// Reads the message of a change. Returns `None` for other writes.
+    pub(crate) fn read(message: Option<&str>) -> Option<Self> {
+        noted(message, UNAWARE).map(|_| Self { held: held_files(message).collect() })
+    }
+
+    /// Returns the words for a note, with a space before each.
+    pub(crate) fn words(&self) -> String {
+        format!(" {UNAWARE}{}", holding(&self.held))
+    }
+}
+
+/// Returns the hashes of the files that the change with this message holds.
+pub(crate) fn held_files(message: Option<&str>) -> impl Iterator<Item = String> {
+    noted(message, HOLDS).into_iter().flat_map(|all| all.split('.')).map(str::to_owned)
+}
+
+fn holding(hashes: &[String]) -> String {
+    if hashes.is_empty() { String::new() } else { format!(" {HOLDS}{}", hashes.join(".")) }
 }

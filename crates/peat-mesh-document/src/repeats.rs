@@ -23,7 +23,7 @@ use crate::diff::op_writer::PART;
 use crate::format::chunks::{self, Chunk};
 use crate::heads::Version;
 use crate::limits::{self, SHARED_ACTORS_COUNT_MAX};
-use crate::{Author, MoveNote, TOMBSTONE};
+use crate::{Author, MoveNote, TOMBSTONE, UnawareNote};
 
 /// The first word of a note.
 const NOTE: &str = "peat:note";
@@ -140,6 +140,8 @@ pub struct Intent {
     pub resolved: Vec<String>,
     /// Set if the write is one half of a move.
     pub moved: Option<MoveNote>,
+    /// Set if the document has moved, and the client has not seen what was written since.
+    pub unaware: Option<UnawareNote>,
     /// Whether the client has edited the document without knowing that it is deleted.
     pub undoes_delete: bool,
     /// Whether the write makes a change even if the content stays the same.
@@ -170,7 +172,8 @@ impl Intent {
         let resolved = (!self.resolved.is_empty()).then(|| format!(" {RESOLVED}{}", self.resolved.join(".")));
         let undeletes = self.undoes_delete.then(|| format!(" {UNDELETES}"));
         let moved = self.moved.as_ref().map(MoveNote::words);
-        let words = [key, restored, resolved, undeletes, moved, self.by.as_ref().map(Author::word)];
+        let unaware = self.unaware.as_ref().map(UnawareNote::words);
+        let words = [key, restored, resolved, undeletes, moved, unaware, self.by.as_ref().map(Author::word)];
         let words = String::from_iter(words.into_iter().flatten());
         (!words.is_empty()).then(|| format!("{NOTE}{words}"))
     }

@@ -49,7 +49,7 @@ pub use self::conflicts::{ConflictKind, FieldConflict};
 pub use self::indexes::IndexInfo;
 pub use self::list::{Aggregate, Aggregated, Filter, List, Page};
 pub(crate) use self::list::{PAGE_DOCUMENTS_DEFAULT, both, hide};
-pub use self::lookup::{ErasureTrace, LookedUp};
+pub use self::lookup::{DocumentDetails, ErasureTrace, LookedUp};
 pub use self::moves::Move;
 pub use self::past::HistoryEntry;
 pub use self::rules::Verdict;

@@ -137,8 +137,8 @@ pub mod checks {
 #[doc(hidden)]
 pub mod for_http {
     pub use crate::blobs::uploads::{UploadError, UploadStatus, Uploads};
-    pub use crate::collection::ErasureTrace;
     pub use crate::collection::backup::MarkerCheck;
+    pub use crate::collection::{DocumentDetails, ErasureTrace};
     pub use crate::node::budget::UnsentAnswer;
     pub use crate::node::schemas::ActiveSchema;
     pub use crate::status::lag::count;

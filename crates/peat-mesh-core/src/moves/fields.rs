@@ -39,8 +39,12 @@ fn merged_type(value: Option<&Value>) -> Option<MergedType> {
 }
 
 pub(super) fn parse(json: &str) -> Result<Value, DocumentError> {
+    parse_object(json).map(Value::from)
+}
+
+pub(super) fn parse_object(json: &str) -> Result<Map<String, Value>, DocumentError> {
     let parsed = document::parse_object_up_to(json.as_bytes(), OVERSIZED_ELEMENTS_COUNT_MAX);
-    Ok(parsed.map_err(PatchError::from)?.into())
+    Ok(parsed.map_err(PatchError::from)?)
 }
 
 impl FieldChange {
@@ -88,7 +92,7 @@ impl FieldChange {
         Ok(document::rebase([&base, &edited, content.as_object().unwrap_or(&empty)], true)?.into())
     }
 
-    fn value_in<'v>(&self, content: &'v Value) -> Option<&'v Value> {
+    pub(super) fn value_in<'v>(&self, content: &'v Value) -> Option<&'v Value> {
         self.path.iter().try_fold(content, |value, key| value.get(key))
     }
 

@@ -2,7 +2,8 @@
 //!
 //! Building a version takes time, and a person types a note in many writes. So only the ends of a *run* are compared: a chain of
 //! writes of one author. The mark of a resolution names the first and the last write of its run, and its field. More work on the
-//! same field then begins a new run, and what was used does not count again.
+//! same field then begins a new run, and what was used does not count again. A write that is unaware of the work before it begins a
+//! run, too, and replaces none of that work.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::rc::Rc;
@@ -73,7 +74,7 @@ impl LinkedDocuments<'_> {
         }
         let mut by_field: BTreeMap<Vec<String>, Vec<usize>> = BTreeMap::new();
         for run in runs(trail, departures, marks) {
-            let write = &trail.writes[run.last];
+            let (write, is_aware) = (&trail.writes[run.last], trail.writes[run.first].unaware.is_none());
             let Some(before) = self.content_at(trail, &run.base)? else { continue };
             let Some(after) = self.content_at(trail, &trail.heads_of([run.last]))? else { continue };
             let (kind, changes) = match write.is_deletion {
@@ -90,7 +91,7 @@ impl LinkedDocuments<'_> {
                 let mark = format!("{LATE}{first}-{last}-{}", field(change.path.len()));
                 let next = MoveConflict::new(kind, trail.id(), write, change, mark);
                 let places = by_field.entry(next.change.path.clone()).or_default();
-                match places.iter().rfind(|at| conflicts[**at].leads_to(&next)) {
+                match places.iter().rfind(|at| is_aware && conflicts[**at].leads_to(&next)) {
                     Some(at) => conflicts[*at].continue_with(next),
                     None => {
                         self.claim(&next)?;
@@ -116,7 +117,12 @@ impl LinkedDocuments<'_> {
         if heads.is_empty() || !self.is_readable(trail) {
             return Ok(conflicts);
         }
-        let mut present = self.history_of(trail).conflicts()?;
+        // An unaware write ends the conflicts of its fields, although nobody has decided about them.
+        let since = trail.open_departures().first().map_or(&[][..], |at| &trail.writes[*at..]);
+        let mut present = match since.iter().find(|write| write.unaware.is_some()) {
+            Some(unaware) => self.history_of(trail).up_to(&unaware.base)?.conflicts()?,
+            None => self.history_of(trail).conflicts()?,
+        };
         present.retain(|one| {
             matches!(one.kind, ConflictKind::Value | ConflictKind::Moved | ConflictKind::Removed)
                 && one.field.strip_prefix("doc.") != Some(MOVED_TO)
@@ -226,6 +232,7 @@ fn runs<'m>(trail: &Trail, departures: &[usize], marks: &BTreeSet<&'m str>) -> V
         let continues = |parent: &usize| {
             let before = &trail.writes[*parent];
             only_next(parent).is_some()
+                && write.unaware.is_none()
                 && (&before.by, before.node) == (&write.by, write.node)
                 && [before, write].iter().all(|write| !write.is_deletion && write.moved.is_none())
         };

@@ -68,7 +68,7 @@ impl LinkedDocuments<'_> {
         if trail.is_deleted {
             return Ok(MoveDecision::Missing);
         }
-        if trail.is_marked {
+        if trail.moved_to.is_some() {
             return Ok(MoveDecision::Moved);
         }
         let version = trail.heads.version();

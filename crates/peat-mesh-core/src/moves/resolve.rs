@@ -46,8 +46,14 @@ impl LinkedDocuments<'_> {
         let is_stranded = trail.is_away();
         for conflict in used {
             match (&arrived, content.as_object_mut()) {
-                // The content has this work already. Without the field, apps show the document again.
-                (_, Some(fields)) if is_stranded => _ = fields.remove(MOVED_TO),
+                (_, Some(fields)) if is_stranded => {
+                    // Without the field, apps show the document again.
+                    fields.remove(MOVED_TO);
+                    // The content has all additions already, but other late work can have overwritten a value.
+                    if conflict.change.replaces() {
+                        content = conflict.change.applied_to(&content)?;
+                    }
+                }
                 (Some(arrived), _) if conflict.change.merges_from(arrived, &present) => {
                     additions.push(LateAddition {
                         base: arrival.version(),

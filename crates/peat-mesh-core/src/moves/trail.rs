@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, HashSet};
 
+use serde_json::Value;
 use serde_json::value::RawValue;
 
 use super::{MOVED_TO, Origins};
@@ -18,19 +19,19 @@ pub(super) struct Trail {
     /// The present content, or the last one before a delete.
     pub(super) json: String,
     pub(super) is_deleted: bool,
-    /// Whether the content has the field `moved_to`.
-    pub(super) is_marked: bool,
+    /// The field `moved_to` of the content; `None` if it is missing or null.
+    pub(super) moved_to: Option<Value>,
     /// The writes with the note of a move, since the id was last used for another document.
     moves: Vec<usize>,
 }
 
 impl Trail {
-    pub(super) fn read(doc: DocId, document: &mut Document) -> Result<Self, DocumentError> {
+    pub(super) fn read(doc: DocId, document: &Document) -> Result<Self, DocumentError> {
         let (heads, writes, json) = (document.heads(), document.writes(), document.to_json()?);
         let fields = serde_json::from_str::<BTreeMap<String, &RawValue>>(&json).unwrap_or_default();
-        let is_marked = fields.get(MOVED_TO).is_some_and(|value| value.get() != "null");
+        let moved_to = fields.get(MOVED_TO).and_then(|value| serde_json::from_str(value.get()).ok()?);
         let is_deleted = document.is_deleted();
-        let mut trail = Self { doc, writes, heads, json, is_deleted, is_marked, moves: Vec::new() };
+        let mut trail = Self { doc, writes, heads, json, is_deleted, moved_to, moves: Vec::new() };
         let is_return =
             |write: &PastWrite| write.moved.as_ref().is_some_and(|note| note.step == MoveStep::Return);
         let reuses = trail.writes.iter().filter(|write| write.is_reuse && !is_return(write));
@@ -80,8 +81,14 @@ impl Trail {
     pub(super) fn open_departures(&self) -> Vec<usize> {
         let mut open = self.newest(self.moves.clone());
         let departures = self.steps(|step| step == MoveStep::Departure);
-        open.retain(|at| self.is_marked && departures.contains(at));
+        open.retain(|at| self.moved_to.is_some() && departures.contains(at));
         open
+    }
+
+    /// Returns the departure that has written the present `moved_to`; `None` if a client has, or the document is deleted.
+    pub(super) fn link(&self) -> Option<usize> {
+        let (to, open) = (self.moved_to.as_ref().filter(|_| !self.is_deleted)?, self.open_departures());
+        self.notes().find(|(at, note)| open.contains(at) && *to == note.other).map(|(at, _)| at)
     }
 
     pub(super) fn is_away(&self) -> bool {

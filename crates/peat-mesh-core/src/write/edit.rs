@@ -3,6 +3,7 @@
 //! A document that the client cannot read is treated as if it did not exist. Only one thing shows: that its id is taken.
 
 mod base;
+mod moved;
 mod purge;
 mod row;
 mod schema;
@@ -216,6 +217,9 @@ impl<'a> ClientEdit<'a> {
                 return Ok(Bytes::new());
             }
         };
+        if let Some(new) = self.write_unaware(loaded, &object, &intent)? {
+            return Ok(new);
+        }
         let host = self.draft.host(self.request);
         match self.base {
             Some(EditBase::Version(base)) if *base != loaded.heads.version() => {

@@ -18,6 +18,7 @@ mod purge;
 
 use std::borrow::Cow;
 
+use automerge::ReadDoc;
 use bytes::Bytes;
 use serde_json::{Map, Value};
 
@@ -251,6 +252,31 @@ impl EditableDocument {
         }
     }
 
+    /// Returns `false` if the content has no such field at its top level. It does not read the content.
+    #[must_use]
+    pub fn may_have_field(&self, name: &str) -> bool {
+        match &self.held {
+            HeldForm::Nothing => false,
+            HeldForm::HeadState(state) => state.has_field(name),
+            HeldForm::OpSet(_) => true,
+            HeldForm::Automerge(document) => {
+                !matches!(document.automerge.get(automerge::ROOT, name), Ok(None))
+            }
+        }
+    }
+
+    /// Reads from the whole history.
+    ///
+    /// # Errors
+    /// When the history cannot be loaded, or `read` fails.
+    pub fn read_history<H: DocumentHost, T>(
+        &mut self,
+        host: &H,
+        read: impl FnOnce(&Document) -> Result<T, DocumentError>,
+    ) -> Result<T, H::Error> {
+        refused(host, self.with_automerge(host, |document| read(document))?)
+    }
+
     /// Returns the content at an older version, as [`Document::json_at`] does.
     ///
     /// # Errors
@@ -260,7 +286,7 @@ impl EditableDocument {
         host: &H,
         version: &Version,
     ) -> Result<Option<String>, H::Error> {
-        refused(host, self.with_automerge(host, |document| document.json_at(version))?)
+        self.read_history(host, |document| document.json_at(version))
     }
 
     /// Returns the whole history as one chunk; `None` if nodes would refuse a chunk of that size. `new` has the changes that the

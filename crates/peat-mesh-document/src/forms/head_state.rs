@@ -105,6 +105,10 @@ impl HeadState {
         present::to_json(&self.fields)
     }
 
+    pub(crate) fn has_field(&self, name: &str) -> bool {
+        self.fields.contains_key(name)
+    }
+
     /// Returns an estimate of the memory that the document uses, in bytes.
     pub(crate) fn weight_bytes(&self) -> usize {
         size_of::<Self>()

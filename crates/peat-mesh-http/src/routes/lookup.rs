@@ -1,11 +1,13 @@
 //! `POST /api/v1/lookup`: several documents by id, for clients that keep a copy and change nodes.
 
+use std::time::{Duration, Instant};
+
 use axum::Json;
 use axum::body::Body;
 use axum::http::HeaderMap;
 use axum::response::{IntoResponse, Response};
-use peat_mesh_runtime::for_http::ErasureTrace;
-use peat_mesh_runtime::{Denial, DocId, LookedUp, Node, ReadError, Version};
+use peat_mesh_runtime::for_http::{DocumentDetails, ErasureTrace};
+use peat_mesh_runtime::{Cursor, Denial, DocId, LookedUp, Node, ReadError, Version};
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 use serde_json::{Map, Value};
@@ -22,6 +24,8 @@ use crate::state::AppState;
 const DOCUMENTS_COUNT_MAX: usize = 1_000;
 /// Most versions for one document.
 const SEEN_COUNT_MAX: usize = 16;
+/// Time for details after which the response ends, in milliseconds.
+const DETAILS_MS_TARGET: u64 = 500;
 
 /// The documents to read.
 #[derive(Deserialize, ToSchema)]
@@ -42,6 +46,9 @@ struct LookupRequest {
     /// Whether the results tell only `erasures` and `erased`, whatever the filter. The right to write is enough for that.
     #[serde(default)]
     only_erasures: bool,
+    /// Whether each document has `details`. With `conflicts`, also those that fail the filter then say if they have conflicts.
+    #[serde(default)]
+    details: bool,
 }
 
 #[derive(Deserialize, ToSchema)]
@@ -52,6 +59,8 @@ struct LookupItem {
     #[serde(default)]
     #[schema(max_items = 16)]
     seen: Vec<String>,
+    /// The cursor of an event, for `unchanged` in the details.
+    since: Option<String>,
 }
 
 #[derive(Serialize, ToSchema)]
@@ -93,6 +102,55 @@ struct LookupResult {
     /// Null if the node is behind, or the document is deleted, hidden, or does not match.
     #[schema(value_type = Option<Object>)]
     document: Option<Box<RawValue>>,
+    /// Only with `details` and a document. Missing if the document has changed during the request.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    details: Option<LookupDetails>,
+}
+
+#[derive(Serialize, ToSchema)]
+struct LookupDetails {
+    /// Milliseconds since the last change, by the clock of this node.
+    age_ms: u64,
+    /// Whether this node had this version at the cursor `since`. `false` for the cursor of another node.
+    unchanged: bool,
+    /// Whether a move has written the field `moved_to` of the document.
+    moved: bool,
+}
+
+impl From<DocumentDetails> for LookupDetails {
+    fn from(DocumentDetails { age_ms, is_unchanged, has_moved }: DocumentDetails) -> Self {
+        Self { age_ms, unchanged: is_unchanged, moved: has_moved }
+    }
+}
+
+impl LookupResult {
+    fn new(id: String, state: LookedUp, trace: ErasureTrace) -> Result<Self, ApiError> {
+        let ErasureTrace { erasures, cuts, markers, missing, is_erased } = trace;
+        let behind = state == LookedUp::Behind;
+        #[deny(clippy::wildcard_enum_match_arm, clippy::match_wildcard_for_single_variants)]
+        let (version, json) = match state {
+            LookedUp::Present(document) => (Some(document.version().clone()), Some(document.into_value())),
+            LookedUp::Absent(version) => (version, None),
+            LookedUp::Behind => (None, None),
+            _ => return Err(ApiError::unknown(&state)),
+        };
+        let document = json.map(RawValue::from_string).transpose();
+        let document =
+            document.map_err(|error| ApiError::Corrupt(format!("document {id} is corrupt: {error}")))?;
+        Ok(Self {
+            id,
+            behind,
+            erased: is_erased,
+            erasures,
+            cuts,
+            markers,
+            missing: missing.into_iter().map(|version| version.to_string()).collect(),
+            version: version.map(|version| version.to_string()),
+            has_conflicts: None,
+            document,
+            details: None,
+        })
+    }
 }
 
 fn versions(seen: &[String]) -> Result<Vec<Version>, ApiError> {
@@ -122,13 +180,15 @@ pub(crate) async fn read(
     body: Body,
 ) -> Result<Response, ApiError> {
     let [] = params.only([])?;
-    let LookupRequest { collection, filter: text, args, documents, conflicts, only_erasures } =
+    let LookupRequest { collection, filter: text, args, documents, conflicts, only_erasures, details } =
         read_json(&app, &headers, body, "an object with a collection and documents").await?;
     if documents.len() > DOCUMENTS_COUNT_MAX {
         return Err(ApiError::Malformed(format!("a lookup can have {DOCUMENTS_COUNT_MAX} documents")));
     }
-    let mut copies = Vec::new();
-    for LookupItem { id, seen } in &documents {
+    let (mut copies, mut cursors) = (Vec::new(), Vec::new());
+    for LookupItem { id, seen, since } in &documents {
+        let cursor = since.as_deref().map(str::parse::<Cursor>).transpose();
+        cursors.push(cursor.map_err(|error| ApiError::Malformed(format!("since is {error}")))?);
         copies.push((id.clone(), versions(seen)?));
     }
     let collection = app.node.collection::<Value>(&collection)?;
@@ -143,41 +203,25 @@ pub(crate) async fn read(
             states => states?,
         }
     };
-    let result =
-        |(LookupItem { id, .. }, (state, ErasureTrace { erasures, cuts, markers, missing, is_erased }))| {
-            let behind = state == LookedUp::Behind;
-            #[deny(clippy::wildcard_enum_match_arm, clippy::match_wildcard_for_single_variants)]
-            let (version, json) = match state {
-                LookedUp::Present(document) => {
-                    (Some(document.version().clone()), Some(document.into_value()))
-                }
-                LookedUp::Absent(version) => (version, None),
-                LookedUp::Behind => (None, None),
-                _ => return Err(ApiError::unknown(&state)),
-            };
-            let document = json.map(RawValue::from_string).transpose();
-            let document =
-                document.map_err(|error| ApiError::Corrupt(format!("document {id} is corrupt: {error}")))?;
-            Ok(LookupResult {
-                id,
-                behind,
-                erased: is_erased,
-                erasures,
-                cuts,
-                markers,
-                missing: missing.into_iter().map(|version| version.to_string()).collect(),
-                version: version.map(|version| version.to_string()),
-                has_conflicts: None,
-                document,
-            })
+    let until = Instant::now() + Duration::from_millis(DETAILS_MS_TARGET);
+    let mut results = Vec::new();
+    for ((item, since), (state, trace)) in documents.into_iter().zip(cursors).zip(states) {
+        let found = match &state {
+            _ if details && !results.is_empty() && Instant::now() >= until => break,
+            LookedUp::Present(document) if details => collection.details(document, since).await?,
+            _ => None,
         };
-    let mut documents =
-        documents.into_iter().zip(states).map(result).collect::<Result<Vec<_>, ApiError>>()?;
-    let present = Vec::from_iter(documents.iter_mut().filter(|found| conflicts && found.document.is_some()));
+        results.push(LookupResult {
+            details: found.map(Into::into),
+            ..LookupResult::new(item.id, state, trace)?
+        });
+    }
+    let is_readable = |found: &LookupResult| found.document.is_some() || details && found.version.is_some();
+    let present = Vec::from_iter(results.iter_mut().filter(|found| conflicts && is_readable(found)));
     let ids = present.iter().map(|found| found.id.as_str()).collect();
     let flags = super::conflicts::conflict_flags(&collection, ids).await?;
     for (found, flag) in present.into_iter().zip(flags) {
         found.has_conflicts = flag;
     }
-    Ok(Json(LookupResults { documents }).into_response())
+    Ok(Json(LookupResults { documents: results }).into_response())
 }

@@ -1,7 +1,7 @@
-//! Repeats a document in a live query when work arrives for one of its old ids.
+//! Repeats a document in a live query when one of its other ids gets late work, arrives, or is deleted.
 //!
-//! That work changes the conflicts of the document, but not the document. And the query hardly ever matches the old one. So a second
-//! query watches the moved documents.
+//! That changes the conflicts of the document, but not the document. And the query hardly ever matches an old id. So a second query
+//! watches the moved documents.
 
 use std::cell::RefCell;
 
@@ -24,12 +24,23 @@ pub(super) struct LateWork {
     moved: LiveResult,
     /// Whether `moved` has sent all past changes. They come first, because the cursor of the reader covers both queries.
     has_caught_up: bool,
-    /// A moved document that has changed.
-    changed: Option<DocId>,
+    /// The changes whose other ids are not known yet.
+    changed: Vec<LinkedChange>,
     /// The ids to repeat.
     repeated: Vec<String>,
     /// Whether the last event was a repeat.
     pub(super) has_repeated: bool,
+}
+
+/// A change of a document that can concern the conflicts of others.
+#[derive(Debug)]
+enum LinkedChange {
+    /// It has `moved_to`.
+    Written(DocId),
+    /// It had `moved_to` until now.
+    Unlinked(DocId),
+    /// It does not match a query. That applies to most documents, so it counts only after a delete.
+    Left(DocId),
 }
 
 impl LateWork {
@@ -42,7 +53,7 @@ impl LateWork {
             collection,
             moved,
             has_caught_up: false,
-            changed: None,
+            changed: Vec::new(),
             repeated: Vec::new(),
             has_repeated: false,
         })
@@ -50,6 +61,16 @@ impl LateWork {
 
     /// Waits for the next event of a query, or for a repeat of one of its documents. Cancel safe.
     pub(super) async fn next(&mut self, result: &mut LiveResult) -> Result<LiveEvent, ReadError> {
+        self.has_repeated = false;
+        let event = self.event_or_repeat(result).await?;
+        // The delete of a new id ends a fork, or leaves late work at the old id.
+        if let LiveEvent::Leave(doc, _) = &event {
+            self.changed.push(LinkedChange::Left(doc.clone()));
+        }
+        Ok(event)
+    }
+
+    async fn event_or_repeat(&mut self, result: &mut LiveResult) -> Result<LiveEvent, ReadError> {
         loop {
             if let Some(event) = result.try_next()? {
                 return Ok(event);
@@ -66,15 +87,20 @@ impl LateWork {
                 self.has_repeated = true;
                 return Ok(LiveEvent::Update(document, result.cursor()));
             }
-            if let Some(doc) = &self.changed {
-                self.repeated = unless_unreadable(self.collection.present_ids(doc.key()).await)?;
-                self.changed = None;
+            if let Some(change) = self.changed.last() {
+                self.repeated = unless_unreadable(concerned(&self.collection, result.node(), change).await)?;
+                self.changed.pop();
                 continue;
             }
             tokio::select! {
                 biased;
                 event = self.moved.next() => match event? {
-                    LiveEvent::Update(document, _) => self.changed = Some(document.doc),
+                    LiveEvent::Enter(found, _) | LiveEvent::Update(found, _) => {
+                        self.changed.push(LinkedChange::Written(found.doc));
+                    }
+                    // Past changes are such events for all documents that do not match.
+                    LiveEvent::Leave(doc, _) if !self.has_caught_up => self.changed.push(LinkedChange::Left(doc)),
+                    LiveEvent::Leave(doc, _) => self.changed.push(LinkedChange::Unlinked(doc)),
                     LiveEvent::Ready(_) => self.has_caught_up = true,
                     LiveEvent::Reset => *self = Self::open(result.node(), &self.collection.name, None)?,
                     _ => {}
@@ -85,11 +111,32 @@ impl LateWork {
     }
 }
 
-/// Returns a document if it is in the result of a query.
+/// Returns the ids whose conflicts can be others after a change.
+async fn concerned(
+    collection: &Collection,
+    node: &Node,
+    change: &LinkedChange,
+) -> Result<Vec<String>, ReadError> {
+    match change {
+        LinkedChange::Written(doc) => collection.present_ids(doc.key()).await,
+        LinkedChange::Left(doc)
+            if !node.shared().store()?.record(doc)?.is_some_and(|record| record.deleted) =>
+        {
+            Ok(Vec::new())
+        }
+        LinkedChange::Unlinked(doc) | LinkedChange::Left(doc) => collection.other_ids(doc.key()).await,
+    }
+}
+
+/// Returns a document if it is in the result of a query, and the query has sent its last change.
 async fn matching(result: &LiveResult, id: &str) -> Result<Option<StoredDocument>, ReadError> {
     let (doc, filter) = (DocId::new(&result.selection().collection, id)?, result.selection().filter.clone());
+    let sent_seq = result.cursor().seq();
     let read = move |store: &dyn Store, may_continue: MayContinue<'_>| {
         let Some(stored) = store.document(&doc)? else { return Ok(None) };
+        if store.record(&doc)?.is_none_or(|record| record.seq > sent_seq) {
+            return Ok(None);
+        }
         store.claim(MemoryClaim::Kept(stored.json.len()))?;
         let may_continue = RefCell::new(may_continue);
         let matches = filter.as_ref().map_or(Some(true), |filter| {

@@ -172,10 +172,8 @@ impl Live {
     /// When the store cannot be read.
     pub async fn next(&mut self) -> Result<Option<LiveEvent>, ReadError> {
         let stopping = self.result.node().stopping();
-        if let Some(late_work) = &mut self.late_work {
-            late_work.has_repeated = false;
-        }
         if self.window.is_none()
+            && self.late_work.is_none()
             && let Some(event) = self.result.try_next()?
         {
             return Ok(Some(event));

@@ -4,6 +4,7 @@ use std::cell::RefCell;
 use std::time::{Duration, Instant};
 
 use peat_mesh_core::document::{MarkerKind, Marks};
+use peat_mesh_core::moves::MOVED_TO;
 use peat_mesh_core::query::{self, MayContinue, QueryError};
 use peat_mesh_core::store::{MemoryClaim, Store, StoredDocument};
 use peat_mesh_core::{DocId, Version, panics, read, write};
@@ -11,6 +12,7 @@ use peat_mesh_core::{DocId, Version, panics, read, write};
 use super::{Collection, Document, Filter, in_time};
 use crate::access::Readable;
 use crate::error::ReadError;
+use crate::node::lives::{Cursor, Resume};
 
 /// Size of the documents after which a lookup ends, in bytes.
 const LOOKUP_BYTES_TARGET: usize = 1024 * 1024;
@@ -55,6 +57,17 @@ impl ErasureTrace {
     }
 }
 
+/// What a client must know before it replaces a document that its copy lacks.
+#[derive(Debug, Clone, Copy)]
+pub struct DocumentDetails {
+    /// The time since the last change, by the clock of this node, in milliseconds.
+    pub age_ms: u64,
+    /// Whether this node had the present version at the cursor of the client. `false` for a cursor that it does not know.
+    pub is_unchanged: bool,
+    /// Whether a move has written its field `moved_to`.
+    pub has_moved: bool,
+}
+
 impl<T> Collection<T> {
     /// Reads documents by id, each with the versions that the caller has seen at other nodes. So the caller never goes back in time.
     ///
@@ -80,6 +93,25 @@ impl<T> Collection<T> {
         }
         let doc = self.address(id)?;
         self.node.read(move |store| Ok(ErasureTrace::of(&write::marks(store, &doc)?))).await
+    }
+
+    /// Returns the details of a document that the caller has just looked up; `None` if it has changed meanwhile.
+    #[doc(hidden)]
+    pub async fn details(
+        &self,
+        found: &Document<String>,
+        since: Option<Cursor>,
+    ) -> Result<Option<DocumentDetails>, ReadError> {
+        let has_moved = found.value.contains(MOVED_TO) && self.has_moved(found.id()).await?;
+        let doc = self.address(found.id())?;
+        let (record, last_seq) =
+            self.node.read(move |store| Ok((store.record(&doc)?, store.last_seq()?))).await?;
+        let since = since.and_then(|since| self.node.shared().lives.find(Resume::Cursor(since), last_seq));
+        Ok(record.filter(|record| record.heads.version() == *found.version()).map(|record| DocumentDetails {
+            age_ms: self.node.now_ms().unsigned_abs().saturating_sub(record.changed_ms),
+            is_unchanged: since.is_some_and(|since| record.seq <= since.seq),
+            has_moved,
+        }))
     }
 
     /// Works like [`lookup`](Self::lookup), and also reports erasures.

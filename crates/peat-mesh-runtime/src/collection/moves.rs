@@ -86,6 +86,13 @@ impl<T> Collection<T> {
         Ok(found.await?.unwrap_or_default())
     }
 
+    /// Returns whether a move has written the field `moved_to` that a document has.
+    pub(super) async fn has_moved(&self, id: &str) -> Result<bool, ReadError> {
+        let found =
+            self.past(id, |document, reader| reader.linked(document, |all| Ok(all.has_moved())), |_| 0);
+        Ok(!self.has_rows() && found.await?.unwrap_or_default())
+    }
+
     /// Returns the ids that have the content of a moved document now. The caller may be unable to read them.
     pub(crate) async fn present_ids(&self, id: &str) -> Result<Vec<String>, ReadError> {
         let found = self.past(id, |document, reader| reader.linked(document, |all| all.present_ids()), |_| 0);

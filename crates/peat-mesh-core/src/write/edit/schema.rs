@@ -1,9 +1,11 @@
 //! Refuses the write of a client if it adds a violation of the collection's schema.
 
 use bytes::Bytes;
-use serde_json::Value;
+use serde_json::{Map, Value};
 
 use super::{ClientEdit, value};
+use crate::document::MoveStep;
+use crate::moves::MOVED_TO;
 use crate::schema::{SchemaGuard, SchemaViolation};
 use crate::write::cache::Loaded;
 use crate::write::{ParsedDocument, WriteError, WriteOp};
@@ -36,12 +38,20 @@ impl ClientEdit<'_> {
     /// Checks the content after the request, which is `None` after a delete. Call this after the checks of the rule.
     pub(super) fn check_schema(&self, before: Option<&str>, after: Option<&str>) -> Result<(), WriteError> {
         let (Some(schema), Some(after)) = (&self.request.options().schema, after) else { return Ok(()) };
+        // The copy of a move has only the violations that the old document had.
+        if self.intent.moved.as_ref().is_some_and(|note| note.step != MoveStep::Departure) {
+            return Ok(());
+        }
         let doc = &self.request.doc;
         let is_hidden = || {
             !schema.may_read
                 || self.guard.is_some_and(|guard| !guard.shows(doc.key(), &value(before.unwrap_or(after))))
         };
-        let is_whole = matches!(self.op, WriteOp::Put(_)) && self.base.is_none();
+        // A put that has missed a move leaves the link and the late work.
+        let is_merged = |put: &Map<String, Value>| {
+            after.contains(MOVED_TO) && value(after).get(MOVED_TO) != put.get(MOVED_TO)
+        };
+        let is_whole = self.base.is_none() && matches!(self.op, WriteOp::Put(put) if !is_merged(put));
         // Otherwise, a put could test which violations a hidden document has.
         let excusing = before.filter(|_| !(is_whole && is_hidden()));
         let mut violations = self.added(schema, excusing, after)?;

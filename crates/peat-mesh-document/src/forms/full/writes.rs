@@ -8,7 +8,7 @@ use super::history::{ChangesByHash, is_blank, is_listed, is_part, is_tombstone, 
 use crate::author::node_of;
 use crate::heads::Heads;
 use crate::id::NodeTag;
-use crate::{Author, Document, DocumentError, IdempotencyKey, MoveNote, UsedKey, repeats};
+use crate::{Author, Document, DocumentError, IdempotencyKey, MoveNote, UnawareNote, UsedKey, repeats};
 
 /// A write in the history of a document.
 #[derive(Debug, Clone)]
@@ -35,6 +35,8 @@ pub struct PastWrite {
     pub is_reuse: bool,
     /// `None` if the write belongs to no move.
     pub moved: Option<MoveNote>,
+    /// `None` unless its client had missed a move, and the writes since.
+    pub unaware: Option<UnawareNote>,
     /// The marks of the conflicts that it has resolved.
     pub resolved: Vec<String>,
 }
@@ -82,6 +84,7 @@ impl Document {
                 is_deletion: is_tombstone(change),
                 is_reuse: is_meant && !is_tombstone(change) && !base.is_empty() && graph.is_deleted(&base),
                 moved: MoveNote::read(message),
+                unaware: UnawareNote::read(message),
                 resolved: repeats::resolved(message).map(str::to_owned).collect(),
                 base: Heads::new(base),
             });

@@ -24,6 +24,7 @@ use crate::diff::op_writer::is_continued;
 use crate::format::chunks;
 use crate::heads::{Heads, Version};
 use crate::limits::CONFLICTS_COUNT_MAX;
+use crate::move_note::held_files;
 use crate::{Author, Conflict, ConflictKind, Document, DocumentError, MoveNote, repeats};
 
 /// The conflicts of a document.
@@ -31,7 +32,7 @@ use crate::{Author, Conflict, ConflictKind, Document, DocumentError, MoveNote, r
 pub struct FoundConflicts {
     /// The first conflicts. A value that equals the one that clients see is none.
     pub listed: Vec<Conflict>,
-    /// The values of `$blob` in all of them, and the files that moves hold.
+    /// The values of `$blob` in all of them, and the files that notes hold.
     pub files: BTreeSet<String>,
     /// Whether the document was moved from or to another id. Then other histories can have conflicts for it.
     pub has_moves: bool,
@@ -52,10 +53,9 @@ impl FoundConflicts {
         let ancestry = Ancestry::of(&op_set);
         let (mut listed, new_lives) = deletes::undone(&op_set, &ancestry);
         listed.truncate(count_max);
-        let moves =
-            Vec::from_iter(op_set.changes.iter().filter_map(|one| MoveNote::read(Some(&one.message))));
-        let has_moves = !moves.is_empty();
-        let found = Self { listed, files: moves.into_iter().flat_map(|note| note.held).collect(), has_moves };
+        let messages = || op_set.changes.iter().map(|change| Some(&*change.message));
+        let has_moves = messages().any(|message| MoveNote::read(message).is_some());
+        let found = Self { listed, files: messages().flat_map(held_files).collect(), has_moves };
         if ancestry.is_linear() {
             return Ok(found);
         }

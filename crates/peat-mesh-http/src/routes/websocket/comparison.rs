@@ -11,6 +11,7 @@ use serde_json::Value;
 use utoipa::ToSchema;
 
 use crate::error::ApiError;
+use crate::routes::conflicts::conflict_flag;
 
 /// Most parts in one request.
 const PARTS_COUNT_MAX: usize = 512;
@@ -56,10 +57,12 @@ pub(super) struct WantedParts {
     indexes: HashMap<(usize, u64), usize>,
     /// Another seed gives other hashes, so a collision does not last.
     seed: u32,
+    /// Whether versions say if their documents have conflicts. Late work changes these without a new version.
+    wants_conflicts: bool,
 }
 
 impl WantedParts {
-    pub(super) fn parse(parts: &[String], seed: u32) -> Result<Self, ApiError> {
+    pub(super) fn parse(parts: &[String], seed: u32, wants_conflicts: bool) -> Result<Self, ApiError> {
         let key = |part: &String| {
             let value = |value, digit: char| Some(value * 16 + u64::from(digit.to_digit(16)?));
             Some(part.len())
@@ -72,7 +75,7 @@ impl WantedParts {
                 "a comparison can have {PARTS_COUNT_MAX} different parts, each of up to {PART_DIGITS_MAX} hex digits"
             )));
         }
-        Ok(Self { indexes, seed })
+        Ok(Self { indexes, seed, wants_conflicts })
     }
 
     /// Reads the result of the query, and returns the text of the answer.
@@ -107,7 +110,8 @@ impl WantedParts {
         collection: &str,
         filter: Option<Filter>,
     ) -> Result<Vec<PartSummary>, ApiError> {
-        let request = node.collection::<Value>(collection)?.watch();
+        let collection = node.collection::<Value>(collection)?;
+        let request = collection.watch();
         let mut live = match filter {
             Some(filter) => request.filter(filter).await?,
             None => request.await?,
@@ -116,7 +120,14 @@ impl WantedParts {
         loop {
             match live.next().await?.ok_or(ApiError::Stopping)? {
                 LiveEvent::Enter(document, None) => {
-                    self.add(&mut summaries, document.doc.key(), &document.version.to_string());
+                    let id = document.doc.key();
+                    let is_wanted = self.wants_conflicts && self.places(id).next().is_some();
+                    let mark = match conflict_flag(is_wanted, &collection, id).await? {
+                        Some(Some(true)) => "!",
+                        Some(None) => "?",
+                        Some(Some(false)) | None => "",
+                    };
+                    self.add(&mut summaries, id, &format!("{}{mark}", document.version));
                 }
                 LiveEvent::Reset => summaries.fill(PartSummary::default()),
                 // The snapshot has ended. The live query of the client reports all later changes.
@@ -125,13 +136,19 @@ impl WantedParts {
         }
     }
 
-    fn add(&self, summaries: &mut [PartSummary], id: &str, version: &str) {
+    /// Returns the index of each wanted part that has an id, with the next digit of its path.
+    fn places(&self, id: &str) -> impl Iterator<Item = (usize, usize)> {
         let path = u64::from(hash(self.seed, &[id]));
-        for digits in 0..=PART_DIGITS_MAX {
+        (0..=PART_DIGITS_MAX).filter_map(move |digits| {
             let longer = path >> (4 * (PART_DIGITS_MAX - digits));
-            let Some(&index) = self.indexes.get(&(digits, longer >> 4)) else { continue };
+            Some((*self.indexes.get(&(digits, longer >> 4))?, (longer & 15) as usize))
+        })
+    }
+
+    fn add(&self, summaries: &mut [PartSummary], id: &str, version: &str) {
+        for (index, digit) in self.places(id) {
             let PartSummary { versions, digests } = &mut summaries[index];
-            let digest = &mut digests[(longer & 15) as usize];
+            let digest = &mut digests[digit];
             *digest = digest.wrapping_add(hash(self.seed, &[id, "/", version]));
             if versions.len() <= NAMED_COUNT_MAX {
                 versions.insert(id.to_owned(), version.to_owned());

@@ -70,6 +70,9 @@ pub(crate) enum Message {
         parts: Vec<String>,
         /// The first state of all hashes.
         seed: u32,
+        /// Whether a version ends with `!` if its document has conflicts, and with `?` if the history cannot be read.
+        #[serde(default)]
+        conflicts: bool,
     },
     Unsubscribe {
         query: String,
@@ -172,10 +175,10 @@ impl Queries {
                 let result = subscribe.await;
                 (Some(query), result)
             }
-            Message::Compare { query, collection, filter: text, args, parts, seed } => {
+            Message::Compare { query, collection, filter: text, args, parts, seed, conflicts } => {
                 let start = || {
                     self.check_name(&query)?;
-                    let (parts, filter) = (WantedParts::parse(&parts, seed)?, filter(text, args)?);
+                    let (parts, filter) = (WantedParts::parse(&parts, seed, conflicts)?, filter(text, args)?);
                     let (node, name, comparing) = (node.clone(), query.clone(), Arc::clone(&self.comparing));
                     Ok(stream::once(async move {
                         let _turn = comparing.acquire().await;

@@ -1,0 +1,71 @@
+//! Recognizes the write of a client that has [missed a move](MissedMove) of its document.
+
+use bytes::Bytes;
+use serde_json::{Map, Value};
+
+use super::{ClientEdit, Condition, EditBase, Loaded, WriteError, WriteOp, value};
+use crate::document::{FoundConflicts, Intent};
+use crate::moves::{MOVED_TO, MissedMove};
+
+impl ClientEdit<'_> {
+    /// Writes the content `edited` as late work, and returns the bytes of the new changes. Returns `None` for an ordinary write.
+    pub(super) fn write_unaware(
+        &self,
+        loaded: &mut Loaded,
+        edited: &Map<String, Value>,
+        intent: &Intent,
+    ) -> Result<Option<Bytes>, WriteError> {
+        let has_link = |content: &Map<String, Value>| content.get(MOVED_TO).is_some_and(|to| !to.is_null());
+        let knows_present = matches!(self.condition, Some(Condition::Version(_)));
+        if !loaded.document.may_have_field(MOVED_TO) || has_link(edited) || knows_present {
+            return Ok(None);
+        }
+        let is_put = matches!(self.op, WriteOp::Put(_) | WriteOp::PutPrepared(_));
+        let seen = match self.base {
+            Some(EditBase::Json(text)) => self.parse(text)?,
+            None if is_put => Map::new(),
+            // The edit of a version is concurrent with all that its client has missed.
+            Some(EditBase::Version(_)) | None => return Ok(None),
+        };
+        let missed = if has_link(&seen) { None } else { self.missed_move(loaded)? };
+        let Some(missed) = missed.filter(|missed| !missed.is_named_by(edited)) else { return Ok(None) };
+        let after = if is_put && seen.is_empty() {
+            self.checked(missed.after_put(edited, self.base.is_some()))?
+        } else {
+            let after = self.rebased(loaded, &seen, edited)?.into_owned();
+            if !missed.overwrites_unseen(seen, &after) {
+                return Ok(None);
+            }
+            after
+        };
+        self.check_stays_hidden(loaded, &after)?;
+        let intent =
+            Intent { unaware: Some(missed.note(&after, &loaded.keys.conflict_files)), ..intent.clone() };
+        loaded.document.put(&self.draft.host(self.request), &after, &intent).map(Some)
+    }
+
+    fn missed_move(&self, loaded: &mut Loaded) -> Result<Option<MissedMove>, WriteError> {
+        let doc = &self.request.doc;
+        if !self.present(loaded)?.is_some_and(|json| json.contains(&format!("\"{MOVED_TO}\":\""))) {
+            return Ok(None);
+        }
+        // Such a history can be too large for Automerge, and a field of the app must not make the put fail.
+        if loaded.is_op_set() && !self.checked(FoundConflicts::read(&self.draft.chunks(doc)?, 0))?.has_moves {
+            return Ok(None);
+        }
+        loaded
+            .document
+            .read_history(&self.draft.host(self.request), |document| MissedMove::read(doc, document))
+    }
+
+    /// Refuses a put that would show the late work in a hidden document. A rule can allow a put there, which normally leaves nothing of it.
+    fn check_stays_hidden(&self, loaded: &Loaded, after: &Map<String, Value>) -> Result<(), WriteError> {
+        let Some(guard) = self.guard else { return Ok(()) };
+        let doc = &self.request.doc;
+        let is_hidden = self.present(loaded)?.is_some_and(|json| !guard.shows(doc.key(), &value(&json)));
+        match is_hidden && guard.shows(doc.key(), &after.clone().into()) {
+            true => Err(WriteError::Forbidden { doc: doc.clone() }),
+            false => Ok(()),
+        }
+    }
+}
