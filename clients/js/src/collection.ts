@@ -13,6 +13,7 @@ import { partOf } from './prefixes.js';
 import { type Edit, type Row, contentOf, newId } from './row.js';
 import { type Collection, type Delivery, type Doc, Offline, type PastEdit } from './types.js';
 import { argumentsFrom, contentFrom, forApp, withoutKnownNulls } from './values.js';
+import { hasMoved, lookUpDetails } from './versions.js';
 import { Bell, within } from './waiting.js';
 import { type Preview, conflictMark, docOf, watch, watchOne } from './watch.js';
 
@@ -139,6 +140,7 @@ export function openCollection<T extends object>(name: string, copy: Copy, conne
       await untilSent(address);
       for (let attempt = 1; ; attempt++) {
         const { document, version } = await link.api.json<Schemas['Document']>(pathOf(address));
+        if (field(document, 'moved_to') && (await lookUpDetails(link, [[address, [version]]], 'true')).some((found) => !found.document || hasMoved(found))) return false;
         const holder = field(document, key as string) ?? null;
         const headers = { 'content-type': 'application/merge-patch+json', 'if-match': `"${version}"` };
         try {

@@ -5,6 +5,7 @@
 import { makeRoom } from './cache.js';
 import { collapsed } from './collapse.js';
 import { type Json, accumulates, difference, hasFields, patched, same } from './json.js';
+import { momentOf } from './moment.js';
 import { type Storage, type Writes, withoutTable } from './platform.js';
 import { type Rights, may } from './rights.js';
 import { type Edit, type Markers, type Row, confirmedOf, contentOf, edited, emptyRow, isBlind, newId, traced } from './row.js';
@@ -202,9 +203,11 @@ export class Copy {
   }
 
   edit(address: string, editOf: (row: Row, author: unknown[]) => Omit<Edit, 'key'>) {
-    return this.transact([['row', address], ['latest', split(address)[0]], ...AUTHOR], (write, [stored, isLatest, ...people]) =>
+    return this.transact([['row', address], ['latest', split(address)[0]], ['cursor', split(address)[0]], ...AUTHOR], (write, [stored, isLatest, position, ...people]) =>
       changeRow(write, address, stored, (old) => {
-        const row = withEdit(old, editOf(old, authorIn(people, split(address)[0])));
+        const edit = editOf(old, authorIn(people, split(address)[0]));
+        const isOutside = edit.op === 'put' && !edit.isFirst && !old.base;
+        const row = withEdit(old, isOutside ? { ...edit, madeAt: momentOf((position as Tables['cursor'] | undefined)?.cursor, Object.values(old.seen)) } : edit);
         return isLatest ? collapsed(row) : row;
       }),
     );

@@ -52,6 +52,7 @@ export interface components {
                 [key: string]: unknown;
             };
             collection: string;
+            conflicts?: boolean;
             filter?: string | null;
             parts: string[];
             query: string;
@@ -172,9 +173,15 @@ export interface components {
             type?: string | null;
             version?: string | null;
         };
+        LookupDetails: {
+            age_ms: number;
+            moved: boolean;
+            unchanged: boolean;
+        };
         LookupItem: {
             id: string;
             seen?: string[];
+            since?: string | null;
         };
         LookupRequest: {
             args?: {
@@ -182,6 +189,7 @@ export interface components {
             };
             collection: string;
             conflicts?: boolean;
+            details?: boolean;
             documents: components["schemas"]["LookupItem"][];
             filter?: string | null;
             only_erasures?: boolean;
@@ -189,6 +197,7 @@ export interface components {
         LookupResult: {
             behind: boolean;
             cuts?: string[];
+            details?: components["schemas"]["LookupDetails"] | null;
             document?: {
                 [key: string]: unknown;
             } | null;

@@ -15,7 +15,7 @@ import { giveUp, isLost, noteReceipt } from './losses.js';
 import { forgetParts, partOf, whyOutside } from './prefixes.js';
 import { refusalCodeOf } from './refusals.js';
 import { noteReplaced } from './repair.js';
-import { fetchBases, mayReplace } from './replacing.js';
+import { fetchBases, hasDoubtfulBase, mayReplace, withoutDoubtfulBase } from './replacing.js';
 import { type Edit, type Row, confirmedOf, edited, emptyRow, isBlind, markersOf, seenElsewhere, traced } from './row.js';
 import { errorCodeOfStatus } from './trouble.js';
 import { type ErrorCode, type RefusalCode, Refused } from './types.js';
@@ -68,6 +68,7 @@ export class Outbox {
   #replacing: [string, Row][] = [];
   #editsMax = EDITS_COUNT_MAX;
   #partsAtMs = 0;
+  #connectedMs = performance.now();
 
   constructor(
     private link: Link,
@@ -102,7 +103,7 @@ export class Outbox {
     const operations = await this.#collect(addresses, unsure);
     await this.#check(unsure);
     if (!operations.length) return unsure.length > 0;
-    if ((await fetchBases(this.link, this.#replacing.splice(0))).size) {
+    if ((await fetchBases(this.link, this.#replacing.splice(0), this.#connectedMs)).size) {
       // The next call collects the same edits again, and keeps their order.
       this.#blind = [];
       return true;
@@ -209,7 +210,8 @@ export class Outbox {
     const { has_history, isOlder } = await partOf(link, collection);
     const isLatest = has_history === false;
     if (isLatest) await link.copy.changeRows([address], collapsed);
-    const stored = (await link.copy.get('row', address)) ?? emptyRow();
+    let stored = (await link.copy.get('row', address)) ?? emptyRow();
+    if (hasDoubtfulBase(stored)) await link.copy.changeRows([address], (now) => (stored = withoutDoubtfulBase(now)));
     if (await sendOnBranch(link, address, stored)) return;
     // The row as its next edit needs it.
     const row = stored.edits[0] && needsBranch(stored, stored.edits[0]) ? { ...stored, version: undefined } : { ...stored, branch: undefined };
@@ -226,8 +228,6 @@ export class Outbox {
       // If the answer is lost, another node can get the edit, too. It counts once only if both have the same, confirmed base.
       // Without history, the later edits can still collapse.
       if (!isNext && (isLatest || stored.branch || edit.base || accumulates(change) || (op === 'delete' && !version))) return;
-      const needsLookup = !base && mayReplace(link, address, edit);
-      if (needsLookup && !isNext) return;
       // The base of a retried edit would create a document that is gone.
       if (edit.base && isKept && (base || op === 'put')) [base, version] = [base && edit.base, undefined];
       if (edit.isLost) version = undefined;
@@ -257,7 +257,7 @@ export class Outbox {
         if (this.#earlier!.delete(address) || edit.isTied || (base && !version) || isBlind(row)) this.#suspects.push(address);
         if (isBlind(row)) this.#blind.push([key, address]);
       }
-      if (needsLookup) this.#replacing.push([address, row]);
+      if (isNext && mayReplace(link, address, row)) this.#replacing.push([address, row]);
       yield operation;
       // That base is not the content on which the next edit was made.
       if (edit.base) return;

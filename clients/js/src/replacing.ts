@@ -1,35 +1,53 @@
-// Lets a `put` replace a stored document that the filter of `keep` hides from this device.
+// Lets a `put` replace an older document that the filter of `keep` hides from this device.
 //
 // A put changes what differs from the copy. If the copy lacks the document, the put only adds, which is right for two people who create
-// one id. But a document outside the filter never reaches the copy, so the device fetches it as the base of the put.
+// one id. But a document outside the filter never reaches the copy, so the device fetches it as the base of the put. It does so only if
+// that document is certainly older than the put, because the put would otherwise remove work that its author could not know.
 
 import { type Schemas, unless } from './api.js';
 import { byCollection, split } from './copy.js';
 import type { Link } from './link.js';
-import { type Edit, type Row, markersOf, rowOf } from './row.js';
-import { type Question, lookUp, seenOf } from './versions.js';
+import { isOlder } from './moment.js';
+import { type Edit, type Row, emptyRow, markersOf, rowOf } from './row.js';
+import { type Question, hasMoved, lookUpDetails, seenOf } from './versions.js';
 
-/** Returns whether an edit that was made without its document can meet one outside the filter. */
-export const mayReplace = ({ keep }: Link, address: string, edit: Edit): boolean =>
-  edit.op === 'put' && !edit.isFirst && !edit.base && !edit.isTied && !edit.isLookedUp && (keep.get(split(address)[0]) ?? 'true') !== 'true';
+const firstPut = (row: Row): Edit | undefined => row.edits.find(({ op }) => op === 'put');
 
-/** Looks up the documents of rows whose first edit is such a put. Returns the addresses of the rows that have got a base. */
-export async function fetchBases(link: Link, all: [address: string, row: Row][]): Promise<Set<string>> {
-  const results = new Map<string, [asked: Row, found: Schemas['LookupResult']]>();
+/** Returns whether a put in this row can meet a document outside the filter. Ask before any edit of the row, which would make that document newer. */
+export function mayReplace({ keep }: Link, address: string, row: Row): boolean {
+  const put = row.base ? undefined : firstPut(row);
+  return !!put?.madeAt && !put.isFirst && !put.base && !put.isTied && (keep.get(split(address)[0]) ?? 'true') !== 'true';
+}
+
+/** Returns whether version 0.5 has fetched the base of a row. Nothing tells whether that is older than its put. */
+export const hasDoubtfulBase = (row: Row): boolean => !!row.base && !!row.edits[0]?.isLookedUp;
+
+/** Returns a row without such a base. A node may have its edits. */
+export const withoutDoubtfulBase = (row: Row): Row =>
+  hasDoubtfulBase(row) ? { ...emptyRow(), isHidden: row.isHidden, edits: row.edits.map((edit) => ({ ...edit, isTied: true })) } : row;
+
+/** Looks up the documents of rows with such a put. Returns the addresses of the rows that have got a base. */
+export async function fetchBases(link: Link, all: [address: string, row: Row][], connectedMs: number): Promise<Set<string>> {
+  const results = new Map<string, [put: Edit, replaced: Schemas['LookupResult'] | undefined]>();
   for (const [collection, rows] of byCollection(all, ([address]) => address)) {
-    const questions = rows.map(([address, row]): Question => [address, seenOf(row)]);
+    const questions = rows.map(([address, row]): Question => [address, seenOf(row), undefined, firstPut(row)!.madeAt!.cursor]);
     // After an error, the result of the edit shows the cause.
-    const found = await lookUp(link, questions, `!(${link.keep.get(collection)})`).catch(unless(400, 403, 409, 413, 422, 500));
-    found?.forEach((result, at) => result.behind || results.set(rows[at]![0], [rows[at]![1], result]));
+    const answers = await lookUpDetails(link, questions, `!(${link.keep.get(collection)})`).catch(unless(400, 403, 409, 413, 422, 500));
+    answers?.forEach((found, at) => {
+      const [address, row] = rows[at]!;
+      const put = firstPut(row)!;
+      // With the old document of a move as its base, the put would undo that move.
+      const isReplaced = found.document && !hasMoved(found) && isOlder(found, put.madeAt!, connectedMs);
+      if (!found.behind) results.set(address, [put, isReplaced ? found : undefined]);
+    });
   }
   const based = new Set<string>();
   if (!results.size) return based;
   const stored = link.copy.changeRows([...results.keys()], (row, address) => {
-    const [[asked, found], [first, ...later]] = [results.get(address)!, row.edits];
-    if (row.base || !first || first.key !== asked.edits[0]!.key) return row;
-    // After a lost answer, a second lookup would find the put itself, with later changes of others.
-    const edits = [{ ...first, isLookedUp: true }, ...later];
-    if (!found.document) return { ...row, edits };
+    const [put, found] = results.get(address)!;
+    if (row.base || firstPut(row)?.key !== put.key) return row;
+    const edits = row.edits.map((edit) => (edit.key === put.key ? { ...edit, madeAt: undefined } : edit));
+    if (!found?.document) return { ...row, edits };
     based.add(address);
     return { ...rowOf(link, found.document, found.version), markers: markersOf(found), baseMarkers: found.markers, edits };
   });

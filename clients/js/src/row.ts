@@ -2,6 +2,7 @@
 
 import type { Schemas } from './api.js';
 import { type Json, field, namesOf, overlaid, patched, same } from './json.js';
+import type { Moment } from './moment.js';
 
 /** A row with more changed fields begins its `origins` again. */
 const ORIGINS_COUNT_MAX = 256;
@@ -26,7 +27,9 @@ export interface Edit {
   isLost?: boolean;
   /** Whether an erasure covers the edit although its row lacks the document: a node may have the edit, or the device had the document before a retry. */
   isTied?: boolean;
-  /** Whether a node was asked for the document that this put replaces. See `replacing.ts`. */
+  /** When a put was made whose document the copy lacked, until a node was asked for that document. See `replacing.ts`. */
+  madeAt?: Moment;
+  /** Set by version 0.5 after such a lookup. It has taken any document as the base, also a newer one. */
   isLookedUp?: boolean;
   /** The edits that this one stands for, because the first of them was refused, and why it was. */
   drafts?: Edit[];

@@ -6,6 +6,7 @@ import { split } from './copy.js';
 import type { Json } from './json.js';
 import type { Link } from './link.js';
 import { refresh } from './lookup.js';
+import { markedVersion, reviewMarks, withoutMark } from './marks.js';
 import { covers, partOf } from './prefixes.js';
 import { emptyRow, rowOf } from './row.js';
 import { checkErasures } from './versions.js';
@@ -81,9 +82,11 @@ export class Subscription {
   async store() {
     let changes = new Map<string, QueryEvent[]>();
     let cursor: string | undefined, n: number | undefined;
+    let mayHaveOldMarks = false;
     for (const event of this.events.splice(0)) {
       cursor = event.cursor ?? cursor;
       n = event.n ?? n;
+      if (this.isLive ? event.erased : event.action === 'live' && !this.#named) mayHaveOldMarks = true;
       if (event.id) {
         const address = `${this.collection}/${event.id}`;
         changes.set(address, [...(changes.get(address) ?? []), event]);
@@ -102,6 +105,7 @@ export class Subscription {
       }
     }
     await this.#apply(changes);
+    if (mayHaveOldMarks && (await partOf(this.link, this.collection)).conflicts) await reviewMarks(this.link, this.collection);
     if (cursor && !this.#named) {
       const position = { cursor, scope: this.#cursorScope, at: this.#snapshotAt };
       await this.link.copy.write((write) => write('cursor', this.collection, position));
@@ -152,12 +156,14 @@ export class Subscription {
     const present = missing.filter(([address, row]) => row.base && covers(prefixes, address));
     let unclear = present.map(([address]) => address);
     if (!this.#needsSnapshots) {
+      // The marks cost the node a read of each history, and an empty copy gets them with its documents.
+      const question = { collection, filter: keep.get(collection), conflicts: present.length ? conflicts : undefined };
       const found = await differences(
-        present.map(([address, row]) => [split(address)[1], conflicts && row.hasConflicts === undefined ? undefined : row.version]),
-        async (parts, seed) => (await this.socket.ask({ type: 'compare', query: '/', collection, filter: keep.get(collection), parts, seed })).parts,
+        present.map(([address, row]) => [split(address)[1], conflicts ? markedVersion(row) : row.version]),
+        async (parts, seed) => (await this.socket.ask({ type: 'compare', query: '/', ...question, parts, seed })).parts,
       );
       if (!found) return false;
-      found.forEach((version, id) => reported.set(`${collection}/${id}`, version));
+      found.forEach((version, id) => reported.set(`${collection}/${id}`, withoutMark(version)));
       unclear = [...found.keys()].map((id) => `${collection}/${id}`);
     }
     await refresh(link, unclear);

@@ -231,7 +231,7 @@ export interface Collection<T extends object> {
   create(document: T, options?: { prefix?: string }): Promise<string>;
   // Keeps `documents.map(tasks.create)` valid.
   create(document: T): Promise<string>;
-  /** Creates or replaces a document. Changes that the copy has not seen stay, unless the filter of `keep` hides the document. */
+  /** Creates or replaces a document. Changes that the copy has not seen stay, unless the filter of `keep` hides the document, and it is certainly older. */
   put(id: string, document: T): Promise<void>;
   /**
    * Changes some fields of a document, which must exist. A function gets the present document: use it for lists and counters.
@@ -259,7 +259,7 @@ export interface Collection<T extends object> {
   search(query: Search): Promise<{ documents: Doc<T>[]; next: string | null; notes?: string[] }>;
   /**
    * Sets an empty field. Returns `false` if it is set at this node, unless the same user has set the same value.
-   * Separated nodes can both return `true`. Rejects with `Offline`.
+   * Also returns `false` for the old id of a moved document. Separated nodes can both return `true`. Rejects with `Offline`.
    */
   claim<K extends keyof T>(id: string, field: K, value: T[K]): Promise<boolean>;
   /**

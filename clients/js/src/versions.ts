@@ -1,6 +1,6 @@
 // Asks a node which versions of documents it has.
 
-import { type Schemas, hasStatus } from './api.js';
+import { type Schemas, hasStatus, unless } from './api.js';
 import { byCollection, split } from './copy.js';
 import { erase, hasMore, versionsIn } from './erasures.js';
 import type { Link } from './link.js';
@@ -17,12 +17,12 @@ const ONLY_ERASURES = '';
 export const seenOf = (row: Row, reported?: string) =>
   [...new Set([...Object.values(row.seen), row.branch?.version, reported].flatMap((version) => version || []))].slice(-SEEN_COUNT_MAX);
 
-/** Without `markers`, those of the row count. */
-export type Question = [address: string, seen: string[], markers?: Markers];
+/** Without `markers`, those of the row count. `since` is a cursor for the details. */
+export type Question = [address: string, seen: string[], markers?: Markers, since?: string];
 
-async function post(link: Link, questions: Question[], filter = 'false', conflicts?: true) {
-  const documents = questions.map(([address, seen]) => ({ id: split(address)[1], seen: seen.slice(-SEEN_COUNT_MAX) }));
-  const request: Schemas['LookupRequest'] = { collection: split(questions[0]![0])[0], filter, conflicts, documents, only_erasures: filter === ONLY_ERASURES || undefined };
+async function post(link: Link, questions: Question[], filter = 'false', conflicts?: true, details?: true) {
+  const documents = questions.map(([address, seen, , since]) => ({ id: split(address)[1], seen: seen.slice(-SEEN_COUNT_MAX), since: details && since }));
+  const request: Schemas['LookupRequest'] = { collection: split(questions[0]![0])[0], filter, conflicts, details, documents, only_erasures: filter === ONLY_ERASURES || undefined };
   return (await link.api.json<Schemas['LookupResults']>('/lookup', request)).documents;
 }
 
@@ -30,8 +30,8 @@ async function post(link: Link, questions: Question[], filter = 'false', conflic
  * Asks for documents of one collection, and removes those from the device that are erased. The node can leave out the last ones.
  * With the default filter, results have no content.
  */
-export async function ask(link: Link, questions: Question[], filter?: string, conflicts?: true) {
-  const results = await post(link, questions, filter, conflicts);
+export async function ask(link: Link, questions: Question[], filter?: string, conflicts?: true, details?: true) {
+  const results = await post(link, questions, filter, conflicts, details);
   const known = await link.copy.read('erasure', questions.map(([address]) => address));
   const names = new Map<string, string[]>();
   for (const [at, found] of results.entries()) {
@@ -60,6 +60,15 @@ export async function lookUp(link: Link, questions: Question[], filter?: string,
   while (results.length < questions.length) results.push(...(await send(link, questions.slice(results.length, results.length + DOCUMENTS_COUNT_MAX), filter)));
   return results;
 }
+
+/** Like `lookUp`, and asks for details. Nodes before 0.6 refuse that, so their results have none. */
+export async function lookUpDetails(link: Link, questions: Question[], filter?: string, conflicts?: true): Promise<Schemas['LookupResult'][]> {
+  const detailed = await lookUp(link, questions, filter, (_, page) => ask(link, page, filter, conflicts, true)).catch(unless(400));
+  return detailed ?? lookUp(link, questions, filter);
+}
+
+/** Returns whether a result is the old document of a move. Without details, a `moved_to` of the app counts, too. */
+export const hasMoved = ({ details, document }: Schemas['LookupResult']): boolean => details?.moved ?? typeof document?.moved_to === 'string';
 
 /** Removes those of these documents from the device that are erased. Returns the errors for those about which the node does not tell. */
 export async function checkErasures(link: Link, all: string[]) {

@@ -1,12 +1,15 @@
 // Two phones and an office edit orders while radios, the uplink of a leaf and its disk fail at random. The seed decides the steps, but
 // not their timing. In the end, and after a retry of what the leaf has lost, each edit must have had exactly its effect.
-// The office also erases some orders, of which nothing may remain. And it moves one job from id to id, while phones edit the id that they know.
+// The office also erases some orders, of which nothing may remain. And it moves one job from id to id, while phones edit the id that they know,
+// and an import puts the job to its old ids again.
 
 import assert from 'node:assert/strict';
 import { createHash, randomInt } from 'node:crypto';
 import { becomes, fastClock, phone, startLeaf, until } from './rig.js';
 
 const STEPS = Number(process.env.STEPS ?? 200);
+/** All absences together stay below the week after which a phone stops waiting for a node. */
+const ABSENCES_COUNT_MAX = 5;
 
 const newOrder = () => ({ items: [], n: { $counter: 0 } });
 const sorted = (order) => order && { ...order, items: order.items?.toSorted() };
@@ -23,7 +26,7 @@ export async function breakdowns(t, hub) {
   for (const [id, order] of expected) await hub.put(`orders/${id}`, order);
   const doomed = ['van:u', 'van:v', 'van:w', 'van:x', 'van:y', 'van:z'];
   for (const id of doomed) await hub.put(`orders/${id}`, { name: 'SECRET' });
-  const job = { ids: ['van:job-1', 'van:job-2', 'van:job-3'], id: 'van:job-1', order: newOrder() };
+  const job = { ids: ['van:job-1', 'van:job-2', 'van:job-3'], id: 'van:job-1', order: newOrder(), left: new Map() };
   await hub.put(`orders/${job.id}`, job.order);
   const van = await startLeaf(t, hub, 'van', { own: ['orders'] });
   const phones = [];
@@ -35,7 +38,7 @@ export async function breakdowns(t, hub) {
   }
   await van.setOnline(false);
 
-  let retries = 0;
+  let [retries, absences] = [0, 0];
   async function retry(one) {
     for (const edit of (await one.status()).refused) await edit.retry().then(() => retries++);
   }
@@ -60,8 +63,17 @@ export async function breakdowns(t, hub) {
   const steps = {
     async handOver() {
       const to = pick(job.ids.filter((id) => id !== job.id));
-      await hub.call('POST', `/documents/orders/${job.id}/move`, { to });
+      const { version } = await hub.call('POST', `/documents/orders/${job.id}/move`, { to });
+      job.left.set(job.id, await hub.get(`orders/${to}?version=${version}`)).delete(to);
       job.id = to;
+    },
+    async importAgain(_, mark) {
+      const [id, order] = pick([...job.left]) ?? [];
+      if (id) await hub.put(`orders/${id}`, { ...order, [mark]: (job.order[mark] = true) });
+    },
+    async longAbsence(one) {
+      await one.offline();
+      if (absences++ < ABSENCES_COUNT_MAX) skip(25 * 60);
     },
     async work(one, mark) {
       const copies = await Promise.all(job.ids.map(one.read));
@@ -100,7 +112,7 @@ export async function breakdowns(t, hub) {
     rest: () => skip(6),
     retry,
   };
-  const weights = { note: 15, add: 15, count: 12, create: 3, dispatch: 6, radio: 8, arrive: 18, reload: 4, uplink: 8, disk: 3, rest: 5, retry: 3, confide: 15, erase: 3, handOver: 5, work: 20, useLateWork: 3 };
+  const weights = { note: 15, add: 15, count: 12, create: 3, dispatch: 6, radio: 8, arrive: 18, reload: 4, uplink: 8, disk: 3, rest: 5, retry: 3, confide: 15, erase: 3, handOver: 5, work: 20, useLateWork: 3, importAgain: 4, longAbsence: 2 };
   const deck = Object.entries(weights).flatMap(([name, weight]) => Array(weight).fill(name));
   for (let step = 0; step < STEPS; step++) await steps[pick(deck)](pick(phones), `m${step}`);
 
