@@ -2,7 +2,8 @@
 //!
 //! 1. `delimited` (CSV), `workbook` (Excel) or `objects` (JSON, GeoJSON) fills a `grid` of cells. `mongo` converts Extended JSON,
 //!    and `couch` takes out the deleted documents of CouchDB.
-//! 2. `layout` finds the header and the rows with data, which are between the `preamble` and the `footer`.
+//! 2. `layout` finds the header below the `preamble`, and the rows with data between the `units` and the `footer`.
+//!    `sample` tells what the first records look like.
 //! 3. `columns` gives each column one type, with `numbers` and `dates`. A column stays text unless all its cells fit.
 //!    `collisions` finds different cells that get the same value. `fitting` corrects the types that break a schema.
 //! 4. `rows` makes the documents.
@@ -25,8 +26,10 @@ mod numbers;
 mod objects;
 mod preamble;
 mod rows;
+mod sample;
 #[cfg(test)]
 mod tests;
+mod units;
 mod workbook;
 
 use std::borrow::Cow;

@@ -183,16 +183,13 @@ fn comments_and_units_of_a_logger_are_no_documents() {
             "{found}"
         );
     }
-    for (head, question) in [
-        ("at,air,wind\nlocal,Grad,Stufe\n", "set start to 3"),
-        ("# Logger 7, quarry, north\nat,air,wind\n", "line 1 or line 2"),
-    ] {
-        assert!(preview("", head, rows)["questions"].to_string().contains(question), "{head}");
-    }
+    let unclear = preview("", "# Logger 7, quarry, north\nat,air,wind\n", rows);
+    assert!(unclear["questions"].to_string().contains("line 1 or line 2"), "{unclear}");
     for (query, file) in [
         ("", "# name,city\nAnn,Rome\nBo,Oslo\nCy,Bern\n"),
         ("", "# a, b\n# c, d\n# e, f\n# g, h\n# i, j\nname;city\nAnn;Rome\nBo;Oslo\nCy;Bern\n"),
         ("", "name,top,bottom\nAnn,M,L\nBo,38,40\nCy,40,42\n"),
+        ("", "air,wind\nGrad,Stufe\n1,2\n3,4\n"),
         ("", "x,y\nn/a,n/a\n1,2\n3,4\n"),
         ("", "#id,color\n#1,red\n#2,blue\n3,green\n"),
         ("&start=2", "x,y\nkg,m\n1,2\n3,4\n"),

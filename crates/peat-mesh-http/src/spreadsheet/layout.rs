@@ -7,7 +7,7 @@ use super::dates::DateOrder;
 use super::grid::{CellKind, Grid, GridCell, LineCounter};
 use super::{
     TableChoices, TableError, TableFacts, TableFormat, dates, footer, invalid, listed, numbers, preamble,
-    shortened,
+    shortened, units,
 };
 
 /// Rows at the start that decide where the header is.
@@ -41,7 +41,7 @@ pub(super) fn find(
     };
     facts.header = Some(header.map_or(0, |row| grid.line(row)));
     let mut rows = header.map_or(0, |row| row + 1)..grid.rows_count();
-    rows.start = preamble::data_start(grid, &rows, choices, facts)?;
+    rows.start = units::data_start(grid, &rows, choices, facts)?;
     rows.end = footer::start(grid, &rows, choices, facts)?;
     let width = match header {
         // A longer row has a delimiter in a text, which has shifted its values.
@@ -159,7 +159,7 @@ enum ValueForm {
 fn value_form(cell: GridCell<'_>) -> Option<ValueForm> {
     let text = cell.text.trim();
     let is_date = |order| dates::local(text, order).is_some();
-    if text.parse().is_ok_and(|year: u16| YEARS.contains(&year)) {
+    if is_year(cell) {
         return Some(ValueForm::Year);
     }
     if is_number(cell) {
@@ -224,6 +224,10 @@ fn doubt_about_title(grid: &Grid, first: usize, header: usize, format: TableForm
 /// Returns whether a cell is a number, a date or a time.
 pub(super) fn is_value(cell: GridCell<'_>) -> bool {
     value_form(cell).is_some()
+}
+
+pub(super) fn is_year(cell: GridCell<'_>) -> bool {
+    cell.text.trim().parse().is_ok_and(|year: u16| YEARS.contains(&year))
 }
 
 pub(super) fn is_number(cell: GridCell<'_>) -> bool {

@@ -1,22 +1,19 @@
-//! Finds the lines that data loggers write around the header: comments above it, and units below it.
+//! Finds where the comments at the start of a file end, and whether one of them is the header.
+//!
+//! In doubt, a comment with the fields of a row is the header, because the other choice would lose the first record.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::ops::Range;
+use std::collections::BTreeSet;
 
+use super::TableFacts;
 use super::grid::{Grid, GridCell};
-use super::layout::{SAMPLE_ROWS_COUNT, is_number, is_value};
-use super::{TableChoices, TableError, TableFacts, invalid};
+use super::layout::{SAMPLE_ROWS_COUNT, is_value, is_year};
+use super::sample::{ColumnSample, is_placeholder, is_reading};
+use super::units::{UNIT_ROWS_COUNT_MAX, is_mostly_units, is_toa5};
 
-/// Most lines between the header and the data.
-const UNIT_ROWS_COUNT_MAX: usize = 4;
-/// The words in units, in formats of times, and in the kinds of sampling, in lower case.
-const UNIT_WORDS: &str = "a ah amps atm avg bar c cd celsius cfs cm count counts d day days db dba dbar dbm dd deg degc degf degree \
-    degrees degt dy east f ft g gal h hh hours hpa hr hz in inhg j k kb kelvin kg khz kj km kmh kn knots kpa kt kts kv kva kvar kw kwh \
-    l lb lbs lux lx m ma mah max mb mbar meter meters mg mhz mi min minutes mj ml mm mmhg mmol mn mo mol mpa mph ms mv mw mwh n nm nmi \
-    north ns ntu ohm pa percent ph ppb ppm ppt psi psu rad rh rn rpm s sec seconds smp ss std t tot ts ug um umol unitless us utc v va \
-    volt volts w wh wvc yr yy yyyy µg µm µmol µs μg μm μmol μs ω";
-/// What people and programs write for a missing value.
-const PLACEHOLDERS: [&str; 7] = ["n/a", "na", "nan", "null", "none", "tbd", "unknown"];
+/// Most words of a name in a comment that has spaces after its delimiters.
+const NAME_WORDS_COUNT_MAX: usize = 2;
+/// Cells that many headers have, and hardly any record.
+const USUAL_NAMES: [&str; 6] = ["date", "datetime", "id", "name", "time", "timestamp"];
 
 /// Returns whether a line begins like a comment. `#1` is an id.
 pub(super) fn is_comment(line: &[u8]) -> bool {
@@ -26,8 +23,7 @@ pub(super) fn is_comment(line: &[u8]) -> bool {
 /// Returns the first row that can be the header: the one below the comments, or the comment that has the names.
 pub(super) fn first_row(grid: &Grid, facts: &mut TableFacts) -> usize {
     let first_text = |row: usize| grid.cell(row, 0).map_or("", |cell| cell.text.trim());
-    // This format of Campbell Scientific describes the logger in its first line.
-    if first_text(0) == "TOA5" && grid.rows_count() > 1 {
+    if is_toa5(grid) {
         return 1;
     }
     // `#` is also the name of a column with numbers.
@@ -39,6 +35,15 @@ pub(super) fn first_row(grid: &Grid, facts: &mut TableFacts) -> usize {
         (table..grid.rows_count()).take(SAMPLE_ROWS_COUNT).map(|row| grid.cells(row).len()).collect();
     counts.sort_unstable();
     let usual = counts[counts.len() / 2];
+    let below = ColumnSample::new(grid, table + 1);
+    let is_above_values = words_above_values(grid, table, &below) > 0;
+    if let Some(header) = commented_header(grid, table, usual, &below) {
+        if !grid.cells(table).any(is_value) && is_above_values {
+            let line = grid.line(table);
+            facts.notes.push(format!("if line {line} has the names of the columns, set header to {line}"));
+        }
+        return header;
+    }
     let has_units = |row: usize| is_mostly_units(grid.cells(row));
     let above_units =
         (1..table).rev().take(UNIT_ROWS_COUNT_MAX).take_while(|row| has_units(*row)).last().unwrap_or(table)
@@ -49,9 +54,6 @@ pub(super) fn first_row(grid: &Grid, facts: &mut TableFacts) -> usize {
     if has_units(table) || grid.cells(table).any(is_value) {
         return if grid.width(names) < grid.width(table) { table } else { names };
     }
-    let columns = value_columns(grid, table + 1..grid.rows_count());
-    let is_above_values =
-        grid.cells(table).any(|cell| columns.contains(&cell.column) && !is_placeholder(cell));
     let (is_one_of_several, has_other_width) = (table > 1, grid.width(names) != grid.width(table));
     // Each of these speaks against the comment, but none is enough.
     if [is_above_values, is_one_of_several, has_other_width].into_iter().filter(|sign| *sign).count() > 1 {
@@ -66,106 +68,74 @@ pub(super) fn first_row(grid: &Grid, facts: &mut TableFacts) -> usize {
     names
 }
 
-/// Returns the first of the rows below the header that has data. A note names the others.
-pub(super) fn data_start(
-    grid: &Grid,
-    rows: &Range<usize>,
-    choices: &TableChoices,
-    facts: &mut TableFacts,
-) -> Result<usize, TableError> {
-    if let Some(line) = choices.start {
-        return match rows.clone().find(|row| grid.line(*row) >= line) {
-            Some(row) => Ok(row),
-            None => invalid(format!("the data cannot start on line {line}, because no row follows")),
+/// Returns the first comment that is written like a header of the rows from `table` on, unless a line below it clearly has the names.
+/// `usual` is the number of cells of most rows.
+fn commented_header(grid: &Grid, table: usize, usual: usize, below: &ColumnSample) -> Option<usize> {
+    let rows = (table..grid.rows_count()).take(SAMPLE_ROWS_COUNT);
+    let extent = |row: usize| grid.cells(row).last().map_or(0, |cell| cell.column + 1);
+    let widest = rows.map(|row| grid.width(row).max(extent(row))).max()?;
+    // Records can begin with `#`, too.
+    let first = (0..table).rev().take_while(|row| grid.cells(*row).len() * 2 > usual).last().unwrap_or(table);
+    let words_count = words_above_values(grid, table, below);
+    let has_spaced_rows = usual > 1 && grid.cells(table).skip(1).any(|cell| cell.text.starts_with(' '));
+    let header = (0..table).find(|&row| {
+        let (count, is_listed) = (grid.cells(row).len(), is_list_of_names(grid, row));
+        let has_usual_name = || {
+            grid.cells(row).any(|cell| !cell.text.contains(':') && cell.text.split(' ').any(is_usual_name))
         };
+        // Names with spaces between them can also be a sentence.
+        let is_spaced_list =
+            || has_spaced_rows || has_usual_name() || words_count < 2 && !grid.cells(row).any(is_phrase);
+        // Rows can lack their last fields, and a remark or a rule can follow the header.
+        count >= usual
+            && (extent(row) <= widest || is_listed && words_count == 0)
+            && (row >= first || is_listed && count > 2)
+            && (is_listed || count > 1 && is_spaced_list())
+            && grid.cells(row).all(|cell| !is_value(cell) || is_year(cell))
+    })?;
+    let has_names =
+        |row: usize| grid.cells(row).len() * 2 > usual && clearly_has_names(grid, row, header, below);
+    (!(header + 1..=table).any(has_names)).then_some(header)
+}
+
+/// Returns whether a program has joined the cells of a row. In a sentence, a space follows each comma.
+fn is_list_of_names(grid: &Grid, row: usize) -> bool {
+    match grid.cells(row).len() {
+        1 => grid.cells(row).all(|cell| !cell.text.contains(' ') && cell.text.contains(char::is_alphabetic)),
+        _ => grid.cells(row).all(|cell| !cell.text.starts_with(' ') && !cell.text.ends_with(':')),
     }
-    let has_plain_units = begins_with_units(grid, rows);
-    // Programs set `header` to import such a line.
-    if choices.header == Some(0) || choices.header.is_some() && has_plain_units {
-        return Ok(rows.start);
-    }
-    let mut first_rows = rows.clone().take(UNIT_ROWS_COUNT_MAX + 1);
-    let values = first_rows.find(|row| grid.cells(*row).any(is_value)).unwrap_or(rows.start);
-    let columns = value_columns(grid, values..rows.end);
-    let mut start = rows.start + usize::from(has_plain_units);
-    while start < values && is_row_of_units(grid, start, &columns) {
-        start += 1;
-    }
-    if start > rows.start {
-        let (first, last) = (grid.line(rows.start), grid.line(start - 1));
-        facts.notes.push(match first == last {
-            true => format!("line {first} has units, and is left out; set start to {first} to import it"),
-            false => format!(
-                "lines {first} to {last} have units, and are left out; set start to {first} to import them"
-            ),
-        });
-    }
-    // A record would have a name or a value somewhere.
-    let is_only_words = |row: usize| {
-        grid.cells(row).all(|cell| columns.contains(&cell.column))
-            && grid.cells(row).filter(|cell| !is_placeholder(*cell)).count() > 1
+}
+
+/// Returns whether a cell is part of a sentence, or a detail such as `Logger 7` or `site: north`.
+fn is_phrase(cell: GridCell<'_>) -> bool {
+    let words = || cell.text.split_whitespace().filter(|word| word.contains(char::is_alphanumeric));
+    cell.text.contains([':', '='])
+        || words().count() > NAME_WORDS_COUNT_MAX
+        || words().skip(1).any(|word| word.starts_with(char::is_numeric))
+}
+
+fn is_usual_name(text: &str) -> bool {
+    USUAL_NAMES.iter().any(|name| name.eq_ignore_ascii_case(text.trim_matches(['#', '/', '_', ' '])))
+}
+
+/// Returns the number of different words that a row has where records have numbers or times.
+fn words_above_values(grid: &Grid, row: usize, below: &ColumnSample) -> usize {
+    let words = grid
+        .cells(row)
+        .filter(|cell| below.has_values(cell.column) && !is_placeholder(*cell) && !is_value(*cell));
+    BTreeSet::from_iter(words.map(|cell| cell.text)).len()
+}
+
+/// Returns whether a row has words where records have values, and either a known name or nothing that a record has.
+/// A name is known if it is usual, or if the row `comment` has it, too.
+fn clearly_has_names(grid: &Grid, row: usize, comment: usize, below: &ColumnSample) -> bool {
+    let is_known = |cell: GridCell<'_>| {
+        is_usual_name(cell.text)
+            || grid.cell(comment, cell.column).is_some_and(|name| name.text.trim() == cell.text.trim())
     };
-    if start < values && choices.header.is_none() && is_only_words(start) {
-        let (line, next) = (grid.line(start), grid.line(values));
-        facts.questions.push(format!(
-            "line {line} has only words above numbers or times, and may have units; set start to {next} to leave it out, or to {line} to import it"
-        ));
-    }
-    Ok(start)
-}
-
-/// Returns the columns in which most of the first cells are numbers or times.
-fn value_columns(grid: &Grid, rows: Range<usize>) -> BTreeSet<usize> {
-    let mut majorities = BTreeMap::<usize, isize>::new();
-    for cell in
-        rows.take(SAMPLE_ROWS_COUNT).flat_map(|row| grid.cells(row)).filter(|cell| !is_placeholder(*cell))
-    {
-        *majorities.entry(cell.column).or_default() += if is_value(cell) { 1 } else { -1 };
-    }
-    majorities.into_iter().filter(|(_, majority)| *majority > 0).map(|(column, _)| column).collect()
-}
-
-/// Returns whether a row without values has units above the `columns` with values.
-fn is_row_of_units(grid: &Grid, row: usize, columns: &BTreeSet<usize>) -> bool {
-    let above_values = || grid.cells(row).filter(|cell| columns.contains(&cell.column));
-    let can_be_record = grid.cells(row).any(|cell| !columns.contains(&cell.column) && !is_placeholder(cell));
-    // `M` and `L` can also be sizes, above all beside a name.
-    let units = || above_values().filter(|cell| is_unit(*cell));
-    let is_letter =
-        |cell: GridCell<'_>| matches!(cell.text.trim().as_bytes(), [byte] if byte.is_ascii_alphabetic());
-    let (has_several, has_word) = (units().count() > 1, !units().all(is_letter));
-    is_mostly_units(above_values())
-        && if can_be_record { has_several && has_word } else { has_several || has_word }
-}
-
-fn is_mostly_units<'a>(cells: impl Iterator<Item = GridCell<'a>>) -> bool {
-    let (units, others): (Vec<_>, Vec<_>) =
-        cells.filter(|cell| !is_placeholder(*cell)).partition(|cell| is_unit(*cell));
-    units.len() >= others.len().max(1)
-}
-
-/// Returns whether a cell is like `m/s`, `%` or `[anything]`.
-fn is_unit(cell: GridCell<'_>) -> bool {
-    let text = cell.text.trim().to_lowercase();
-    let mut words = text.split(|mark: char| !mark.is_alphabetic()).filter(|word| !word.is_empty());
-    let is_enclosed =
-        text.starts_with(['[', '(']) && text.ends_with([']', ')']) && !text.contains(['"', ',']);
-    let has_name = text.contains(|mark: char| mark.is_alphabetic() || "%‰°".contains(mark));
-    has_name && (is_enclosed || words.all(|word| UNIT_WORDS.split(' ').any(|known| known == word)))
-}
-
-fn is_placeholder(cell: GridCell<'_>) -> bool {
-    let text = cell.text.trim();
-    text.chars().all(|mark| "-–?[]()".contains(mark))
-        || PLACEHOLDERS.iter().any(|word| word.eq_ignore_ascii_case(text))
-}
-
-/// Returns whether the first row has nothing in the first column, and only words, each above numbers.
-fn begins_with_units(grid: &Grid, rows: &Range<usize>) -> bool {
-    let is_unit = |unit: GridCell<'_>| {
-        let below = rows.clone().skip(1).take(SAMPLE_ROWS_COUNT);
-        let mut below = below.filter_map(|row| grid.cell(row, unit.column)).peekable();
-        unit.column > 0 && !is_number(unit) && below.peek().is_some() && below.all(is_number)
-    };
-    rows.len() > 2 && grid.cells(rows.start).all(is_unit)
+    let words_count = words_above_values(grid, row, below);
+    let filled_count = grid.cells(row).filter(|cell| below.content(cell.column).is_some()).count();
+    words_count > 0
+        && !grid.cells(row).any(is_value)
+        && (grid.cells(row).any(is_known) || words_count == filled_count && !grid.cells(row).all(is_reading))
 }

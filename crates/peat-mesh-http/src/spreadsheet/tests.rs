@@ -1,5 +1,7 @@
 //! No line and no digit of a table is lost in silence.
 
+mod first_lines;
+
 use proptest::prelude::*;
 use proptest::sample::select;
 use serde_json::{Value, json};
