@@ -8,7 +8,7 @@
 //!    `collisions` finds different cells that get the same value. `fitting` corrects the types that break a schema.
 //! 4. `rows` makes the documents.
 //!
-//! `export` writes CSV, and `marks` keeps its texts from becoming formulas or numbers. Nothing here does I/O.
+//! `export` writes and recognizes our own CSV, and `marks` keeps its texts from becoming formulas or numbers. Nothing here does I/O.
 
 mod collisions;
 mod columns;
@@ -135,10 +135,18 @@ pub(super) struct TableFacts {
     pub(super) sheets: Vec<String>,
     /// The line of the last row of CSV, if no line end follows it.
     unended_line: Option<u32>,
+    /// The delimiter of a file that is like an unedited CSV export of a node.
+    export_delimiter: Option<u8>,
     /// Decisions that a person should know.
     pub(super) notes: Vec<String>,
     /// Decisions that a person must make before an import.
     pub(super) questions: Vec<String>,
+}
+
+impl TableFacts {
+    fn is_csv_export(&self) -> bool {
+        self.export_delimiter.is_some()
+    }
 }
 
 /// A file that was read, with the meaning of its cells.
@@ -167,6 +175,9 @@ impl ImportTable {
         let mut tombstones = CouchTombstones::default();
         if file.starts_with(b"PK\x03\x04") {
             workbook::read(file, choices, &mut grid, &mut facts)?;
+        } else if let Some((text, delimiter)) = export::recognize(file, choices.delimiter) {
+            (facts.encoding, facts.export_delimiter) = (Some("UTF-8"), Some(delimiter));
+            delimited::read(text, choices, &mut grid, &mut facts)?;
         } else {
             let text = text(file, choices, &mut facts)?;
             let text = without_fence(without_end_mark(&text, &mut facts));
@@ -184,6 +195,7 @@ impl ImportTable {
             Some(CONTENT_IDS) => None,
             Some(_) if names.is_empty() => None,
             Some(name) => Some(position(&names, name, "column")?),
+            None if facts.is_csv_export() && facts.header == Some(1) => Some(0),
             None => rows::ID_NAMES.iter().find_map(|name| position(&names, name, "column").ok()),
         };
         let (columns, blanks, mut fitted) = Default::default();

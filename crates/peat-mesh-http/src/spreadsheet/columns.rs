@@ -11,7 +11,7 @@ use utoipa::ToSchema;
 use super::dates::{self, DateOrder};
 use super::grid::{CellKind, Grid, GridCell};
 use super::rows::is_id_name;
-use super::{TableChoices, TableError, TableFacts, numbers, position, shortened};
+use super::{TableChoices, TableError, TableFacts, export, numbers, position, shortened};
 
 const DECIMALS: [char; 2] = ['.', ','];
 const ORDERS: [DateOrder; 2] = [DateOrder::DayFirst, DateOrder::MonthFirst];
@@ -270,14 +270,21 @@ impl<'a> ColumnProfile<'a> {
             (ColumnType::Number, Some(cell), _)
                 if usual_decimal.is_none() || self.numbers.only[0].is_some() =>
             {
-                facts
-                    .questions
-                    .push(format!("{cell}, and its decimal mark is not clear; set decimal to . or ,"));
+                let doubt = format!("{cell}, and its decimal mark is not clear; set decimal to . or ,");
+                // An export writes all numbers with one mark, so these cells were texts.
+                if facts.is_csv_export() && !is_chosen {
+                    kind = ColumnType::Text;
+                    facts.notes.push(format!("{doubt} or the column stays text"));
+                } else {
+                    facts.questions.push(doubt);
+                }
             }
             (ColumnType::Number, Some(cell), _) if decimal == ',' || facts.delimiter != Some(b',') => {
-                facts.notes.push(format!(
-                    "{cell}, which is read with the decimal mark {decimal:?} of other columns"
-                ));
+                let is_of_export = facts.export_delimiter.map(export::decimal) == Some(decimal);
+                let source = if is_of_export { "an export" } else { "other columns" };
+                facts
+                    .notes
+                    .push(format!("{cell}, which is read with the decimal mark {decimal:?} of {source}"));
             }
             (ColumnType::Date, _, Some(cell)) => {
                 let doubt =
@@ -340,7 +347,11 @@ pub(super) fn decide(
         let is_plain = has_commas && profile.numbers.ambiguous.is_some_and(|(_, text)| text.contains('.'));
         let usual =
             if is_plain { proved.unwrap_or(Some(0)).filter(|mark| *mark == 0) } else { proved.flatten() };
-        profile.column(name, usual, choices, facts)
+        let of_export = DECIMALS.iter().position(|mark| {
+            facts.export_delimiter.map(export::decimal) == Some(*mark)
+                && profile.numbers.ambiguous.is_some_and(|(_, text)| text.contains(*mark))
+        });
+        profile.column(name, of_export.or(usual), choices, facts)
     };
     Ok(profiles.iter().zip(names).map(column).collect())
 }

@@ -11,7 +11,7 @@ use super::preamble::is_comment;
 use super::{TableChoices, TableError, TableFacts, invalid, listed};
 
 /// Of delimiters that fit equally many rows, the last one is taken, because it is the rarest within a field.
-const DELIMITERS: [u8; 4] = *b",|;\t";
+pub(super) const DELIMITERS: [u8; 4] = *b",|;\t";
 /// The start of a file that decides its delimiter, in bytes.
 const SAMPLE_BYTES: usize = 256 * 1024;
 
@@ -28,7 +28,11 @@ pub(super) fn read(
         }
         text => (None, text),
     };
-    let delimiter = choices.delimiter.or(named).unwrap_or_else(|| likely_delimiter(text, choices, facts));
+    let delimiter = choices
+        .delimiter
+        .or(named)
+        .or(facts.export_delimiter)
+        .unwrap_or_else(|| likely_delimiter(text, choices, facts));
     facts.delimiter = Some(delimiter);
     let (text, has_quotes) = with_or_without_quotes(text, delimiter, choices, facts)?;
     let (mut reader, mut record, mut lines) =
@@ -54,6 +58,12 @@ pub(super) fn read(
 fn reader(text: &[u8], delimiter: u8, has_quotes: bool) -> Reader<&[u8]> {
     let mut builder = ReaderBuilder::new();
     builder.delimiter(delimiter).quoting(has_quotes).has_headers(false).flexible(true).from_reader(text)
+}
+
+/// Returns the records of a text; `None` if it has a stray quote or too many columns.
+pub(super) fn strict_records(text: &str, delimiter: u8) -> Option<impl Iterator<Item = StringRecord>> {
+    let is_regular = matches!(checked(text.as_bytes(), delimiter), Ok(Ok(Cow::Borrowed(_))));
+    is_regular.then(|| reader(text.as_bytes(), delimiter, true).into_records().flatten())
 }
 
 fn is_line_end(byte: &u8) -> bool {
@@ -120,7 +130,7 @@ fn with_or_without_quotes<'a>(
         )
     };
     let span = |(first, last): (u32, u32)| format!("{first} to {last}");
-    match joined.likely {
+    match joined.likely.filter(|_| !facts.is_csv_export()) {
         Some((first, _)) if can_be_plain => {
             facts.notes.push(stray(first));
             return plain();

@@ -2,11 +2,13 @@
 
 use std::collections::BTreeSet;
 
-use csv::{QuoteStyle, Terminator, WriterBuilder};
+use csv::{QuoteStyle, StringRecord, Terminator, WriterBuilder};
 
+use super::delimited::{self, DELIMITERS};
 use super::grid::COLUMNS_COUNT_MAX;
-use super::marks::marked;
+use super::marks::{marked, unmarked};
 use super::objects::{RawMembers, raw_members};
+use super::rows::{ID_NAMES, escaped, is_id_name};
 use super::{TableError, invalid, shortened};
 
 /// Longest header, in bytes.
@@ -30,9 +32,41 @@ fn too_wide<T>() -> Result<T, TableError> {
 
 /// Returns whether a file has the marks of an export: the byte order mark, and sorted columns after the id.
 pub(super) fn can_have_written(file: &[u8], names: &[String]) -> bool {
-    let is_in_order =
-        matches!(names, [id, fields @ ..] if ["id", "_id"].contains(&id.as_str()) && fields.is_sorted());
-    is_in_order && file.starts_with("\u{feff}".as_bytes())
+    is_header(names) && file.starts_with("\u{feff}".as_bytes())
+}
+
+fn is_header(names: &[String]) -> bool {
+    matches!(names, [id, fields @ ..] if ID_NAMES.contains(&id.as_str()) && fields.is_sorted())
+}
+
+/// Returns the text and the delimiter of a file that is like an unedited export: it also has full rows in the order of their ids.
+/// Documents can look like units, a total or a header, so nothing about the layout of such a file is guessed.
+/// `chosen` is the delimiter that a person has named.
+pub(super) fn recognize(file: &[u8], chosen: Option<u8>) -> Option<(&str, u8)> {
+    let bytes = file.strip_prefix("\u{feff}".as_bytes()).filter(|bytes| bytes.ends_with(b"\r\n"))?;
+    let text = str::from_utf8(bytes).ok()?;
+    let after_id = ID_NAMES.iter().find_map(|name| text.trim_start_matches('"').strip_prefix(name))?;
+    let delimiter = match after_id.trim_start_matches('"').bytes().next()? {
+        // Without fields, any delimiter fits that no id has.
+        b'\r' if text.contains(',') => b'\t',
+        b'\r' => b',',
+        mark if DELIMITERS.contains(&mark) || Some(mark) == chosen => mark,
+        _ => return None,
+    };
+    let plain = |field: &str| unmarked(field).map_or_else(|| field.to_owned(), String::from);
+    let mut records = delimited::strict_records(text, delimiter)?;
+    let names = Vec::from_iter(records.next()?.iter().map(plain));
+    let mut last_id = String::new();
+    let is_row = |record: StringRecord| {
+        let id_above = std::mem::replace(&mut last_id, record.get(0).map(plain).unwrap_or_default());
+        record.len() == names.len() && id_above < last_id && escaped(&last_id) == last_id
+    };
+    (is_header(&names) && records.all(is_row)).then_some((text, delimiter))
+}
+
+/// Returns the decimal mark of an export. Where Excel expects semicolons, it also expects decimal commas.
+pub(super) fn decimal(delimiter: u8) -> char {
+    if delimiter == b';' { ',' } else { '.' }
 }
 
 /// A document is an object, so only the number of its members can be wrong.
@@ -63,7 +97,7 @@ impl CsvWriter {
 
     /// Returns the first line, with the byte order mark that makes Excel read UTF-8.
     pub(crate) fn header(&self) -> Result<Vec<u8>, TableError> {
-        let is_taken = self.fields.iter().any(|field| super::rows::is_id_name(field));
+        let is_taken = self.fields.iter().any(|field| is_id_name(field));
         let names =
             [if is_taken { "_id" } else { "id" }].into_iter().chain(self.fields.iter().map(String::as_str));
         let mut line = "\u{feff}".as_bytes().to_vec();
@@ -105,8 +139,7 @@ impl CsvWriter {
                     .into_owned()
             }
             Some(b'n') => String::new(),
-            // Where Excel expects semicolons, it also expects decimal commas.
-            Some(b'-' | b'0'..=b'9') if self.delimiter == b';' => json.replace('.', ","),
+            Some(b'-' | b'0'..=b'9') if decimal(self.delimiter) == ',' => json.replace('.', ","),
             _ => json.to_owned(),
         }
     }

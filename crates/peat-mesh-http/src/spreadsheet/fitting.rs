@@ -9,7 +9,7 @@ use serde_json::Value;
 
 use super::columns::{self, ColumnType};
 use super::rows::is_id_name;
-use super::{ImportTable, TableChoices, TableError, TableFacts, TableFormat, listed, position};
+use super::{ImportTable, TableChoices, TableError, TableFormat, listed, position};
 
 /// The first cells of each column, whose rows are checked.
 const SAMPLE_CELLS_COUNT: usize = 100;
@@ -127,7 +127,7 @@ impl ImportTable {
         types: &BTreeMap<usize, ColumnType>,
         sample: &[usize],
     ) -> Result<Vec<ColumnMisfit>, TableError> {
-        let mut unused = TableFacts { delimiter: self.facts.delimiter, ..TableFacts::default() };
+        let mut unused = self.facts.clone();
         self.columns = columns::decide(
             &self.grid,
             self.rows.clone(),

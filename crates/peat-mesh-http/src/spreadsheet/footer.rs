@@ -38,7 +38,7 @@ pub(super) fn start(
     let is_apart = |row: usize| !has_gaps && follows_gap(row) || !is_ragged && lacks_delimiter(row);
     let remarks = (body.end..rows.end).find(|row| is_apart(*row) && is_remark(grid, *row));
     let mut end = remarks.unwrap_or(rows.end);
-    if ends_with_total(grid, &(rows.start..end)) {
+    if !facts.is_csv_export() && ends_with_total(grid, &(rows.start..end)) {
         end -= 1;
         let line = grid.line(end);
         facts.notes.push(format!(

@@ -37,6 +37,7 @@ pub(super) fn find(
             None => return invalid(format!("line {line} cannot be the header, because it is empty")),
             row => row,
         },
+        None if facts.is_csv_export() => Some(0),
         None => Some(likely_header(grid, facts)),
     };
     facts.header = Some(header.map_or(0, |row| grid.line(row)));

@@ -1,5 +1,6 @@
 //! No line and no digit of a table is lost in silence.
 
+mod exports;
 mod first_lines;
 
 use proptest::prelude::*;

@@ -52,7 +52,8 @@ pub(super) fn data_start(
     let has_units = |row: usize| {
         head.has_units_by_format(row) || (row < values || row == rows.start) && head.has_units(row)
     };
-    let start = rows.clone().find(|row| keeps_all || !has_units(*row)).unwrap_or(rows.end);
+    let start =
+        rows.clone().find(|row| keeps_all || facts.is_csv_export() || !has_units(*row)).unwrap_or(rows.end);
     if start > rows.start {
         let (first, last) = (grid.line(rows.start), grid.line(start - 1));
         facts.notes.push(match first == last {
