@@ -70,13 +70,10 @@ impl TableColumn {
             (ColumnType::Date, _) => {
                 let is_serial = text.bytes().take_while(u8::is_ascii_digit).count() == SERIAL_DIGITS_COUNT;
                 let serial = || dates::from_serial(number().filter(|_| is_serial)?.as_f64()?);
-                (
-                    dates::local(text, self.order).or_else(serial).as_deref().map(quoted),
-                    "a date with 4 digits for the year",
-                )
+                (dates::chosen_local(text, self.order).or_else(serial).as_deref().map(quoted), "a date")
             }
             (ColumnType::Time, _) => (
-                dates::zoned(text).map(|time| json!({ "$timestamp": time }).to_string()),
+                dates::chosen_zoned(text, self.order).map(|time| json!({ "$timestamp": time }).to_string()),
                 "a time with a zone",
             ),
             (ColumnType::Json, _) => (is_json(text).then(|| text.to_owned()), "JSON"),
@@ -103,6 +100,29 @@ fn is_json(text: &str) -> bool {
 
 /// A cell for a message: its line and text.
 type CellExample<'a> = (u32, &'a str);
+
+/// A type, with the number of its cells and the first of them.
+type TypeCount<'a> = (ColumnType, usize, CellExample<'a>);
+
+fn count_cell<'a>(counts: &mut Vec<TypeCount<'a>>, kind: ColumnType, cell: CellExample<'a>) {
+    match counts.iter_mut().find(|(known, ..)| *known == kind) {
+        Some((_, count, _)) => *count += 1,
+        None => counts.push((kind, 1, cell)),
+    }
+}
+
+/// Returns the type of a number with a sign, or of a date or time with a short year. Codes look the same, so it is never guessed.
+fn type_by_choice(text: &str) -> Option<ColumnType> {
+    if DECIMALS.into_iter().any(|decimal| numbers::is_signed(text, decimal)) {
+        return Some(ColumnType::Number);
+    }
+    ORDERS.into_iter().chain([DateOrder::YearFirst]).find_map(|order| {
+        let text = dates::with_century(text, order)?;
+        dates::local(&text, order)
+            .map(|_| ColumnType::Date)
+            .or_else(|| dates::zoned(&text).map(|_| ColumnType::Time))
+    })
+}
 
 /// How the cells of a column fit two ways to write a number or a date.
 #[derive(Default, Clone)]
@@ -136,8 +156,7 @@ impl<'a> TwoReadings<'a> {
 /// What the cells of a column can be.
 #[derive(Default, Clone)]
 struct ColumnProfile<'a> {
-    /// The types of the cells, each with its count and first cell.
-    types: Vec<(ColumnType, usize, CellExample<'a>)>,
+    types: Vec<TypeCount<'a>>,
     has_untyped: bool,
     /// Whether a cell is anything but a code with points, such as `555.123.456`.
     has_other_than_codes: bool,
@@ -147,6 +166,10 @@ struct ColumnProfile<'a> {
     dates: TwoReadings<'a>,
     /// The first cell that would lose digits as a number, date or time.
     inexact: Option<CellExample<'a>>,
+    /// The texts that only a chosen type converts.
+    convertible: Vec<TypeCount<'a>>,
+    /// The first date or time of a chosen type whose year has two digits.
+    short_year: Option<CellExample<'a>>,
 }
 
 impl<'a> ColumnProfile<'a> {
@@ -159,7 +182,9 @@ impl<'a> ColumnProfile<'a> {
             number
         };
         let number = |decimal| read(text, choices.decimal.unwrap_or(decimal));
-        let date = |order| dates::local(text, choices.dates.unwrap_or(order));
+        let read_date =
+            if self.chosen == Some(ColumnType::Date) { dates::chosen_local } else { dates::local };
+        let date = |order| read_date(text, choices.dates.unwrap_or(order));
         self.has_untyped |= cell.kind == CellKind::Untyped;
         self.has_other_than_codes = self.has_other_than_codes || !numbers::can_be_code(text, has_commas);
         let kind = match cell.kind {
@@ -183,9 +208,17 @@ impl<'a> ColumnProfile<'a> {
         if !is_exact || is_moment && dates::is_finer_than_ms(text) {
             self.inexact.get_or_insert(example);
         }
-        match self.types.iter_mut().find(|(known, ..)| *known == kind) {
-            Some((_, count, _)) => *count += 1,
-            None => self.types.push((kind, 1, example)),
+        count_cell(&mut self.types, kind, example);
+        match self.chosen {
+            None if kind == ColumnType::Text => {
+                if let Some(other) = type_by_choice(text) {
+                    count_cell(&mut self.convertible, other, example);
+                }
+            }
+            Some(ColumnType::Date | ColumnType::Time) if self.short_year.is_none() => {
+                self.short_year = (type_by_choice(text) == self.chosen).then_some(example);
+            }
+            _ => {}
         }
     }
 
@@ -205,8 +238,16 @@ impl<'a> ColumnProfile<'a> {
         (*usual != ColumnType::Text && self.chosen.is_none()).then_some(*example)
     }
 
-    /// Returns the first cell, and another type that a person may want for it.
-    fn suggestion(&self, name: &str) -> Option<(CellExample<'a>, &'static str)> {
+    /// Returns a cell, and another type that a person may want for it.
+    fn suggestion(&self, name: &str) -> Option<(CellExample<'a>, ColumnType)> {
+        let fits_most = |(wanted, convertible_count, _): &&TypeCount<'a>| {
+            let guessed_count =
+                self.types.iter().find(|(kind, ..)| kind == wanted).map_or(0, |(_, count, _)| *count);
+            (convertible_count + guessed_count) * 2 >= self.types.iter().map(|(_, count, _)| count).sum()
+        };
+        if let Some((kind, _, cell)) = self.convertible.iter().find(fits_most) {
+            return Some((*cell, *kind));
+        }
         let (&[(kind, _, cell @ (_, text))], None) = (&self.types[..], self.chosen) else { return None };
         let is_amount = |decimal| {
             numbers::parse(text, decimal).is_some()
@@ -215,12 +256,14 @@ impl<'a> ColumnProfile<'a> {
         let is_date = |order| dates::local(text, order).is_some_and(|date| date != text);
         let is_called_date = ["date", "datum"].iter().any(|word| name.to_lowercase().contains(word));
         match kind {
-            ColumnType::Text if DECIMALS.into_iter().any(is_amount) => Some((cell, "number")),
-            ColumnType::Text if ORDERS.into_iter().any(is_date) => Some((cell, "date")),
+            ColumnType::Text if DECIMALS.into_iter().any(is_amount) => Some((cell, ColumnType::Number)),
+            ColumnType::Text if ORDERS.into_iter().any(is_date) => Some((cell, ColumnType::Date)),
             ColumnType::Text if dates::can_be_span(text) && dates::zoned(text).is_some() => {
-                Some((cell, "time"))
+                Some((cell, ColumnType::Time))
             }
-            ColumnType::Number if is_called_date && text.len() == SERIAL_DIGITS_COUNT => Some((cell, "date")),
+            ColumnType::Number if is_called_date && text.len() == SERIAL_DIGITS_COUNT => {
+                Some((cell, ColumnType::Date))
+            }
             _ => None,
         }
     }
@@ -239,8 +282,9 @@ impl<'a> ColumnProfile<'a> {
         let (mut kind, is_chosen) = (self.kind(), self.chosen.is_some());
         if let Some((cell, other)) = self.suggestion(&name) {
             facts.notes.push(format!(
-                "{}, which stays as it is; set the type of the column to {other} to convert it",
-                about(cell)
+                "{}, which stays as it is; set the type of the column to {} to convert it",
+                about(cell),
+                json!(other).as_str().unwrap_or_default()
             ));
         }
         if let Some(cell) = self.outlier() {
@@ -298,9 +342,35 @@ impl<'a> ColumnProfile<'a> {
             }
             _ => {}
         }
+        if let Some(cell) = self.short_year {
+            report_short_year(&about(cell), cell.1, order, choices, facts);
+        }
         let can_collide =
             self.has_untyped && !is_chosen && !matches!(kind, ColumnType::Text | ColumnType::Json);
         TableColumn { name, kind, is_chosen, is_fitted: self.is_fitted, can_collide, decimal, order }
+    }
+}
+
+/// Says which century a short year gets, and asks if the year can be first. `cell` describes the cell with this `text`.
+fn report_short_year(
+    cell: &str,
+    text: &str,
+    order: DateOrder,
+    choices: &TableChoices,
+    facts: &mut TableFacts,
+) {
+    let can_be_first = choices.dates.is_none() && dates::chosen_local(text, DateOrder::YearFirst).is_some();
+    // Only with dashes are both orders usual.
+    if can_be_first && text.contains('-') {
+        facts
+            .questions
+            .push(format!("{cell}, and its year can be first or last; set dates to ymd, dmy or mdy"));
+    } else if let Some(date) = dates::chosen_local(text, order).or_else(|| dates::chosen_zoned(text, order)) {
+        let (first, last) = dates::SHORT_YEARS.into_inner();
+        let remedy = if can_be_first { "; set dates to ymd if the year is first" } else { "" };
+        facts
+            .notes
+            .push(format!("{cell}, which is read as {date}, with years from {first} to {last}{remedy}"));
     }
 }
 

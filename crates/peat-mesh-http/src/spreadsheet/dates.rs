@@ -1,9 +1,13 @@
 //! Dates as spreadsheets write them in each country. They have no zone, so they become texts in ISO 8601, which sort by time.
 
+use std::ops::RangeInclusive;
+
 use peat_mesh_core::document::{parse_moment, print_moment};
 
 /// Longest text that can be a date, in bytes.
 const DATE_BYTES_MAX: usize = 48;
+/// The years that two digits mean, as in POSIX. They do not follow the clock, so a repeated import gives the same documents.
+pub(super) const SHORT_YEARS: RangeInclusive<u16> = 1969..=2068;
 /// The days from 1900 to 10000, where the dates of Excel end.
 pub(super) const SERIAL_DAYS_MAX: f64 = 2_958_466.0;
 
@@ -12,6 +16,38 @@ pub(super) const SERIAL_DAYS_MAX: f64 = 2_958_466.0;
 pub(crate) enum DateOrder {
     DayFirst,
     MonthFirst,
+    /// Only by choice, for `26-02-01`.
+    YearFirst,
+}
+
+/// Returns a text such as `12/31/25 23:50` or `31-Dec-25` with four digits for its year; `None` if it has no short year.
+pub(super) fn with_century(text: &str, order: DateOrder) -> Option<String> {
+    if text.len() > DATE_BYTES_MAX {
+        return None;
+    }
+    let date = text.find(':').map_or(Some(text), |colon| Some(text[..colon].rsplit_once([' ', 'T'])?.0))?;
+    let (date, clock) = (date.trim_end_matches([' ', ',']), &text[date.len()..]);
+    let mut numbers = date.split(|mark: char| !mark.is_ascii_digit());
+    let digits = if order == DateOrder::YearFirst { numbers.next() } else { numbers.next_back() }?;
+    if digits.len() != 2 || numbers.any(|number| number.len() > 2) {
+        return None;
+    }
+    let short: u16 = digits.parse().ok()?;
+    let year = SHORT_YEARS.into_iter().find(|year| year % 100 == short)?;
+    Some(match order {
+        DateOrder::YearFirst => format!("{year}{}{clock}", date.strip_prefix(digits)?.replace('.', "-")),
+        _ => format!("{}{year}{clock}", date.strip_suffix(digits)?),
+    })
+}
+
+/// Returns a date like [`local`], also if its year has two digits. Versions and part numbers look the same, so no guess uses this.
+pub(super) fn chosen_local(text: &str, order: DateOrder) -> Option<String> {
+    local(text, order).or_else(|| local(&with_century(text, order)?, order))
+}
+
+/// Returns a time like [`zoned`], also if its year has two digits.
+pub(super) fn chosen_zoned(text: &str, order: DateOrder) -> Option<String> {
+    zoned(text).or_else(|| zoned(&with_century(text, order)?))
 }
 
 /// Returns a date as `2026-02-01`, or with a clock as `2026-02-01T10:30:00`. With points, the day is always first.
@@ -25,6 +61,7 @@ pub(super) fn local(text: &str, order: DateOrder) -> Option<String> {
     let moment = match date.split(['.', '/', '-']).collect::<Vec<_>>()[..] {
         [first, second, year] if year.len() == 4 && second.len() <= 2 => match order {
             DateOrder::MonthFirst if !date.contains('.') => format!("{year}-{first}-{second}{clock}{end}"),
+            DateOrder::YearFirst if !date.contains('.') => return None,
             _ => format!("{year}-{second}-{first}{clock}{end}"),
         },
         // A version such as 2026.1.2.

@@ -6,6 +6,8 @@ use serde_json::Number;
 
 /// Most digits of a whole number. Longer ones are serial or card numbers, which a float would round.
 const WHOLE_DIGITS_MAX: usize = 15;
+/// Most digits of a whole number after `+` that is no phone number.
+const SIGNED_DIGITS_MAX: usize = 6;
 /// Marks between thousands, apart from the point and the comma.
 const GROUP_MARKS: [char; 5] = [' ', '\u{a0}', '\u{202f}', '\'', '’'];
 pub(super) const CURRENCIES: [char; 6] = ['$', '€', '£', '¥', '₹', '₩'];
@@ -31,6 +33,13 @@ pub(super) fn guess(text: &str, decimal: char) -> Option<Number> {
         || digits.contains(CURRENCIES)
         || text.parse::<Ipv4Addr>().is_ok();
     if is_code { None } else { parse(text, decimal) }
+}
+
+/// Returns whether a cell is a number with a sign, as loggers write it, and too short for a phone number.
+pub(super) fn is_signed(text: &str, decimal: char) -> bool {
+    let whole = text.strip_prefix(['+', '-']).and_then(|digits| digits.split(decimal).next());
+    whole.is_some_and(|whole| whole.len() <= SIGNED_DIGITS_MAX || text.contains(decimal))
+        && parse(text, decimal).is_some()
 }
 
 /// Returns whether the number that was read from a text has all its significant digits.

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use super::dates::{self, DateOrder};
 use super::grid::{Grid, GridCell};
 use super::layout::{SAMPLE_ROWS_COUNT, is_number, is_value};
 
@@ -27,7 +28,9 @@ impl ColumnSample {
         for cell in rows.flat_map(|row| grid.cells(row)).filter(|cell| !is_placeholder(*cell)) {
             let [all, values, numbers] = counts.entry(cell.column).or_default();
             *all += 1;
-            *values += usize::from(is_value(cell));
+            *values += usize::from(
+                is_value(cell) || dates::chosen_local(cell.text.trim(), DateOrder::DayFirst).is_some(),
+            );
             *numbers += usize::from(is_number(cell) || cell.text.ends_with('%'));
         }
         let content = |[all, values, numbers]: [usize; 3]| match (values * 2 > all, numbers * 2 > values) {

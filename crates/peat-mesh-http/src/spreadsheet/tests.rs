@@ -1,5 +1,6 @@
 //! No line and no digit of a table is lost in silence.
 
+mod conversions;
 mod exports;
 mod first_lines;
 

@@ -99,6 +99,7 @@ async fn choices_and_all_cells_decide_the_type() {
         ("", "id,x\na,2026-03-01 05:00:00-05:00", json!({"$timestamp": "2026-03-01T10:00:00.000Z"})),
         ("decimal=,", "id;x\na;1,234", json!(1.234)),
         ("", "id,x\na,01/02/2026", json!("01/02/2026")),
+        ("dates=ymd&type.x=date", "id,x\na,26/01/02", json!("2026-01-02")),
         ("dates=mdy", "id,x\na,01/02/2026 1:30 PM", json!("2026-01-02T13:30:00")),
         ("", "id,x\na,2026-03-01 11:00+01", json!({"$timestamp": "2026-03-01T10:00:00.000Z"})),
     ] {

@@ -42,7 +42,7 @@ pub(super) struct TableOptions {
     /// The decimal mark: . or ,
     #[arg(long, value_name = "MARK")]
     decimal: Option<String>,
-    /// The order of day, month and year: dmy or mdy
+    /// The order of day, month and year: dmy, mdy or ymd
     #[arg(long, value_name = "ORDER")]
     dates: Option<String>,
     /// The encoding, such as windows-1250 [Unicode, or windows-1252]

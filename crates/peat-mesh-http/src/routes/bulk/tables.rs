@@ -58,7 +58,7 @@ pub(super) struct TableParams {
     #[param(pattern = "^[.,]$")]
     decimal: Option<String>,
     /// The order of day, month and year.
-    #[param(pattern = "^(dmy|mdy)$")]
+    #[param(pattern = "^(dmy|mdy|ymd)$")]
     dates: Option<String>,
     /// The encoding of a file that is neither Unicode nor Windows-1252, such as `windows-1250`.
     encoding: Option<String>,
@@ -123,9 +123,10 @@ fn choices(mut params: Params, headers: &HeaderMap) -> Result<(Option<String>, T
         decimal: choice("decimal", decimal, "a point or a comma", |text| {
             text.parse().ok().filter(|mark| ['.', ','].contains(mark))
         })?,
-        dates: choice("dates", dates, "dmy or mdy", |text| match text {
+        dates: choice("dates", dates, "dmy, mdy or ymd", |text| match text {
             "dmy" => Some(DateOrder::DayFirst),
             "mdy" => Some(DateOrder::MonthFirst),
+            "ymd" => Some(DateOrder::YearFirst),
             _ => None,
         })?,
         // Many clients claim UTF-8 for any file.
