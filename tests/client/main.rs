@@ -9,6 +9,7 @@ mod broken;
 mod bulk;
 mod certificates;
 mod changes;
+mod conflicts;
 mod databases;
 mod documents;
 mod follow;

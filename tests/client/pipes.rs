@@ -30,6 +30,7 @@ fn no_command_panics_on_closed_output() {
         "get notes/a",
         "ls",
         "find true",
+        "conflict list",
         "watch notes --filter true",
         "status",
         "peers",

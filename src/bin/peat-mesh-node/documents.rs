@@ -222,7 +222,7 @@ pub(crate) async fn run(
     }
 }
 
-fn path(doc: &DocId) -> String {
+pub(crate) fn path(doc: &DocId) -> String {
     format!("/documents/{}/{}", doc.collection(), doc.key())
 }
 
@@ -302,12 +302,13 @@ async fn standard_input() -> Result<String, ClientError> {
 }
 
 #[derive(Deserialize)]
-struct CollectionRow {
-    collection: String,
+pub(crate) struct CollectionRow {
+    pub(crate) collection: String,
+    pub(crate) history: Option<String>,
     count: Option<u64>,
 }
 
-async fn all(client: &Client) -> Result<Vec<CollectionRow>, ClientError> {
+pub(crate) async fn all(client: &Client) -> Result<Vec<CollectionRow>, ClientError> {
     #[derive(Deserialize)]
     struct CollectionRows {
         collections: Vec<CollectionRow>,
@@ -318,7 +319,7 @@ async fn all(client: &Client) -> Result<Vec<CollectionRow>, ClientError> {
 
 async fn collections(client: &Client, output: Format) -> Result<(), ClientError> {
     let mut table = PrintedTable::new(["collection", "documents"], output);
-    for CollectionRow { collection, count } in all(client).await? {
+    for CollectionRow { collection, count, .. } in all(client).await? {
         table.row([json!(collection), json!(count)]);
     }
     table.print()

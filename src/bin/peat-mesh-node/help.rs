@@ -6,7 +6,10 @@ use clap::Command;
 const GROUPS: [(&str, &[&str]); 9] = [
     ("Set up and run", &["run", "demo", "secret", "identity", "relay", "relay-keys", "completion"]),
     ("Monitor", &["status", "peers", "topology", "fleet", "device"]),
-    ("Read and write data", &["get", "put", "patch", "move", "rm", "ls", "find", "watch", "blob"]),
+    (
+        "Read and write data",
+        &["get", "put", "patch", "move", "rm", "ls", "find", "watch", "conflict", "blob"],
+    ),
     ("Exchange data with other systems", &["import", "export", "follow"]),
     ("Configure collections", &["apply", "collection", "index", "schema", "adopt"]),
     ("Control access", &["token", "rule", "invite", "revoke", "members"]),

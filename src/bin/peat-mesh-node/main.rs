@@ -18,6 +18,7 @@ mod blob;
 mod client;
 mod collection;
 mod compact;
+mod conflict;
 mod demo;
 mod device;
 mod documents;
@@ -108,6 +109,8 @@ enum Command {
     DropAhead(drop_ahead::DropAheadArguments),
     #[command(flatten)]
     Documents(documents::DocumentsCommand),
+    /// List, use and discard the writes that lost against concurrent ones
+    Conflict(conflict::ConflictArguments),
     /// Remove documents with their history and their files from all nodes, for good
     Erase(erase::EraseArguments),
     /// Store, get, list and remove blobs (files) on a running node
@@ -294,6 +297,7 @@ fn main() -> ExitCode {
         Command::Fleet(arguments) => until_signal(|stop| fleet::run(arguments, &Environment, stop)),
         Command::DropAhead(arguments) => until_signal(|stop| drop_ahead::run(arguments, &Environment, stop)),
         Command::Documents(command) => until_signal(|stop| documents::run(command, &Environment, stop)),
+        Command::Conflict(arguments) => until_signal(|stop| conflict::run(arguments, &Environment, stop)),
         Command::Erase(arguments) => until_signal(|stop| erase::run(arguments, &Environment, stop)),
         Command::Backup(arguments) => until_signal(|stop| backup::run(arguments, &Environment, stop)),
         Command::Restore(arguments) => until_signal(|stop| restore::run(arguments, &Environment, stop)),

@@ -47,7 +47,7 @@ impl NodeResponse {
         let is_of_node = if status.is_success() {
             status == StatusCode::NO_CONTENT || NODE_TYPES.iter().any(|kind| answer.has_type(kind))
         } else {
-            answer.failure = answer.read_json().await.ok();
+            answer.failure = answer.read_json(JSON_BYTES_MAX).await.ok();
             answer.failure.as_ref().is_some_and(|body| is_failure_of_node(status, body))
         };
         if is_of_node { Ok(answer) } else { Err(answer.foreign()) }
@@ -79,14 +79,18 @@ impl NodeResponse {
     pub(crate) async fn json<T: DeserializeOwned>(mut self) -> Result<T, ClientError> {
         match self.failure.take() {
             Some(body) => serde_json::from_value(body).map_err(|_| self.strange()),
-            None => self.read_json().await,
+            None => self.read_json(JSON_BYTES_MAX).await,
         }
     }
 
-    async fn read_json<T: DeserializeOwned>(&mut self) -> Result<T, ClientError> {
+    /// Reads and parses JSON content of up to `bytes_max` that is still unread, as that of a successful response is.
+    pub(crate) async fn read_json<T: DeserializeOwned>(
+        &mut self,
+        bytes_max: usize,
+    ) -> Result<T, ClientError> {
         let mut text = Vec::new();
         while let Some(piece) = self.piece().await? {
-            if text.len() + piece.len() > JSON_BYTES_MAX {
+            if text.len() + piece.len() > bytes_max {
                 return Err(self.strange());
             }
             text.extend_from_slice(&piece);
