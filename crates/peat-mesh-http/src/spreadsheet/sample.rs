@@ -70,7 +70,7 @@ pub(super) fn is_reading(cell: GridCell<'_>) -> bool {
 }
 
 /// Returns whether a cell is like `#N/A`, `#NV` or `#DIV/0!`. Each language of Excel has its own.
-fn is_formula_error(cell: GridCell<'_>) -> bool {
+pub(super) fn is_formula_error(cell: GridCell<'_>) -> bool {
     cell.text.trim().strip_prefix('#').is_some_and(|name| {
         name.starts_with("N/")
             || name == "NV"

@@ -6,9 +6,9 @@ use std::collections::BTreeSet;
 use std::ops::Range;
 
 use super::grid::{Grid, GridCell};
-use super::layout::is_value;
+use super::layout::{SAMPLE_ROWS_COUNT, is_number, is_value};
 use super::rows::is_id_name;
-use super::sample::{ColumnContent, ColumnSample, is_placeholder, is_reading};
+use super::sample::{ColumnContent, ColumnSample, is_formula_error, is_placeholder, is_reading};
 use super::{TableChoices, TableError, TableFacts, invalid, numbers};
 
 /// Most lines between the header and the data.
@@ -18,11 +18,15 @@ const UNIT_WORDS: &str = "a ah amps atm avg bar c cd celsius cfs cm count counts
     degrees degt dy east f ft g gal h hh hours hpa hr hz in inhg j k kb kelvin kg khz kj km kmh kn knots kpa kt kts kv kva kvar kw kwh \
     l lb lbs lux lx m ma mah max mb mbar meter meters mg mhz mi min minutes mj ml mm mmhg mmol mn mo mol mpa mph ms mv mw mwh n nm nmi \
     north ns ntu ohm pa percent ph ppb ppm ppt psi psu rad rh rn rpm s sec seconds smp ss std t tot ts ug um umol unitless us utc v va \
-    volt volts w wh wvc yr yy yyyy µg µm µmol µs μg μm μmol μs ω chf eur gbp pcs usd";
+    volt volts w wh wvc yr yy yyyy µg µm µmol µs μg μm μmol μs ω";
 /// What a line of units has above a column of texts, in lower case.
 const LABELS: [&str; 8] = ["datau", "einheit", "string", "text", "unit", "unitless", "units", "utc"];
 /// Units that are more often the sizes of clothes or screws.
 const SIZES: [u8; 3] = *b"SML";
+/// Units of price lists, in lower case.
+const TRADE_UNITS: [&str; 5] = ["chf", "eur", "gbp", "pcs", "usd"];
+/// Words of units that records also have as whole cells, in lower case.
+const EVERYDAY_WORDS: [&str; 4] = ["a/c", "east", "max", "north"];
 /// The rows of TOA5 with the units and the kinds of sampling.
 const TOA5_UNIT_ROWS: Range<usize> = 2..4;
 
@@ -47,11 +51,8 @@ pub(super) fn data_start(
     let id = grid.cells(header).find(|name| has_ids(name.text.trim())).map(|name| name.column);
     let head = TableHead { grid, header, id, below: ColumnSample::new(grid, values) };
     // Programs set `header` to import such a line.
-    let keeps_all =
-        choices.header.is_some() && rows.len() > 2 && head.has_only_words_above_numbers(rows.start);
-    let has_units = |row: usize| {
-        head.has_units_by_format(row) || (row < values || row == rows.start) && head.has_units(row)
-    };
+    let keeps_all = choices.header.is_some() && head.has_only_words_above_numbers(rows.start);
+    let has_units = |row: usize| head.has_units_by_format(row) || row < values && head.has_units(row);
     let start =
         rows.clone().find(|row| keeps_all || facts.is_csv_export() || !has_units(*row)).unwrap_or(rows.end);
     if start > rows.start {
@@ -110,44 +111,52 @@ impl TableHead<'_> {
         is_rdb && row == header + 1 && has_widths(row) && !has_widths(row + 1)
     }
 
-    /// Returns whether a row has units, and nothing that a record has: no name and no reading.
+    /// Returns whether a row has units, and nothing that a record has.
     fn has_units(&self, row: usize) -> bool {
-        let cells = || self.grid.cells(row).filter(|cell| !is_placeholder(*cell));
-        // Beside `UTC` or `hh:mm`, a cell such as `0.1 mm` is a scale.
-        let has_unit_of_time =
-            cells().any(|cell| self.has_times(cell.column) && is_known_unit(cell) && !is_reading(cell));
-        if !has_unit_of_time && self.grid.cells(row).any(is_reading) || cells().any(|cell| self.is_name(cell))
-        {
+        if self.has_part_of_record(row) {
             return false;
         }
+        let cells = || self.grid.cells(row).filter(|cell| !is_placeholder(*cell));
         let lacks_first = self.has_only_words_above_numbers(row);
         // A record would have its id or time, so any word is a unit here.
-        if lacks_first && (self.id == Some(0) || self.has_times(0)) {
-            return row == self.header + 1 || is_mostly_units(cells());
+        if lacks_first && (self.id == Some(0) || self.has_times(0) || cells().any(is_trade_unit)) {
+            return true;
         }
         let above_values = || cells().filter(|cell| self.below.has_values(cell.column));
         let units = || above_values().filter(|cell| is_unit(*cell));
+        let has_several = units().nth(1).is_some();
         // `M` and `L` can also be sizes or grades, but `s` and `V` together cannot.
         let cases =
             BTreeSet::from_iter(units().filter_map(single_letter).map(|letter| letter.is_ascii_lowercase()));
-        let has_several = units().nth(1).is_some();
         let is_clear = |cell: GridCell<'_>| {
             let is_for_times = has_several && self.has_times(cell.column);
             match single_letter(cell) {
                 Some(letter) => cases.len() > 1 || is_for_times || lacks_first && !SIZES.contains(&letter),
+                None if is_one_of(&EVERYDAY_WORDS, cell) => row > self.header + 1,
                 None => is_known_unit(cell) || (is_for_times || lacks_first) && cell.text.starts_with('['),
             }
         };
         // `Unit` or `(blank)` can still be a name, so one unit is not enough beside it.
         let has_label = cells().any(|cell| !self.below.has_values(cell.column));
         let has_enough = !has_label || has_several && units().any(|cell| single_letter(cell).is_none());
-        has_enough && !cells().any(is_value) && is_mostly_units(above_values()) && units().any(is_clear)
+        has_enough && is_mostly_units(above_values()) && units().any(is_clear)
+    }
+
+    /// Returns whether a row has a value, a reading or a name.
+    fn has_part_of_record(&self, row: usize) -> bool {
+        // Beside `UTC` or `hh:mm`, a cell such as `0.1 mm` is a scale.
+        let has_scales = self.grid.cells(row).any(|cell| {
+            self.has_times(cell.column)
+                && ["utc", "yy", "hh"].iter().any(|part| cell.text.to_lowercase().contains(part))
+        });
+        self.grid.cells(row).any(|cell| {
+            is_value(cell) || is_formula_error(cell) || !has_scales && is_reading(cell) || self.is_name(cell)
+        })
     }
 
     /// Returns whether a column has times, also as a number of seconds.
     fn has_times(&self, column: usize) -> bool {
-        let is_called_time =
-            |name: GridCell<'_>| ["t", "time"].contains(&name.text.trim().to_lowercase().as_str());
+        let is_called_time = |name: GridCell<'_>| is_one_of(&["t", "time"], name);
         self.below.content(column) == Some(ColumnContent::Times)
             || self.below.has_values(column)
                 && self.grid.cell(self.header, column).is_some_and(is_called_time)
@@ -162,6 +171,10 @@ impl TableHead<'_> {
             || text.contains('/') && cell.text.contains(char::is_lowercase);
         match self.below.content(cell.column) {
             _ if is_label => false,
+            // `NA` can be the code of a country.
+            _ if is_placeholder(cell) => {
+                self.id == Some(cell.column) && text.chars().all(char::is_alphabetic)
+            }
             // `Max` and `A/C` are also names, but `m/s` and `hh:mm` are not.
             Some(ColumnContent::Texts) => !(is_known_unit(cell) && (has_sign)),
             Some(ColumnContent::Numbers) => {
@@ -172,14 +185,24 @@ impl TableHead<'_> {
         }
     }
 
-    /// Returns whether a row has nothing in the first column, and only words, each above numbers.
+    /// Returns whether a row follows the header, has nothing in the first column, and only words, each above numbers.
     fn has_only_words_above_numbers(&self, row: usize) -> bool {
-        self.grid.cells(row).all(|cell| {
-            cell.column > 0
-                && !is_value(cell)
-                && self.below.content(cell.column) == Some(ColumnContent::Numbers)
-        })
+        let rows = row + 1..self.grid.rows_count();
+        let is_above_numbers = |word: GridCell<'_>| {
+            let below = rows.clone().take(SAMPLE_ROWS_COUNT);
+            let mut below = below.filter_map(|row| self.grid.cell(row, word.column)).peekable();
+            word.column > 0 && !is_number(word) && below.peek().is_some() && below.all(is_number)
+        };
+        row == self.header + 1 && rows.len() > 1 && self.grid.cells(row).all(is_above_numbers)
     }
+}
+
+fn is_one_of(words: &[&str], cell: GridCell<'_>) -> bool {
+    words.iter().any(|word| word.eq_ignore_ascii_case(cell.text.trim()))
+}
+
+fn is_trade_unit(cell: GridCell<'_>) -> bool {
+    is_one_of(&TRADE_UNITS, cell) || cell.text.trim().strip_prefix(numbers::CURRENCIES) == Some("")
 }
 
 pub(super) fn is_mostly_units<'a>(cells: impl Iterator<Item = GridCell<'a>>) -> bool {
@@ -196,9 +219,8 @@ fn is_unit(cell: GridCell<'_>) -> bool {
 fn is_known_unit(cell: GridCell<'_>) -> bool {
     let text = cell.text.to_lowercase();
     let mut words = text.split(|mark: char| !mark.is_alphabetic()).filter(|word| !word.is_empty());
-    text.contains(|mark: char| {
-        mark.is_alphabetic() || "%‰°".contains(mark) || numbers::CURRENCIES.contains(&mark)
-    }) && words.all(|word| UNIT_WORDS.split(' ').any(|known| known == word))
+    text.contains(|mark: char| mark.is_alphabetic() || "%‰°".contains(mark))
+        && words.all(|word| UNIT_WORDS.split(' ').any(|known| known == word))
 }
 
 fn is_enclosed(text: &str) -> bool {

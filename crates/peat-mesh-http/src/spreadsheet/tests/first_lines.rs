@@ -24,6 +24,7 @@ fn first_line_that_can_be_a_record_is_imported_with_a_note() {
         "M,L",
         "M3,M4",
         "broken,off",
+        "max,north",
     ] {
         files.push(format!("x,y\n{cells}\n1,2\n3,4\n"));
         files.extend(["van", ""].map(|name| format!("name,x,y\n{name},{cells}\nb,1,2\nc,3,4\n")));
@@ -31,6 +32,8 @@ fn first_line_that_can_be_a_record_is_imported_with_a_note() {
     files.extend(
         [
             "name,x,y\nA/C,min,max\nb,1,2\nc,3,4\n",
+            "id,x\nNA,kg\nb,1\nc,3\n",
+            "due,x\nday,5 kg\n2026-03-01,1\n2026-03-02,3\n",
             "name,x\nstring,cm\nb,1\nc,3\n",
             "due,x\n(open),(lost)\n2026-03-01,1\n2026-03-02,3\n",
             "name,x,y\nMax,kg,cm\nb,1,2\nc,3,4\n",
