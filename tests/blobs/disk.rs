@@ -3,9 +3,9 @@
 use std::path::Path;
 use std::process::Command;
 
-use peat_mesh_testing::{Process, Setup, is_root, skip, within};
+use peat_mesh_testing::{Process, Setup, is_root, skip, until, within};
 
-use crate::rig::{add, ask, content, files, get, send};
+use crate::rig::{Resumable, add, ask, content, files, get, hash, send};
 
 /// Runs the node with a small disk at the place of its data folder. Other processes do not see this disk.
 const DISK: &str = "mount -t tmpfs -o size=64m tmpfs \"$0\" && exec \"$@\"";
@@ -38,6 +38,30 @@ fn node_with_a_full_disk_refuses_blobs_and_keeps_working() {
     let more = add(&node, &content(3, 5_000_000));
     assert_eq!(ask(&node, "DELETE", &format!("/{more}"), "").status, 204);
     assert_eq!(send(&node, &bytes).status, 200);
+}
+
+#[test]
+#[ignore = "extended: needs root"]
+fn upload_stops_with_its_part_when_others_fill_the_disk_and_continues_later() {
+    let folder = tempfile::tempdir().unwrap();
+    let Some(node) = serve_after(DISK, folder.path()) else { return };
+    let video = content(1, 8_000_000);
+    let upload = Resumable::start(&node, video.len(), b"");
+    let mut running = upload.open(&node, 0, video.len());
+    running.send(&video[..1_000_000]).unwrap();
+    let part = within(&node, &folder.path().join("blobs/uploads").join(&upload.0));
+    until("the bytes are written", || part.metadata().unwrap().len() > 1_000_000);
+    let other = add(&node, &content(2, 20_000_000));
+    // Sending may fail, because the node stops reading.
+    let _ = running.send(&video[1_000_000..]);
+    let refusal = running.answer("PATCH").unwrap().error(507);
+
+    let offset = upload.offset(&node).unwrap() as usize;
+    assert!(offset <= 1_000_000 && refusal.contains("Unfinished uploads take"), "{offset}: {refusal}");
+    assert_eq!(ask(&node, "DELETE", &format!("/{other}"), "").status, 204);
+    until("the space is free", || upload.append(&node, offset, b"").status == 204);
+    assert_eq!(upload.append(&node, offset, &video[offset..]).status, 204);
+    assert!(get(&node, &hash(&video)).body == video);
 }
 
 /// Starts a node in a mount namespace of its own, after a script that gets the data folder as `$0`.

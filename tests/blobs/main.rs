@@ -13,3 +13,4 @@ mod local;
 mod lost_index;
 mod mesh;
 mod rig;
+mod uploads;

@@ -7,7 +7,7 @@ use std::thread;
 use peat_mesh_testing::{Process, Setup, free_udp_port, until};
 use tempfile::TempDir;
 
-use crate::rig::{add, ask, content, get, send, state, status};
+use crate::rig::{add, ask, content, get, metric, send, state, status};
 
 const MIB: usize = 1024 * 1024;
 
@@ -69,14 +69,6 @@ impl Mesh {
 }
 
 /// Returns the value of a metric.
-fn metric(node: &Process, name: &str) -> u64 {
-    let answer = node.http().exchange("GET", "/metrics", "", b"").unwrap();
-    let text = String::from_utf8(answer.body).unwrap();
-    let line = text.lines().find(|line| line.split(' ').next() == Some(name));
-    let line = line.unwrap_or_else(|| panic!("no {name} in {text}"));
-    line.split(' ').nth(1).unwrap().parse::<f64>().unwrap() as u64
-}
-
 fn sent(node: &Process) -> u64 {
     metric(node, "peat_blob_sent_bytes_total")
 }

@@ -164,6 +164,11 @@ pub(super) enum ApiError {
     BodyStalled,
     #[error(transparent)]
     Blob(#[from] BlobError),
+    /// A lack of space that the list of blobs does not explain.
+    #[error(
+        "{cause}. Unfinished uploads take {upload_bytes} bytes; those that stay idle give way to new files"
+    )]
+    SpaceInUploads { cause: BlobError, upload_bytes: u64 },
     #[error(transparent)]
     Upload(UploadError),
     #[error(
@@ -262,7 +267,9 @@ impl ApiError {
             Self::WrongMethod { .. } => StatusCode::METHOD_NOT_ALLOWED,
             Self::NoSuchRange { .. } => StatusCode::RANGE_NOT_SATISFIABLE,
             Self::Member(error) => member_status(error),
-            Self::Blob(error) | Self::Upload(UploadError::Blob(error)) => blob_status(error),
+            Self::Blob(error)
+            | Self::SpaceInUploads { cause: error, .. }
+            | Self::Upload(UploadError::Blob(error)) => blob_status(error),
             Self::Upload(UploadError::Unknown) => StatusCode::NOT_FOUND,
             Self::Upload(UploadError::Offset(_) | UploadError::Superseded) => StatusCode::CONFLICT,
             Self::Upload(UploadError::TooLong(_)) => StatusCode::PAYLOAD_TOO_LARGE,
@@ -486,7 +493,7 @@ impl IntoResponse for ApiError {
                     headers.insert(header::CONTENT_RANGE, value);
                 }
             }
-            Self::Blob(_) if status != StatusCode::NOT_FOUND => {
+            Self::Blob(_) | Self::SpaceInUploads { .. } if status != StatusCode::NOT_FOUND => {
                 // The client may still be sending the rest of the blob.
                 headers.insert(header::CONNECTION, HeaderValue::from_static("close"));
             }

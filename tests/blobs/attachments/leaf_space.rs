@@ -6,7 +6,7 @@ use serde_json::json;
 use super::devices::{attach, depot, device};
 use super::leaves::delivered;
 use super::{delete, forgetful, naming};
-use crate::rig::{add, ask, content, get, send, state, status};
+use crate::rig::{Resumable, add, ask, content, get, send, state, status};
 
 const PHOTO_BYTES: usize = 100_000;
 
@@ -67,6 +67,23 @@ fn full_leaf_drops_its_oldest_blob_that_is_unpinned_and_still_at_the_hub() {
     hub.stop();
     assert_eq!(send(&truck, &content(6, PHOTO_BYTES)).status, 507);
     assert_eq!(kept(), [true, true, true, false, true]);
+}
+
+#[test]
+fn full_leaf_drops_blobs_only_for_what_abandoned_uploads_cannot_free() {
+    let folder = tempfile::tempdir().unwrap();
+    let hub = depot(folder.path()).serve();
+    let setup = device(folder.path(), &hub, "truck", &["--write", "photos/truck"])
+        .set("PEAT_BLOB_MAX_BYTES", "490KB");
+    let truck = setup.serve();
+    let upload = Resumable::start(&truck, 2 * PHOTO_BYTES, &content(0, PHOTO_BYTES));
+    truck.stop();
+    upload.age(&folder.path().join("truck"), 60);
+    let truck = setup.serve();
+    let photos = [1, 2, 3].map(|seed| photo(&truck, &format!("photos/truck:{seed}"), seed));
+    delivered(&truck);
+    add(&truck, &content(4, 2 * PHOTO_BYTES));
+    assert_eq!((upload.offset(&truck), photos.map(|hash| has(&truck, &hash))), (None, [false, true, true]));
 }
 
 #[test]

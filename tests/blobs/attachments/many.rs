@@ -5,18 +5,11 @@ use std::cell::Cell;
 use peat_mesh_testing::{Pair, Process, Setup, until};
 
 use super::{delete, forgetful, naming, references};
-use crate::rig::{add, ask, content, hash, state, status};
+use crate::rig::{add, ask, content, hash, metric, state, status};
 
 /// Most simultaneous fetches for documents: `FETCHES_COUNT_MAX` of the garbage collector.
 const FETCHES_COUNT_MAX: u64 = 64;
 const MISSING_COUNT: usize = 200;
-
-fn metric(node: &Process, name: &str) -> u64 {
-    let answer = node.http().exchange("GET", "/metrics", "", b"").unwrap();
-    let text = String::from_utf8(answer.body).unwrap();
-    let line = text.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' '));
-    line.unwrap().parse().unwrap()
-}
 
 #[test]
 #[ignore = "extended: much data"]

@@ -76,7 +76,17 @@ pub(crate) fn failed(node: &Node, error: BlobError) -> ApiError {
     if let BlobError::Store(_) = error {
         tracing::error!(%error, "Request for a blob failed");
     }
-    error.into()
+    match (error, upload_bytes(node)) {
+        (cause @ (BlobError::Full { .. } | BlobError::Quota { .. }), upload_bytes @ 1..) => {
+            ApiError::SpaceInUploads { cause, upload_bytes }
+        }
+        (error, _) => error.into(),
+    }
+}
+
+/// Returns the space that unfinished uploads take, in bytes.
+pub(crate) fn upload_bytes(node: &Node) -> u64 {
+    node.uploads().map_or(0, |uploads| uploads.unfinished_bytes())
 }
 
 fn etag(hash: BlobHash) -> String {

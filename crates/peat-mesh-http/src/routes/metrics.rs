@@ -103,7 +103,7 @@ pub(crate) async fn metrics(State(app): State<AppState>, headers: HeaderMap) -> 
     formation(&node.topology(), registry.sub_registry_with_prefix("formation"));
 
     let blob = registry.sub_registry_with_prefix("blob");
-    blobs(&node.blobs().counts(), blob);
+    blobs(&node.blobs().counts(), super::blobs::upload_bytes(&node), blob);
     // `/ready` reports a store that cannot be read.
     if let Ok(risks) = node.blob_risks().await {
         blob_risks(&risks, blob);
@@ -296,7 +296,7 @@ fn blob_risks(risks: &BlobRisks, registry: &mut Registry) {
     registry.register("only_here", help, ConstGauge::new(risks.only_here_count as i64));
 }
 
-fn blobs(counts: &BlobCounts, registry: &mut Registry) {
+fn blobs(counts: &BlobCounts, upload_bytes: u64, registry: &mut Registry) {
     let gauge = |number: u64| ConstGauge::new(i64::try_from(number).unwrap_or(i64::MAX));
     registry.register("blobs", "Blobs on this node, with partial ones", gauge(counts.blobs));
     registry.register_with_unit("stored", "Disk space of all blobs", Unit::Bytes, gauge(counts.bytes));
@@ -304,6 +304,8 @@ fn blobs(counts: &BlobCounts, registry: &mut Registry) {
         let help = "Limit for the disk space of all blobs (PEAT_BLOB_MAX_BYTES)";
         registry.register_with_unit("stored_max", help, Unit::Bytes, gauge(max));
     }
+    let help = "Space of unfinished uploads: the parts of idle ones, and the whole size of running ones";
+    registry.register_with_unit("unfinished_uploads", help, Unit::Bytes, gauge(upload_bytes));
     registry.register("fetches", "Running and waiting fetches", gauge(counts.fetches));
     registry.register("corrupt", "Blobs that are corrupt on the disk of this node", gauge(counts.corrupt));
     let repaired = ConstCounter::new(counts.repaired);

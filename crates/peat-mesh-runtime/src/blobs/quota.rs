@@ -36,6 +36,28 @@ pub(super) fn io_failed(error: &io::Error) -> BlobError {
     }
 }
 
+/// The space that a transfer asks for.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct SpaceNeed {
+    /// Bytes that must be free on the disk, beside the reserve.
+    pub(super) on_disk: u64,
+    /// Bytes that must fit into the maximum for all blobs; `None` if they are reserved already.
+    pub(super) to_reserve: Option<u64>,
+}
+
+impl SpaceNeed {
+    /// Returns what [`Quota::reserve`] needs.
+    pub(super) fn of(bytes: u64) -> Self {
+        Self { on_disk: in_blocks(bytes), to_reserve: Some(bytes) }
+    }
+
+    /// Returns what is left of this need once `bytes` are freed elsewhere.
+    pub(super) fn less(self, bytes: u64) -> Self {
+        let less = |needed: u64| needed.saturating_sub(bytes);
+        Self { on_disk: less(self.on_disk), to_reserve: self.to_reserve.map(less) }
+    }
+}
+
 /// The limits for the blob folder, and the space that blobs take there.
 #[derive(Debug)]
 pub(super) struct Quota {
@@ -76,6 +98,8 @@ struct UsedSpace {
     bytes: u64,
     /// Reserved for running transfers, in whole blocks.
     reserved: u64,
+    /// The share of `reserved` that unfinished uploads have.
+    upload_bytes: u64,
 }
 
 impl UsedSpace {
@@ -127,13 +151,19 @@ impl Quota {
         rustix::fs::statvfs(&self.folder).map_or(u64::MAX, |disk| disk.f_bavail.saturating_mul(disk.f_frsize))
     }
 
-    /// Returns how many bytes must be deleted before `bytes` can be reserved.
-    pub(super) fn lacking_bytes(&self, bytes: u64) -> u64 {
-        let bytes = in_blocks(bytes);
-        let on_disk = bytes.saturating_add(RESERVE_BYTES).saturating_sub(self.free_bytes());
+    /// Returns how many bytes must be deleted before a need can be met.
+    pub(super) fn lacking_bytes(&self, need: SpaceNeed) -> u64 {
+        let on_disk = need.on_disk.saturating_add(RESERVE_BYTES).saturating_sub(self.free_bytes());
+        let Some((max, bytes)) = self.bytes_max.zip(need.to_reserve) else { return on_disk };
         let taken = self.taken();
-        let needed = taken.bytes.saturating_add(taken.reserved).saturating_add(bytes);
-        on_disk.max(self.bytes_max.map_or(0, |max| needed.saturating_sub(max)))
+        on_disk.max(
+            taken.bytes.saturating_add(taken.reserved).saturating_add(in_blocks(bytes)).saturating_sub(max),
+        )
+    }
+
+    /// Returns the space that unfinished uploads have reserved, in bytes.
+    pub(super) fn upload_bytes(&self) -> u64 {
+        self.taken().upload_bytes
     }
 
     /// Returns the space that all blobs together can have, in bytes.
@@ -147,29 +177,28 @@ impl Quota {
         self.taken().blobs.get(&hash).map(|(bytes, _)| *bytes)
     }
 
-    /// Returns whether the rest of a blob of this size fits beside the stored ones. Ignores running transfers.
+    /// Returns whether the rest of a blob of this size fits beside the stored ones. Ignores running transfers and unfinished uploads.
     pub(super) fn fits(&self, hash: BlobHash, size: u64) -> bool {
         let taken = self.taken();
         let rest =
             in_blocks(size).saturating_sub(taken.blobs.get(&hash).map_or(0, |(bytes, _)| in_blocks(*bytes)));
         let is_allowed = self.bytes_max.is_none_or(|max| taken.bytes.saturating_add(rest) <= max);
         drop(taken);
-        is_allowed && self.check(rest).is_ok()
+        is_allowed && self.lacking_bytes(SpaceNeed { on_disk: rest, to_reserve: None }) <= self.upload_bytes()
     }
 
     /// Reserves space for a transfer, until the reservation is dropped.
     pub(super) fn reserve(self: &Arc<Self>, bytes: u64) -> Result<Reservation, BlobError> {
-        let mut reservation = Reservation { space: Arc::clone(self), bytes: 0 };
-        reservation.grow(bytes)?;
+        let mut reservation = Reservation { space: Arc::clone(self), bytes: 0, is_upload: false };
+        reservation.grow(SpaceNeed::of(bytes))?;
         Ok(reservation)
     }
 
-    /// Counts bytes that are on the disk already, until the reservation is dropped.
-    pub(super) fn occupy(self: &Arc<Self>, bytes: u64) -> Reservation {
-        let bytes = in_blocks(bytes);
-        let mut taken = self.taken();
-        taken.reserved = taken.reserved.saturating_add(bytes);
-        Reservation { space: Arc::clone(self), bytes }
+    /// Returns the reservation of an upload, which has `bytes` on the disk already.
+    pub(super) fn for_upload(self: &Arc<Self>, bytes: u64) -> Reservation {
+        let mut reservation = Reservation { space: Arc::clone(self), bytes: 0, is_upload: true };
+        reservation.resize(bytes);
+        reservation
     }
 
     /// Sets the size of a complete blob on this node.
@@ -236,39 +265,52 @@ impl Quota {
 pub(super) struct Reservation {
     space: Arc<Quota>,
     bytes: u64,
+    is_upload: bool,
 }
 
 impl Reservation {
-    /// Reserves more space.
-    pub(super) fn grow(&mut self, bytes: u64) -> Result<(), BlobError> {
-        let bytes = in_blocks(bytes);
-        self.space.check(bytes)?;
-        let mut taken = self.space.taken();
-        if let Some(max_bytes) = self.space.bytes_max
+    /// Checks the disk, and reserves more space.
+    pub(super) fn grow(&mut self, need: SpaceNeed) -> Result<(), BlobError> {
+        self.space.check(need.on_disk)?;
+        let Some(bytes) = need.to_reserve.map(in_blocks) else { return Ok(()) };
+        let space = Arc::clone(&self.space);
+        let mut taken = space.taken();
+        if let Some(max_bytes) = space.bytes_max
             && taken.bytes.saturating_add(taken.reserved).saturating_add(bytes) > max_bytes
         {
             return Err(BlobError::Quota { max_bytes });
         }
-        taken.reserved = taken.reserved.saturating_add(bytes);
-        self.bytes = self.bytes.saturating_add(bytes);
+        self.set(&mut taken, self.bytes.saturating_add(bytes));
         Ok(())
+    }
+
+    /// Sets the size without a check, for bytes that are on the disk already.
+    pub(super) fn resize(&mut self, bytes: u64) {
+        self.set(&mut Arc::clone(&self.space).taken(), in_blocks(bytes));
     }
 
     /// Replaces the reservation by the size of the stored blob in one step, so that its bytes always count exactly once.
     pub(super) fn keep(mut self, hash: BlobHash, bytes: u64) {
-        let mut taken = self.space.taken();
+        let space = Arc::clone(&self.space);
+        let mut taken = space.taken();
         taken.set(hash, Some((bytes, KeptAs::Whole)));
-        taken.reserved = taken.reserved.saturating_sub(self.bytes);
+        self.set(&mut taken, 0);
         drop(taken);
-        self.space.changed.notify_one();
-        self.bytes = 0;
+        space.changed.notify_one();
+    }
+
+    fn set(&mut self, taken: &mut UsedSpace, bytes: u64) {
+        let before = std::mem::replace(&mut self.bytes, bytes);
+        taken.reserved = taken.reserved.saturating_sub(before).saturating_add(bytes);
+        if self.is_upload {
+            taken.upload_bytes = taken.upload_bytes.saturating_sub(before).saturating_add(bytes);
+        }
     }
 }
 
 impl Drop for Reservation {
     fn drop(&mut self) {
-        let mut taken = self.space.taken();
-        taken.reserved = taken.reserved.saturating_sub(self.bytes);
+        self.resize(0);
     }
 }
 
@@ -283,8 +325,11 @@ mod tests {
         space.keep(a, 300 * BLOCK_BYTES);
         space.keep(a, 400 * BLOCK_BYTES);
         let mut coming = space.reserve(500 * BLOCK_BYTES).unwrap();
-        assert!(matches!(coming.grow(101 * BLOCK_BYTES), Err(BlobError::Quota { max_bytes: 4_096_000 })));
-        coming.grow(100 * BLOCK_BYTES).unwrap();
+        assert!(matches!(
+            coming.grow(SpaceNeed::of(101 * BLOCK_BYTES)),
+            Err(BlobError::Quota { max_bytes: 4_096_000 })
+        ));
+        coming.grow(SpaceNeed::of(100 * BLOCK_BYTES)).unwrap();
         assert!(space.reserve(1).is_err());
         space.keep(b, 600 * BLOCK_BYTES);
         drop(coming);
@@ -315,6 +360,9 @@ mod tests {
             space.reserve(300).unwrap().keep(BlobHash([byte; 32]), 300);
         }
         assert!(space.reserve(1).is_err() && !space.fits(BlobHash([3; 32]), 1));
-        assert_eq!((space.lacking_bytes(1), space.counts().bytes), (3 * BLOCK_BYTES - 10_000, 600));
+        assert_eq!(
+            (space.lacking_bytes(SpaceNeed::of(1)), space.counts().bytes),
+            (3 * BLOCK_BYTES - 10_000, 600)
+        );
     }
 }

@@ -5,7 +5,7 @@
 //! - `upload`: stores a blob that a client sends. `leftovers` removes the files of failed uploads.
 //! - `corruption`: the blobs that are known to be corrupt.
 //! - `reclaim`: frees the disk space of deleted blobs.
-//! - `room`: how a leaf asks for space.
+//! - `room`: how a transfer asks for space.
 
 pub(super) mod corruption;
 pub(super) mod leftovers;
@@ -28,7 +28,7 @@ use tracing::{debug, warn};
 use self::corruption::Corruption;
 use self::leftovers::Leftovers;
 use self::reclaim::Collector;
-use self::room::{ARRIVED, LeafRoom};
+use self::room::{ARRIVED, LeafRoom, PartEviction, RoomRequests};
 use super::api::{Blob, BlobError, BlobHash, BlobPage, BlobState};
 use super::chunks;
 use super::files::{self, BlobFiles, BlobPiece, BlobReadError, ChunkRanges, StoredAmount};
@@ -57,6 +57,7 @@ pub(super) struct StoredBlobs {
     pub(super) shares: Arc<BlobShares>,
     /// Set only on a leaf.
     pub(super) room: OnceLock<LeafRoom>,
+    pub(super) part_room: RoomRequests<PartEviction>,
     pub(super) collector: Collector,
     /// Held for reading while the tag of a stored blob is set. Held for writing while tags are deleted, and during a run of
     /// the collector.
@@ -105,6 +106,7 @@ impl StoredBlobs {
             space,
             shares,
             room: OnceLock::new(),
+            part_room: RoomRequests::new(),
             collector,
             tagging,
             leftovers,

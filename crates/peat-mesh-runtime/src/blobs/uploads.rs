@@ -5,7 +5,9 @@
 //!
 //! - `writing`: the work of one request.
 //! - `part`: the file of an upload.
+//! - `eviction`: which uploads go before they expire.
 
+mod eviction;
 mod part;
 mod writing;
 
@@ -34,8 +36,6 @@ use super::stored::StoredBlobs;
 const LIFETIME: Duration = Duration::from_secs(24 * 60 * 60);
 /// Interval of the search for expired uploads.
 const SWEEP_EVERY: Duration = Duration::from_secs(60);
-/// Most uploads that the node remembers. A further one replaces an idle one.
-const UPLOADS_COUNT_MAX: usize = 4_096;
 /// Most uploads that are copied into the store at the same time. Each uses up to 5 MiB of memory.
 const COPIES_COUNT_MAX: usize = 8;
 /// Most jobs that wait for their task.
@@ -107,7 +107,7 @@ struct UploadEntry {
 #[derive(Debug)]
 struct UploadProgress {
     offset: u64,
-    /// The space of the bytes up to `offset`.
+    /// The space of the whole file while a request sends bytes, and otherwise of the bytes up to `offset`.
     space: Reservation,
     expires: Instant,
     hash: Option<BlobHash>,
@@ -138,9 +138,10 @@ impl Uploads {
         (Arc::new(uploads), queue)
     }
 
-    /// Runs the jobs of requests, and removes expired uploads.
+    /// Runs the jobs of requests, and removes expired and abandoned uploads.
     pub(super) async fn run(self: Arc<Self>, mut jobs: mpsc::Receiver<UploadJob>) {
         let (mut tasks, mut sweeps) = (JoinSet::new(), tokio::time::interval(SWEEP_EVERY));
+        tasks.spawn(Arc::clone(&self).evict_on_request());
         loop {
             tokio::select! {
                 Some(job) = jobs.recv() => drop(tasks.spawn(job)),
@@ -212,12 +213,18 @@ impl Uploads {
         self.spawn(async move { turn.remove().map(Ok).await }).await
     }
 
+    /// Returns what unfinished uploads count against the limit for all blobs, in bytes. A running one counts with its whole size.
+    #[must_use]
+    pub fn unfinished_bytes(&self) -> u64 {
+        self.stored.space.upload_bytes()
+    }
+
     fn table(&self) -> MutexGuard<'_, HashMap<String, Arc<UploadEntry>>> {
         self.table.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn entry(&self, id: &str, head: PartHead, offset: u64, lifetime: Duration) -> Arc<UploadEntry> {
-        let (space, expires) = (self.stored.space.occupy(offset), Instant::now() + lifetime);
+        let (space, expires) = (self.stored.space.for_upload(offset), Instant::now() + lifetime);
         let progress =
             Arc::new(UploadProgress { offset, space, expires, hash: None, is_removed: false }.into());
         Arc::new(UploadEntry { id: id.to_owned(), head, waiting: watch::Sender::new(()), progress })
@@ -243,27 +250,6 @@ impl Uploads {
             Some(UploadTurn { uploads: Arc::clone(self), entry: Arc::clone(entry), progress })
         };
         self.table().values().filter_map(take).collect()
-    }
-
-    /// Removes an upload if there are too many: a finished one, or else the oldest of the owner that has the most.
-    async fn make_place(self: &Arc<Self>) {
-        if self.table().len() < UPLOADS_COUNT_MAX {
-            return;
-        }
-        let idle = self.idle();
-        let mut counts: HashMap<String, usize> = HashMap::new();
-        idle.iter().for_each(|turn| *counts.entry(turn.entry.head.owner.clone()).or_default() += 1);
-        let rank = |UploadTurn { entry, progress, .. }: &UploadTurn| {
-            (
-                progress.hash.is_some(),
-                counts.get(&entry.head.owner).copied(),
-                std::cmp::Reverse(progress.expires),
-            )
-        };
-        if let Some(mut turn) = idle.into_iter().max_by_key(rank) {
-            // Fails only while the node stops.
-            let _ = self.spawn(async move { turn.remove().map(Ok).await }).await;
-        }
     }
 
     /// Runs some work to its end, even if the caller stops waiting.

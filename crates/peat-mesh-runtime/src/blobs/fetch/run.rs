@@ -25,7 +25,7 @@ use super::transfer::{BOUNDARIES_COUNT_MAX, BlobTransfer, TransferOrder};
 use crate::blobs::api::{BlobError, BlobHash, FetchStep};
 use crate::blobs::files::ChunkRanges;
 use crate::blobs::find::{AskedPeer, Availability, HOPS_COUNT_MAX};
-use crate::blobs::quota::Reservation;
+use crate::blobs::quota::{Reservation, SpaceNeed};
 use crate::blobs::stored::{PARTIAL, StoredBlobs, tag};
 
 /// An attempt that can still succeed ends after this time without data.
@@ -102,7 +102,7 @@ impl FetchTask {
             let begun = Instant::now();
             let end = FetchAttempt::new(self).run().await;
             if let Some(bytes) = self.lacked_bytes.take()
-                && self.fetcher.stored.make_room(bytes).await
+                && self.fetcher.stored.make_room(SpaceNeed::of(bytes)).await
             {
                 continue;
             }

@@ -17,7 +17,7 @@ use super::BlobSafety;
 use super::delivery::hub;
 use crate::blobs::api::{BlobError, BlobHash};
 use crate::blobs::find::Availability;
-use crate::blobs::quota::{WholeBlob, in_blocks};
+use crate::blobs::quota::{SpaceNeed, WholeBlob, in_blocks};
 use crate::blobs::stored::room::{ARRIVED, BlobArrival, DROPPED};
 use crate::blobs::stored::{PINNED, tag};
 
@@ -49,31 +49,31 @@ impl BlobSafety {
     pub(super) async fn drop_for_space(&self) {
         let stored = &self.fetcher.stored;
         let Some(room) = stored.room.get() else { return };
-        let mut requests = room.requested.lock().await;
+        let mut requests = room.drops.requested.lock().await;
         let mut denied = None;
         let mut look_at = Some(Instant::now() + HEADROOM_EVERY);
         loop {
             tokio::select! {
-                Some((bytes, reply)) = requests.recv() => {
+                Some((need, reply)) = requests.recv() => {
                     if !reply.is_closed() {
                         // The caller can give up meanwhile.
-                        let _ = reply.send(self.free(bytes, DropCause::Transfer, &mut denied).await);
+                        let _ = reply.send(self.free(need, DropCause::Transfer, &mut denied).await);
                     }
                 }
                 () = room.arrived.notified() => look_at = look_at.or(Some(Instant::now() + HEADROOM_EVERY)),
                 () = sleep_until(look_at.unwrap_or_else(Instant::now)), if look_at.is_some() => {
                     let bytes = stored.space.capacity_bytes() / HEADROOM_PARTS;
-                    let is_free = self.free(bytes, DropCause::Headroom, &mut denied).await;
+                    let is_free = self.free(SpaceNeed::of(bytes), DropCause::Headroom, &mut denied).await;
                     look_at = (!is_free).then(|| Instant::now() + HEADROOM_EVERY);
                 }
             }
         }
     }
 
-    /// Drops blobs until `bytes` are free. Returns whether they are.
-    async fn free(&self, bytes: u64, cause: DropCause, denied: &mut Option<DeniedBlobs>) -> bool {
+    /// Drops blobs until a need can be met. Returns whether it can.
+    async fn free(&self, need: SpaceNeed, cause: DropCause, denied: &mut Option<DeniedBlobs>) -> bool {
         let space = &self.fetcher.stored.space;
-        let lacking = space.lacking_bytes(bytes);
+        let lacking = space.lacking_bytes(need);
         let Some((hub, conn)) = hub(&self.views()).filter(|_| lacking > 0) else { return lacking == 0 };
         // The hub does not know the references in documents that wait here, and keeps only the blobs that this leaf has sent.
         if self
@@ -90,7 +90,7 @@ impl BlobSafety {
         if let Err(cause) = self.drop_oldest(hub, lacking, cause, &mut denied.blobs).await {
             debug!(%cause, "Cannot drop blobs");
         }
-        space.lacking_bytes(bytes) == 0
+        space.lacking_bytes(need) == 0
     }
 
     async fn drop_oldest(

@@ -1,4 +1,5 @@
-//! Lets the uploads and fetches of a leaf ask for space, and records the order of its blobs. `safety/dropping.rs` makes the space.
+//! Lets uploads and fetches ask for space, and records the order of the blobs of a leaf. `uploads/eviction.rs` makes the space, and on a
+//! leaf also `safety/dropping.rs`.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -7,6 +8,7 @@ use tokio::sync::{Mutex, Notify, mpsc, oneshot};
 
 use super::{StoredBlobs, tag};
 use crate::blobs::api::{BlobError, BlobHash};
+use crate::blobs::quota::{Reservation, SpaceNeed};
 
 /// Prefix of the tags with a packed [`BlobArrival`].
 pub(in crate::blobs) const ARRIVED: &str = "arrived:";
@@ -17,8 +19,38 @@ const REQUESTS_COUNT_MAX: usize = 64;
 /// Longest wait for space.
 const ROOM_WITHIN: Duration = Duration::from_secs(20);
 
-/// The needed bytes, and where to say whether they are free.
-type RoomRequest = (u64, oneshot::Sender<bool>);
+/// The requests to a task that makes space, which answers with a `T`.
+#[derive(Debug)]
+pub(in crate::blobs) struct RoomRequests<T> {
+    requests: mpsc::Sender<(SpaceNeed, oneshot::Sender<T>)>,
+    pub(in crate::blobs) requested: Mutex<mpsc::Receiver<(SpaceNeed, oneshot::Sender<T>)>>,
+}
+
+impl<T> RoomRequests<T> {
+    pub(super) fn new() -> Self {
+        let (requests, requested) = mpsc::channel(REQUESTS_COUNT_MAX);
+        Self { requests, requested: Mutex::new(requested) }
+    }
+
+    async fn ask(&self, need: SpaceNeed) -> Option<T> {
+        let (reply, answer) = oneshot::channel();
+        let asking = async {
+            self.requests.send((need, reply)).await.ok()?;
+            answer.await.ok()
+        };
+        tokio::time::timeout(ROOM_WITHIN, asking).await.ok()?
+    }
+}
+
+/// What the removal of abandoned uploads has done for a need.
+#[derive(Debug, Clone, Copy)]
+pub(in crate::blobs) enum PartEviction {
+    Enough,
+    /// Nothing was removed.
+    TooLittle {
+        abandoned_bytes: u64,
+    },
+}
 
 /// When and how a blob has come to this leaf. The default stands for one that an older version has stored.
 #[derive(Debug, Clone, Copy, Default)]
@@ -44,8 +76,8 @@ impl BlobArrival {
 
 #[derive(Debug)]
 pub(in crate::blobs) struct LeafRoom {
-    requests: mpsc::Sender<RoomRequest>,
-    pub(in crate::blobs) requested: Mutex<mpsc::Receiver<RoomRequest>>,
+    /// The answer says whether the space is free.
+    pub(in crate::blobs) drops: RoomRequests<bool>,
     next_number: AtomicU64,
     pub(in crate::blobs) arrived: Notify,
 }
@@ -56,21 +88,37 @@ impl StoredBlobs {
         // Without the tags, only the order of the drops is wrong.
         let tags = self.files.tags(ARRIVED).await.unwrap_or_default();
         let last = tags.iter().map(|(_, bytes)| BlobArrival::unpack(bytes).number).max().unwrap_or(0);
-        let (requests, requested) = mpsc::channel(REQUESTS_COUNT_MAX);
         self.room.get_or_init(|| LeafRoom {
-            requests,
-            requested: Mutex::new(requested),
+            drops: RoomRequests::new(),
             next_number: AtomicU64::new(last + 1),
             arrived: Notify::new(),
         });
     }
 
-    /// Returns whether `bytes` are free after dropping other blobs. Always `false` unless this node is a leaf.
-    pub(in crate::blobs) async fn make_room(&self, bytes: u64) -> bool {
-        let Some(room) = self.room.get() else { return false };
-        let (reply, answer) = oneshot::channel();
-        let asking = async { room.requests.send((bytes, reply)).await.is_ok() && answer.await == Ok(true) };
-        tokio::time::timeout(ROOM_WITHIN, asking).await.unwrap_or(false)
+    /// Grows a reservation, and makes space for that if necessary.
+    pub(in crate::blobs) async fn claim_space(
+        &self,
+        reservation: &mut Reservation,
+        need: SpaceNeed,
+    ) -> Result<(), BlobError> {
+        loop {
+            match reservation.grow(need) {
+                Err(_) if self.make_room(need).await => {}
+                grown => return grown,
+            }
+        }
+    }
+
+    /// Removes abandoned uploads. A leaf drops blobs for what these cannot free. Returns whether that was enough.
+    pub(in crate::blobs) async fn make_room(&self, need: SpaceNeed) -> bool {
+        while let Some(eviction) = self.part_room.ask(need).await {
+            let PartEviction::TooLittle { abandoned_bytes } = eviction else { return true };
+            let Some(room) = self.room.get() else { break };
+            if room.drops.ask(need.less(abandoned_bytes)).await != Some(true) {
+                break;
+            }
+        }
+        false
     }
 
     pub(super) async fn note_arrival(&self, hash: BlobHash, is_upload: bool) -> Result<(), BlobError> {

@@ -10,7 +10,7 @@ use tokio::sync::{mpsc, oneshot};
 use super::StoredBlobs;
 use super::leftovers::{Finishing, Leftovers};
 use crate::blobs::api::{Blob, BlobError, BlobHash};
-use crate::blobs::quota::{LOOK_EVERY_BYTES, Reservation};
+use crate::blobs::quota::{LOOK_EVERY_BYTES, Reservation, SpaceNeed};
 
 /// The content of an upload, as a stream for the store.
 ///
@@ -38,15 +38,14 @@ impl UploadStream {
         match self.content.recv().await {
             Some(Ok(piece)) => {
                 self.bytes += piece.len() as u64;
-                if self.bytes > self.reserved_bytes {
-                    let more = self.bytes - self.reserved_bytes + LOOK_EVERY_BYTES;
-                    while let Err(error) = self.reservation.grow(more) {
-                        if !self.stored.make_room(more).await {
-                            return self.fall_silent(error).await;
-                        }
-                    }
-                    self.reserved_bytes += more;
+                let more = (self.bytes > self.reserved_bytes)
+                    .then(|| self.bytes - self.reserved_bytes + LOOK_EVERY_BYTES);
+                // Other uploads fill the disk meanwhile, and together they must leave the reserve free.
+                let need = SpaceNeed { on_disk: piece.len() as u64, to_reserve: more };
+                if let Err(error) = self.stored.claim_space(&mut self.reservation, need).await {
+                    return self.fall_silent(error).await;
                 }
+                self.reserved_bytes += more.unwrap_or_default();
                 Some((Ok(piece), self))
             }
             Some(Err(error)) => self.fall_silent(BlobError::Source(error.to_string())).await,
@@ -86,12 +85,19 @@ impl StoredBlobs {
         before_tag: impl FnOnce(BlobHash) -> F,
     ) -> Result<(Blob, bool), BlobError> {
         let reserved_bytes = size.unwrap_or_default();
-        let reservation = loop {
-            match self.space.reserve(reserved_bytes) {
-                Err(_) if self.make_room(reserved_bytes).await => {}
-                reserved => break reserved?,
-            }
-        };
+        let mut reservation = self.space.for_upload(0);
+        self.claim_space(&mut reservation, SpaceNeed::of(reserved_bytes)).await?;
+        self.add_reserved(content, reservation, reserved_bytes, before_tag).await
+    }
+
+    /// Stores content whose first `reserved_bytes` have a reservation.
+    pub(in crate::blobs) async fn add_reserved<F: Future<Output = Result<(), BlobError>>>(
+        self: &Arc<Self>,
+        content: mpsc::Receiver<io::Result<Bytes>>,
+        reservation: Reservation,
+        reserved_bytes: u64,
+        before_tag: impl FnOnce(BlobHash) -> F,
+    ) -> Result<(Blob, bool), BlobError> {
         let running = self.leftovers.begin();
         let whole = Arc::<Mutex<_>>::default();
         let (broken, is_broken) = oneshot::channel();

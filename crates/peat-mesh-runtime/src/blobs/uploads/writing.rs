@@ -6,6 +6,7 @@ use std::pin::pin;
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures_util::TryFutureExt;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep};
 use tracing::warn;
@@ -14,7 +15,7 @@ use super::part::PartFile;
 use super::{LIFETIME, UploadError, UploadStatus, UploadTurn};
 use crate::blobs::api::{BlobError, BlobHash};
 use crate::blobs::gc::delete::blocking;
-use crate::blobs::quota::{Reservation, in_blocks, io_failed};
+use crate::blobs::quota::{SpaceNeed, in_blocks, io_failed};
 use crate::blobs::stored::{UNREFERENCED, WHOLE};
 use crate::files::private;
 
@@ -35,8 +36,11 @@ impl UploadTurn {
     /// Checks that the rest of the file fits.
     pub(super) async fn begin(mut self) -> Result<UploadStatus, UploadError> {
         self.check_blob().await?;
-        self.progress.expires = Instant::now() + LIFETIME;
-        let reserved = self.reserve_rest().await.map(drop);
+        let reserved = if self.progress.hash.is_some() { Ok(()) } else { self.reserve_rest().await };
+        // A refusal renews nothing, or clients that keep asking could block each other for good.
+        if reserved.is_ok() {
+            self.progress.expires = Instant::now() + LIFETIME;
+        }
         self.conclude(reserved).await
     }
 
@@ -58,13 +62,17 @@ impl UploadTurn {
         self.conclude(written).await
     }
 
-    /// Makes the blob once all bytes are here. An upload that the store refuses is removed, or its part would keep others from ending.
+    /// Makes the blob once all bytes are here. An upload that lacks space keeps its part, and can continue when there is some.
     async fn conclude(mut self, mut result: Result<(), UploadError>) -> Result<UploadStatus, UploadError> {
         if result.is_ok() && self.progress.offset == self.entry.head.size && self.progress.hash.is_none() {
             result = self.store().await.map_err(UploadError::Blob);
         }
-        if let Err(UploadError::TooLong(_) | UploadError::Blob(_)) = result {
-            self.remove().await;
+        let part_bytes = if self.progress.hash.is_some() { 0 } else { self.progress.offset };
+        self.progress.space.resize(part_bytes);
+        match result {
+            Err(UploadError::Blob(BlobError::Full { .. } | BlobError::Quota { .. })) if part_bytes > 0 => {}
+            Err(UploadError::TooLong(_) | UploadError::Blob(_)) => self.remove().await,
+            _ => {}
         }
         result.map(|()| UploadStatus {
             id: self.entry.id.clone(),
@@ -100,29 +108,23 @@ impl UploadTurn {
         stored.files.sync_index().await.map(|()| true)
     }
 
-    /// Reserves the space of the missing bytes. Between requests, only those that have arrived count.
-    async fn reserve_rest(&self) -> Result<Option<Reservation>, UploadError> {
-        if self.progress.hash.is_some() {
-            return Ok(None);
-        }
-        let (stored, size) = (&self.uploads.stored, self.entry.head.size);
-        let rest = in_blocks(size) - in_blocks(self.progress.offset);
-        // In the end, the disk has the file twice for a moment.
-        let on_disk = rest.saturating_add(size);
-        loop {
-            let (bytes, error) = match stored.space.check(on_disk).map(|()| stored.space.reserve(rest)) {
-                Ok(Ok(reservation)) => return Ok(Some(reservation)),
-                Ok(Err(error)) => (rest, error),
-                Err(error) => (on_disk, error),
-            };
-            if !stored.make_room(bytes).await {
-                return Err(error.into());
-            }
-        }
+    /// Reserves the space of the missing bytes, until the request concludes.
+    async fn reserve_rest(&mut self) -> Result<(), UploadError> {
+        let offset = self.progress.offset;
+        Ok(self.claim_space(offset, Some(in_blocks(self.entry.head.size) - in_blocks(offset))).await?)
+    }
+
+    /// Checks that the disk can take the bytes after `end`, and the copy of the file in the store.
+    ///
+    /// An upload writes only while that holds. So when many fill a disk together, some stop early, and the others can end.
+    async fn claim_space(&mut self, end: u64, to_reserve: Option<u64>) -> Result<(), BlobError> {
+        let size = self.entry.head.size;
+        let need = SpaceNeed { on_disk: (size - end).saturating_add(size), to_reserve };
+        self.uploads.stored.claim_space(&mut self.progress.space, need).await
     }
 
     async fn write(&mut self, mut content: mpsc::Receiver<io::Result<Bytes>>) -> Result<(), UploadError> {
-        let _rest = self.reserve_rest().await?;
+        self.reserve_rest().await?;
         let entry = self.entry.clone();
         let file = PartFile::open(self.path(), &entry.head, self.progress.offset).await?;
         let mut end = self.progress.offset;
@@ -148,7 +150,9 @@ impl UploadTurn {
             if length > entry.head.size - end {
                 return Err(UploadError::TooLong(entry.head.size));
             }
-            file.write(end, piece).await?;
+            if let Err(error) = self.claim_space(end, None).and_then(|()| file.write(end, piece)).await {
+                break Err(error.into());
+            }
             end += length;
             if deadline.is_some_and(|deadline| deadline <= Instant::now()) {
                 break Err(UploadError::Superseded);
@@ -166,7 +170,6 @@ impl UploadTurn {
         if end > self.progress.offset {
             file.sync(end).await?;
             self.progress.offset = end;
-            self.progress.space = self.uploads.stored.space.occupy(end);
             self.progress.expires = Instant::now() + LIFETIME;
         }
         Ok(())
@@ -176,6 +179,7 @@ impl UploadTurn {
     async fn store(&mut self) -> Result<(), BlobError> {
         let (uploads, size) = (self.uploads.clone(), self.entry.head.size);
         let _permit = uploads.copies.acquire().await;
+        self.claim_space(size, None).await?;
         let file = PartFile::open(self.path(), &self.entry.head, size).await?;
         let (pieces, content) = mpsc::channel(2);
         let reading = async move {
@@ -187,9 +191,9 @@ impl UploadTurn {
                 }
             }
         };
-        // The store reserves the same space again.
-        self.progress.space = uploads.stored.space.occupy(0);
-        let adding = uploads.stored.add_with(content, Some(size), |hash| uploads.hidden.note_upload(hash));
+        let space = std::mem::replace(&mut self.progress.space, uploads.stored.space.for_upload(0));
+        let adding =
+            uploads.stored.add_reserved(content, space, size, |hash| uploads.hidden.note_upload(hash));
         self.progress.hash = Some(tokio::join!(reading, adding).1?.0.hash);
         self.remove_file().await;
         Ok(())
@@ -197,7 +201,7 @@ impl UploadTurn {
 
     pub(super) async fn remove(&mut self) {
         self.remove_file().await;
-        self.progress.space = self.uploads.stored.space.occupy(0);
+        self.progress.space.resize(0);
         self.progress.is_removed = true;
         self.uploads.table().remove(&self.entry.id);
     }
