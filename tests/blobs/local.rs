@@ -158,7 +158,7 @@ fn downloads_over_the_limit_get_503_and_uploads_wait() {
         ask(&node, "GET", &format!("/{hash}"), "range: bytes=0-0\r\n").status == 206
     });
     // An upload over the limit waits until another one ends.
-    let senders: Vec<_> = (0..8)
+    let senders: Vec<_> = (0..320)
         .map(|_| {
             let mut http = node.http();
             http.send_head("POST", "/api/v1/blobs", "expect: 100-continue\r\ncontent-length: 10\r\n")

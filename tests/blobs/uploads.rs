@@ -1,6 +1,6 @@
 //! Uploads that share the space and the memory of a node.
 
-use peat_mesh_testing::{Setup, until};
+use peat_mesh_testing::{Http, Process, Setup, until};
 
 use crate::rig::{Resumable, add, content, get, hash, metric};
 
@@ -71,4 +71,60 @@ fn abandoned_parts_give_way_to_each_kind_of_transfer_oldest_first_and_only_if_th
     assert!(get(&node, &add(&peer, &remote)).body == remote);
     assert_eq!((Resumable::ask_for(&node, 2 * UNIT).status, kept()), (507, [false, false, false, true]));
     assert_eq!(metric(&node, UNFINISHED), 2 * UNIT as u64);
+}
+
+#[test]
+fn slow_forms_do_not_hold_up_other_uploads() {
+    let folder = tempfile::tempdir().unwrap();
+    let node = Setup::node("n", folder.path()).serve();
+    let lines =
+        "expect: 100-continue\r\ncontent-length: 100\r\ncontent-type: multipart/form-data; boundary=edge\r\n";
+    let mut forms = Vec::from_iter((0..32).map(|_| node.http()));
+    for form in &mut forms {
+        form.send_head("POST", "/api/v1/blobs", lines).unwrap();
+        assert_eq!(form.answer_head().unwrap().0, 100);
+    }
+    add(&node, b"a signature");
+    assert_eq!(metric(&node, UNFINISHED), 32 * 4096);
+}
+
+/// Keeps 300 uploads open while another file arrives. Then they all send their rest at once, which takes the most memory.
+fn check_many_uploads(method: &str, status: u16, open: impl Fn(&Process, usize) -> Http) {
+    const CHART_KIB_MAX: u64 = 256 * 1024;
+    let folder = tempfile::tempdir().unwrap();
+    let (node, rest) = (Setup::node("n", folder.path()).serve(), content(1, 24 * UNIT));
+    let peak_kib = || node.peak_kib().unwrap_or_default();
+    let idle_kib = peak_kib();
+    let mut running = Vec::from_iter((0..300).map(|_| open(&node, 25 * UNIT)));
+    for (seed, http) in (0..).zip(&mut running) {
+        http.send(&content(seed, UNIT)).unwrap();
+    }
+    add(&node, b"a signature");
+    until("all uploads run", || metric(&node, UNFINISHED) == 300 * 25 * UNIT as u64);
+    let slow_kib = peak_kib();
+    for piece in rest.chunks(6 * UNIT) {
+        running.iter_mut().for_each(|http| http.send(piece).unwrap());
+    }
+    running.iter_mut().for_each(|http| assert_eq!(http.answer(method).unwrap().status, status));
+    println!(
+        "{method}: {idle_kib} KiB idle, {slow_kib} KiB with slow uploads, {} KiB with fast ones",
+        peak_kib()
+    );
+    assert!(peak_kib() < CHART_KIB_MAX);
+}
+
+#[test]
+#[ignore = "extended: much data"]
+fn many_slow_resumable_uploads_lock_out_nobody_within_the_memory_of_the_chart() {
+    check_many_uploads("PATCH", 204, |node, size| Resumable::start(node, size, b"").open(node, 0, size));
+}
+
+#[test]
+#[ignore = "extended: much data"]
+fn many_slow_whole_files_lock_out_nobody_within_the_memory_of_the_chart() {
+    check_many_uploads("POST", 201, |node, size| {
+        let mut http = node.http();
+        http.send_head("POST", "/api/v1/blobs", &format!("content-length: {size}\r\n")).unwrap();
+        http
+    });
 }

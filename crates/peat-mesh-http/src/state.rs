@@ -20,8 +20,8 @@ use crate::clients::proxies::Proxies;
 use crate::clients::repeats::BulkKeys;
 use crate::error::ApiError;
 use crate::limits::{
-    BULK_COUNT_MAX, DOWNLOADS_COUNT_MAX, LOGINS_COUNT_MAX, RXDB_LOGINS_COUNT_MAX, STREAMS_COUNT_MAX,
-    UPLOADS_COUNT_MAX, WAITS_COUNT_MAX,
+    BULK_COUNT_MAX, DOWNLOADS_COUNT_MAX, FORMS_COUNT_MAX, LOGINS_COUNT_MAX, RXDB_LOGINS_COUNT_MAX,
+    STREAMS_COUNT_MAX, UPLOADS_COUNT_MAX, WAITS_COUNT_MAX, within_open_files,
 };
 use crate::response::files::AppFiles;
 
@@ -53,6 +53,7 @@ pub(crate) struct RouteResources {
     pub(crate) tables: TableMemory,
     pub(crate) bodies: Bodies,
     pub(crate) uploads: FairLimiter,
+    pub(crate) forms: FairLimiter,
     pub(crate) downloads: FairLimiter,
     pub(crate) waits: FairLimiter,
     pub(crate) timeline: Timeline,
@@ -77,7 +78,8 @@ impl AppState {
             bulk: FairLimiter::new(BULK_COUNT_MAX),
             tables: TableMemory::default(),
             bodies: Bodies::default(),
-            uploads: FairLimiter::new(UPLOADS_COUNT_MAX),
+            uploads: FairLimiter::new(within_open_files(UPLOADS_COUNT_MAX)),
+            forms: FairLimiter::new(within_open_files(FORMS_COUNT_MAX)),
             downloads: FairLimiter::new(DOWNLOADS_COUNT_MAX),
             waits: FairLimiter::new(WAITS_COUNT_MAX),
         };

@@ -53,14 +53,16 @@ pub(crate) async fn add(
     body: Body,
 ) -> Result<Response, ApiError> {
     receiving::check_whole(&headers, uri.query())?;
-    let pieces = match media_type(&headers).as_str() {
-        "multipart/form-data" => form::file_of(&headers, body)?.boxed(),
-        _ => receiving::pieces(body).boxed(),
+    let (permits, pieces) = match media_type(&headers).as_str() {
+        "multipart/form-data" => (&app.forms, form::file_of(&headers, body)?.boxed()),
+        _ => (&app.uploads, receiving::pieces(body).boxed()),
     };
     // The size only reserves space, so that of a whole form will do.
     let length = headers.get(header::CONTENT_LENGTH).and_then(|value| value.to_str().ok());
     let size = length.and_then(|text| text.parse().ok());
-    let added = receiving::receive(&app, pieces, |content| app.node.blobs().add(content, size)).await?;
+    let added =
+        receiving::receive(permits, app.client(), pieces, |content| app.node.blobs().add(content, size))
+            .await?;
     let (blob, is_new) = added.map_err(|error| failed(&app.node, error))?;
     let status = if is_new { StatusCode::CREATED } else { StatusCode::OK };
     let etag = [(header::ETAG, etag(blob.hash))];

@@ -127,7 +127,7 @@ async fn receive(
         )));
     }
     let (uploads, owner) = (uploads(&app.node)?, owner(&app.node));
-    let appended = receiving::receive(app, receiving::pieces(body), |content| {
+    let appended = receiving::receive(&app.uploads, app.client(), receiving::pieces(body), |content| {
         uploads.append(&owner, id, offset, content)
     });
     appended.await?.map_err(|error| refused(&app.node, error))

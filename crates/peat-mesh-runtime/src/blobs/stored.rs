@@ -2,13 +2,14 @@
 //!
 //! Tags mark the blobs of this node. The next run of `reclaim` deletes content without a tag.
 //!
-//! - `upload`: stores a blob that a client sends. `leftovers` removes the files of failed uploads.
+//! - `upload`: stores a blob that a client sends, within the limits of `memory`. `leftovers` removes the files of failed uploads.
 //! - `corruption`: the blobs that are known to be corrupt.
 //! - `reclaim`: frees the disk space of deleted blobs.
 //! - `room`: how a transfer asks for space.
 
 pub(super) mod corruption;
 pub(super) mod leftovers;
+mod memory;
 pub(super) mod reclaim;
 pub(super) mod room;
 mod upload;
@@ -27,6 +28,7 @@ use tracing::{debug, warn};
 
 use self::corruption::Corruption;
 use self::leftovers::Leftovers;
+use self::memory::UploadMemory;
 use self::reclaim::Collector;
 use self::room::{ARRIVED, LeafRoom, PartEviction, RoomRequests};
 use super::api::{Blob, BlobError, BlobHash, BlobPage, BlobState};
@@ -64,6 +66,7 @@ pub(super) struct StoredBlobs {
     pub(super) tagging: Arc<RwLock<()>>,
     pub(super) leftovers: Arc<Leftovers>,
     pub(super) corruption: Corruption,
+    upload_memory: UploadMemory,
     /// Permits to start a read of the store.
     starts: Semaphore,
     /// One lock per blob: a blob is fetched, repaired or deleted by one task at a time.
@@ -111,6 +114,7 @@ impl StoredBlobs {
             tagging,
             leftovers,
             corruption,
+            upload_memory: UploadMemory::new(),
             starts,
             locks,
             unsynced: Mutex::default(),

@@ -36,8 +36,10 @@ use super::stored::StoredBlobs;
 const LIFETIME: Duration = Duration::from_secs(24 * 60 * 60);
 /// Interval of the search for expired uploads.
 const SWEEP_EVERY: Duration = Duration::from_secs(60);
-/// Most uploads that are copied into the store at the same time. Each uses up to 5 MiB of memory.
+/// Most uploads that are copied into the store at the same time. Each reads about 1 MiB ahead.
 const COPIES_COUNT_MAX: usize = 8;
+/// Most threads that read and write parts. On a slow disk, each running upload would otherwise take one.
+const THREADS_COUNT_MAX: usize = 16;
 /// Most jobs that wait for their task.
 const JOBS_COUNT_MAX: usize = 64;
 
@@ -91,6 +93,7 @@ pub struct Uploads {
     table: Mutex<HashMap<String, Arc<UploadEntry>>>,
     jobs: mpsc::Sender<UploadJob>,
     copies: Semaphore,
+    threads: Arc<Semaphore>,
 }
 
 pub(super) type UploadJob = BoxFuture<'static, ()>;
@@ -130,7 +133,8 @@ impl Uploads {
     ) -> (Arc<Self>, mpsc::Receiver<UploadJob>) {
         let (jobs, queue) = mpsc::channel(JOBS_COUNT_MAX);
         let (folder, copies) = (part::folder(stored.files.folder()), Semaphore::new(COPIES_COUNT_MAX));
-        let uploads = Self { folder, stored, hidden, table: Mutex::default(), jobs, copies };
+        let threads = Arc::new(Semaphore::new(THREADS_COUNT_MAX));
+        let uploads = Self { folder, stored, hidden, table: Mutex::default(), jobs, copies, threads };
         for FoundPart { id, head, offset, age } in found {
             let entry = uploads.entry(&id, head, offset, LIFETIME.saturating_sub(age));
             uploads.table().insert(id, entry);

@@ -9,16 +9,15 @@ use axum::http::{HeaderMap, header};
 use futures_util::{Stream, StreamExt, TryStreamExt};
 use tokio::sync::mpsc;
 
-use crate::clients::limiter::Permit;
+use crate::clients::limiter::{FairLimiter, Permit};
 use crate::error::ApiError;
 use crate::headers::tus;
 use crate::limits::BODY_STALL_SECS_MAX;
-use crate::state::AppState;
 
 /// How long an upload waits for others to finish, in seconds.
 const UPLOAD_WAIT_SECS_MAX: u64 = 30;
 /// Pieces of an upload that can wait for the store. Each has up to 64 KiB.
-const PIECES_COUNT_MAX: usize = 8;
+const PIECES_COUNT_MAX: usize = 1;
 /// The parameters and fields in which Dropzone, Resumable.js, Flow.js, Plupload and Fine Uploader count the parts of a file.
 pub(super) const PART_COUNTS: [&str; 5] =
     ["dztotalchunkcount", "resumableTotalChunks", "flowTotalChunks", "chunks", "qqtotalparts"];
@@ -31,11 +30,12 @@ pub(crate) fn pieces(body: Body) -> impl Stream<Item = Result<Bytes, ApiError>> 
 
 /// Waits for a permit, and runs `store` with the pieces. An error of the request comes before the result of the store.
 pub(crate) async fn receive<F: Future>(
-    app: &AppState,
+    permits: &FairLimiter,
+    client: &str,
     body: impl Stream<Item = Result<Bytes, ApiError>>,
     store: impl FnOnce(mpsc::Receiver<io::Result<Bytes>>) -> F,
 ) -> Result<F::Output, ApiError> {
-    let permit = app.uploads.take_within(app.client(), Duration::from_secs(UPLOAD_WAIT_SECS_MAX));
+    let permit = permits.take_within(client, Duration::from_secs(UPLOAD_WAIT_SECS_MAX));
     let permit = permit.await.ok_or(UPLOADS_BUSY)?;
     let (pieces, content) = mpsc::channel(PIECES_COUNT_MAX);
     let (forwarded, stored) = tokio::join!(forward(body, pieces, &permit), store(content));
@@ -50,7 +50,8 @@ async fn forward(
 ) -> Result<(), ApiError> {
     let mut body = pin!(body);
     let stall = Duration::from_secs(BODY_STALL_SECS_MAX);
-    loop {
+    // Reads a piece only when the store can take it, so that the others wait in the socket. A store that has refused the blob returns the cause.
+    while let Ok(slot) = pieces.reserve().await {
         let next = tokio::select! {
             next = tokio::time::timeout(stall, body.next()) => next.unwrap_or(Some(Err(ApiError::BodyStalled))),
             () = pieces.closed() => return Ok(()),
@@ -58,19 +59,15 @@ async fn forward(
         };
         match next {
             None => return Ok(()),
-            Some(Ok(piece)) => {
-                // The store has refused the blob and returns the cause.
-                if pieces.send(Ok(piece)).await.is_err() {
-                    return Ok(());
-                }
-            }
+            Some(Ok(piece)) => slot.send(Ok(piece)),
             Some(Err(error)) => {
                 // Without an error, the store would keep the part as a blob.
-                let _ = pieces.send(Err(io::Error::other(error.to_string()))).await;
+                slot.send(Err(io::Error::other(error.to_string())));
                 return Err(error);
             }
         }
     }
+    Ok(())
 }
 
 fn part_refused(sign: &str) -> ApiError {

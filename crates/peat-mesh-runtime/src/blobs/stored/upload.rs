@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use bytes::Bytes;
 use futures_util::stream;
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::{OwnedSemaphorePermit, mpsc, oneshot};
 
 use super::StoredBlobs;
 use super::leftovers::{Finishing, Leftovers};
@@ -29,6 +29,7 @@ struct UploadStream {
 
 /// Guards that are held from the end of the content until the blob is stored.
 struct UploadGuards {
+    permit: Option<OwnedSemaphorePermit>,
     _finishing: Finishing,
     reservation: Reservation,
 }
@@ -37,6 +38,7 @@ impl UploadStream {
     async fn next(mut self) -> Option<(io::Result<Bytes>, Self)> {
         match self.content.recv().await {
             Some(Ok(piece)) => {
+                let is_first = self.bytes == 0;
                 self.bytes += piece.len() as u64;
                 let more = (self.bytes > self.reserved_bytes)
                     .then(|| self.bytes - self.reserved_bytes + LOOK_EVERY_BYTES);
@@ -46,12 +48,15 @@ impl UploadStream {
                     return self.fall_silent(error).await;
                 }
                 self.reserved_bytes += more.unwrap_or_default();
+                // The store holds the first piece until the second one comes, so slow clients would use up the queue.
+                let piece = if is_first { piece } else { self.stored.upload_memory.queue(piece).await };
                 Some((Ok(piece), self))
             }
             Some(Err(error)) => self.fall_silent(BlobError::Source(error.to_string())).await,
             None => {
+                let permit = self.stored.upload_memory.finish().await;
                 let finishing = Leftovers::finishing(&self.stored.leftovers);
-                let whole = UploadGuards { _finishing: finishing, reservation: self.reservation };
+                let whole = UploadGuards { permit, _finishing: finishing, reservation: self.reservation };
                 *self.whole.lock().unwrap_or_else(PoisonError::into_inner) = Some(whole);
                 None
             }
@@ -118,7 +123,7 @@ impl StoredBlobs {
         before_tag(hash).await?;
         let whole: Option<UploadGuards> = whole.lock().unwrap_or_else(PoisonError::into_inner).take();
         // Keeps the space reserved until the quota counts the blob itself.
-        let reservation = whole.map(|whole| whole.reservation);
+        let (reservation, _permit) = whole.map(|whole| (whole.reservation, whole.permit)).unzip();
         let kept = self.keep_in(hash, reservation).await?;
         drop(held);
         Ok(kept)

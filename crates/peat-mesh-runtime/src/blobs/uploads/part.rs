@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
+use tokio::sync::Semaphore;
 use tracing::debug;
 
 use crate::blobs::api::BlobError;
@@ -83,12 +84,18 @@ fn read(path: &Path) -> io::Result<FoundPart> {
 pub(super) struct PartFile {
     file: Arc<File>,
     head_bytes: u64,
+    threads: Arc<Semaphore>,
 }
 
 impl PartFile {
     /// Opens a file that has `offset` bytes of content, or creates an empty one.
-    pub(super) async fn open(path: PathBuf, head: &PartHead, offset: u64) -> Result<Self, BlobError> {
-        let head = head.clone();
+    pub(super) async fn open(
+        threads: &Arc<Semaphore>,
+        path: PathBuf,
+        head: &PartHead,
+        offset: u64,
+    ) -> Result<Self, BlobError> {
+        let (head, shared) = (head.clone(), Arc::clone(threads));
         let open = move || {
             let head = head.bytes()?;
             path.parent().map_or(Ok(()), private::create_folder)?;
@@ -101,9 +108,9 @@ impl PartFile {
             if file.metadata()?.len() < head_bytes + offset {
                 return Ok(None);
             }
-            io::Result::Ok(Some(Self { file: Arc::new(file), head_bytes }))
+            io::Result::Ok(Some(Self { file: Arc::new(file), head_bytes, threads: shared }))
         };
-        let opened = blocking(move || open().map_err(|error| io_failed(&error))).await?;
+        let opened = on_thread(threads, open).await?;
         opened.ok_or_else(|| BlobError::Source("the file of the upload is lost; start it again".to_owned()))
     }
 
@@ -127,6 +134,15 @@ impl PartFile {
         work: impl FnOnce(&File) -> io::Result<T> + Send + 'static,
     ) -> Result<T, BlobError> {
         let file = Arc::clone(&self.file);
-        blocking(move || work(&file).map_err(|error| io_failed(&error))).await
+        on_thread(&self.threads, move || work(&file)).await
     }
+}
+
+/// Runs work on a file, once one of the threads is free.
+pub(super) async fn on_thread<T: Send + 'static>(
+    threads: &Semaphore,
+    work: impl FnOnce() -> io::Result<T> + Send + 'static,
+) -> Result<T, BlobError> {
+    let _permit = threads.acquire().await;
+    blocking(move || work().map_err(|error| io_failed(&error))).await
 }

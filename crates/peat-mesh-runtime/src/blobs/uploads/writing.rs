@@ -11,11 +11,10 @@ use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep};
 use tracing::warn;
 
-use super::part::PartFile;
+use super::part::{PartFile, on_thread};
 use super::{LIFETIME, UploadError, UploadStatus, UploadTurn};
 use crate::blobs::api::{BlobError, BlobHash};
-use crate::blobs::gc::delete::blocking;
-use crate::blobs::quota::{SpaceNeed, in_blocks, io_failed};
+use crate::blobs::quota::{SpaceNeed, in_blocks};
 use crate::blobs::stored::{UNREFERENCED, WHOLE};
 use crate::files::private;
 
@@ -126,7 +125,8 @@ impl UploadTurn {
     async fn write(&mut self, mut content: mpsc::Receiver<io::Result<Bytes>>) -> Result<(), UploadError> {
         self.reserve_rest().await?;
         let entry = self.entry.clone();
-        let file = PartFile::open(self.path(), &entry.head, self.progress.offset).await?;
+        let file =
+            PartFile::open(&self.uploads.threads, self.path(), &entry.head, self.progress.offset).await?;
         let mut end = self.progress.offset;
         let mut wanted = pin!(async {
             let mut arrivals = entry.waiting.subscribe();
@@ -180,7 +180,7 @@ impl UploadTurn {
         let (uploads, size) = (self.uploads.clone(), self.entry.head.size);
         let _permit = uploads.copies.acquire().await;
         self.claim_space(size, None).await?;
-        let file = PartFile::open(self.path(), &self.entry.head, size).await?;
+        let file = PartFile::open(&uploads.threads, self.path(), &self.entry.head, size).await?;
         let (pieces, content) = mpsc::channel(2);
         let reading = async move {
             for at in (0..size).step_by(COPY_PIECE_BYTES as usize) {
@@ -208,9 +208,7 @@ impl UploadTurn {
 
     async fn remove_file(&self) {
         let path = self.path();
-        if let Err(cause) =
-            blocking(move || private::remove_file(&path).map_err(|error| io_failed(&error))).await
-        {
+        if let Err(cause) = on_thread(&self.uploads.threads, move || private::remove_file(&path)).await {
             warn!("Cannot remove the file of an upload; the next start tries again: {cause}");
         }
     }
