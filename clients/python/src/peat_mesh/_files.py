@@ -15,7 +15,7 @@ from ._nodes import Nodes, Request, path_of
 from ._part import close_unless_locked, open_part
 from ._retry import FAILURES, Attempts, call, return_if_due
 from ._steps import Block, Progress, Receive, Steps, Upload
-from ._tus import send_in_pieces
+from ._tus import send_in_pieces, whole_file
 
 
 def upload(
@@ -37,10 +37,7 @@ def upload(
         body = Upload(file, file.seek(0, os.SEEK_END), progress)
         blob = (yield from send_in_pieces(nodes, body)) if body.size_bytes > TUS_PIECE_BYTES_MIN else None
         if blob is None:
-            # The hash names a file, so a repeat is safe without a key.
-            request = Request("POST", "/blobs", body=body, silence_secs_min=STREAM_SILENCE_SECS_MAX)
-            request.headers["Content-Length"] = str(body.size_bytes)
-            blob = yield from call(nodes, request)
+            blob = yield from call(nodes, whole_file(body))
     type = type or mimetypes.guess_type(name or "")[0]
     return without_none({"$blob": blob["hash"], "size": blob["size"], "name": name, "type": type})
 

@@ -38,6 +38,11 @@ TUS_PIECE_BYTES_MAX = 8 * 1024 * 1024
 TUS_PIECE_SECS = 2.0
 # After this many failed pieces without progress, the file goes in one request. Each failure halves the pieces.
 TUS_FAILURES_COUNT_MAX = 10
+# If this many requests in a row find an upload, its pieces will probably find it, too.
+TUS_PROBES_COUNT = 4
+# Behind a load balancer that spreads requests: most attempts of the whole file, and after that of each piece.
+SPREAD_WHOLE_COUNT_MAX = 3
+SPREAD_PIECE_COUNT_MAX = 16
 
 # One request of an import, which stays in memory for a retry. Its last record can exceed the bytes.
 IMPORT_PART_RECORDS_MAX = 1000

@@ -75,6 +75,8 @@ class Nodes:
         """By collection, the prefix that the first node may write, and when it has said so."""
         self.own_prefix: str | None = None
         """The name of the first node, if that is its prefix in some collection."""
+        self.sticky_urls: set[str] = set()
+        """The URLs whose requests for an upload have all reached the same node."""
         self._tls = tls
         self.retry_secs = retry_secs
         self._token = token

@@ -1,4 +1,7 @@
-"""Sends a file in pieces, with tus. A digest of the content is the key of the upload, so any process continues it."""
+"""Sends a file in pieces, with tus. A digest of the content is the key of the upload, so any process continues it.
+
+An upload stays at one node. So behind a load balancer that spreads requests, the file goes in one request if it can.
+"""
 
 import hashlib
 import os
@@ -7,23 +10,32 @@ from contextlib import suppress
 from functools import partial
 from typing import Any
 
-from ._errors import ForeignAnswer, Refused
+from ._errors import ForeignAnswer, NotFound, Refused
 from ._limits import (
+    SPREAD_PIECE_COUNT_MAX,
+    SPREAD_WHOLE_COUNT_MAX,
     STREAM_SILENCE_SECS_MAX,
     TUS_FAILURES_COUNT_MAX,
     TUS_PIECE_BYTES_MAX,
     TUS_PIECE_BYTES_MIN,
     TUS_PIECE_SECS,
+    TUS_PROBES_COUNT,
     UPLOAD_PIECE_BYTES,
 )
 from ._nodes import Nodes, Request, path_of
 from ._retry import FAILURES, TEMPORARY_STATUSES, Attempts, return_if_due
-from ._steps import Block, Steps, Upload
+from ._steps import Block, Steps, Upload, receive_all
 
 
 def _request(method: str, path: str, headers: dict[str, str], body: bytes | None = None) -> Request:
     headers = {"Tus-Resumable": "1.0.0", **headers}
     return Request(method, path, headers=headers, body=body, silence_secs_min=STREAM_SILENCE_SECS_MAX)
+
+
+def whole_file(body: Upload) -> Request:
+    """Returns the request that sends a file at once. The hash names a file, so a repeat is safe without a key."""
+    headers = {"Content-Length": str(body.size_bytes)}
+    return Request("POST", "/blobs", headers=headers, body=body, silence_secs_min=STREAM_SILENCE_SECS_MAX)
 
 
 def _digest(body: Upload) -> str:
@@ -57,30 +69,73 @@ class _Transfer:
         self._furthest_bytes: dict[str, int] = {}
         self._piece_bytes = UPLOAD_PIECE_BYTES
         self._piece_bytes_max = TUS_PIECE_BYTES_MAX
+        self._whole_attempts_left = SPREAD_WHOLE_COUNT_MAX
 
     def send_rest(self, upload: dict[str, Any]) -> Steps[dict[str, Any] | None]:
-        """Returns the finished upload, or `None` after a failure."""
-        offset, path = upload["offset"], path_of("uploads", upload["id"])
-        if not self._advance(offset) and self.failures_count:
-            # A proxy can hold back a piece until it is complete, or limit its size.
+        """Returns hash and size, or `None` after a failure."""
+        offset, path, blob_hash = upload["offset"], path_of("uploads", upload["id"]), upload.get("hash")
+        if not self._advance(offset) and self.failures_count and not blob_hash:
+            # A proxy can hold back a piece until it is complete, limit its size, or pass it to another node.
             self._piece_bytes_max = self._piece_bytes
+            self._nodes.sticky_urls.discard(self.attempts.url)
         try:
+            if not blob_hash and self._whole_attempts_left and not (yield from self._is_sticky(path, offset)):
+                return (yield from self._send_whole())
             while offset < self._body.size_bytes:
                 piece = yield Block(partial(self._body.read, offset, self._piece_bytes))
-                headers = {"Upload-Offset": str(offset), "Content-Type": "application/offset+octet-stream"}
                 started = time.monotonic()
-                yield from self._nodes.fetch(self.attempts.url, _request("PATCH", path, headers, piece))
+                blob_hash = yield from self._append(path, offset, piece)
                 self._resize(2 if time.monotonic() - started < TUS_PIECE_SECS else 0.5)
                 offset += len(piece)
                 self._advance(offset)
-            if "hash" not in upload:
-                upload = yield from self._nodes.fetch(self.attempts.url, _request("GET", path, {}))
         except FAILURES as failure:
-            is_final = isinstance(failure, Refused) and failure.status in (403, 507)
-            self.failures_count += TUS_FAILURES_COUNT_MAX if is_final else 1
+            if isinstance(failure, Refused) and failure.status in (403, 507):
+                self.failures_count = TUS_FAILURES_COUNT_MAX
             self._resize(0.5)
-            return None
-        return upload
+        if blob_hash:
+            return {"hash": blob_hash, "size": offset}
+        # If a proxy has only hidden the header with the hash, the next start returns that.
+        self.failures_count += 1
+        return None
+
+    def _is_sticky(self, path: str, offset: int) -> Steps[bool]:
+        """Returns whether requests reach the node that has an upload. Asking costs less than a piece that gets lost."""
+        url = self.attempts.url
+        try:
+            for _ in range(0 if url in self._nodes.sticky_urls else TUS_PROBES_COUNT):
+                if (yield from self._nodes.fetch(url, _request("GET", path, {})))["offset"] != offset:
+                    return False
+        except NotFound:
+            return False
+        self._nodes.sticky_urls.add(url)
+        return True
+
+    def _send_whole(self) -> Steps[dict[str, Any]]:
+        self._whole_attempts_left -= 1
+        try:
+            blob: dict[str, Any] = yield from self._nodes.fetch(self.attempts.url, whole_file(self._body))
+        except Refused as refusal:
+            if refusal.status == 413:
+                self._whole_attempts_left = 0
+            raise
+        self.attempts.succeed()
+        return blob
+
+    def _append(self, path: str, offset: int, piece: bytes) -> Steps[str | None]:
+        """Returns the hash after the last piece. If the whole file has failed, repeats a piece that misses."""
+        headers = {"Upload-Offset": str(offset), "Content-Type": "application/offset+octet-stream"}
+        attempts_left = 1 if self._whole_attempts_left else SPREAD_PIECE_COUNT_MAX
+        while True:
+            try:
+                response = yield from self._nodes.send(self.attempts.url, _request("PATCH", path, headers, piece))
+            except Refused as refusal:
+                attempts_left -= 1
+                if refusal.status not in (404, 409) or not attempts_left:
+                    raise
+            else:
+                yield from receive_all()
+                blob_hash: str | None = response.headers.get("Peat-Blob")
+                return blob_hash
 
     def _resize(self, factor: float) -> None:
         self._piece_bytes = min(max(int(self._piece_bytes * factor), TUS_PIECE_BYTES_MIN), self._piece_bytes_max)
@@ -116,7 +171,7 @@ def send_in_pieces(nodes: Nodes, body: Upload) -> Steps[dict[str, Any] | None]:
             if _changed_at(body) != changed_at:
                 # The key may not stand for what the node has got.
                 with suppress(*FAILURES):
-                    removal = _request("DELETE", path_of("uploads", finished["id"]), {})
+                    removal = _request("DELETE", path_of("uploads", upload["id"]), {})
                     yield from nodes.fetch(transfer.attempts.url, removal)
             return finished
     return None
