@@ -21,6 +21,7 @@ interface Request {
   type?: string;
   /** Gets the body of a successful response instead of the caller, piece by piece. */
   onPiece?: (piece: Uint8Array<ArrayBuffer>, status: number) => Promise<void>;
+  onHeaders?: (headers: Headers) => void;
 }
 
 export const hasStatus = (error: unknown, ...statuses: number[]): error is Refused =>
@@ -53,7 +54,7 @@ export class Api {
     throw new Offline(`the answer of ${this.url} is cut off`);
   }
 
-  async bytes(path: string, body?: Blob, { method, headers, credentials, onPiece, type = 'application/json', timeoutMs = SILENCE_MS_MAX }: Request = {}): Promise<Blob> {
+  async bytes(path: string, body?: Blob, { method, headers, credentials, onPiece, onHeaders, type = 'application/json', timeoutMs = SILENCE_MS_MAX }: Request = {}): Promise<Blob> {
     const request = within(this.signal);
     const limit = (ms: number) => setTimeout(() => request.abort(), ms);
     let timer = limit(timeoutMs + (body?.size ?? 0) / BYTES_PER_MS_MIN);
@@ -69,6 +70,7 @@ export class Api {
         cache: 'no-store',
         signal: request.signal,
       });
+      onHeaders?.(response.headers);
       const reader = response.body?.getReader();
       for (let part; (part = (await reader?.read())?.value); ) {
         clearTimeout(timer);

@@ -1,7 +1,8 @@
 // Sends an attached file to a node in pieces, with tus. The hash is the key of the upload, so the node knows where it continues, also
-// after a reload. Where that does not work, as at an older node, the file goes in one request, and only that request can refuse it.
+// after a reload. Where that does not work, as at an older node or behind a load balancer that spreads requests, the file goes in one
+// request, and only that request can refuse it.
 
-import { type Api, type Schemas, hasStatus, isUnauthorized } from './api.js';
+import { type Api, type Schemas, hasStatus, isUnauthorized, unless } from './api.js';
 import type { Link } from './link.js';
 import { Offline, Refused } from './types.js';
 
@@ -15,6 +16,10 @@ const PIECE_MS = 2_000;
 const FAILURES_COUNT_MAX = 10;
 /** After this many broken uploads of a whole file to a node that answers other requests, the file counts as refused there. */
 const BREAKS_COUNT_MAX = 3;
+/** If this many requests in a row find an upload, its pieces will probably find it, too. */
+const PROBES_COUNT = 4;
+/** Most attempts to get one piece through a load balancer to the node that has its upload. */
+const MISSES_COUNT_MAX = 16;
 
 const TUS = { 'tus-resumable': '1.0.0' };
 
@@ -33,12 +38,16 @@ interface Transfer {
   pieceBytes: number;
   /** A proxy can hold back a piece until it is complete, or limit its size. So pieces do not grow to a size that has got nowhere. */
   pieceBytesMax: number;
+  /** Set once requests have reached different nodes. The file then goes `whole`. If that fails, each piece is `repeated` until it finds its node. */
+  spread?: 'whole' | 'repeated';
 }
 
 /** The transfers of each session, by hash. */
 const sessions = new WeakMap<Link, Map<string, Transfer>>();
 /** By the URL of a node, the size with which a transfer starts, in bytes. A break often ends the session, too. */
 const firstPieces = new Map<string, number>();
+/** The URLs whose requests have all reached the same node. */
+const stickyUrls = new Set<string>();
 
 const isBreak = (error: unknown) => error instanceof Offline && error.cause instanceof TypeError;
 
@@ -53,9 +62,16 @@ export async function sendPiece(link: Link, hash: string): Promise<Outcome | und
     transfer = { blob: new Blob([bytes]), furthest: 0, failures: 0, pieceBytes: firstPieces.get(link.api.url) ?? PIECE_BYTES_FIRST, pieceBytesMax: PIECE_BYTES_MAX };
   }
   transfers.delete(hash);
-  const outcome = await (transfer.failures < FAILURES_COUNT_MAX ? attempt(link.api, hash, transfer) : sendWhole(link.api, transfer.blob));
+  const outcome = await step(link.api, hash, transfer);
   if (!outcome) transfers.set(hash, transfer);
   return outcome;
+}
+
+async function step(api: Api, hash: string, transfer: Transfer): Promise<Outcome | undefined> {
+  if (transfer.failures >= FAILURES_COUNT_MAX) return sendWhole(api, transfer.blob);
+  if (transfer.spread !== 'whole') return attempt(api, hash, transfer);
+  if (!(await sendWhole(api, transfer.blob)).reason) return {};
+  transfer.spread = 'repeated';
 }
 
 async function attempt(api: Api, hash: string, transfer: Transfer): Promise<Outcome | undefined> {
@@ -65,9 +81,10 @@ async function attempt(api: Api, hash: string, transfer: Transfer): Promise<Outc
     if (isTiny) return await api.bytes('/blobs', blob).then(() => ({}));
     if (!upload) await locate(api, hash, transfer);
     else if (upload.offset < blob.size) await append(api, transfer, upload);
+    else if (upload.hash === hash) return {};
+    // A proxy has hidden the header with the hash, so the client asks again.
+    else if (!upload.hash) [transfer.upload, transfer.failures] = [undefined, failures + 1];
     else {
-      const stored = upload.hash ?? (await api.json<Schemas['Upload']>(`/uploads/${upload.id}`)).hash;
-      if (stored === hash) return {};
       await api.bytes(`/uploads/${upload.id}`, undefined, { method: 'DELETE', headers: TUS });
       transfer.failures = FAILURES_COUNT_MAX;
     }
@@ -85,13 +102,32 @@ async function attempt(api: Api, hash: string, transfer: Transfer): Promise<Outc
 /** Starts the upload, or asks where it continues. */
 async function locate(api: Api, hash: string, transfer: Transfer) {
   const headers = { ...TUS, 'upload-length': `${transfer.blob.size}`, 'idempotency-key': hash };
-  transfer.upload = await api.json<Schemas['Upload']>('/uploads', undefined, { method: 'POST', headers });
-  if (!advance(transfer, transfer.upload.offset) && transfer.failures) transfer.pieceBytesMax = transfer.pieceBytes;
+  const upload = (transfer.upload = await api.json<Schemas['Upload']>('/uploads', undefined, { method: 'POST', headers }));
+  if (upload.hash) return;
+  if (!advance(transfer, upload.offset) && transfer.failures) {
+    transfer.pieceBytesMax = transfer.pieceBytes;
+    stickyUrls.delete(api.url);
+  }
+  if (!transfer.spread && !(await isSticky(api, upload))) transfer.spread = 'whole';
+}
+
+/** Returns whether requests reach the node that has an upload. Asking costs less than a piece that gets lost. */
+async function isSticky(api: Api, { id, offset }: Schemas['Upload']) {
+  for (let probes = 0; probes < PROBES_COUNT && !stickyUrls.has(api.url); probes++) {
+    const found = await api.json<Schemas['Upload']>(`/uploads/${id}`).catch(unless(404));
+    if (found?.offset !== offset) return false;
+  }
+  stickyUrls.add(api.url);
+  return true;
 }
 
 async function append(api: Api, transfer: Transfer, upload: Schemas['Upload']) {
   const [piece, startMs] = [transfer.blob.slice(upload.offset, upload.offset + transfer.pieceBytes, 'application/offset+octet-stream'), Date.now()];
-  await api.bytes(`/uploads/${upload.id}`, piece, { method: 'PATCH', headers: { ...TUS, 'upload-offset': `${upload.offset}` } });
+  const onHeaders = (headers: Headers) => (upload.hash = headers.get('peat-blob') ?? undefined);
+  const send = () => api.bytes(`/uploads/${upload.id}`, piece, { method: 'PATCH', headers: { ...TUS, 'upload-offset': `${upload.offset}` }, onHeaders });
+  for (let misses = 1, answer; !answer; misses++) {
+    answer = await (transfer.spread && misses < MISSES_COUNT_MAX ? send().catch(unless(404, 409)) : send());
+  }
   advance(transfer, (upload.offset += piece.size));
   const tookMs = Date.now() - startMs;
   resize(api, transfer, tookMs < PIECE_MS / 2 ? 2 : tookMs > 2 * PIECE_MS ? 0.5 : 1);
