@@ -261,7 +261,11 @@ impl LeafWatch {
             key: view.peer,
             name: view.name.clone()?,
             hub: hub.clone(),
-            version: seen.version.clone(),
+            // A new connection begins without it, and a leaf of an unknown version counts as an old one.
+            version: known
+                .filter(|_| seen.version == Label::default())
+                .map_or(&seen.version, |known| &known.version)
+                .clone(),
             is_connected,
             is_in_sync: view.in_sync,
             contact_ms: known.map_or(contact_ms, |known| contact_ms.max(known.contact_ms + 1)),

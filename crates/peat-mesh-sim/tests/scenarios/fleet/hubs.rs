@@ -160,3 +160,18 @@ fn emptied_hub_takes_no_leaf_until_it_has_the_documents_of_the_other_hub() {
     settle(&mut fleet);
     assert_eq!(fleet.uplink(leaf).unwrap().0, own);
 }
+
+#[test]
+fn hub_keeps_the_version_of_a_leaf_whose_connections_end_early() {
+    let mut fleet = hubs(1, 1);
+    let (hub, leaf) = (fleet.hubs[0], fleet.add([truck(0)])[0]);
+    settle(&mut fleet);
+    for pause_ms in (0..2_000).step_by(7) {
+        fleet.world.crash(leaf);
+        fleet.world.restart(leaf);
+        fleet.world.run_for(pause_ms);
+        fleet.world.break_connections(leaf, hub);
+        fleet.world.run_for(100);
+        assert_ne!(fleet.world.leaf_reports(hub)[0].version, Label::default(), "{pause_ms}");
+    }
+}
