@@ -38,6 +38,45 @@ fn put_keeps_the_link_and_the_listed_work_and_counts_once() {
 }
 
 #[test]
+fn further_saves_of_a_form_build_on_the_earlier_ones() {
+    let pair = Pair::new();
+    let node = pair.alice.serve();
+    let order = |stops: Value, count: u32, text: &str, state: &str| json!({"stops": stops, "n": {"$counter": count}, "text": {"$text": text}, "state": state});
+    node.put("p/a", &order(json!([]), 1, "hi", "open"));
+    move_to(&node, "a", "b", 201);
+    node.put("p/a", &order(json!([{"id": 2, "kg": 1}]), 3, "hi you", "canceled"));
+    patch(&node, "a", None, &json!([{"op": "inc", "path": "/n", "by": 10}]));
+    for _ in 0..3 {
+        node.put("p/a", &order(json!([{"id": 2, "kg": 2}]), 4, "hi you all", "open"));
+    }
+    resolve(&node, "b", "use");
+    assert_eq!(node.document("p/b").unwrap(), order(json!([{"id": 2, "kg": 2}]), 14, "hi you all", "open"));
+}
+
+#[test]
+fn import_of_an_export_keeps_late_work_listed_and_a_restore_undoes_the_move() {
+    let pair = Pair::new();
+    let node = pair.alice.serve();
+    let import = |query: &str, document: Value| {
+        let line = json!({"collection": "p", "id": "a", "document": document}).to_string();
+        let report =
+            send(&node, &format!("POST import{query}"), "content-type: application/x-ndjson\r\n", &line);
+        assert_eq!(report.json()["imported"], 1);
+    };
+    import("", job());
+    move_to(&node, "a", "b", 201);
+    // A long history takes another way through the writer.
+    for count in 0..=70 {
+        patch(&node, "a", None, &json!({"note": count}));
+    }
+    import("", job());
+    import("", form(&json!({"moved_to": "b"})));
+    assert_eq!(listed(&node, "b"), ["late a doc.note=70", "late a doc.note=null"]);
+    import("?ignore_schema=true", job());
+    assert_eq!(node.document("p/a"), Some(job()));
+}
+
+#[test]
 fn put_with_a_base_replaces_only_the_late_work_that_it_has_seen() {
     let pair = Pair::new();
     let node = pair.alice.serve();

@@ -1,5 +1,6 @@
 //! The writes that apply or drop late work.
 
+use std::collections::BTreeSet;
 use std::rc::Rc;
 
 use super::{LinkedDocuments, MOVED_TO, MoveConflict, fields};
@@ -44,6 +45,12 @@ impl LinkedDocuments<'_> {
         let arrival = trail.heads_of(trail.newest(trail.steps(|step| step != MoveStep::Departure)));
         let arrived = self.content_at(&trail, &arrival)?;
         let is_stranded = trail.is_away();
+        // Later work on a field can build on an addition, such as the edit of a new item. So all work on one field goes the same way.
+        let can_merge = |one: &MoveConflict| {
+            arrived.as_ref().is_some_and(|arrived| one.change.merges_from(arrived, &present))
+        };
+        let rewritten =
+            BTreeSet::from_iter(used.iter().filter(|one| !can_merge(one)).map(|one| &one.change.path));
         for conflict in used {
             match (&arrived, content.as_object_mut()) {
                 (_, Some(fields)) if is_stranded => {
@@ -54,7 +61,7 @@ impl LinkedDocuments<'_> {
                         content = conflict.change.applied_to(&content)?;
                     }
                 }
-                (Some(arrived), _) if conflict.change.merges_from(arrived, &present) => {
+                (Some(arrived), _) if !rewritten.contains(&conflict.change.path) => {
                     additions.push(LateAddition {
                         base: arrival.version(),
                         json: conflict.change.applied_to(arrived)?.to_string(),

@@ -49,6 +49,7 @@ impl<'a> ClientEdit<'a> {
             expiry,
             adopted: _,
             is_oversized,
+            is_restore: _,
             replaces: _,
             gives_up: _,
             blind_writers: _,
@@ -222,6 +223,12 @@ impl<'a> ClientEdit<'a> {
         }
         let host = self.draft.host(self.request);
         match self.base {
+            // Peers would drop a change that does not know the markers.
+            Some(EditBase::Version(base))
+                if base.changes_count() == 0 && !loaded.document.marks().is_empty() =>
+            {
+                self.checked(Err(DocumentError::UnknownVersion { version: base.clone() }))
+            }
             Some(EditBase::Version(base)) if *base != loaded.heads.version() => {
                 loaded.document.put_based_on(&host, base, &object, &intent)
             }
@@ -288,10 +295,13 @@ impl<'a> ClientEdit<'a> {
     }
 }
 
-/// Returns whether a base is the empty object, which a client sends for a document that it has not seen.
+/// Returns whether a base is the empty object or version, which a client sends for a document that it has not seen.
 fn is_creation(base: &EditBase) -> bool {
     let is_empty = |text: &Bytes| text.iter().filter(|byte| !byte.is_ascii_whitespace()).eq(b"{}");
-    matches!(base, EditBase::Json(text) if is_empty(text))
+    match base {
+        EditBase::Json(text) => is_empty(text),
+        EditBase::Version(version) => version.changes_count() == 0,
+    }
 }
 
 fn value(json: &str) -> Value {

@@ -109,6 +109,8 @@ pub struct WriteOptions {
     pub adopted: Option<Provenance>,
     /// Whether a put may have up to [`OVERSIZED_ELEMENTS_COUNT_MAX`] elements.
     pub is_oversized: bool,
+    /// Whether a put restores a backup. Like the restore of a version, it also undoes a move.
+    pub is_restore: bool,
     /// Lets a merge or a delete take the place of the version with these heads, and of its history. With other heads, nothing changes.
     pub replaces: Option<Heads>,
     /// Lets a merge remove these markers instead, because a hub cannot verify them.
@@ -132,6 +134,7 @@ static NO_OPTIONS: WriteOptions = WriteOptions {
     expiry: None,
     adopted: None,
     is_oversized: false,
+    is_restore: false,
     replaces: None,
     gives_up: None,
     resolved: Vec::new(),
@@ -155,6 +158,7 @@ impl WriteOptions {
                 expiry: None,
                 adopted: None,
                 is_oversized: false,
+                is_restore: _,
                 replaces: None,
                 gives_up: None,
                 moved: None,
@@ -168,7 +172,7 @@ impl WriteOptions {
 /// The document that a client has read before its edit.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum EditBase {
-    /// A version that this node must have.
+    /// A version that this node must have. One without changes makes a put concurrent with the whole history.
     Version(Version),
     /// The content, as JSON text.
     Json(Bytes),

@@ -12,6 +12,7 @@ use axum::body::Body;
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
 use futures_util::stream::{self, Stream, StreamExt};
+use peat_mesh_core::Heads;
 use peat_mesh_runtime::{DocId, Node, Patch, Write, WriteError};
 use serde::Deserialize;
 use serde_json::Value;
@@ -69,6 +70,7 @@ pub(crate) struct Operation<'a> {
     #[schema(value_type = Option<Value>)]
     patch: Option<&'a RawValue>,
     /// The version that the client has read, or `body` if `base` has that document. Later changes stay.
+    /// With `nothing`, a put merges as if another node had created the document, too.
     pub(crate) based_on: Option<String>,
     /// The document that the client has read, for a node that does not have its version.
     #[serde(borrow)]
@@ -128,6 +130,7 @@ impl Operation<'_> {
             (None | Some("body"), Some(base)) => {
                 write.based_on_json(base.get().to_owned()).base_markers(self.base_markers.clone())
             }
+            (Some("nothing"), None) => write.based_on(Heads::none().version()),
             (Some(version), None) if version != "body" => write.based_on(parse_version("based_on", version)?),
             _ => {
                 return Err(ApiError::Malformed(
@@ -257,7 +260,7 @@ async fn commit(
     post, path = "/api/v1/import", tag = "Bulk", operation_id = "import",
     params(
         KeyHeader, DeadlineParams, tables::TableParams,
-        ("ignore_schema" = Option<bool>, Query, description = "Also write lines that do not fit the schema. For admins, and not for tables."),
+        ("ignore_schema" = Option<bool>, Query, description = "Also write lines that do not fit the schema, or undo a move. For admins, and not for tables."),
     ),
     request_body(
         content = String, content_type = "application/x-ndjson", 

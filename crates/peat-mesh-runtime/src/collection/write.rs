@@ -176,7 +176,8 @@ impl Write {
         Self { expiry: None, is_lasting: true, ..self }
     }
 
-    /// Writes the document even if it does not fit the schema of its collection, as a restore must. Only for admins.
+    /// Writes the document even if it does not fit the schema of its collection, as a restore must. Such a put also undoes a
+    /// [move](crate::Collection::move_to). Only for admins.
     pub fn ignore_schema(self) -> Self {
         Self { ignores_schema: true, ..self }
     }
@@ -243,6 +244,7 @@ impl Write {
             expiry,
             adopted: None,
             is_oversized: self.is_oversized,
+            is_restore: self.ignores_schema,
             resolved: self.resolved,
             moved: self.moved,
             blind_writers: Vec::new(),

@@ -4,8 +4,11 @@ use bytes::Bytes;
 use serde_json::{Map, Value};
 
 use super::{ClientEdit, Condition, EditBase, Loaded, WriteError, WriteOp, value};
-use crate::document::{FoundConflicts, Intent};
+use crate::document::{FoundConflicts, Intent, PastWrite};
 use crate::moves::{MOVED_TO, MissedMove};
+
+/// With more changes, the search for the move and the late work would hold up other writes.
+const QUICK_CHANGES_COUNT_MAX: u64 = 64;
 
 impl ClientEdit<'_> {
     /// Writes the content `edited` as late work, and returns the bytes of the new changes. Returns `None` for an ordinary write.
@@ -17,7 +20,7 @@ impl ClientEdit<'_> {
     ) -> Result<Option<Bytes>, WriteError> {
         let has_link = |content: &Map<String, Value>| content.get(MOVED_TO).is_some_and(|to| !to.is_null());
         let knows_present = matches!(self.condition, Some(Condition::Version(_)));
-        if !loaded.document.may_have_field(MOVED_TO) || has_link(edited) || knows_present {
+        if !loaded.document.may_have_field(MOVED_TO) || knows_present || self.request.options().is_restore {
             return Ok(None);
         }
         let is_put = matches!(self.op, WriteOp::Put(_) | WriteOp::PutPrepared(_));
@@ -28,20 +31,39 @@ impl ClientEdit<'_> {
             Some(EditBase::Version(_)) | None => return Ok(None),
         };
         let missed = if has_link(&seen) { None } else { self.missed_move(loaded)? };
-        let Some(missed) = missed.filter(|missed| !missed.is_named_by(edited)) else { return Ok(None) };
-        let after = if is_put && seen.is_empty() {
-            self.checked(missed.after_put(edited, self.base.is_some()))?
+        let Some(missed) = missed else { return Ok(None) };
+        let after = if missed.is_named_by(edited) {
+            // An export from after the move has the link, but can lack late work. It replaces the content as any put does.
+            (self.base.is_none() && missed.overwrites_late_work(edited)).then(|| edited.clone())
+        } else if is_put && seen.is_empty() {
+            Some(self.merged_put(loaded, &missed, edited)?)
         } else {
-            let after = self.rebased(loaded, &seen, edited)?.into_owned();
-            if !missed.overwrites_unseen(seen, &after) {
-                return Ok(None);
-            }
-            after
+            Some(self.rebased(loaded, &seen, edited)?.into_owned())
+                .filter(|after| missed.overwrites_unseen(seen, after))
         };
-        self.check_stays_hidden(loaded, &after)?;
+        let Some(after) = after else { return Ok(None) };
         let intent =
             Intent { unaware: Some(missed.note(&after, &loaded.keys.conflict_files)), ..intent.clone() };
         loaded.document.put(&self.draft.host(self.request), &after, &intent).map(Some)
+    }
+
+    /// Returns the content after a put that names no content on which it was made.
+    fn merged_put(
+        &self,
+        loaded: &mut Loaded,
+        missed: &MissedMove,
+        put: &Map<String, Value>,
+    ) -> Result<Map<String, Value>, WriteError> {
+        let (by, is_creation) = (&self.intent.by, self.base.is_some());
+        // A person whose copy has lost the document knows all their edits. Other programs often share a name, and know only their puts.
+        let is_own =
+            |write: &PastWrite| write.by == *by && (is_creation && by.is_some() || write.unaware.is_some());
+        let own = loaded.document.read_history(&self.draft.host(self.request), |document| {
+            missed.with_own_work(document, is_own)
+        })?;
+        let after = self.checked(missed.after_put(own, put, is_creation))?;
+        self.check_stays_hidden(loaded, &after)?;
+        Ok(after)
     }
 
     fn missed_move(&self, loaded: &mut Loaded) -> Result<Option<MissedMove>, WriteError> {
@@ -49,8 +71,14 @@ impl ClientEdit<'_> {
         if !self.present(loaded)?.is_some_and(|json| json.contains(&format!("\"{MOVED_TO}\":\""))) {
             return Ok(None);
         }
+        let is_long = loaded.document.changes_count() > QUICK_CHANGES_COUNT_MAX;
+        if is_long {
+            self.draft.defer(doc)?;
+        }
         // Such a history can be too large for Automerge, and a field of the app must not make the put fail.
-        if loaded.is_op_set() && !self.checked(FoundConflicts::read(&self.draft.chunks(doc)?, 0))?.has_moves {
+        if (is_long || loaded.is_op_set())
+            && !self.checked(FoundConflicts::read(&self.draft.chunks(doc)?, 0))?.has_moves
+        {
             return Ok(None);
         }
         loaded
