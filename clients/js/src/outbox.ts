@@ -37,6 +37,8 @@ const FAILING_MS_MAX = 10_000;
 const BEHIND_MS_MAX = 5_000;
 /** How often a node can report a version in a lookup and still not take its edit. Then a rule hides that version. */
 const MISSES_COUNT_MAX = 8;
+/** The version before the first change of a document. */
+const NOTHING = 'nothing';
 
 type Operation = Schemas['BatchOperation'];
 type Result = Schemas['EditResult'];
@@ -247,6 +249,7 @@ export class Outbox {
       if (edit.steps && !edit.stepsStatus && !isLatest) operation.patch = edit.steps;
       if (isFirst) operation.if_absent = true;
       else if (version) operation.based_on = version;
+      else if (edit.isConcurrent && hasVersions && !base && !edit.base) operation.based_on = version = NOTHING;
       else if (isKept && (base || op === 'put')) operation.base = base ?? edit.base ?? {};
       // The base of a retried edit can be older than a cut that the row knows. But the device has nothing from before a known erasure.
       if (operation.base && !link.cannotErase) operation.base_markers = (!edit.base && row.baseMarkers) || (await link.copy.get('erasure', address));
@@ -345,6 +348,8 @@ export class Outbox {
     const { node } = this.link;
     const [edit, ...edits] = row.edits;
     if (!edit || edit.key !== operation.key || [424, ...NODE_STATUSES].includes(result.status)) return row;
+    // Nodes before 0.6 refuse that base, and so do all for an id with markers. The put then merges with the present content.
+    if (operation.based_on === NOTHING && [400, 409].includes(result.status)) return { ...row, edits: [{ ...edit, isConcurrent: false }, ...edits] };
     if (result.status === 409) return edit.sentTo ? { ...row, edits: [{ ...edit, sentTo: undefined }, ...edits] } : row;
     const isKept = this.#isKept(address, row);
     const next: Row = { ...row, edits, isStale: true };

@@ -29,6 +29,8 @@ export interface Edit {
   isTied?: boolean;
   /** When a put was made whose document the copy lacked, until a node was asked for that document. See `replacing.ts`. */
   madeAt?: Moment;
+  /** Whether that document may be newer. The put then builds on nothing, so values that differ become conflicts. */
+  isConcurrent?: boolean;
   /** Set by version 0.5 after such a lookup. It has taken any document as the base, also a newer one. */
   isLookedUp?: boolean;
   /** The edits that this one stands for, because the first of them was refused, and why it was. */

@@ -39,6 +39,36 @@ for (const [collection, minutes, place] of [['right', 0, 0], ['ahead', YEAR_MINU
   });
 }
 
+test('late put and newer values of the same fields are conflicts, and nothing adds up', async (t) => {
+  const anna = await start(t, 'both');
+  await anna.offline();
+  const own = { hours: 6, n: { $counter: 6 }, stops: [{ id: 1, kg: 2 }] };
+  const other = { hours: 8, n: { $counter: 5 }, stops: [{ id: 1, kg: 1 }] };
+  for (const hours of [5, 6]) await anna.docs.put('a', { ...own, hours });
+  await office.put('both/a', { ...other, closed: true });
+  anna.radios[0].set('losing');
+  await until(() => anna.radios[0].state === 'off');
+  await anna.moveTo(0).then(anna.synced);
+  const [stored, conflicts] = [await office.get('both/a'), await anna.docs.conflicts('a')];
+  for (const name in own) {
+    const lost = conflicts.filter(({ field }) => field === `doc.${name}`).map(({ value }) => value);
+    assert.deepEqual(new Set([stored[name], ...lost]), new Set([own[name], other[name]]));
+  }
+  assert.equal(stored.closed, true);
+  await becomes(() => vehicle.get('both/a'), stored);
+});
+
+test('late put merges with a newer document whose id was erased before', async (t) => {
+  await office.put('reused/a', {});
+  await office.erase('reused/a');
+  const anna = await start(t, 'reused');
+  await anna.offline();
+  await anna.docs.put('a', { hours: 6 });
+  await office.put('reused/a', { closed: true });
+  await anna.moveTo(0).then(anna.synced);
+  await becomes(() => vehicle.get('reused/a'), { closed: true, hours: 6 });
+});
+
 test('put of a connected phone replaces a document that is newer than its cursor, but not one that overtakes it', async (t) => {
   const anna = await start(t, 'online');
   await office.put('online/older', { closed: true });
@@ -84,6 +114,21 @@ test('old id of a moved document takes a put as late work and no claim, unlike a
   assert.equal((await office.get('forms/own')).moved_to, undefined);
   await office.patch('forms/own', { moved_to: 'Ulm' });
   assert.equal(await anna.docs.claim('own', 'driver', 'anna'), true);
+});
+
+test('saved form that meets a move back does not add its count to that of the job', async (t) => {
+  await office.put('back/a', { n: { $counter: 2 } });
+  const anna = await start(t, 'back');
+  const form = await anna.read('a');
+  await move('back/a', 'b');
+  await becomes(() => anna.read('a'), undefined);
+  await anna.offline();
+  await anna.docs.put('a', { ...form, note: 1 });
+  await office.patch('back/b', { n: { $counter: 3 } });
+  await move('back/b', 'a');
+  await anna.moveTo(0).then(anna.synced);
+  const [{ n, note }, lost] = [await office.get('back/a'), await anna.docs.conflicts('a')];
+  assert.deepEqual([note, [n, ...lost.map(({ value }) => value)].map(({ $counter }) => $counter).sort()], [1, [2, 3]]);
 });
 
 for (const way of ['live', 'cursor', 'comparison']) {
