@@ -14,7 +14,7 @@ use super::rows::is_id_name;
 use super::{TableChoices, TableError, TableFacts, export, numbers, position, shortened};
 
 const DECIMALS: [char; 2] = ['.', ','];
-const ORDERS: [DateOrder; 2] = [DateOrder::DayFirst, DateOrder::MonthFirst];
+const ORDERS: [DateOrder; 2] = [DateOrder::DayMonthYear, DateOrder::MonthDayYear];
 /// Digits of the numbers as which Excel stores the dates from 1927 to 2173.
 const SERIAL_DIGITS_COUNT: usize = 5;
 
@@ -116,7 +116,7 @@ fn type_by_choice(text: &str) -> Option<ColumnType> {
     if DECIMALS.into_iter().any(|decimal| numbers::is_signed(text, decimal)) {
         return Some(ColumnType::Number);
     }
-    ORDERS.into_iter().chain([DateOrder::YearFirst]).find_map(|order| {
+    ORDERS.into_iter().chain([DateOrder::YearMonthDay]).find_map(|order| {
         let text = dates::with_century(text, order)?;
         dates::local(&text, order)
             .map(|_| ColumnType::Date)
@@ -359,7 +359,8 @@ fn report_short_year(
     choices: &TableChoices,
     facts: &mut TableFacts,
 ) {
-    let can_be_first = choices.dates.is_none() && dates::chosen_local(text, DateOrder::YearFirst).is_some();
+    let can_be_first =
+        choices.dates.is_none() && dates::chosen_local(text, DateOrder::YearMonthDay).is_some();
     // Only with dashes are both orders usual.
     if can_be_first && text.contains('-') {
         facts

@@ -14,10 +14,10 @@ pub(super) const SERIAL_DAYS_MAX: f64 = 2_958_466.0;
 /// The meaning of `01/02/2026`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum DateOrder {
-    DayFirst,
-    MonthFirst,
+    DayMonthYear,
+    MonthDayYear,
     /// Only by choice, for `26-02-01`.
-    YearFirst,
+    YearMonthDay,
 }
 
 /// Returns a text such as `12/31/25 23:50` or `31-Dec-25` with four digits for its year; `None` if it has no short year.
@@ -28,14 +28,14 @@ pub(super) fn with_century(text: &str, order: DateOrder) -> Option<String> {
     let date = text.find(':').map_or(Some(text), |colon| Some(text[..colon].rsplit_once([' ', 'T'])?.0))?;
     let (date, clock) = (date.trim_end_matches([' ', ',']), &text[date.len()..]);
     let mut numbers = date.split(|mark: char| !mark.is_ascii_digit());
-    let digits = if order == DateOrder::YearFirst { numbers.next() } else { numbers.next_back() }?;
+    let digits = if order == DateOrder::YearMonthDay { numbers.next() } else { numbers.next_back() }?;
     if digits.len() != 2 || numbers.any(|number| number.len() > 2) {
         return None;
     }
     let short: u16 = digits.parse().ok()?;
     let year = SHORT_YEARS.into_iter().find(|year| year % 100 == short)?;
     Some(match order {
-        DateOrder::YearFirst => format!("{year}{}{clock}", date.strip_prefix(digits)?.replace('.', "-")),
+        DateOrder::YearMonthDay => format!("{year}{}{clock}", date.strip_prefix(digits)?.replace('.', "-")),
         _ => format!("{}{year}{clock}", date.strip_suffix(digits)?),
     })
 }
@@ -60,8 +60,8 @@ pub(super) fn local(text: &str, order: DateOrder) -> Option<String> {
     let end = if has_clock { " Z" } else { " 00:00 Z" };
     let moment = match date.split(['.', '/', '-']).collect::<Vec<_>>()[..] {
         [first, second, year] if year.len() == 4 && second.len() <= 2 => match order {
-            DateOrder::MonthFirst if !date.contains('.') => format!("{year}-{first}-{second}{clock}{end}"),
-            DateOrder::YearFirst if !date.contains('.') => return None,
+            DateOrder::MonthDayYear if !date.contains('.') => format!("{year}-{first}-{second}{clock}{end}"),
+            DateOrder::YearMonthDay if !date.contains('.') => return None,
             _ => format!("{year}-{second}-{first}{clock}{end}"),
         },
         // A version such as 2026.1.2.

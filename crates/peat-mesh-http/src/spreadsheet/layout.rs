@@ -168,7 +168,7 @@ fn value_form(cell: GridCell<'_>) -> Option<ValueForm> {
     }
     if cell.kind == CellKind::Date
         || dates::zoned(text).is_some()
-        || [DateOrder::DayFirst, DateOrder::MonthFirst].into_iter().any(is_date)
+        || [DateOrder::DayMonthYear, DateOrder::MonthDayYear].into_iter().any(is_date)
     {
         return Some(ValueForm::Date);
     }

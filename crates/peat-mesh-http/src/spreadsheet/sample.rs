@@ -29,7 +29,7 @@ impl ColumnSample {
             let [all, values, numbers] = counts.entry(cell.column).or_default();
             *all += 1;
             *values += usize::from(
-                is_value(cell) || dates::chosen_local(cell.text.trim(), DateOrder::DayFirst).is_some(),
+                is_value(cell) || dates::chosen_local(cell.text.trim(), DateOrder::DayMonthYear).is_some(),
             );
             *numbers += usize::from(is_number(cell) || cell.text.ends_with('%'));
         }

@@ -124,9 +124,9 @@ fn choices(mut params: Params, headers: &HeaderMap) -> Result<(Option<String>, T
             text.parse().ok().filter(|mark| ['.', ','].contains(mark))
         })?,
         dates: choice("dates", dates, "dmy, mdy or ymd", |text| match text {
-            "dmy" => Some(DateOrder::DayFirst),
-            "mdy" => Some(DateOrder::MonthFirst),
-            "ymd" => Some(DateOrder::YearFirst),
+            "dmy" => Some(DateOrder::DayMonthYear),
+            "mdy" => Some(DateOrder::MonthDayYear),
+            "ymd" => Some(DateOrder::YearMonthDay),
             _ => None,
         })?,
         // Many clients claim UTF-8 for any file.

@@ -49,9 +49,9 @@ fn phone_numbers_and_versions_get_no_note() {
 #[test]
 fn unclear_order_of_a_short_date_is_a_question() {
     for (cell, order, wanted) in [
-        ("01/02/26", DateOrder::MonthFirst, "2026-01-02"),
-        ("25-12-31", DateOrder::DayFirst, "2031-12-25"),
-        ("25-12-31", DateOrder::YearFirst, "2025-12-31"),
+        ("01/02/26", DateOrder::MonthDayYear, "2026-01-02"),
+        ("25-12-31", DateOrder::DayMonthYear, "2031-12-25"),
+        ("25-12-31", DateOrder::YearMonthDay, "2025-12-31"),
     ] {
         assert!(column(&[cell], Some(ColumnType::Date), None).questions.contains("set dates"), "{cell}");
         let found = column(&[cell], Some(ColumnType::Date), Some(order));
