@@ -12,7 +12,6 @@ use axum::body::Body;
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
 use futures_util::stream::{self, Stream, StreamExt};
-use peat_mesh_core::Heads;
 use peat_mesh_runtime::{DocId, Node, Patch, Write, WriteError};
 use serde::Deserialize;
 use serde_json::Value;
@@ -130,7 +129,7 @@ impl Operation<'_> {
             (None | Some("body"), Some(base)) => {
                 write.based_on_json(base.get().to_owned()).base_markers(self.base_markers.clone())
             }
-            (Some("nothing"), None) => write.based_on(Heads::none().version()),
+            (Some("nothing"), None) => write.based_on_nothing(),
             (Some(version), None) if version != "body" => write.based_on(parse_version("based_on", version)?),
             _ => {
                 return Err(ApiError::Malformed(

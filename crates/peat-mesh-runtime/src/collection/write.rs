@@ -138,6 +138,12 @@ impl Write {
         Self { base: Some(EditBase::Version(version)), ..self }
     }
 
+    /// Merges a put as if another node had created the document, too.
+    #[doc(hidden)]
+    pub fn based_on_nothing(self) -> Self {
+        self.based_on(Heads::none().version())
+    }
+
     /// Works like [`Write::based_on`] at a node that does not have the version. `base` is the JSON text that the caller has read.
     /// The caller must have the right to read the collection.
     pub fn based_on_json(self, base: impl Into<Bytes>) -> Self {
