@@ -2,11 +2,12 @@
 
 import assert from 'node:assert/strict';
 import { execFileSync, spawn } from 'node:child_process';
+import { randomInt } from 'node:crypto';
 import { once } from 'node:events';
 import { readFileSync } from 'node:fs';
 import { createServer } from 'node:net';
 import { test } from 'node:test';
-import { PACKAGE, PROGRAMS, WAIT_MS_MAX, becomes, findChromium, folder, installed, listen, startChromium, until } from './rig.js';
+import { PACKAGE, PROGRAMS, WAIT_MS_MAX, becomes, findChromium, folder, installed, startChromium, until } from './rig.js';
 
 const ROOT = `${PACKAGE}/../..`;
 const EXAMPLE = `${ROOT}/examples/field-service`;
@@ -18,10 +19,16 @@ const [, names, , authority, build, serve, login, restart] = blocks('docs/guides
 const trust = 'mkdir -p .pki/nssdb; certutil -d sql:.pki/nssdb -A -t C,, -n fleet -i authority.crt\n';
 const certificate = `${names}ADDRESS=127.0.0.1\n${authority}${trust}`;
 
+/** Below the ports that the system assigns. Another test could get one of those while a node is stopped, which then could not start again. */
+let nextPort = randomInt(12_000, 16_000);
+
 async function freePorts(length) {
-  const spares = Array.from({ length }, () => createServer());
-  const ports = await Promise.all(spares.map(listen));
-  for (const spare of spares) spare.close();
+  const ports = [];
+  while (ports.length < length) {
+    const spare = createServer().listen(nextPort++, '127.0.0.1');
+    await once(spare, 'listening').then(() => ports.push(spare.address().port), (error) => assert.equal(error.code, 'EADDRINUSE'));
+    spare.close();
+  }
   return ports;
 }
 
