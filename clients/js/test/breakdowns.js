@@ -4,8 +4,8 @@
 // and an import puts the job to its old ids again.
 
 import assert from 'node:assert/strict';
-import { createHash, randomInt } from 'node:crypto';
 import { becomes, fastClock, phone, startLeaf, until } from './rig.js';
+import { seeded } from './seed.js';
 
 const STEPS = Number(process.env.STEPS ?? 200);
 /** All absences together stay below the week after which a phone stops waiting for a node. */
@@ -15,10 +15,7 @@ const newOrder = () => ({ items: [], n: { $counter: 0 } });
 const sorted = (order) => order && { ...order, items: order.items?.toSorted() };
 
 export async function breakdowns(t, hub) {
-  const seed = process.env.SEED ?? randomInt(1e9);
-  console.log(`SEED=${seed}`);
-  let draws = 0;
-  const pick = (all) => all[createHash('sha256').update(`${seed} ${draws++}`).digest().readUInt32LE() % all.length];
+  const { seed, pick } = seeded();
   const skip = fastClock(t);
 
   const shared = ['van:a', 'van:b', 'van:c'];

@@ -4,11 +4,11 @@
 
 import assert from 'node:assert/strict';
 import { spawnSync } from 'node:child_process';
-import { createHash, randomInt } from 'node:crypto';
 import { rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { PROGRAMS, becomes, content, radio, until } from './rig.js';
+import { seeded } from './seed.js';
 
 const STEPS = Number(process.env.STEPS ?? 200);
 
@@ -43,11 +43,7 @@ export const status = ({ mesh }) =>
  * that is behind. That gives up the causal order which the checker demands, so then the test only looks for lost fields.
  */
 export async function chaos(nodes, { isPatient }, start) {
-  const seed = process.env.SEED ?? randomInt(1e9);
-  console.log(`SEED=${seed}`);
-  let draws = 0;
-  const below = (count) => createHash('sha256').update(`${seed} ${draws++}`).digest().readUInt32LE() % count;
-  const pick = (list) => list[below(list.length)];
+  const { seed, pick } = seeded();
 
   // One step runs at a time, so a request and its response can be recorded together.
   const lines = [];

@@ -3,18 +3,15 @@
 // who had seen it has replaced it. And after each return, the marks of a phone must equal those of the node.
 
 import assert from 'node:assert/strict';
-import { createHash, randomInt } from 'node:crypto';
 import { fastClock, phone, until } from './rig.js';
+import { seeded } from './seed.js';
 
 const STEPS = Number(process.env.STEPS ?? 200);
 
 const valuesIn = (value) => JSON.stringify(value ?? null).match(/value-\d+/g) ?? [];
 
 export async function handovers(t, hub) {
-  const seed = process.env.SEED ?? randomInt(1e9);
-  console.log(`SEED=${seed}`);
-  let draws = 0;
-  const pick = (all) => all[createHash('sha256').update(`${seed} ${draws++}`).digest().readUInt32LE() % all.length];
+  const { seed, pick } = seeded();
   const skip = fastClock(t);
 
   // Each job is the list of its ids, the present one last.

@@ -3,9 +3,9 @@
 // Each person must see only their own jobs at each moment. In the end, each edit must have had exactly its effect.
 
 import assert from 'node:assert/strict';
-import { createHash, randomInt } from 'node:crypto';
 import { status } from './chaos.js';
 import { becomes, radio, until } from './rig.js';
+import { seeded } from './seed.js';
 
 const STEPS = Number(process.env.STEPS ?? 200);
 const PEOPLE = ['anna', 'ben', 'cem'];
@@ -30,10 +30,7 @@ const sorted = (job) => job && { ...job, items: job.items.toSorted((one, other) 
 
 /** `start(options)` returns a phone with `run(work, input)` and `reload()`. */
 export async function shifts(nodes, start) {
-  const seed = process.env.SEED ?? randomInt(1e9);
-  console.log(`SEED=${seed}`);
-  let draws = 0;
-  const pick = (all) => all[createHash('sha256').update(`${seed} ${draws++}`).digest().readUInt32LE() % all.length];
+  const { seed, pick } = seeded();
 
   await nodes[0].setOnline(true);
   await nodes[0].call('PUT', '/rules/shifts', RULE);
