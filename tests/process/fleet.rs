@@ -11,6 +11,7 @@ mod managing;
 mod retention;
 mod secrets;
 mod shares;
+mod slips;
 mod tokens;
 
 use peat_mesh_testing::{Process, Setup, free_udp_port};

@@ -1,4 +1,5 @@
-//! A fleet from one image changes its rights, its hub and its secret, beside a leaf and a hub of the fourth release.
+//! A fleet from one image changes its rights, its hub and its secret, beside a leaf and a hub of the fourth release. Nodes of the
+//! fifth release share groups with those of today.
 
 use std::path::Path;
 use std::time::Duration;
@@ -7,7 +8,7 @@ use peat_mesh_testing::{Process, Setup, free_udp_port, released_program, secret_
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use crate::files::FOURTH;
+use crate::files::{FIFTH, FOURTH};
 
 const SECRET: &str = "PEAT_FORMATION_SECRET";
 const PORT: &str = "PEAT_IROH_BIND_PORT";
@@ -242,4 +243,44 @@ fn released_hub_serves_a_renewed_leaf_and_a_released_leaf_takes_its_printed_invi
     let van = image.program(&released).set(SECRET, &printed.out).listen();
     write(&van, &format!("orders/{name}:2"));
     until_has(&older, &format!("orders/{name}:2"));
+}
+
+#[test]
+#[ignore = "extended: needs released programs"]
+fn fifth_release_follows_separate_edits_and_reads_all_files() {
+    let Some(released) = released_program(FIFTH) else { return };
+    let site = Site(tempfile::tempdir().unwrap());
+    let (setup, backup) = (site.hub("new"), site.0.path().join("backup.tar").display().to_string());
+    let old_setup = site.hub("old").program(&released).peers(&[entry(&setup)]);
+    let (hub, old) = (setup.serve(), old_setup.serve());
+    command(&hub, &format!("group set vans --read depots,wages --peer {}", entry(&setup)));
+    let leaf = site.device("van", &command(&hub, "invite van --group vans")).program(&released).listen();
+    let until_group = |hub: &Process, field: &str, value: Value| {
+        hub.until_answer("/api/v1/groups/vans", |it| it[field] == value)
+    };
+    [&hub, &old].into_iter().for_each(|hub| _ = until_group(hub, "outdated", json!(0)));
+
+    command(&hub, &format!("group set vans --peer new@127.0.0.1:{}", free_udp_port()));
+    hub.until_answer("/api/v1/fleet/devices/van", |page| page["warnings"] == json!(["hubs_unreached"]));
+    command(&hub, &format!("group set vans --peer {}", entry(&setup)));
+    until_group(&hub, "outdated", json!(0));
+
+    assert_eq!(ask(&old, "PUT", "network", Some(&json!({"online": false}))).0, 200);
+    command(&old, "group set vans --read depots,prices --yes");
+    let peers = [entry(&setup), entry(&old_setup)];
+    command(&hub, &format!("group set vans --peer {}", peers.join(",")));
+    ask(&old, "PUT", "network", Some(&json!({"online": true})));
+    assert_eq!(until_group(&hub, "read", json!(["depots", "prices"]))["peers"], json!(peers));
+    assert_eq!(until_group(&old, "peers", json!(peers))["read"], json!(["depots", "prices"]));
+    write(&old, "prices/1");
+    until_has(&leaf, "prices/1");
+
+    command(&hub, &format!("backup {backup}"));
+    let empty = site.hub("empty").program(&released).serve();
+    command(&empty, &format!("restore {backup} --with-history"));
+    until_group(&empty, "peers", json!(peers));
+    [hub, old, leaf].into_iter().for_each(|node| _ = node.stop());
+    let back = setup.program(&released).listen();
+    until_group(&back, "peers", json!(peers));
+    assert!(!format!("{}{}", back.out.text(), back.err.text()).contains("damaged"));
 }

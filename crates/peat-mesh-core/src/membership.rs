@@ -2,7 +2,8 @@
 //!
 //! - `text`, `keyring`: the lines of a secret file, which are secrets (`root`), `invitation`s and revocations.
 //! - `record`, `list`: what a secret has signed about keys, with their `rights`.
-//! - `group`, `group_record`, `succession`, `enrollment`: what lets hubs manage leaves. A leaf asks its `question`, and has `kept` the answer.
+//! - `group`, `group_record`, `group_note`, `succession`, `enrollment`: what lets hubs manage leaves. A leaf asks its `question`, and has `kept` the answer.
+//!   In a `trial`, it finds out which addresses of its group work.
 //! - `greeting`: how nodes prove their membership, and name their `capabilities`. `proof`: how nodes without invitations prove it.
 
 mod capabilities;
@@ -10,6 +11,7 @@ mod enrollment;
 mod fields;
 mod greeting;
 mod group;
+mod group_note;
 mod group_record;
 #[cfg(test)]
 mod group_tests;
@@ -27,11 +29,13 @@ mod succession;
 #[cfg(test)]
 mod tests;
 mod text;
+mod trial;
 
 pub use capabilities::Capabilities;
 pub use enrollment::{EnrollmentLine, derived_name};
 pub use greeting::{Admission, GREETING_HEADER_BYTES, Greeting, NodeKeys};
 pub use group::{GROUP_HUBS_COUNT_MAX, Group, GroupEdit, GroupError, HubAddress};
+pub use group_note::GroupNote;
 pub use group_record::{
     ConfirmedHolding, Enrollment, GROUP_RECORD_BYTES_MAX, GroupFact, GroupRecord, LeafHolding, LeafPlace,
     ListRecord,
@@ -40,7 +44,7 @@ pub use invitation::{FirstPeer, Invitation};
 pub use kept::{KeptMembership, LeafStanding, RestartNeed};
 pub use keyring::{Keyring, SignError};
 pub(crate) use list::{Asker, Enrolling};
-pub use list::{GroupRule, ListHash, MemberList, RecordSource};
+pub use list::{GroupRule, ListHash, MemberList, RecordSource, ReturnObstacle};
 pub use pending::{
     PENDING_COUNT_MAX, PENDING_PER_ORIGIN_COUNT_MAX, PendingDevice, PendingDevices, PendingReason,
 };
@@ -51,3 +55,4 @@ pub use rights::MemberRights;
 pub use root::{PublicKeys, RootSecret, SecretId};
 pub use succession::Succession;
 pub use text::SecretError;
+pub use trial::{TrialOrder, TrialResult};

@@ -146,6 +146,10 @@ pub enum Frame {
         /// The leaf chooses a random moment in this time, in milliseconds.
         within_ms: u32,
     },
+    /// Kind 58, from a hub to a leaf: the addresses of its group to try. `size: var, TrialOrder`
+    TryHubs(Bytes),
+    /// Kind 59, from a leaf to its hub: which of them work. `size: var, TrialResult`
+    HubsTried(Bytes),
     /// Kind 26: what hubs know about leaves. `n: var, n × report`
     /// Kind 27, if any report has details: `n: var, n × { report, has details: u8, details }`
     Fleet(Vec<LeafReport>),
@@ -373,6 +377,8 @@ impl Frame {
             Self::Share(_) => "share",
             Self::Standing(_) => "standing",
             Self::Renew { .. } => "renew",
+            Self::TryHubs(_) => "try-hubs",
+            Self::HubsTried(_) => "hubs-tried",
             Self::Unverified { .. } => "unverified",
             Self::Fleet(_) | Self::FleetWant => "fleet",
             Self::MemberHashes(_) => "member-hashes",

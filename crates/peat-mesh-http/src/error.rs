@@ -299,6 +299,7 @@ fn member_status(error: &MemberError) -> StatusCode {
         }
         MemberError::Group(GroupError::NoSecret)
         | MemberError::Unconfirmed { .. }
+        | MemberError::Group(GroupError::InUse(_))
         | MemberError::NeedsForce(_)
         | MemberError::Refused(_) => StatusCode::CONFLICT,
         MemberError::Unknown(_) | MemberError::NoMatch(_) | MemberError::Group(GroupError::Unknown(_)) => {

@@ -35,6 +35,7 @@ mod slow_writes;
 mod sources;
 mod start;
 mod stop;
+mod trials;
 mod waits;
 mod watchdog;
 pub(crate) mod writer;

@@ -19,6 +19,7 @@ mod rows;
 mod rules;
 mod run;
 mod taking;
+mod trials;
 mod trouble;
 mod watching;
 mod writing;

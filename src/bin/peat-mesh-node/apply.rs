@@ -67,6 +67,7 @@ pub(crate) async fn run(
         let wanted = file::read(&file).await?;
         wanted.warnings.iter().for_each(|warning| say!("warning: {warning}"));
         let plan = plan_when_caught_up(client, &wanted, ApplyOptions { prune, force }, wait).await?;
+        plan.warnings.iter().for_each(|warning| say!("warning: {warning}"));
         if dry_run {
             let lines = plan.steps.iter().map(|step| format!("would {} {}", step.verb(), step.subject));
             let lines = lines.map(|line| line.replace(char::is_control, " ") + "\n");

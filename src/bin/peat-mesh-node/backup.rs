@@ -78,6 +78,9 @@ pub(crate) struct BackupSummary {
     /// The records of the member list, as `GET /members/records` returns them. Empty in backups of nodes before version 0.5.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) members: Vec<String>,
+    /// Those of `GET /members/notes`, which version 0.5 would refuse.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) member_notes: Vec<String>,
     /// `None` in backups of nodes before version 0.5.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) marker_keys: Option<BackupKeys>,
@@ -177,7 +180,8 @@ struct Archive {
 
 impl Archive {
     async fn save(&mut self, client: &Client) -> Result<BackupSummary, ClientError> {
-        let BackupSource { name: node, revoked, members, gaps } = BackupSource::read(client).await?;
+        let BackupSource { name: node, revoked, members, member_notes, gaps } =
+            BackupSource::read(client).await?;
         let marker_keys = NodeSecrets::read(client).await?.map(BackupKeys::of);
         let documents = self.documents(client).await?;
         let [blobs, missing_blobs] = self.blobs(client).await?;
@@ -191,6 +195,7 @@ impl Archive {
             gaps: if self.only_ahead { Vec::new() } else { gaps },
             revoked,
             members,
+            member_notes,
             marker_keys,
             only_ahead: self.only_ahead,
         };

@@ -111,7 +111,12 @@ async fn list_pending(client: &Client, group: Option<&str>, format: Format) -> R
     for device in listed["devices"].as_array().into_iter().flatten() {
         if group.is_none_or(|group| device["group"] == group) {
             table.row(heads.map(|head| {
-                if head == "key" { key_cell(&device[head], format) } else { device[head].clone() }
+                // Whoever had a retired secret has had time to find a key with the same first digits.
+                if head == "key" && device["reason"] != "retired" {
+                    key_cell(&device[head], format)
+                } else {
+                    device[head].clone()
+                }
             }));
         }
     }

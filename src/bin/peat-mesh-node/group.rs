@@ -45,6 +45,12 @@ enum GroupCommand {
         #[arg(long)]
         force: bool,
     },
+    /// Remove a group whose devices and enrollment lines are all moved or revoked
+    #[command(alias = "remove")]
+    Rm {
+        #[arg(value_parser = group_name, help = "The group")]
+        group: String,
+    },
     /// List the groups, or the leaves of one
     List {
         #[arg(value_parser = group_name, help = "The group whose leaves to list")]
@@ -74,10 +80,13 @@ struct GroupSetArguments {
     /// Former write rights under which hubs take nothing any more, also no earlier write; '*' is all
     #[arg(long, value_name = "COLLECTIONS")]
     refuse: Vec<String>,
+    /// Let the leaves remove what they may no longer read, with its files, as far as a hub has it
+    #[arg(long)]
+    remove_data: bool,
     /// Print what would change, but change nothing
     #[arg(long)]
     dry_run: bool,
-    /// Do not ask before wider rights; needed without a terminal
+    /// Do not ask before wider rights or --remove-data; needed without a terminal
     #[arg(long)]
     yes: bool,
     /// Go on although a hub is older than version 0.5 or does not sync a collection, or --refuse can strand writes
@@ -128,6 +137,8 @@ pub(crate) struct GroupDifference {
     pub(crate) after: Value,
     pub(crate) count: u64,
     pub(crate) wider: Vec<String>,
+    #[serde(default)]
+    pub(crate) warnings: Vec<String>,
 }
 
 impl GroupDifference {
@@ -157,7 +168,7 @@ impl GroupDifference {
     }
 }
 
-fn joined(list: &Value) -> String {
+pub(crate) fn joined(list: &Value) -> String {
     Vec::from_iter(list.as_array().into_iter().flatten().filter_map(Value::as_str)).join(",")
 }
 
@@ -194,6 +205,9 @@ pub(crate) async fn run(
                     dry_run,
                 )
             }
+            GroupCommand::Rm { group } => {
+                client.delete([(format!("/groups/{group}"), format!("group {group}"))]).await
+            }
             GroupCommand::List { group, enrollments } => {
                 if let Some(group) = &group {
                     groups = vec![client.get(&format!("/groups/{group}")).await?.good().await?.json().await?];
@@ -202,7 +216,9 @@ pub(crate) async fn run(
                     _ if enrollments => list_enrollments(&groups, output),
                     Some(_) => list_devices(&groups, output),
                     None => list(&groups, output),
-                }
+                }?;
+                groups.iter().for_each(tell_unreached);
+                Ok(())
             }
         }
     };
@@ -210,10 +226,14 @@ pub(crate) async fn run(
 }
 
 async fn set(client: &Client, arguments: GroupSetArguments) -> Result<(), ClientError> {
-    let GroupSetArguments { group, own, read, write, peers, refuse, dry_run, yes, force } = arguments;
+    let GroupSetArguments { group, own, read, write, peers, refuse, remove_data, dry_run, yes, force } =
+        arguments;
     let lists = [("own", own), ("read", read), ("write", write), ("peers", peers), ("refuse", refuse)];
     let given = lists.into_iter().filter(|(_, list)| !list.is_empty());
-    let body = Value::Object(Map::from_iter(given.map(|(name, list)| (name.to_owned(), list.into()))));
+    let given = given
+        .map(|(name, list)| (name, list.into()))
+        .chain(remove_data.then_some(("remove_data", true.into())));
+    let body = Value::Object(Map::from_iter(given.map(|(name, value)| (name.to_owned(), value))));
     let send = async |option: String| -> Result<GroupDifference, ClientError> {
         client
             .send_json(Method::PUT, &format!("/groups/{group}?force={force}&{option}"), &body)
@@ -223,22 +243,34 @@ async fn set(client: &Client, arguments: GroupSetArguments) -> Result<(), Client
     };
     let planned = send("dry_run=true".to_owned()).await?;
     let verb = if planned.before.is_some() { "update" } else { "create" };
-    if !planned.changed {
+    if !planned.changed && !remove_data {
         unchanged!("the group {group} has these settings already");
         return Ok(());
     }
+    let devices = counted(planned.count, "device");
+    let removal = remove_data.then(|| {
+        format!("this removes from {devices} of {group} all that they may no longer read, with its files")
+    });
+    let effects = Vec::from_iter(planned.widening(&group).into_iter().chain(removal));
+    let would = planned.changed.then(|| format!("would {verb} {}", planned.describe(&group)));
+    planned.warnings.iter().for_each(|warning| say!("warning: {warning}"));
     if dry_run {
-        client::print(format!("would {verb} {}\n", planned.describe(&group)).as_bytes())?;
-        planned.widening(&group).inspect(|effect| say!("{effect}"));
+        would.iter().try_for_each(|line| client::print(format!("{line}\n").as_bytes()))?;
+        effects.iter().for_each(|effect| say!("{effect}"));
         unchanged!("this is a dry run");
         return Ok(());
     }
-    if let Some(effect) = planned.widening(&group).filter(|_| !yes) {
-        say!("would {verb} {}", planned.describe(&group));
-        confirm(&effect, false).await?;
+    if !effects.is_empty() && !yes {
+        would.inspect(|line| say!("{line}"));
+        confirm(&effects.join("; "), false).await?;
     }
-    let done = send(format!("confirm={}", !planned.wider.is_empty())).await?;
-    changed!("{verb}d {}", done.describe(&group));
+    let done = send(format!("confirm={}", !effects.is_empty())).await?;
+    if done.changed {
+        changed!("{verb}d {}", done.describe(&group));
+    }
+    if remove_data {
+        changed!("ordered the group {group} to remove what it may no longer read");
+    }
     if done.count > 0 {
         note!("It has {}. Each gets the change when it next connects.", counted(done.count, "device"));
     }
@@ -261,6 +293,16 @@ fn tell_added(group: &str, placed: &PlacedRows, is_dry_run: bool) -> Result<(), 
         placed.added.iter().for_each(|device| changed!("added {device} to {group}"));
     }
     if placed.added.is_empty() && placed.unchanged.is_empty() { Err(ClientError::Told) } else { Ok(()) }
+}
+
+fn tell_unreached(group: &Value) {
+    for (peer, count) in group["unreached"].as_object().into_iter().flatten() {
+        let devices = counted(count.as_u64().unwrap_or_default(), "device");
+        say!(
+            "warning: {peer} has not worked for {devices} of {}",
+            group["name"].as_str().unwrap_or_default()
+        );
+    }
 }
 
 fn list(groups: &[Value], format: Format) -> Result<(), ClientError> {

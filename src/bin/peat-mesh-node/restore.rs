@@ -166,7 +166,7 @@ impl Restore<'_> {
             revoke_names(client, &progress, &blocks).await?;
         }
         if collection.is_none() {
-            members::restore(client, &self.backup.summary.members, !without_revocations).await?;
+            members::restore(client, &self.backup.summary, !without_revocations).await?;
         }
         self.sender.trust =
             MarkerTrust::settle(client, &progress, &self.backup.summary, self.options.trust_markers).await?;

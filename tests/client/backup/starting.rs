@@ -46,7 +46,7 @@ fn starting_node(ready_at: usize, peers: Value) -> SocketAddr {
                     json!({"summary": "cut off", "connected": connected, "peers": later(&peers), "quarantined": []})
                 }
                 "members" => json!({"members": later(&members)}),
-                "members/records" => json!({"records": []}),
+                "members/records" | "members/notes" => json!({"records": []}),
                 "collections/logs/sync" => json!({"complete": true}),
                 "collections/tracks/sync" => json!({"complete": false}),
                 "former-keys" => json!({"can_sign": true, "present": [], "former": [], "removed": []}),

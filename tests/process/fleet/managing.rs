@@ -8,21 +8,21 @@ use serde_json::{Value, json};
 use super::{Fleet, command, put};
 use crate::latest::check;
 
-const SECRET: &str = "PEAT_FORMATION_SECRET";
+pub(super) const SECRET: &str = "PEAT_FORMATION_SECRET";
 
-fn run(node: &Process, words: &str) -> Ended {
+pub(super) fn run(node: &Process, words: &str) -> Ended {
     let setup = Setup::empty().set("PEAT_BROKER_PORT", &node.broker().port().to_string());
     setup.arguments(&Vec::from_iter(words.split(' '))).run()
 }
 
 /// Checks that a command fails, and names the cause.
 #[track_caller]
-fn refused(node: &Process, words: &str, cause: &str) {
+pub(super) fn refused(node: &Process, words: &str, cause: &str) {
     let ended = run(node, words);
     assert!(!ended.status.success() && ended.err.contains(cause), "{words}: {}", ended.all());
 }
 
-fn group(hub: &Process, name: &str) -> Value {
+pub(super) fn group(hub: &Process, name: &str) -> Value {
     hub.get(&format!("/api/v1/groups/{name}")).1
 }
 
@@ -41,24 +41,24 @@ fn member(hub: &Process, name: &str) -> Value {
         .unwrap_or_default()
 }
 
-fn with_line(fleet: &Fleet, folder: &str, name: &str, line: &str) -> Setup {
+pub(super) fn with_line(fleet: &Fleet, folder: &str, name: &str, line: &str) -> Setup {
     let setup = Setup::node(name, &fleet.0.path().join(folder)).set(SECRET, line);
     setup.unset("PEAT_DISCOVERY").unset("PEAT_STATIC_PEERS")
 }
 
 /// Polls, because the restart of a renewed leaf ends its streams of events.
-fn until_has(leaf: &Process, doc: &str) {
+pub(super) fn until_has(leaf: &Process, doc: &str) {
     let read = || leaf.http().request("GET", &format!("/api/v1/documents/{doc}"), None);
     until(doc, || read().is_ok_and(|(status, _)| status == 200));
 }
 
-fn until_group(hub: &Process, count: u64, outdated: u64) -> Value {
+pub(super) fn until_group(hub: &Process, count: u64, outdated: u64) -> Value {
     hub.until_answer("/api/v1/groups/trucks", |group| {
         group["count"] == count && group["outdated"] == outdated
     })
 }
 
-fn until_pending(hub: &Process, count: usize) -> Value {
+pub(super) fn until_pending(hub: &Process, count: usize) -> Value {
     hub.until_answer("/api/v1/members/pending", |listed| names(&listed["devices"]).len() == count)["devices"]
         .take()
 }

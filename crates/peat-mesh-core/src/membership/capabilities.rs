@@ -32,13 +32,15 @@ impl Capabilities {
     pub const HEALTH: Self = Self(1 << 14);
     /// Reads the records of groups, and tells or compares the standing of a leaf.
     pub const GROUPS: Self = Self(1 << 15);
+    /// Reads the notes about groups, and tries the addresses of a group.
+    pub const GROUP_NOTES: Self = Self(1 << 16);
     /// The set of version 0.3.
     pub const VERSION_0_3: Self = Self(Self::LEAVES.0 | Self::MIRRORS.0 | Self::DICTIONARIES.0);
     /// The set of version 0.4.
     pub const VERSION_0_4: Self =
         Self(Self::VERSION_0_3.0 | Self::HUBS_DECIDE.0 | Self::PURGE.0 | Self::RECEIPTS.0 | Self::SHARES.0);
-    /// All that this version has.
-    pub const ALL: Self = Self(
+    /// The set of version 0.5.
+    pub const VERSION_0_5: Self = Self(
         Self::VERSION_0_4.0
             | Self::KEPT.0
             | Self::UNVERIFIED.0
@@ -46,6 +48,8 @@ impl Capabilities {
             | Self::HEALTH.0
             | Self::GROUPS.0,
     );
+    /// All that this version has.
+    pub const ALL: Self = Self(Self::VERSION_0_5.0 | Self::GROUP_NOTES.0);
 
     /// Returns whether this set has all of another one.
     #[must_use]

@@ -23,6 +23,14 @@ pub struct HubAddress {
     pub address: String,
 }
 
+impl HubAddress {
+    /// Returns whether only a relay leads there.
+    #[must_use]
+    pub fn is_relay(&self) -> bool {
+        self.address == "relay"
+    }
+}
+
 /// What all leaves of a group have in common.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Group {
@@ -44,6 +52,17 @@ pub struct Group {
     pub hubs: Vec<HubAddress>,
 }
 
+/// A part of a group that has its own version, and merges by itself.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum GroupPart {
+    Rights,
+    Hubs,
+}
+
+impl GroupPart {
+    pub(super) const ALL: [Self; 2] = [Self::Rights, Self::Hubs];
+}
+
 /// A change of a group. `None` keeps what the group has.
 #[derive(Debug, Clone, Default)]
 pub struct GroupEdit {
@@ -57,6 +76,8 @@ pub struct GroupEdit {
     pub refuse: Option<String>,
     /// All addresses.
     pub hubs: Option<Vec<HubAddress>>,
+    /// Orders the leaves to remove what they may no longer read.
+    pub removes_data: bool,
 }
 
 /// Why a group, a place in one, or an enrollment cannot be signed.
@@ -86,6 +107,9 @@ pub enum GroupError {
     /// The device cannot be in the group, for this reason.
     #[error("{0} cannot be in this group: {1}")]
     Device(NodeName, String),
+    /// The group has devices or enrollment lines.
+    #[error("the group {0} still has devices or enrollment lines; move or revoke them first")]
+    InUse(NodeName),
 }
 
 impl Group {
@@ -185,9 +209,27 @@ impl Group {
 
     pub(super) fn put(&self, out: &mut Vec<u8>) {
         put_sized(out, self.name.as_str().as_bytes());
+        self.put_rights(out);
+        self.put_hubs(out);
+    }
+
+    /// Returns the encoding of one part.
+    pub(super) fn bytes_of(&self, part: GroupPart) -> Vec<u8> {
+        let mut out = Vec::new();
+        match part {
+            GroupPart::Rights => self.put_rights(&mut out),
+            GroupPart::Hubs => self.put_hubs(&mut out),
+        }
+        out
+    }
+
+    fn put_rights(&self, out: &mut Vec<u8>) {
         for set in [&self.own, &self.read, &self.write, &self.former_own, &self.former_write, &self.refused] {
             put_sized(out, set.to_string().as_bytes());
         }
+    }
+
+    fn put_hubs(&self, out: &mut Vec<u8>) {
         out.push(self.hubs.len() as u8);
         for hub in &self.hubs {
             put_sized(out, hub.name.as_str().as_bytes());
@@ -212,7 +254,7 @@ impl Group {
 }
 
 /// Returns the partitions of a leaf in some collections. There are none if no id can begin with its name.
-fn partitions(collections: &Collections, leaf: &NodeName) -> Collections {
+pub(super) fn partitions(collections: &Collections, leaf: &NodeName) -> Collections {
     let names = collections.names().filter(|_| check_prefix(leaf.as_str()).is_ok());
     Collections::of(names.into_iter().flatten().map(|name| format!("{name}/{leaf}")).collect())
 }

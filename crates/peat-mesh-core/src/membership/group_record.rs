@@ -2,14 +2,16 @@
 //! the greater content.
 //!
 //! ```text
-//!  1  kind: 4 group, 5 place, 6 enrollment, 7 holding, 8 succession
+//!  1  kind: 4 group, 5 place, 6 enrollment, 7 holding, 8 succession; from 9 on, a note
 //! 32  subject: a key, or the hash of a name
 //!  8  id of the secret
-//!  8  version
-//!  8  the version that the signer knew
+//!  8  version; for a group, that of its rights
+//!  8  the version that the signer knew; for a group, the highest bit and the version of its addresses
 //!     content
 //! 64  Ed25519 signature over "peat-mesh/3 group" and everything above
 //! ```
+//!
+//! A hub of version 0.5 signs a group like the other kinds, without that bit. Both parts of such a group have the one version.
 
 use std::fmt;
 
@@ -18,7 +20,8 @@ use data_encoding::BASE64URL_NOPAD;
 use ed25519_dalek::{Signature, Signer as _, VerifyingKey};
 
 use super::fields::{UnreadFields, put_sized};
-use super::{Capabilities, Group, MemberRecord, RootSecret, SecretId, Succession};
+use super::group::GroupPart;
+use super::{Capabilities, Group, GroupNote, MemberRecord, RootSecret, SecretId, Succession};
 use crate::id::{EndpointId, NodeName};
 use crate::scope::Collections;
 
@@ -29,6 +32,8 @@ const CONTEXT: &[u8] = b"peat-mesh/3 group";
 const PREFIX: &str = "group:";
 /// Size of the kind, the subject and the id of the secret, in bytes.
 const HEAD_BYTES: usize = 41;
+/// Marks the second number of a group as the version of its addresses.
+const HUBS_VERSION_BIT: u64 = 1 << 63;
 
 pub(super) const GROUP: u8 = 4;
 pub(super) const PLACE: u8 = 5;
@@ -96,6 +101,7 @@ pub enum GroupFact {
     Enrollment(Enrollment),
     Holding(LeafHolding),
     Succession(Succession),
+    Note(GroupNote),
 }
 
 pub(super) fn group_subject(name: &str) -> RecordSubject {
@@ -110,6 +116,7 @@ impl GroupFact {
             Self::Enrollment(enrollment) => (ENROLLMENT, enrollment.key.0),
             Self::Holding(holding) => (HOLDING, holding.key.0),
             Self::Succession(succession) => (SUCCESSION, *blake3::hash(&succession.encode()).as_bytes()),
+            Self::Note(note) => note.subject(),
         }
     }
 
@@ -135,6 +142,7 @@ impl GroupFact {
                 }
             }
             Self::Succession(succession) => out.extend(succession.encode()),
+            Self::Note(note) => note.put(out),
         }
     }
 
@@ -163,7 +171,7 @@ impl GroupFact {
                 })?,
             }),
             SUCCESSION => Self::Succession(Succession::read(&mut fields)?),
-            _ => return None,
+            _ => Self::Note(GroupNote::read(kind, key, &mut fields)?),
         };
         (fields.0.is_empty() && fact.subject() == (kind, subject)).then_some(fact)
     }
@@ -187,6 +195,11 @@ impl GroupRecord {
         fact.put(&mut body);
         Self { subject: fact.subject(), fact, signer: secret.id(), version, base, bytes: Bytes::new() }
             .with_body(secret, &body)
+    }
+
+    /// Signs a group with the versions of its rights and of its addresses.
+    pub(super) fn sign_group(secret: &RootSecret, group: Group, [rights, hubs]: [u64; 2]) -> Self {
+        Self::sign(secret, GroupFact::Group(group), rights, HUBS_VERSION_BIT | hubs)
     }
 
     /// Returns the same statement of another secret. Each hub gets the same bytes.
@@ -250,10 +263,33 @@ impl GroupRecord {
         self.version
     }
 
-    /// Returns whether this record replaces an edit of which its signer did not know.
+    /// Returns the group, if the record has one.
+    pub(super) fn group(&self) -> Option<&Group> {
+        if let GroupFact::Group(group) = &self.fact { Some(group) } else { None }
+    }
+
+    /// Returns the version of a part of a group.
+    pub(super) fn version_of(&self, part: GroupPart) -> u64 {
+        match (part, self.known_version()) {
+            (GroupPart::Hubs, None) => self.base & !HUBS_VERSION_BIT,
+            _ => self.version,
+        }
+    }
+
+    /// Returns the version that the signer knew; `None` for a group whose parts have their own versions.
+    pub(super) fn known_version(&self) -> Option<u64> {
+        Some(self.base).filter(|base| base & HUBS_VERSION_BIT == 0)
+    }
+
+    /// Returns whether this is a note, which version 0.5 cannot read.
     #[must_use]
-    pub fn overrides(&self, other: &Self) -> bool {
-        self.body() > other.body() && self.base < other.version && self.fact != other.fact
+    pub fn is_note(&self) -> bool {
+        matches!(self.fact, GroupFact::Note(_))
+    }
+
+    /// Returns what a node must be able to do to read the record.
+    pub(super) fn needs(&self) -> Capabilities {
+        if self.is_note() { Capabilities::GROUP_NOTES } else { Capabilities::GROUPS }
     }
 
     /// Returns the secret that has signed the record.
@@ -315,10 +351,11 @@ impl ListRecord {
     }
 
     /// Returns what a node must be able to do to read the record.
-    pub(crate) fn needs(&self) -> Capabilities {
+    #[must_use]
+    pub fn needs(&self) -> Capabilities {
         match self {
             Self::Member(record) => record.rights().needs(),
-            Self::Group(_) => Capabilities::GROUPS,
+            Self::Group(record) => record.needs(),
         }
     }
 }

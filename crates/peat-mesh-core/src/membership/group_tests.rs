@@ -1,5 +1,7 @@
 //! What the simulator does not reach: damaged bytes, limits, false hubs, and the warnings of a hub.
 
+mod edits;
+
 use std::sync::Arc;
 
 use super::question::RenewalAnswer;
@@ -31,7 +33,9 @@ fn start(secrets: &[u8], earlier: Option<&MemberList>) -> MemberList {
 }
 
 fn add<T: Into<ListRecord>>(list: &mut MemberList, records: impl IntoIterator<Item = T>) {
-    records.into_iter().for_each(|record| _ = list.add_any(&record.into()));
+    for record in records.into_iter().map(Into::into) {
+        list.merge_for(&record).iter().chain([&record]).for_each(|record| _ = list.add_any(record));
+    }
     list.endorse_all();
 }
 
@@ -42,7 +46,8 @@ fn set_group(list: &mut MemberList, group: &str, edit: &GroupEdit) {
 
 fn enroll(list: &mut MemberList, random: u8, group: &str, needs_approval: bool) -> EnrollmentLine {
     let line = list.enroll(&[random; 32], group, (10, needs_approval), 1).unwrap();
-    add(list, line.records().to_vec());
+    let records = list.records_of_line(&line).unwrap();
+    add(list, records);
     line
 }
 
@@ -85,7 +90,7 @@ impl TestLeaf {
         let asker = Asker::new(self.key(), &self.kept.question()).unwrap();
         let repairs = hub.repairs(&asker);
         add(hub, repairs);
-        let (answer, holding) = hub.answer(&asker, (&name("hub"), HUB), 1)?;
+        let (answer, holding) = hub.answer(&asker, (&name("hub"), HUB), false, 1)?;
         add(hub, holding);
         Ok(answer)
     }
@@ -129,7 +134,7 @@ fn records_of_each_kind_survive_printing_and_count_only_undamaged() {
     let (hub, mut empty) = (start(&[2, 1], Some(&hub)), start(&[1], None));
     let secret = empty.keyring().newest().id();
     let records = Vec::from_iter(hub.group_records().filter(|record| record.signer() == secret));
-    assert_eq!(Vec::from_iter(records.iter().map(|record| record.bytes()[0])), [4, 5, 6, 7, 8]);
+    assert_eq!(Vec::from_iter(records.iter().map(|record| record.bytes()[0])), [4, 5, 6, 7, 8, 9, 10, 11]);
     for record in records {
         for changed in damaged(record.bytes()).filter_map(|bytes| ListRecord::decode(&bytes)) {
             assert!(!empty.add_any(&changed), "{changed:?}");
@@ -224,9 +229,9 @@ fn hub_warns_until_a_leaf_has_connected_with_its_group_and_the_newest_secret() {
     let mut leaf = TestLeaf::invited(&mut hub);
     let key = leaf.key();
     assert_eq!(hub.renewal_warnings(key), []);
+    set_group(&mut hub, "vans", &edit("orders", ""));
     assert_eq!(start(&[2, 1], Some(&hub)).renewal_warnings(key), [NeedsInvitation]);
 
-    set_group(&mut hub, "vans", &edit("orders", ""));
     leaf.place(&mut hub, "vans", None);
     leaf.ask(&mut hub).unwrap();
     assert_eq!(hub.renewal_warnings(key), [Outdated]);
@@ -313,7 +318,7 @@ fn flood_from_one_origin_displaces_no_pending_device_of_another() {
         key: EndpointId(*blake3::hash(&number.to_le_bytes()).as_bytes()),
         name: name("v7"),
         group: name("vans"),
-        enrollment: HUB,
+        enrollment: Some(HUB),
         reason: PendingReason::Approval,
     };
     let mut table = PendingDevices::default();

@@ -29,7 +29,7 @@ pub struct Invitation {
 }
 
 /// A peer that an invited node dials without further settings.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub struct FirstPeer {
     /// The name of the peer.
     pub name: NodeName,

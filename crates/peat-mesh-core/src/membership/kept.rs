@@ -248,7 +248,7 @@ impl KeptMembership {
     /// # Errors
     /// When the hub has refused, or no trusted secret stands behind it.
     pub fn answered(&self, hub: EndpointId, answer: &[u8]) -> Result<Self, LeafRefusal> {
-        let RenewalAnswer { proofs, successions, logins, mut grants, mut records } =
+        let RenewalAnswer { proofs, successions, logins, mut grants, mut records, .. } =
             RenewalAnswer::decode(answer)?;
         let is_retired = |key: &VerifyingKey| self.retired.contains(&SecretId::of(key));
         let mut trusted = Vec::from_iter(self.grants.iter().map(|grant| grant.formation.authority));

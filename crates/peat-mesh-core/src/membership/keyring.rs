@@ -208,6 +208,17 @@ impl Keyring {
         }
     }
 
+    /// Marks a new invitation as one into a group, unless it has no room for one more byte.
+    #[must_use]
+    pub fn mark_for_group(&self, invitation: Invitation) -> Invitation {
+        let has_room = invitation.record.bytes().len() < limits::MEMBER_RECORD_BYTES_MAX
+            && invitation.encode().len() < limits::INVITATION_BYTES_MAX;
+        match self.secrets().next().filter(|_| has_room) {
+            Some(secret) => Invitation { record: invitation.record.for_group(secret), ..invitation },
+            None => invitation,
+        }
+    }
+
     fn add_keys(&self, peer: &mut FirstPeer) {
         peer.keys.extend(self.secrets().rev().map(|secret| secret.endpoint_of(&peer.name)));
         peer.keys.truncate(PEER_KEYS_COUNT_MAX);

@@ -3,7 +3,11 @@
 mod answering;
 mod edits;
 mod endorsing;
+mod group_edits;
 mod groups;
+mod merging;
+mod retiring;
+mod trials;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, OnceLock};
@@ -15,6 +19,8 @@ pub(crate) use self::answering::{Asker, Enrolling};
 pub use self::endorsing::RecordSource;
 pub use self::groups::GroupRule;
 pub(super) use self::groups::standing;
+pub use self::retiring::ReturnObstacle;
+use super::group_note::{HUBS_NOTE, RIGHTS_NOTE};
 use super::group_record::{GROUP, RecordSubject};
 use super::{Capabilities, GroupRecord, Keyring, ListRecord, MemberKind, MemberRecord, SecretId};
 use crate::document::BlindWriter;
@@ -212,7 +218,7 @@ impl MemberList {
 
     fn records_for(&self, peer: Capabilities) -> impl Iterator<Item = (SecretId, &Bytes)> {
         let members = self.records().filter(move |record| peer.has(record.rights().needs()));
-        let groups = peer.has(Capabilities::GROUPS).then(|| self.group_records()).into_iter().flatten();
+        let groups = self.group_records().filter(move |record| peer.has(record.needs()));
         members.map(|it| (it.signer(), it.bytes())).chain(groups.map(|it| (it.signer(), it.bytes())))
     }
 
@@ -225,7 +231,8 @@ impl MemberList {
         let mut parts: BTreeMap<u8, Vec<&Bytes>> = BTreeMap::new();
         for (_, bytes) in self.records_for(peer).filter(|(signer, _)| secrets.contains(signer)) {
             // The key follows the kind. Groups come first, because their places allow nothing without them.
-            let number = if bytes[0] == GROUP { 0 } else { bytes[1] % limits::MEMBER_PARTS_COUNT };
+            let is_first = matches!(bytes[0], GROUP | RIGHTS_NOTE | HUBS_NOTE);
+            let number = if is_first { 0 } else { bytes[1] % limits::MEMBER_PARTS_COUNT };
             parts.entry(number).or_default().push(bytes);
         }
         let hashed = |records: &[&Bytes]| hash(records.iter().map(|bytes| &bytes[..]));

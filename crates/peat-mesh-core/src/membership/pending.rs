@@ -22,7 +22,7 @@ pub enum PendingReason {
     UsedUp,
     /// Its enrollment key is revoked.
     Revoked,
-    /// Its line is of a retired secret.
+    /// Its line or its invitation is of a retired secret.
     Retired,
 }
 
@@ -45,7 +45,7 @@ impl PendingReason {
             Self::Approval => "its enrollment line needs approval",
             Self::UsedUp => "its enrollment line is used up",
             Self::Revoked => "its enrollment line is revoked",
-            Self::Retired => "its enrollment line is of a retired secret",
+            Self::Retired => "it comes with a retired secret",
         }
     }
 }
@@ -58,10 +58,10 @@ pub struct PendingDevice {
     pub key: EndpointId,
     /// The name that it claims.
     pub name: NodeName,
-    /// The group of its line.
+    /// The group of its line, or the one that it claims.
     pub group: NodeName,
-    /// The enrollment key of its line.
-    pub enrollment: EndpointId,
+    /// The enrollment key of its line. `None` if it shows the invitation of a retired secret.
+    pub enrollment: Option<EndpointId>,
     /// Why it waits.
     pub reason: PendingReason,
 }

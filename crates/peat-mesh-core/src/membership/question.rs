@@ -3,7 +3,7 @@
 //! ```text
 //! question  1 │ name │ list of records
 //! answer    1 │ verdict: u8 │ for a member: list of proofs │ list of successions │ list of { id of a secret, public token key }
-//!                                           │ list of invitations without the private key │ list of records
+//!                                           │ list of invitations without the private key │ list of records │ 1, if the hub turns the leaf away
 //! ```
 //!
 //! TLS has proved the keys of both ends. The question has only public records, so a leaf can show it to any address.
@@ -65,6 +65,8 @@ pub(super) struct RenewalAnswer {
     /// One for each secret of the hub, newest first. Empty for a leaf without a group.
     pub(super) grants: Vec<Grant>,
     pub(super) records: Vec<GroupRecord>,
+    /// Whether the hub would refuse a session with the leaf now.
+    pub(super) turns_away: bool,
 }
 
 impl LeafQuestion {
@@ -106,16 +108,24 @@ impl RenewalAnswer {
         out.extend(self.successions.iter().flat_map(Succession::encode));
         put_logins(&mut out, &self.logins);
         put_grants(&mut out, &self.grants, &self.records);
+        out.extend(self.turns_away.then_some(1));
         out
     }
 
-    /// Ignores bytes after the records, which later versions can use.
+    /// Ignores further bytes, which later versions can use.
     pub(super) fn decode(bytes: &[u8]) -> Result<Self, LeafRefusal> {
         let read = |mut fields: UnreadFields<'_>| {
             let proofs = fields.list(SECRETS_COUNT_MAX, |fields| MemberRecord::decode(fields.sized()?))?;
             let successions = fields.list(SUCCESSIONS_COUNT_MAX, Succession::read)?;
             let (logins, (grants, records)) = (read_logins(&mut fields)?, read_grants(&mut fields)?);
-            Some(Self { proofs, successions, logins, grants, records })
+            Some(Self {
+                proofs,
+                successions,
+                logins,
+                grants,
+                records,
+                turns_away: fields.0.starts_with(&[1]),
+            })
         };
         let refusals =
             [LeafRefusal::Pending, LeafRefusal::Revoked, LeafRefusal::Stranger, LeafRefusal::NoHub];

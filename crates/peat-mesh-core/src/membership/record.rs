@@ -22,8 +22,12 @@ use crate::id::{EndpointId, NodeName};
 use crate::limits;
 
 const CONTEXT: &[u8] = b"peat-mesh/2 member";
+/// Size of the kind, the key and the id of the secret, in bytes.
+const HEAD_BYTES: usize = 1 + 32 + 8;
 /// Marks the rights of a leaf. No list of collections begins like this.
 const LEAF: &str = "/leaf,";
+/// Marks the rights of a leaf that is invited into a group. Each version ignores the space.
+const LEAF_OF_GROUP: &str = "/leaf, ";
 
 /// What a record states about its key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -77,9 +81,37 @@ impl MemberRecord {
         name: &NodeName,
         rights: MemberRights,
     ) -> Self {
+        Self::sign_marked(authority, kind, (key, name), rights, LEAF)
+    }
+
+    /// Returns this invitation of a leaf with the mark that it is [for a group](Self::is_for_group).
+    pub(super) fn for_group(&self, secret: &RootSecret) -> Self {
+        Self::sign_marked(
+            &secret.authority(),
+            self.kind,
+            (self.key, &self.name),
+            self.rights.clone(),
+            LEAF_OF_GROUP,
+        )
+    }
+
+    /// Returns whether the key was invited into a group. A hub that has no place for it has lost that record.
+    pub(super) fn is_for_group(&self) -> bool {
+        let mut fields = UnreadFields(&self.bytes);
+        let read = fields.array::<HEAD_BYTES>().and_then(|_| fields.sized()).and_then(|_| fields.text());
+        read.is_some_and(|read| read.starts_with(LEAF_OF_GROUP))
+    }
+
+    fn sign_marked(
+        authority: &SigningKey,
+        kind: MemberKind,
+        (key, name): (EndpointId, &NodeName),
+        rights: MemberRights,
+        leaf_mark: &str,
+    ) -> Self {
         let signer = SecretId::of(&authority.verifying_key());
         let mut bytes = [&[kind as u8][..], &key.0, &signer.0].concat();
-        let read = [if rights.is_leaf() { LEAF } else { "" }, &rights.read()].concat();
+        let read = [if rights.is_leaf() { leaf_mark } else { "" }, &rights.read()].concat();
         for text in [name.as_str(), &read, &rights.write()] {
             put_sized(&mut bytes, text.as_bytes());
         }
@@ -89,7 +121,7 @@ impl MemberRecord {
 
     /// Returns whether the record of a leaf can have these rights.
     pub(super) fn fits(name: &NodeName, rights: &MemberRights) -> bool {
-        const FIXED_BYTES: usize = 1 + 32 + 8 + 3 * 2 + LEAF.len() + Signature::BYTE_SIZE;
+        const FIXED_BYTES: usize = HEAD_BYTES + 3 * 2 + LEAF.len() + Signature::BYTE_SIZE;
         let (read, write) = (rights.read(), rights.write());
         FIXED_BYTES + name.as_str().len() + read.len() + write.len() <= limits::MEMBER_RECORD_BYTES_MAX
             && MemberRights::new(&read, &write).is_ok()

@@ -34,6 +34,7 @@ mod shares;
 mod stored;
 #[cfg(test)]
 mod tests;
+mod trials;
 mod unverified;
 mod uplink;
 
@@ -67,7 +68,6 @@ use crate::sync::session::far::UrgentDocuments;
 use crate::sync::session::outbox::Encoded;
 use crate::sync::session::reconcile::ReconcileReply;
 use crate::sync::session::{Session, reconcile};
-use crate::sync::topology::asking::Asking;
 use crate::sync::topology::leaves::Leaves;
 use crate::sync::topology::neighbors::{NeighborEvent, Neighbors};
 use crate::sync::topology::peers::Peers;
@@ -310,7 +310,7 @@ impl Engine {
             self.rows.lineages.next_wakeup(),
             self.leaves.next_wakeup().filter(|_| !is_writing),
             self.uplink.as_ref().and_then(Uplink::next_wakeup),
-            self.groups.asking.as_ref().and_then(Asking::next_wakeup),
+            self.groups.next_wakeup(),
         ];
         links.chain(others.into_iter().flatten()).min()
     }
@@ -349,7 +349,7 @@ impl Engine {
         }
         let session = self.sessions.remove(&conn)?;
         self.end_reports(conn, &session, why);
-        self.groups.standings.remove(&conn);
+        self.groups.disconnected(conn);
         self.leaves.remove(conn, &session);
         if !session.one_way.is_peer_limited {
             self.fingerprints.mirrors.remove(&session.peer);
@@ -389,6 +389,7 @@ impl Engine {
             self.notify(Event::PeerDisconnected { peer, name, reason });
         }
         self.ask_if_due(now_ms);
+        self.try_hubs_if_due(now_ms);
         self.close_unneeded(now_ms);
         self.close_timed_out(now_ms);
         self.close_without_list(now_ms);
@@ -545,6 +546,8 @@ impl Engine {
             Frame::Share(state) if self.uplink.is_some() => session.set_share(now_ms, state),
             Frame::Share(_) => {}
             Frame::Standing(standing) => self.standing_told(now_ms, conn, standing),
+            Frame::TryHubs(order) => self.trial_ordered(now_ms, &order),
+            Frame::HubsTried(result) => self.trial_reported(now_ms, conn, &result),
             Frame::Renew { within_ms } => {
                 self.groups
                     .asking

@@ -15,7 +15,7 @@ use crate::fleet::ReceiptDraft;
 use crate::heads::Heads;
 use crate::id::{ConnId, DocId, EndpointId, NodeName};
 use crate::latest::{RowNote, SharedRows};
-use crate::membership::{Admission, LeafStanding, ListRecord};
+use crate::membership::{Admission, LeafStanding, ListRecord, TrialOrder, TrialResult};
 use crate::parts::{PartReply, PartWork};
 use crate::presence::PathStats;
 use crate::read::{ReadReply, ReadRequest};
@@ -344,6 +344,9 @@ pub enum Effect {
         /// Empty if only a relay reaches the hub.
         addresses: Vec<SocketAddr>,
     },
+    /// Asks at the open addresses of an order, and over a relay if none works. Ends in [`GroupInput::Tried`], unless a further one
+    /// replaces it.
+    TryHubs(TrialOrder),
     /// Answers a [`GroupInput::Question`].
     Answer {
         /// The number of the question.
@@ -504,6 +507,13 @@ pub enum GroupInput {
         origin: u64,
         /// The bytes of the device.
         question: Vec<u8>,
+    },
+    /// An [`Effect::TryHubs`] has found its first way, or has ended.
+    Tried {
+        /// What is known now.
+        result: TrialResult,
+        /// Whether it has ended.
+        is_last: bool,
     },
     /// An [`Effect::Ask`] has ended.
     Answered {

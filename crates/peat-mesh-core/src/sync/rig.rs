@@ -273,7 +273,7 @@ impl Rig {
                 self.run_writer(at);
             }
             // The simulator carries the questions of leaves.
-            Effect::Ask { .. } | Effect::Answer { .. } => {}
+            Effect::Ask { .. } | Effect::TryHubs(_) | Effect::Answer { .. } => {}
             Effect::Replace(jobs) => {
                 site.queue.push_frame(jobs.into());
                 self.run_writer(at);

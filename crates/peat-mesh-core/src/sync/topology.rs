@@ -10,4 +10,5 @@ pub(super) mod reporter;
 pub(super) mod reports;
 pub(super) mod roster;
 pub(super) mod standby;
+pub(super) mod trying;
 pub(super) mod uplink;

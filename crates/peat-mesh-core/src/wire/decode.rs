@@ -102,6 +102,8 @@ impl Frame {
             25 => Self::Mirror,
             56 => Self::Standing(body.array()?),
             57 => Self::Renew { within_ms: body.u32()? },
+            58 => Self::TryHubs(body.sized("order", limits::FRAME_BYTES_MAX)?),
+            59 => Self::HubsTried(body.sized("result", limits::FRAME_BYTES_MAX)?),
             48 => Self::Share(match body.u8()? {
                 0 => ShareState::Open,
                 1 => ShareState::Refusing,
@@ -160,6 +162,8 @@ fn name(kind: u8) -> Option<&'static str> {
         52 => "unverified",
         56 => "standing",
         57 => "renew",
+        58 => "try-hubs",
+        59 => "hubs-tried",
         kind if far::KINDS.contains(&kind) => far::name(kind),
         _ => return None,
     })
@@ -247,7 +251,11 @@ impl FrameBody {
     }
 
     fn member(&mut self) -> Result<Bytes, WireError> {
-        let bytes = self.count("record", super::LIST_RECORD_BYTES_MAX, 1)?;
+        self.sized("record", super::LIST_RECORD_BYTES_MAX)
+    }
+
+    fn sized(&mut self, field: &'static str, bytes_max: usize) -> Result<Bytes, WireError> {
+        let bytes = self.count(field, bytes_max, 1)?;
         self.take(bytes)
     }
 

@@ -78,6 +78,16 @@ impl Frame {
                 out.put_u32(*within_ms);
                 57
             }
+            Self::TryHubs(order) => {
+                put_var(&mut out, order.len() as u64);
+                out.put_slice(order);
+                58
+            }
+            Self::HubsTried(result) => {
+                put_var(&mut out, result.len() as u64);
+                out.put_slice(result);
+                59
+            }
             Self::Share(state) => {
                 out.put_u8(*state as u8);
                 48

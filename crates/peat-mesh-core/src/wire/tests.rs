@@ -57,6 +57,8 @@ fn examples() -> Vec<(Frame, &'static str)> {
         (Frame::Mirror, "190000000000"),
         (Frame::Standing([7; 16]), "38000000001007070707070707070707070707070707"),
         (Frame::Renew { within_ms: 258 }, "39000000000400000102"),
+        (Frame::TryHubs(Bytes::from_static(&[7])), "3a00000000020107"),
+        (Frame::HubsTried(Bytes::from_static(&[7])), "3b00000000020107"),
         (Frame::Share(ShareState::Full), "30000000000102"),
         (
             Frame::Unverified {

@@ -21,6 +21,10 @@ pub enum LeafWarning {
     Outdated = 128,
     /// It is in a group, and has not connected with the newest secret yet.
     NotRenewed = 256,
+    /// It has the present addresses of its group, and none of them has worked for it.
+    HubsUnreached = 512,
+    /// It was invited into a group, and the hubs have lost the record that says into which one.
+    GroupLost = 1024,
 }
 
 impl LeafWarning {
@@ -34,6 +38,8 @@ impl LeafWarning {
         Self::StrandedWrites,
         Self::Outdated,
         Self::NotRenewed,
+        Self::HubsUnreached,
+        Self::GroupLost,
     ];
 
     /// Returns the name in the HTTP API and in metrics.
@@ -48,6 +54,8 @@ impl LeafWarning {
             Self::StrandedWrites => "stranded_writes",
             Self::Outdated => "outdated",
             Self::NotRenewed => "not_renewed",
+            Self::HubsUnreached => "hubs_unreached",
+            Self::GroupLost => "group_lost",
         }
     }
 
@@ -70,6 +78,12 @@ impl LeafWarning {
             }
             Self::NotRenewed => {
                 "the secret has changed; it gets the new one when it connects with version 0.5 or later"
+            }
+            Self::HubsUnreached => {
+                "no address of its group has worked for it; keep its old hub, and check the addresses. Version 0.5 does not try them"
+            }
+            Self::GroupLost => {
+                "the hubs have lost its place in a group, so it keeps the rights of its invitation; use `group add`"
             }
         }
     }

@@ -12,13 +12,16 @@ import { groupPath } from "./rights.js";
  * @typedef {import("./placing.js").Placement} Placement
  * @typedef {import("./revoke.js").Revoked} Revoked
  * @typedef {{ key: string, max: number | null, count: number, revoked: boolean }} Line
- * @typedef {{ name: string, key: string, group: string, reason: string, objection: string | null }} Pending
+ * @typedef {{ name: string, key: string, group: string, enrollment: string, reason: string, objection: string | null }} Pending
  */
 
 const POLL_MS = 3000;
 const JOINING = [["approve", "after approval, under their host names"], ["max", "by themselves, under names that come from their keys"]];
 /** @type {Record<string, string>} */
-const REASONS = { approval: "its line needs approval", used_up: "its line is used up", revoked: "its line is revoked", retired: "its line is of a retired secret" };
+const REASONS = { approval: "its line needs approval", used_up: "its line is used up", revoked: "its line is revoked", retired: "it comes with a retired secret" };
+
+/** @param {Pending} device Whether it has no line, so that only a retired secret stands behind its name and its group. */
+const isForgotten = device => /^0+$/.test(device.enrollment);
 
 /** @param {Line} line */
 const state = ({ max, count, revoked }) => revoked ? "revoked" : max === null ? "needs approval" : count < max ? `admits up to ${max.toLocaleString()}` : "used up";
@@ -64,6 +67,7 @@ async function approve(group, devices) {
 /** @param {{ device: Pending, again: () => void }} properties */
 function Approve({ device, again }) {
   const { name, key, group, objection } = device;
+  if (isForgotten(device)) return html`<code>approve --key</code>`;
   const doubt = objection ? ` It may be a thief's: ${objection}. First compare the key with what "peat-mesh-node identity" prints on your device.` : "";
   return html`<${Action} ask=${`Let ${name}, with key ${key.slice(0, 10)}, into ${group}?${doubt}`} run=${() => approve(group, [device]).finally(again)}>Approve<//>`;
 }
@@ -82,7 +86,7 @@ export function PendingDevices({ group }) {
   };
   const row = (/** @type {Pending} */ device) => html`<tr key=${device.key}><td>${device.name}</td>
     <td><${Approve} device=${device} again=${again} /> <${Revoke} name=${device.name} endpoint=${device.key} others=${[]} isPending done=${rejected} /></td>
-    <td><code>${device.key.slice(0, 10)}</code></td><td>${device.group}</td><td>${REASONS[device.reason] ?? device.reason}</td><td class="behind">${device.objection}</td></tr>`;
+    <td class=${isForgotten(device) ? "wrap" : ""}><code>${isForgotten(device) ? device.key : device.key.slice(0, 10)}</code></td><td>${device.group}</td><td>${REASONS[device.reason] ?? device.reason}</td><td class="behind">${device.objection}</td></tr>`;
   const ask = `Let these devices into ${group}: ${some(plain.map(({ name }) => name))}? Anyone who has the line can claim any name.`;
   return html`<${Problem} error=${error} /><${RevokedNotice} result=${revoked} />
     ${devices.length > 0 && html`<section><h2>Pending devices</h2><p>These devices have asked this hub to enroll them. They get nothing until you approve them.</p>

@@ -21,6 +21,8 @@ const WARNINGS = {
   stranded_writes: "cannot deliver writes",
   outdated: "lacks a change of its group",
   not_renewed: "lacks the new secret",
+  hubs_unreached: "reaches no address of its group",
+  group_lost: "has lost its group",
 };
 const warning = name => WARNINGS[name] ?? name;
 const warnings = device => device.warnings.map(name => warning(name) + (name === "stranded_writes" && device.stranded ? ` in ${device.stranded.map(one => one.collection).join(" and ")}` : "")).join(", ");

@@ -33,6 +33,7 @@ function Group({ name, groups }) {
   const head = html`<p><a href="#/groups">All groups</a></p><h1>${name}</h1><${Problem} error=${error} />`;
   if (!group) return head;
   return html`${head}<p>${count(group.count, "device")}${group.outdated > 0 && `, ${group.outdated.toLocaleString()} outdated. An outdated device has not connected with the present rights and hubs yet`}.</p>
+    ${Object.entries(group.unreached ?? {}).map(([peer, devices]) => html`<p class="notice">${peer} has not worked for ${count(devices, "device")}.</p>`)}
     <${PagedDevices} label="Devices" search="Find a device" heads=${["name", "state", "key", "came by"]} devices=${group.devices} row=${deviceRow} />
     <${PendingDevices} group=${name} /><${GroupRights} group=${group} again=${again} />
     <${AddDevices} group=${name} groups=${groups.map(other => other.name)} again=${again} /><${InviteInto} group=${name} again=${again} />

@@ -6,7 +6,7 @@ import { PreviewForm } from "./preview.js";
 
 /**
  * @typedef {Record<keyof typeof TITLES, string[]>} Rights
- * @typedef {{ changed: boolean, before: Rights | null, after: Rights, count: number, wider: string[] }} Change
+ * @typedef {{ changed: boolean, before: Rights | null, after: Rights, count: number, wider: string[], warnings?: string[] }} Change
  * @typedef {Record<string, string>} Draft The text of each field that the admin has edited.
  * @typedef {(name: string) => object} Field
  */
@@ -53,7 +53,7 @@ function difference({ before, after }) {
 /** @param {Change} change */
 function describeCreation(change) {
   if (change.before) return { content: "A group with this name exists. To change it, click its name above." };
-  const content = html`${difference(change)}<p>A group cannot be renamed or deleted.
+  const content = html`${difference(change)}<p>A group cannot be renamed.
     ${change.after.peers.length === 0 && " Without hubs, each new device needs another way to find one, such as PEAT_STATIC_PEERS."}</p>`;
   return { content, button: "Create group" };
 }
@@ -65,7 +65,7 @@ function describeChange(change) {
   const devices = count(change.count, "device");
   const content = html`${difference(change)}${isWider
     ? html`<p class="notice">This gives ${devices}, and all that join the group, wider rights: ${change.wider.join(", ")}.</p>`
-    : html`<p>The group has ${devices}.</p>`}`;
+    : html`<p>The group has ${devices}.</p>`}${change.warnings?.map(warning => html`<p class="notice">Warning: ${warning}.</p>`)}`;
   return { content, button: isWider ? "Give wider rights" : "Change group", confirm: isWider };
 }
 

@@ -44,11 +44,11 @@ struct UnapprovedDevice {
     /// The name that it claims. Anyone who has the line can claim any name.
     name: String,
     key: String,
-    /// The group of its line.
+    /// The group of its line, or the one that it claims.
     group: String,
-    /// The enrollment key of its line.
+    /// The enrollment key of its line. All zeros for a device that shows the invitation of a retired secret.
     enrollment: String,
-    /// `approval`; or its line is `used_up`, `revoked`, or of a `retired` secret.
+    /// `approval`; its line is `used_up` or `revoked`; or it comes with a `retired` secret.
     reason: &'static str,
     /// Why only its key approves it, and no name.
     objection: Option<&'static str>,

@@ -109,8 +109,8 @@ pub(super) struct FleetDevice {
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[schema(required = false)]
     paused: Vec<String>,
-    /// `duplicate`, `over_share`, `needs_upgrade`, `needs_invitation`, `refuses_writes`, `stranded_writes`, `outdated` or
-    /// `not_renewed`. Only present if there are any.
+    /// `duplicate`, `over_share`, `needs_upgrade`, `needs_invitation`, `refuses_writes`, `stranded_writes`, `outdated`,
+    /// `not_renewed`, `hubs_unreached` or `group_lost`. Only present if there are any.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[schema(required = false)]
     warnings: Vec<&'static str>,

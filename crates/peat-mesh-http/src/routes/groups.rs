@@ -1,10 +1,11 @@
 //! Routes for the groups of a fleet: their rights and hubs, and which leaves are in them.
 
+use std::collections::BTreeMap;
 use std::time::SystemTime;
 
 use axum::Json;
 use axum::body::Body;
-use axum::http::HeaderMap;
+use axum::http::{HeaderMap, StatusCode};
 use peat_mesh_runtime::{
     ChosenDevice, DeviceChoice, GroupChange, GroupDevice, GroupError, GroupInfo, GroupSettings, MemberError,
     Placement, print_moment,
@@ -55,8 +56,12 @@ pub(crate) struct ListedGroup {
     rights: GroupRights,
     /// Number of its leaves that are not revoked.
     count: usize,
-    /// How many of them have not connected with the present settings yet.
+    /// How many of them have not connected with the present settings yet, or have reached none of the peers.
     outdated: usize,
+    /// For each peer, the number of leaves that have tried it in vain. Only present if there are any.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    #[schema(required = false)]
+    unreached: BTreeMap<String, usize>,
     enrollments: Vec<ListedEnrollment>,
     /// The leaves, ordered by name. Missing in the list of all groups.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -71,7 +76,12 @@ impl ListedGroup {
             count: it.devices_count,
             revoked: it.is_revoked,
         });
+        let mut unreached = BTreeMap::new();
+        for peer in group.devices.iter().flat_map(|device| &device.unreached) {
+            *unreached.entry(peer.clone()).or_default() += 1;
+        }
         Self {
+            unreached,
             name: group.name.to_string(),
             rights: group.settings.into(),
             count: group.devices.len(),
@@ -98,7 +108,7 @@ struct ListedEnrollment {
 pub(super) struct PlacedLeaf {
     name: String,
     key: String,
-    /// Whether it has not connected with the present settings of its group yet.
+    /// Whether it has not connected with the present settings of its group yet, or has reached none of its peers.
     outdated: bool,
     /// The enrollment key with which it has joined. Null if it came with an invitation.
     enrollment: Option<String>,
@@ -135,6 +145,8 @@ struct WantedGroup {
     refuse: Option<Vec<String>>,
     /// The hubs that the leaves dial first: `name@host:port` or `name@relay`.
     peers: Option<Vec<String>>,
+    /// Whether the leaves remove what they may no longer read, with its files, as far as a hub has it. Needs `confirm`.
+    remove_data: Option<bool>,
 }
 
 #[derive(Serialize, ToSchema)]
@@ -148,6 +160,10 @@ pub(crate) struct ChangedGroup {
     count: usize,
     /// The rights that they gain, such as `read depots`. These need `confirm`.
     wider: Vec<String>,
+    /// What an admin should know about the change, for people. Only present if there is anything.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    #[schema(required = false)]
+    warnings: Vec<String>,
 }
 
 /// All devices that match one of the names or one of the keys. Each name and key must match.
@@ -231,12 +247,12 @@ pub(crate) async fn read(
     put, path = "/api/v1/groups/{group}", tag = "Access", operation_id = "put_group", request_body = WantedGroup,
     params(
         GroupInPath,
-        ("confirm" = Option<bool>, Query, description = "Allow wider rights for a group that has leaves or an enrollment line"),
+        ("confirm" = Option<bool>, Query, description = "Allow `remove_data`, and wider rights for a group that has leaves or an enrollment line"),
         ("force" = Option<bool>, Query, description = "Go on although a hub is older than version 0.5, another hub does not sync \
             a collection that the leaves write, or `refuse` can strand writes"),
         ("dry_run" = Option<bool>, Query, description = "Check the request, and change nothing. It needs no `confirm`"),
     ),
-    responses((status = 200, description = "The change", body = ChangedGroup), Fails<408, 409, 413, 415, 507>),
+    responses((status = 200, description = "The change", body = ChangedGroup), Fails<404, 408, 409, 413, 415, 507>),
 )]
 pub(crate) async fn write(
     app: AppState,
@@ -248,7 +264,9 @@ pub(crate) async fn write(
     let [confirm, force, dry_run] = params.only(["confirm", "force", "dry_run"])?;
     let mut change = GroupChange::default().confirm(flag("confirm", confirm)?).force(flag("force", force)?);
     let is_dry_run = flag("dry_run", dry_run)?;
-    let WantedGroup { own, read, write, refuse, peers } = read_json(&app, &headers, body, "a group").await?;
+    let WantedGroup { own, read, write, refuse, peers, remove_data } =
+        read_json(&app, &headers, body, "a group").await?;
+    change = change.remove_data(remove_data.unwrap_or_default());
     let setters: [fn(GroupChange, String) -> GroupChange; 5] =
         [GroupChange::own, GroupChange::read, GroupChange::write, GroupChange::refuse, GroupChange::peers];
     for (set, list) in setters.into_iter().zip([own, read, write, refuse, peers]) {
@@ -266,7 +284,23 @@ pub(crate) async fn write(
         after: done.after.into(),
         count: done.devices_count,
         wider: done.wider,
+        warnings: done.warnings,
     }))
+}
+
+/// Removes a group whose devices and enrollment lines are all moved or revoked.
+#[utoipa::path(
+    delete, path = "/api/v1/groups/{group}", tag = "Access", operation_id = "delete_group", params(GroupInPath),
+    responses((status = 204, description = "The group is removed"), Fails<404, 409, 507>),
+)]
+pub(crate) async fn remove(
+    app: AppState,
+    GroupInPath(name): GroupInPath,
+    params: Params,
+) -> Result<StatusCode, ApiError> {
+    let [] = params.only([])?;
+    app.node.remove_group(&name).await?;
+    Ok(StatusCode::NO_CONTENT)
 }
 
 /// Puts invited leaves into a group, or moves them there.

@@ -35,15 +35,15 @@ pub(crate) struct RetiredSecret {
     present: bool,
     /// The leaves in groups that have connected with a newer secret.
     renewed: Vec<NotedDevice>,
-    /// The other leaves in groups. They get a newer secret whenever they return.
+    /// The leaves in groups that get a newer secret whenever they return.
     carried_over: Vec<NotedDevice>,
-    /// The members that lose their access. Each has the remedy as its note.
+    /// The members that lose their access, or can lose it. Each has the remedy as its note.
     cut_off: Vec<NotedDevice>,
     /// The lines `retired:…` for the secret file, also those of earlier changes. Empty without groups.
     lines: Vec<String>,
 }
 
-/// Returns the whole member list, for a backup.
+/// Returns the member list, for a backup.
 #[utoipa::path(
     get, path = "/api/v1/members/records", tag = "Access", operation_id = "save_members",
     responses((status = 200, description = "The records", body = SavedRecords)),
@@ -51,6 +51,16 @@ pub(crate) struct RetiredSecret {
 pub(crate) async fn list(app: AppState, params: Params) -> Result<Json<SavedRecords>, ApiError> {
     let [] = params.only([])?;
     Ok(Json(SavedRecords { records: app.node.member_lines().await? }))
+}
+
+/// Returns the further records of the member list that only version 0.6 and later restore.
+#[utoipa::path(
+    get, path = "/api/v1/members/notes", tag = "Access", operation_id = "save_member_notes",
+    responses((status = 200, description = "The records", body = SavedRecords)),
+)]
+pub(crate) async fn notes(app: AppState, params: Params) -> Result<Json<SavedRecords>, ApiError> {
+    let [] = params.only([])?;
+    Ok(Json(SavedRecords { records: app.node.member_notes().await? }))
 }
 
 /// Merges the member list of a backup. Later changes and revocations stay.

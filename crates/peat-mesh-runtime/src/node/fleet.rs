@@ -350,12 +350,10 @@ impl Node {
             fleet.push(leaf);
         }
         fleet.sort_by(|one, other| one.name.cmp(&other.name));
-        // Without groups, `needs_invitation` keeps its released meaning: the secret of the device has ended.
-        let has_groups = list.groups().next().is_some();
         for keys in fleet.chunk_by_mut(|one, other| one.name == other.name) {
             if let Some(last) = keys.iter_mut().min_by_key(|leaf| moment.absence(known.leaf(leaf.key))) {
                 last.is_inactive_key = false;
-                if has_groups && list.invitation(last.key).is_some() {
+                if list.invitation(last.key).is_some() {
                     last.warnings.extend(list.renewal_warnings(last.key));
                 }
             }

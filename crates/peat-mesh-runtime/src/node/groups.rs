@@ -13,7 +13,7 @@ mod revoking;
 use std::collections::BTreeMap;
 use std::time::{Duration, SystemTime};
 
-use peat_mesh_core::membership::{Group, GroupError, LeafPlace, ListRecord, MemberList};
+use peat_mesh_core::membership::{Group, GroupError, HubAddress, LeafPlace, ListRecord, MemberList};
 use peat_mesh_core::scope::Collections;
 use peat_mesh_core::{EndpointId, NodeName};
 
@@ -59,9 +59,13 @@ impl GroupSettings {
             former_own: names(&group.former_own),
             former_write: names(&group.former_write),
             refused: names(&group.refused),
-            peers: group.hubs.iter().map(|hub| format!("{}@{}", hub.name, hub.address)).collect(),
+            peers: group.hubs.iter().map(printed).collect(),
         }
     }
+}
+
+fn printed(hub: &HubAddress) -> String {
+    format!("{}@{}", hub.name, hub.address)
 }
 
 /// A group with its leaves.
@@ -88,18 +92,26 @@ pub struct GroupDevice {
     pub key: EndpointId,
     /// The enrollment key with which it came, and when. `None` if it came with an invitation.
     pub enrolled: Option<(EndpointId, SystemTime)>,
-    /// Whether it has not connected with the present settings of its group yet.
+    /// Whether it has not connected with the present settings of its group yet, or no address of the group has worked for it.
     pub is_outdated: bool,
+    /// The peers of the group that it has tried in vain.
+    pub unreached: Vec<String>,
 }
 
 impl GroupDevice {
     fn of(list: &MemberList, place: &LeafPlace) -> Self {
         let time = |at_ms| SystemTime::UNIX_EPOCH + Duration::from_millis(at_ms);
+        let trial = list.trial(place.key).unwrap_or_default();
+        let hubs = list.group(place.group.as_str()).into_iter().flat_map(|group| &group.hubs).enumerate();
         Self {
             name: place.name.clone(),
             key: place.key,
             enrolled: place.enrolled.map(|(by, at_ms)| (by, time(at_ms))),
-            is_outdated: list.current_holding(place.key).is_none(),
+            is_outdated: list.current_holding(place.key).is_none() || list.lacks_way(place.key),
+            unreached: hubs
+                .filter(|(position, _)| trial.has_failed(*position))
+                .map(|(_, hub)| printed(hub))
+                .collect(),
         }
     }
 }
@@ -126,7 +138,7 @@ fn places_in<'a>(list: &'a MemberList, group: &'a str) -> impl Iterator<Item = &
 }
 
 fn known_group<'a>(list: &'a MemberList, name: &str) -> Result<&'a Group, GroupError> {
-    list.group(name).ok_or_else(|| GroupError::Unknown(name.to_owned()))
+    list.listed_group(name).ok_or_else(|| GroupError::Unknown(name.to_owned()))
 }
 
 impl Node {
@@ -143,7 +155,11 @@ impl Node {
             devices: Vec::new(),
             enrollments: Vec::new(),
         };
-        let mut groups = BTreeMap::from_iter(list.groups().map(|group| (&group.name, info(group))));
+        let mut groups = BTreeMap::from_iter(
+            list.groups()
+                .filter_map(|it| list.listed_group(it.name.as_str()))
+                .map(|group| (&group.name, info(group))),
+        );
         let mut enrolled = BTreeMap::<EndpointId, usize>::new();
         for place in list.places() {
             if let Some((by, _)) = place.enrolled {

@@ -29,6 +29,8 @@ pub(crate) struct MemberHandle {
     pub(crate) rights: MemberRights,
     /// What this node hands in. A leaf in a group also has its former write rights here.
     pub(crate) invited: MemberRights,
+    /// Whether devices can reach this node over a relay.
+    pub(crate) has_relays: bool,
     pub(crate) pending: watch::Receiver<Arc<PendingDevices>>,
     pub(crate) news: watch::Receiver<LeafNews>,
     pub(crate) additions: mpsc::Sender<Vec<ListRecord>>,
@@ -42,6 +44,7 @@ impl MemberHandle {
         let stored = StoredMembers { list: Arc::new(MemberList::new(secret.keyring())), failure: None };
         let list = watch::channel(Arc::clone(&stored.list)).1;
         Self {
+            has_relays: false,
             secret,
             list,
             rights: MemberRights::ALL,

@@ -10,7 +10,7 @@ use peat_mesh_core::EndpointId;
 use peat_mesh_core::fleet::HubConfirmation;
 use peat_mesh_core::latest::RowNote;
 use peat_mesh_core::limits::IDENTITY_QUIET_MS;
-use peat_mesh_core::membership::{ListRecord, MemberList, PendingDevices};
+use peat_mesh_core::membership::{ListRecord, MemberList, PendingDevices, TrialOrder};
 use peat_mesh_core::presence::Topology;
 use peat_mesh_core::shares::ShareNews;
 use peat_mesh_core::store::Store;
@@ -66,6 +66,7 @@ pub(super) struct Driver {
     pub(super) pending: watch::Sender<Arc<PendingDevices>>,
     /// `None` unless this node is a leaf.
     pub(super) keeper: Option<KeeperOrders>,
+    pub(super) trials: watch::Sender<Option<TrialOrder>>,
     /// The leaves with a file that does not fit into their share.
     pub(super) waiting_files: watch::Receiver<BTreeSet<NodeName>>,
     pub(super) network: Transport,
@@ -374,6 +375,7 @@ impl Driver {
                 Effect::Ask { hub, addresses } => {
                     _ = self.keeper.as_ref().map(|it| it.questions.try_send((hub, addresses)))
                 }
+                Effect::TryHubs(order) => _ = self.trials.send_replace(Some(order)),
                 Effect::Replace(jobs) => state.merges.push(jobs.into(), self.engine.fingerprints()),
                 // Without a note, a deleted document can come back after the horizon. No write is lost.
                 Effect::Rows(note) => _ = self.notes.try_send(note),

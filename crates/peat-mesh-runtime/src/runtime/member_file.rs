@@ -1,5 +1,5 @@
-//! The files `members` and `groups` in the data folder: one record of the member list on each line. Groups have their own file, because
-//! older versions would report their lines as damaged.
+//! The files `members`, `groups` and `group-notes` in the data folder: one record of the member list on each line. Groups and notes have
+//! their own files, because older versions would report their lines as damaged.
 //!
 //! Lines are only appended, so a crash or a full disk cannot lose earlier ones. The lines of a secret that this node no longer
 //! trusts stay, and count again if the secret comes back.
@@ -20,6 +20,7 @@ use crate::node::StoredMembers;
 
 const MEMBERS: &str = "members";
 const GROUPS: &str = "groups";
+const NOTES: &str = "group-notes";
 /// A start rewrites the file of groups if it has this many replaced records, and they are most of it.
 const REPLACED_COUNT_MIN: usize = 1_000;
 /// Wait after a failed write.
@@ -30,9 +31,13 @@ pub(super) fn load(folder: &Path, keyring: &Arc<Keyring>) -> io::Result<Arc<Memb
     let mut list = MemberList::new(keyring);
     let of_keyring = list.clone();
     let mut stored = read(&folder.join(MEMBERS), &mut list)?;
-    let groups = read(&folder.join(GROUPS), &mut list)?;
-    if let Err(cause) = drop_replaced(&folder.join(GROUPS), &groups) {
-        warn!(%cause, "Cannot rewrite the file of groups");
+    let mut groups = Vec::new();
+    for path in [GROUPS, NOTES].map(|name| folder.join(name)) {
+        let records = read(&path, &mut list)?;
+        if let Err(cause) = drop_replaced(&path, &records) {
+            warn!(%cause, "Cannot rewrite the file of groups");
+        }
+        groups.extend(records);
     }
     // A revocation must outlast its line in the secret file.
     let revoked = of_keyring.records().filter(|record| of_keyring.is_revoked(record.key()));
@@ -89,7 +94,9 @@ fn drop_replaced(path: &Path, stored: &[ListRecord]) -> io::Result<()> {
 
 fn append_new(folder: &Path, old: &MemberList, new: &MemberList) -> io::Result<()> {
     append(folder, MEMBERS, new.records().filter(|record| old.lacks(record)))?;
-    append(folder, GROUPS, new.group_records_since(old))
+    // Notes come first, because a holding without the result of its trial would hide a warning.
+    append(folder, NOTES, new.group_records_since(old).filter(|record| record.is_note()))?;
+    append(folder, GROUPS, new.group_records_since(old).filter(|record| !record.is_note()))
 }
 
 fn append(folder: &Path, name: &str, records: impl Iterator<Item = impl ToString>) -> io::Result<()> {
@@ -107,7 +114,7 @@ fn append(folder: &Path, name: &str, records: impl Iterator<Item = impl ToString
 /// Logs each edit that has lost against one whose author did not know it.
 fn log_lost_edits(old: &MemberList, new: &MemberList) {
     let winners = new.group_records_since(old).filter(|record| new.winner_for(record) == Some(record));
-    for lost in winners.filter_map(|winner| old.winner_for(winner).filter(|lost| winner.overrides(lost))) {
+    for lost in winners.filter_map(|winner| old.winner_for(winner).filter(|lost| new.has_overridden(lost))) {
         let what = match lost.fact() {
             GroupFact::Group(group) => format!("edit of group {}", group.name),
             GroupFact::Place(place) => format!("move of {} to group {}", place.name, place.group),

@@ -16,6 +16,7 @@ use super::compaction::Compactor;
 use super::network::{self, NetworkParts};
 use super::opening::{self, OpenedFolder};
 use super::stop::NodeTasks;
+use super::trials::HubTrials;
 use super::writer::{StoreShare, WriterThread};
 use super::{
     StartError, driver, evictions, fleet, fleet_files, folder, health, member_file, providers, receipts,
@@ -98,6 +99,9 @@ pub(super) async fn start(
     let (additions, added_members) = mpsc::channel(1);
     let stored = watch::Sender::new(StoredMembers { list, failure: None });
     let pending = watch::Sender::new(Arc::clone(engine.pending_devices()));
+    let (trials, orders) = watch::channel(None);
+    let trying =
+        leaf.as_ref().map(|leaf| HubTrials { kept: leaf.kept.clone(), asker: network.asker() }.run(orders));
     let in_group = leaf.as_ref().filter(|leaf| leaf.kept.group().is_some());
     let rights = in_group.map_or_else(|| identity.keys.rights(), |leaf| leaf.kept.present_rights());
     let keeper =
@@ -108,6 +112,7 @@ pub(super) async fn start(
         members: MemberHandle {
             secret: config.secret.clone(),
             rights,
+            has_relays: !config.relays.is_empty(),
             invited: identity.keys.rights(),
             pending: pending.subscribe(),
             news,
@@ -186,6 +191,7 @@ pub(super) async fn start(
         added_members,
         pending,
         keeper,
+        trials,
         waiting_files: blob_store.leaves_over_share(),
         network,
         discovery,
@@ -214,6 +220,10 @@ pub(super) async fn start(
     if let Some(keeping) = keeping {
         let stopping = stopping.clone();
         node.add_server(async move { _ = stopping.run_until_cancelled(keeping).await });
+    }
+    if let Some(trying) = trying {
+        let stopping = stopping.clone();
+        node.add_server(async move { _ = stopping.run_until_cancelled(trying).await });
     }
     if let Some(meter) = meter {
         node.add_server(meter.run());

@@ -27,6 +27,8 @@ use super::{
 
 /// The name of the protocol.
 pub(super) const ALPN: &[u8] = b"peat/question/1";
+/// Time between two looks for a path over a relay.
+const PATHS_EVERY: Duration = Duration::from_millis(100);
 
 /// The questions that wait for the engine.
 #[derive(Debug, Default)]
@@ -91,16 +93,33 @@ impl HubAsker {
     ) -> Result<(EndpointId, Option<SocketAddr>, Vec<u8>), DialError> {
         let connection = Box::pin(self.reach(hub, addresses)).await?;
         let address = liveness::path(&connection).address;
-        let exchange = async {
-            let failed = |error: &dyn std::error::Error| DialError::Other(n0_chain(error));
-            let (mut send, mut recv) = connection.open_bi().await.map_err(|error| failed(&error))?;
-            send.write_all(question).await.map_err(|error| failed(&error))?;
-            send.finish().map_err(|error| failed(&error))?;
-            recv.read_to_end(ANSWER_BYTES_MAX).await.map_err(|error| failed(&error))
+        Ok((EndpointId(*connection.remote_id().as_bytes()), address, exchange(&connection, question).await?))
+    }
+
+    /// Asks the node at one of these addresses, and returns its key and its answer. A dial alone would prove no address, because iroh
+    /// also uses the paths that it has to that node.
+    pub async fn ask_at(&self, addresses: Vec<SocketAddr>, question: &[u8]) -> Option<(EndpointId, Vec<u8>)> {
+        let (key, address) = self.key_at(self.0.live.is_online().then_some(addresses)?).await?;
+        let connection = self.connect(key, vec![address], &[]).await.ok()?;
+        Some((key, exchange(&connection, question).await.ok()?))
+    }
+
+    /// Returns the answer of the node with this key, if a relay leads to it.
+    pub async fn ask_over_relay(&self, key: EndpointId, question: &[u8]) -> Option<Vec<u8>> {
+        let relays = Some(&self.0.relays.urls).filter(|urls| !urls.is_empty() && self.0.live.is_online())?;
+        let connection = self.connect(key, Vec::new(), relays).await.ok()?;
+        let is_relayed = async {
+            while !connection.paths().iter().any(|path| path.is_relay()) {
+                tokio::time::sleep(PATHS_EVERY).await;
+            }
         };
-        let answer = timeout(handshake_timeout(true), exchange).await.unwrap_or(Err(DialError::NoAnswer));
-        peer::close(&connection, peer::GOODBYE, "goodbye");
-        Ok((EndpointId(*connection.remote_id().as_bytes()), address, answer?))
+        timeout(Duration::from_millis(DIAL_MS_MAX), is_relayed).await.ok()?;
+        exchange(&connection, question).await.ok()
+    }
+
+    async fn key_at(&self, addresses: Vec<SocketAddr>) -> Option<(EndpointId, SocketAddr)> {
+        let usable = super::addresses::usable(addresses).unwrap_or_default();
+        timeout(Duration::from_millis(DIAL_MS_MAX), key_query::ask(&self.0.endpoint, &usable)).await.ok()?
     }
 
     /// Returns a receiver that says whether the network is switched off.
@@ -122,10 +141,7 @@ impl HubAsker {
         }
         match self.connect(hub, addresses.clone(), &[]).await {
             Err(DialError::OtherFormation) => {
-                let usable = super::addresses::usable(addresses).unwrap_or_default();
-                let shown =
-                    timeout(Duration::from_millis(DIAL_MS_MAX), key_query::ask(&shared.endpoint, &usable));
-                let (key, address) = shown.await.ok().flatten().ok_or(DialError::NoAnswer)?;
+                let (key, address) = self.key_at(addresses).await.ok_or(DialError::NoAnswer)?;
                 self.connect(key, vec![address], &[]).await
             }
             Err(DialError::NoAnswer | DialError::Other(_)) if !shared.relays.urls.is_empty() => {
@@ -159,4 +175,18 @@ impl HubAsker {
         let connected = timeout(Duration::from_millis(DIAL_MS_MAX), connecting).await;
         connected.unwrap_or(Err(DialError::NoAnswer)).inspect_err(|_| attempt.failed())
     }
+}
+
+/// Sends the question, reads the answer, and closes the connection.
+async fn exchange(connection: &Connection, question: &[u8]) -> Result<Vec<u8>, DialError> {
+    let exchange = async {
+        let failed = |error: &dyn std::error::Error| DialError::Other(n0_chain(error));
+        let (mut send, mut recv) = connection.open_bi().await.map_err(|error| failed(&error))?;
+        send.write_all(question).await.map_err(|error| failed(&error))?;
+        send.finish().map_err(|error| failed(&error))?;
+        recv.read_to_end(ANSWER_BYTES_MAX).await.map_err(|error| failed(&error))
+    };
+    let answer = timeout(handshake_timeout(true), exchange).await.unwrap_or(Err(DialError::NoAnswer));
+    peer::close(connection, peer::GOODBYE, "goodbye");
+    answer
 }

@@ -24,7 +24,7 @@ fn both_secrets(changes_count: usize) -> String {
 fn retired_line(changes_count: usize) -> String {
     let mut list =
         MemberList::new(&Arc::new(Keyring::parse(&both_secrets(changes_count)).expect("valid lines")));
-    let group = list.set_group("any", &GroupEdit::default(), 0).ok().flatten().expect("a new group");
+    let group = list.set_group("any", &GroupEdit::default(), 0).expect("a new group").remove(0);
     list.add_any(&group.into());
     list.endorse_all();
     list.successions().next().expect("a hub with a group signs the succession").to_string()
@@ -77,9 +77,9 @@ impl FleetWorld {
         name: &str,
         edit: &GroupEdit,
     ) -> Result<Option<GroupRecord>, GroupError> {
-        let record = self.list(hub).set_group(name, edit, self.wall_ms(hub))?;
-        self.add_records(hub, record.as_slice());
-        Ok(record)
+        let records = self.list(hub).set_group(name, edit, self.wall_ms(hub))?;
+        self.add_records(hub, &records);
+        Ok(records.into_iter().find(|record| !record.is_note()))
     }
 
     /// Puts devices into a group, by their keys. This approves those that wait at the hub.
@@ -115,7 +115,7 @@ impl FleetWorld {
     ) -> Result<EnrollmentLine, GroupError> {
         let key = blake3::hash(format!("{group} {terms:?} {}", self.world.now_ms()).as_bytes());
         let line = self.list(hub).enroll(key.as_bytes(), group, terms, self.wall_ms(hub))?;
-        self.add_records(hub, line.records());
+        self.add_records(hub, &self.list(hub).records_of_line(&line)?);
         Ok(line)
     }
 

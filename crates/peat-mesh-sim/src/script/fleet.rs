@@ -79,6 +79,7 @@ struct FleetScenario {
 pub fn play_fleet(seed: u64, omitted: Option<OmittedRule>, prints: bool) -> Result<(), String> {
     let mut scenario = FleetScenario::new(seed, omitted, prints);
     let played = (0..ROUNDS_COUNT).try_for_each(|_| scenario.play_round());
+    let played = played.and_then(|()| if scenario.has_groups { scenario.play_slips() } else { Ok(()) });
     played.map_err(|error| format!("fleet, at {} ms: {error}", scenario.fleet.world.now_ms()))
 }
 
@@ -193,7 +194,11 @@ impl FleetScenario {
         let older = Some(self.pick(&self.fleet.world.sites())).filter(|_| self.rng.random_bool(0.2));
         if let Some(site) = older {
             let is_previous = self.has_groups && self.rng.random_bool(0.8);
-            let version = if is_previous { Capabilities::VERSION_0_4 } else { Capabilities::VERSION_0_3 };
+            let version = if is_previous {
+                self.pick(&[Capabilities::VERSION_0_4, Capabilities::VERSION_0_5])
+            } else {
+                Capabilities::VERSION_0_3
+            };
             self.fleet.world.set_capabilities(site, version);
         }
         for hub in self.fleet.hubs.clone() {

@@ -43,6 +43,7 @@ impl World {
                 let met = if self.omitted == Some(OmittedRule::Rebirth) { Arc::default() } else { met };
                 self.merge(site, conn, &from, met, is_authority, changes);
             }
+            Effect::TryHubs(order) => self.plan_trial(site, order),
             Effect::Ask { hub, addresses } => self.ask_hub(site, hub, &addresses),
             Effect::Answer { answer, .. } => self.last_answer = Some(answer),
             Effect::Replace(jobs) => self.enqueue(site, Ask::Frame(jobs)),

@@ -4,7 +4,9 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use peat_mesh_core::document::Marks;
-use peat_mesh_core::membership::{Admission, Capabilities, Keyring, MemberList, MemberRecord, MemberRights};
+use peat_mesh_core::membership::{
+    Admission, Capabilities, Keyring, ListRecord, MemberList, MemberRecord, MemberRights,
+};
 use peat_mesh_core::sync::LaneReader;
 use peat_mesh_core::sync::io::{DialError, Effect, Input};
 use peat_mesh_core::wire::{FarFrame, Frame, HEADER_BYTES};
@@ -193,6 +195,16 @@ impl World {
         }
         if frames.iter().any(|frame| exceeds_group(list, (far.key, &far.rights), frame)) {
             return Some("sends a document outside the group of a leaf");
+        }
+        let is_unreadable = |frame: &Frame| match frame {
+            Frame::Members(all) => {
+                all.iter().filter_map(|it| ListRecord::decode(it)).any(|it| !own.capabilities.has(it.needs()))
+            }
+            Frame::TryHubs(_) | Frame::HubsTried(_) => !own.capabilities.has(Capabilities::GROUP_NOTES),
+            _ => false,
+        };
+        if frames.iter().any(is_unreadable) {
+            return Some("sends what an older node cannot read");
         }
         let is_list = matches!(frames, [Frame::MemberHashes(_) | Frame::Members(_) | Frame::MembersEnd]);
         if !is_list && far.list.as_ref().is_some_and(|theirs| !includes(list, theirs, own.capabilities)) {

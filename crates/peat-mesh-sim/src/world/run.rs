@@ -1,6 +1,7 @@
 //! Virtual time: passes scheduled events to the nodes.
 
 use peat_mesh_core::fleet::ReceiptDraft;
+use peat_mesh_core::membership::TrialOrder;
 use peat_mesh_core::parts::PartReply;
 use peat_mesh_core::read::{ReadRequest, answer};
 use peat_mesh_core::sync::io::{DialError, Disconnect, Distance, GroupInput, Input};
@@ -36,6 +37,7 @@ pub(super) enum Event {
     Answer { site: Site, epoch: u64, conn: ConnId, requests: Vec<ReadRequest> },
     Receipt { site: Site, epoch: u64, conn: ConnId, draft: ReceiptDraft },
     Renewal { site: Site, epoch: u64, step: Box<RenewalStep> },
+    Trial { site: Site, epoch: u64, order: Box<TrialOrder> },
     PartsDone { site: Site, epoch: u64, conn: ConnId, reply: PartReply },
 }
 
@@ -148,6 +150,7 @@ impl World {
                 self.feed(site, epoch, Input::DialFailed { peer, error: DialError::NoAnswer });
             }
             Event::Renewal { site, epoch, step } => self.renewal_due(site, epoch, *step),
+            Event::Trial { site, epoch, order } => self.trial_due(site, epoch, &order),
             Event::Upkeep { site, epoch } => self.upkeep_due(site, epoch),
             Event::Prepare { site, epoch, job } => self.prepare(site, epoch, *job),
             Event::Commit { site, epoch } => self.commit_due(site, epoch),

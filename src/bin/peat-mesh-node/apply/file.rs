@@ -219,7 +219,7 @@ fn parse_as(bytes: &[u8], syntax: FileSyntax) -> Result<DeclaredFile, Vec<String
     let (mut all, mut mistakes) = (DeclaredFile { has_merges, ..DeclaredFile::default() }, Vec::new());
     for (name, written) in file.groups.into_iter().flat_map(|groups| groups.0) {
         mistakes.extend(group_name(&name).err().map(|mistake| format!("group {name:?}: {mistake}")));
-        all.groups.insert(name, written.into_body());
+        all.groups.insert(name, (written.blank_lists(), written.into_body()));
     }
     all.names_collections = file.collections.is_some();
     for (name, written) in file.collections.into_iter().flat_map(|collections| collections.0) {
@@ -264,7 +264,7 @@ pub(super) fn hash(all: &DeclaredFile) -> String {
             hasher.update(json!({ "schema": schema }).to_string().as_bytes());
         }
     }
-    for (name, body) in &all.groups {
+    for (name, (_, body)) in &all.groups {
         hasher.update(json!({ "group": [name, body] }).to_string().as_bytes());
     }
     hasher.finalize().to_string()

@@ -3,30 +3,65 @@
 use std::collections::BTreeMap;
 
 use peat_mesh::{GroupChange, GroupPreview, GroupSettings};
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::{Value, json};
 
-use crate::group::GroupDifference;
+use crate::group::{GroupDifference, joined};
 
-/// The bodies for `PUT /groups/{group}`, by name.
-pub(super) type DeclaredGroups = BTreeMap<String, Value>;
+/// The bodies for `PUT /groups/{group}`, by name, each with its [lists without items](WrittenGroup::blank_lists).
+pub(super) type DeclaredGroups = BTreeMap<String, (Vec<&'static str>, Value)>;
 
 /// A list that is missing keeps its value. `refuse` is an order and no state, so it is not here.
 #[derive(Default, Deserialize, Serialize)]
 #[serde(deny_unknown_fields, expecting = "an object with `own`, `read`, `write` or `peers`")]
 pub(super) struct WrittenGroup {
-    own: Option<Vec<String>>,
-    read: Option<Vec<String>>,
-    write: Option<Vec<String>>,
-    peers: Option<Vec<String>>,
+    #[serde(default, deserialize_with = "named")]
+    own: WrittenList,
+    #[serde(default, deserialize_with = "named")]
+    read: WrittenList,
+    #[serde(default, deserialize_with = "named")]
+    write: WrittenList,
+    #[serde(default, deserialize_with = "named")]
+    peers: WrittenList,
+}
+
+/// `Some(None)`: the file names the list, but has no items below it. That keeps its value, too.
+type WrittenList = Option<Option<Vec<String>>>;
+
+fn named<'de, D: Deserializer<'de>>(deserializer: D) -> Result<WrittenList, D::Error> {
+    Option::deserialize(deserializer).map(Some)
 }
 
 impl WrittenGroup {
+    /// Returns the names of the lists without items.
+    pub(super) fn blank_lists(&self) -> Vec<&'static str> {
+        let all = [("own", &self.own), ("read", &self.read), ("write", &self.write), ("peers", &self.peers)];
+        all.into_iter().filter(|(_, list)| **list == Some(None)).map(|(name, _)| name).collect()
+    }
+
     /// Returns the body. The order of rights has no meaning, and must not change the hash of the file.
     pub(super) fn into_body(mut self) -> Value {
-        [&mut self.own, &mut self.read, &mut self.write].into_iter().flatten().for_each(|list| list.sort());
+        [&mut self.own, &mut self.read, &mut self.write]
+            .into_iter()
+            .flatten()
+            .flatten()
+            .for_each(|list| list.sort());
         json!(self)
     }
+}
+
+/// Returns the warnings of a change, and one for each list without items that leaves something in place.
+pub(super) fn warnings(group: &str, blank_lists: &[&str], difference: &GroupDifference) -> Vec<String> {
+    let kept = blank_lists
+        .iter()
+        .map(|list| (list, joined(&difference.after[list])))
+        .filter(|(_, kept)| !kept.is_empty());
+    let kept = kept.map(|(list, kept)| {
+        format!("`{list}:` has no items, so {kept} stays; to clear the list, write `{list}: []`")
+    });
+    kept.chain(difference.warnings.iter().cloned())
+        .map(|warning| format!("group {group}: {warning}"))
+        .collect()
 }
 
 /// Returns a body as a change for the node in this process. Nobody is there to ask, so the file is the confirmation.
@@ -35,7 +70,7 @@ pub(super) fn change(body: &Value) -> GroupChange {
     let setters: [fn(GroupChange, String) -> GroupChange; 4] =
         [GroupChange::own, GroupChange::read, GroupChange::write, GroupChange::peers];
     let given =
-        setters.into_iter().zip([own, read, write, peers]).filter_map(|(set, list)| Some((set, list?)));
+        setters.into_iter().zip([own, read, write, peers]).filter_map(|(set, list)| Some((set, list??)));
     given.fold(GroupChange::default().confirm(true), |change, (set, list)| set(change, list.join(",")))
 }
 
@@ -51,5 +86,6 @@ pub(super) fn difference(preview: GroupPreview) -> GroupDifference {
         after: lists(&preview.after),
         count: preview.devices_count as u64,
         wider: preview.wider,
+        warnings: preview.warnings,
     }
 }

@@ -26,6 +26,8 @@ pub(super) struct ApplyPlan {
     pub(super) notes: Vec<String>,
     /// The wider rights that devices get, for people.
     pub(super) widenings: Vec<String>,
+    /// What an admin should know about the groups.
+    pub(super) warnings: Vec<String>,
     /// Why the file cannot be applied.
     pub(super) refusals: Vec<String>,
     /// Why it cannot be applied yet.
@@ -173,8 +175,8 @@ pub(super) async fn make<T: ApplyTarget>(
             planner.compare(stages, subject, setting, old.indexes.get(index), new.indexes.get(index));
         }
     }
-    for (name, body) in &file.groups {
-        planner.group(node, name, body, force).await?;
+    for (name, declared) in &file.groups {
+        planner.group(node, name, declared, force).await?;
     }
     Ok(planner.finish(present.values().map(|old| old.indexes.len()).sum()))
 }
@@ -216,11 +218,15 @@ impl ApplyPlanner {
         &mut self,
         node: &T,
         name: &str,
-        body: &Value,
+        (blank_lists, body): &(Vec<&str>, Value),
         force: bool,
     ) -> Result<(), T::Error> {
         let setting = ChangedSetting::Group(name.to_owned());
-        match node.group_difference(name, body, force).await? {
+        let difference = node.group_difference(name, body, force).await?;
+        self.plan
+            .warnings
+            .extend(difference.iter().flat_map(|it| super::groups::warnings(name, blank_lists, it)));
+        match difference {
             Ok(difference) if difference.changed => {
                 self.plan.widenings.extend(difference.widening(name));
                 self.plan.steps.push(ApplyStep {

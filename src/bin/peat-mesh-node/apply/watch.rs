@@ -203,6 +203,9 @@ impl FileApplier<'_> {
             // Like an invalid file, so that a starting node lets no client in.
             return Err(plan.refusals.join("; ").into());
         } else {
+            for warning in plan.warnings.iter().filter(|_| rest.is_none()) {
+                warn!("{file}: {}", one_line(warning));
+            }
             // A blocked history must not withhold a rule.
             for step in plan.steps.iter().filter(|step| !plan.blocked.contains(&step.setting)) {
                 if rest.as_ref().is_none_or(|rest| rest.contains(&step.setting)) {

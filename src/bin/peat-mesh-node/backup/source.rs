@@ -36,6 +36,7 @@ pub(super) struct BackupSource {
     /// `None` if the node has not listed them.
     pub(super) revoked: Option<Vec<RevokedDevice>>,
     pub(super) members: Vec<String>,
+    pub(super) member_notes: Vec<String>,
     /// Why the node may lack documents, for people.
     pub(super) gaps: Vec<String>,
 }
@@ -169,10 +170,17 @@ impl BackupSource {
             records: revocations,
         });
         let saved = or_default::<SourceRecords>(client, "/members/records").await;
-        let unsaved = saved.as_ref().err().filter(|_| is_listed);
+        let notes = or_default::<SourceRecords>(client, "/members/notes").await;
+        let unsaved = saved.as_ref().and(notes.as_ref()).err().filter(|_| is_listed);
         gaps.extend(unsaved.map(|error| format!("it has not sent its member list: {error}")));
-        let members = saved.unwrap_or_default().records;
-        Ok(Self { name: node.node_id, revoked: is_listed.then(|| revoked.collect()), members, gaps })
+        let [members, member_notes] = [saved, notes].map(|it| it.unwrap_or_default().records);
+        Ok(Self {
+            name: node.node_id,
+            revoked: is_listed.then(|| revoked.collect()),
+            members,
+            member_notes,
+            gaps,
+        })
     }
 }
 

@@ -4,6 +4,7 @@ use reqwest::Method;
 use serde::Deserialize;
 use serde_json::json;
 
+use crate::backup::BackupSummary;
 use crate::client::{Client, ClientError, print};
 use crate::terminal::counted;
 
@@ -19,10 +20,14 @@ struct MergedRecords {
 /// Warns of what the node does not take, because the documents are worth a restore even then.
 pub(super) async fn restore(
     client: &Client,
-    lines: &[String],
+    backup: &BackupSummary,
     has_revocations: bool,
 ) -> Result<(), ClientError> {
-    let lines = Vec::from_iter(lines.iter().filter(|line| has_revocations || !line.starts_with("revoked:")));
+    let mut lines =
+        Vec::from_iter(backup.members.iter().filter(|line| has_revocations || !line.starts_with("revoked:")));
+    if !backup.member_notes.is_empty() && reads_notes(client).await? {
+        lines.extend(&backup.member_notes);
+    }
     let (mut added, mut lost_groups) = (0, 0);
     for records in lines.chunks(REQUEST_RECORDS_COUNT_MAX) {
         match client.send_json(Method::POST, "/members/records", &json!({ "records": records })).await {
@@ -52,4 +57,12 @@ pub(super) async fn restore(
         print(format!("Restored {} of the member list.\n", counted(added, "record")).as_bytes())?;
     }
     Ok(())
+}
+
+/// A node of version 0.5 would refuse a whole request for one note.
+async fn reads_notes(client: &Client) -> Result<bool, ClientError> {
+    match client.find("/members/notes").await {
+        Err(ClientError::Refused { .. }) => Ok(false),
+        found => Ok(found?.is_some()),
+    }
 }

@@ -24,7 +24,7 @@ pub(crate) struct Asker {
 /// What becomes of a device without a place.
 #[derive(Debug)]
 pub(crate) enum Enrolling {
-    /// It has shown no enrollment that this hub knows.
+    /// It has shown nothing that lets it join a group.
     Not,
     /// It gets this place.
     Placed(Box<GroupRecord>),
@@ -80,15 +80,17 @@ impl MemberList {
             subjects.extend([record.subject(), group_subject(enrollment.group.as_str())]);
         }
         let wanted = trusted.into_iter().filter(|record| subjects.contains(&record.subject()));
-        let wanted =
-            wanted.filter(|record| self.lacks_group_record(record) && self.follows(GroupRule::LeavesRepair));
+        let wanted = wanted.filter(|record| {
+            (self.lacks_group_record(record) || self.merged(record).is_some())
+                && self.follows(GroupRule::LeavesRepair)
+        });
         let mut records = Vec::from_iter(wanted.cloned());
         // A place without its group ends the session of the leaf.
         records.sort_by_key(GroupRecord::subject);
         records.into_iter().map(ListRecord::Group).collect()
     }
 
-    /// Decides about a device that shows an enrollment line. `now_ms` is the time since 1970.
+    /// Decides about a device without a place. `now_ms` is the time since 1970.
     pub(crate) fn enrolling(&self, asker: &Asker, now_ms: u64) -> Enrolling {
         let (key, name) = (asker.key, &asker.question.name);
         let (Some(secret), None) = (self.keyring.secrets().next(), self.place(key)) else {
@@ -98,7 +100,7 @@ impl MemberList {
         let of_retired =
             |(_, record): &(_, &GroupRecord)| self.retired().iter().any(|by| record.is_signed_by(by));
         let Some((enrollment, _)) = trusted.or_else(|| asker.enrollments().find(of_retired)) else {
-            return Enrolling::Not;
+            return self.forgotten(asker).map_or(Enrolling::Not, Enrolling::Pending);
         };
         let is_used_up = || self.enrolled_by(enrollment.key).count() >= enrollment.devices_count_max as usize;
         let reason = if self.is_revoked(enrollment.key) {
@@ -118,7 +120,26 @@ impl MemberList {
             return Enrolling::Placed(Box::new(GroupRecord::sign(secret, GroupFact::Place(place), 0, 0)));
         };
         let (name, group) = (name.clone(), enrollment.group.clone());
-        Enrolling::Pending(PendingDevice { key, name, group, enrollment: enrollment.key, reason })
+        Enrolling::Pending(PendingDevice { key, name, group, enrollment: Some(enrollment.key), reason })
+    }
+
+    /// Returns a leaf that was in a group, if only a retired secret says so. Whoever had that secret can have signed all that it shows.
+    fn forgotten(&self, asker: &Asker) -> Option<PendingDevice> {
+        if asker.own_records().any(|record| self.keyring.trusts(record)) {
+            return None;
+        }
+        let retired = self.retired();
+        let invitation = asker.own_records().find(|it| retired.iter().any(|by| it.is_signed_with(by)))?;
+        let mut signed = asker.group_records().filter(|it| retired.iter().any(|by| it.is_signed_by(by)));
+        let claimed = signed.find_map(|record| match record.fact() {
+            GroupFact::Place(place) if place.key == asker.key => Some(place.group.clone()),
+            _ => None,
+        });
+        // A leaf that has never met a hub does not know the name of its group.
+        let group =
+            claimed.or_else(|| NodeName::new("unknown").ok().filter(|_| invitation.is_for_group()))?;
+        let name = invitation.name().clone();
+        Some(PendingDevice { key: asker.key, name, group, enrollment: None, reason: PendingReason::Retired })
     }
 
     /// Returns the rights of the next invitation of a leaf that has had the write rights `earlier`. If these do not fit into a record,
@@ -158,11 +179,12 @@ impl MemberList {
         asker.own_records().fold(Collections::none(), |all, it| all.or(&it.rights().write)).and(&granted)
     }
 
-    /// Returns the answer of the hub with the key `hub`, and the record of what it gives away.
+    /// Returns the answer of the hub with the key `hub`, and the record of what it gives away. `turns_away`: it would refuse a session.
     pub(crate) fn answer(
         &self,
         asker: &Asker,
         hub: (&NodeName, EndpointId),
+        turns_away: bool,
         now_ms: u64,
     ) -> Result<(Vec<u8>, Option<GroupRecord>), LeafRefusal> {
         let (key, name) = (asker.key, &asker.question.name);
@@ -174,6 +196,7 @@ impl MemberList {
             logins: self.keyring.trusted().iter().map(|keys| (keys.id(), keys.token)).collect(),
             grants: Vec::new(),
             records: Vec::new(),
+            turns_away,
         };
         let Some((place, group)) = self.group_of(key).filter(|(place, _)| place.name == *name) else {
             return shown.map(|_| (answer.encode(), None)).ok_or(LeafRefusal::Stranger);
@@ -184,6 +207,9 @@ impl MemberList {
         let rights = self.next_rights(key, &earlier, shown).ok_or(LeafRefusal::Stranger)?;
         for secret in self.keyring.secrets() {
             let record = MemberRecord::sign(secret, MemberKind::Invited, key, name, rights.clone());
+            // Other bytes would make the leaf restart.
+            let marked = asker.own_records().find(|it| it.is_for_group() && **it == record.for_group(secret));
+            let record = marked.cloned().unwrap_or(record);
             let (formation, peers) = (self.keyring.formation_of(secret), self.keyring.peers_at(&group.hubs));
             answer.grants.push(Grant { formation, record, peers });
             let enrollment = place.enrolled.and_then(|(by, _)| self.winner((ENROLLMENT, by.0)));

@@ -1,14 +1,15 @@
-//! Signs what an admin orders: groups, places and enrollments. Each method returns the records for the list, and changes nothing.
+//! Signs what an admin orders: places and enrollments. Each method returns the records for the list, and changes nothing.
 
 use ed25519_dalek::SigningKey;
 
 use super::{GroupRule, MemberList};
 use crate::id::{EndpointId, NodeName, check_prefix};
+use crate::membership::group_note::{AddressHash, LINE_NOTE};
 use crate::membership::group_record::{PLACE, group_subject};
 use crate::membership::root::endpoint_id;
 use crate::membership::{
-    Enrollment, EnrollmentLine, GROUP_RECORD_BYTES_MAX, Group, GroupEdit, GroupError, GroupFact, GroupRecord,
-    LeafPlace, MemberRecord, PendingDevice, PendingDevices, PendingReason, derived_name,
+    Enrollment, EnrollmentLine, GROUP_RECORD_BYTES_MAX, Group, GroupError, GroupFact, GroupNote, GroupRecord,
+    LeafPlace, MemberRecord, PendingDevice, PendingDevices, PendingReason,
 };
 use crate::scope::Collections;
 
@@ -17,43 +18,11 @@ impl MemberList {
     pub(super) fn sign_edit(&self, fact: GroupFact, now_ms: u64) -> Result<GroupRecord, GroupError> {
         let secret = self.keyring.secrets().next().ok_or(GroupError::NoSecret)?;
         let known = self.winner(fact.subject()).map_or(0, GroupRecord::version);
-        let above = if self.follows(GroupRule::AboveKnown) { known.saturating_add(1) } else { 1 };
-        let record = GroupRecord::sign(secret, fact, now_ms.max(above), known);
-        match record.bytes().len().saturating_sub(GROUP_RECORD_BYTES_MAX) {
-            0 if GroupRecord::decode(record.bytes()).is_some() => Ok(record),
-            0 => Err(GroupError::Rights("too many collections; refuse some former rights".to_owned())),
-            excess => Err(GroupError::TooLarge(excess)),
-        }
+        within_limits(GroupRecord::sign(secret, fact, self.next_version(known, now_ms), known))
     }
 
-    /// Returns a group as an edit would leave it. An edit of an unknown group makes a new one.
-    ///
-    /// # Errors
-    /// When the name or the edit is not valid, or the rights do not fit into an invitation.
-    pub fn edited_group(&self, name: &str, edit: &GroupEdit) -> Result<Group, GroupError> {
-        let group = self.group(name).cloned().map_or_else(|| Group::new(name), Ok)?.edited(edit)?;
-        let placed = self.places().filter(|place| place.group == group.name && !self.is_revoked(place.key));
-        let enrolled = derived_name(EndpointId([0; 32]));
-        let mut names = Vec::from_iter(placed.map(|place| &place.name).chain([&enrolled]));
-        // A name that is no prefix, or else the longest one.
-        names.sort_by_key(|name| (check_prefix(name.as_str()).is_err(), name.as_str().len()));
-        names.last().map_or(Ok(()), |name| check_fit(&group, name))?;
-        Ok(group)
-    }
-
-    /// Signs the edit of a group. Returns `None` if it changes nothing.
-    ///
-    /// # Errors
-    /// As [`MemberList::edited_group`], and when this node has no secret.
-    pub fn set_group(
-        &self,
-        name: &str,
-        edit: &GroupEdit,
-        now_ms: u64,
-    ) -> Result<Option<GroupRecord>, GroupError> {
-        let group = self.edited_group(name, edit)?;
-        let is_new = self.group(name) != Some(&group);
-        is_new.then(|| self.sign_edit(GroupFact::Group(group), now_ms)).transpose()
+    pub(super) fn next_version(&self, known: u64, now_ms: u64) -> u64 {
+        now_ms.max(if self.follows(GroupRule::AboveKnown) { known.saturating_add(1) } else { 1 })
     }
 
     /// Signs the place of a leaf. `enrollment`: the key with which it has asked, if this approves it.
@@ -93,7 +62,7 @@ impl MemberList {
         now_ms: u64,
     ) -> Result<EnrollmentLine, GroupError> {
         let secret = self.keyring.secrets().next().ok_or(GroupError::NoSecret)?;
-        let known = self.group(group).zip(self.winner(group_subject(group)));
+        let known = self.listed_group(group).zip(self.winner(group_subject(group)));
         let (group, record) = known.ok_or_else(|| GroupError::Unknown(group.to_owned()))?;
         let key = SigningKey::from_bytes(random);
         let enrollment = Enrollment {
@@ -106,6 +75,35 @@ impl MemberList {
             [self.sign_edit(GroupFact::Enrollment(enrollment.clone()), now_ms)?, record.signed_again(secret)];
         let (formation, peers) = (self.keyring.formation_of(secret), self.keyring.peers_at(&group.hubs));
         Ok(EnrollmentLine { key, formation, peers, enrollment, group: group.clone(), records })
+    }
+
+    /// Returns the records that a new line adds to the list.
+    ///
+    /// # Errors
+    /// When this node has no secret.
+    pub fn records_of_line(&self, line: &EnrollmentLine) -> Result<Vec<GroupRecord>, GroupError> {
+        let note =
+            GroupNote::Line(line.enrollment.key, line.group.hubs.iter().map(AddressHash::of).collect());
+        Ok(line.records.iter().cloned().chain([self.sign_edit(GroupFact::Note(note), 0)?]).collect())
+    }
+
+    /// Returns the keys of the valid lines whose last address a group drops if it changes to `after`, each with whether that is certain.
+    /// Hubs do not know the addresses in a line of version 0.5.
+    #[must_use]
+    pub fn lines_losing_their_hubs(&self, after: &Group) -> Vec<(EndpointId, bool)> {
+        let before = self.group(after.name.as_str()).into_iter().flat_map(|group| &group.hubs);
+        let dropped = Vec::from_iter(before.filter(|hub| !after.hubs.contains(hub)).cloned());
+        let judged = |line: &Enrollment| match self.note((LINE_NOTE, line.key.0)) {
+            Some(GroupNote::Line(_, addresses)) => {
+                let has_one_of = |hubs| addresses.iter().any(|address| address.is_among(hubs));
+                (has_one_of(&dropped) && !has_one_of(&after.hubs)).then_some((line.key, true))
+            }
+            _ => (!dropped.is_empty()).then_some((line.key, false)),
+        };
+        self.enrollments()
+            .filter(|it| it.group == after.name && !self.is_revoked(it.key))
+            .filter_map(judged)
+            .collect()
     }
 
     /// Returns whether a device in the table still waits.
@@ -122,7 +120,10 @@ impl MemberList {
         let of_members = self.records().flat_map(|record| [&record.rights().read, &record.rights().write]);
         let mut rights =
             of_members.chain(self.groups().flat_map(|it| [&it.read, &it.write, &it.former_write]));
-        if device.reason == PendingReason::Revoked || self.is_revoked(device.enrollment) {
+        let Some(enrollment) = device.enrollment else {
+            return Some("it comes with a retired secret, and whoever had that can sign any name");
+        };
+        if device.reason == PendingReason::Revoked || self.is_revoked(enrollment) {
             Some("its enrollment key is revoked")
         } else if self.has_name(name) {
             Some("another device has this name, or had it")
@@ -137,8 +138,17 @@ impl MemberList {
     }
 }
 
+/// Checks that other nodes can read a record.
+pub(super) fn within_limits(record: GroupRecord) -> Result<GroupRecord, GroupError> {
+    match record.bytes().len().saturating_sub(GROUP_RECORD_BYTES_MAX) {
+        0 if GroupRecord::decode(record.bytes()).is_some() => Ok(record),
+        0 => Err(GroupError::Rights("too many collections; refuse some former rights".to_owned())),
+        excess => Err(GroupError::TooLarge(excess)),
+    }
+}
+
 /// Checks that an invitation can have the rights of a leaf in a group.
-fn check_fit(group: &Group, leaf: &NodeName) -> Result<(), GroupError> {
+pub(super) fn check_fit(group: &Group, leaf: &NodeName) -> Result<(), GroupError> {
     if group.own != Collections::none()
         && let Err(error) = check_prefix(leaf.as_str())
     {

@@ -9,6 +9,7 @@ use std::sync::Arc;
 
 use super::{GroupRule, MemberList};
 use crate::id::EndpointId;
+use crate::membership::group_note::NOTE_KINDS;
 use crate::membership::group_record::{ENROLLMENT, GROUP, HOLDING, PLACE, SUCCESSION};
 use crate::membership::{
     GroupFact, GroupRecord, ListRecord, MemberKind, MemberRecord, RootSecret, SecretId, Succession,
@@ -39,7 +40,7 @@ impl MemberList {
         // The first group turns all of this on, and any group can complete the places that came before it.
         let Some(new) = new.filter(|new| !new.iter().any(is_group)) else {
             self.endorse_secret_file(&signers, &mut out);
-            for kind in [GROUP, PLACE, ENROLLMENT, HOLDING, SUCCESSION] {
+            for kind in [GROUP, PLACE, ENROLLMENT, HOLDING, SUCCESSION].into_iter().chain(NOTE_KINDS) {
                 self.winners(kind).for_each(|record| self.endorse(record, &signers, &mut out));
             }
             self.records().for_each(|record| self.endorse_revocation(record, &signers, &mut out));
@@ -133,9 +134,11 @@ impl MemberList {
                     }
                 }
                 ListRecord::Group(record)
-                    if self.winner_for(record).is_none_or(|known| known.body() < record.body())
+                    if (self.winner_for(record).is_none_or(|known| known.body() < record.body())
+                        || self.merged(record).is_some())
                         && retired.iter().any(|key| record.is_signed_by(key)) =>
                 {
+                    let record = self.merged(record).unwrap_or_else(|| record.clone());
                     out.extend(signers.iter().map(|(_, secret)| record.signed_again(secret).into()));
                 }
                 _ => {}

@@ -6,13 +6,14 @@ use ed25519_dalek::VerifyingKey;
 
 use super::{ListHash, MemberList, hash};
 use crate::id::EndpointId;
+use crate::membership::group_note::{NotedEdit, RightsNote};
 use crate::membership::group_record::{
     ENROLLMENT, GROUP, HOLDING, PLACE, RecordSubject, SUCCESSION, group_subject,
 };
 use crate::membership::succession::SuccessionSteps;
 use crate::membership::{
-    ConfirmedHolding, Enrollment, Group, GroupFact, GroupRecord, LeafHolding, LeafPlace, MemberKind,
-    MemberRecord, MemberRights, SecretId, Succession,
+    ConfirmedHolding, Enrollment, Group, GroupFact, GroupNote, GroupRecord, LeafHolding, LeafPlace,
+    MemberKind, MemberRecord, MemberRights, SecretId, Succession,
 };
 use crate::scope::Collections;
 use crate::wire::LeafWarning;
@@ -36,6 +37,12 @@ pub enum GroupRule {
     RetiredLines,
     /// An enrollment key brings a limited number of devices.
     EnrollmentMax,
+    /// An edit of addresses leaves the version of the rights as it is.
+    SeparateParts,
+    /// A leaf has a warning until an address of its group has worked.
+    ProvedAddress,
+    /// A leaf that can have banned the new secret counts as cut off.
+    BannedSecret,
 }
 
 const ALL_SIGNERS: [SecretId; 2] = [SecretId([0; 8]), SecretId([u8::MAX; 8])];
@@ -82,13 +89,14 @@ impl MemberList {
     /// Returns the leaves whose rights a record can change.
     pub(crate) fn leaves_of(&self, record: &GroupRecord) -> Vec<EndpointId> {
         match record.fact() {
-            GroupFact::Group(group) => {
-                self.places().filter(|place| place.group == group.name).map(|place| place.key).collect()
-            }
+            GroupFact::Group(Group { name, .. })
+            | GroupFact::Note(GroupNote::Rights(RightsNote {
+                edit: NotedEdit { group: name, .. }, ..
+            })) => self.places().filter(|place| place.group == *name).map(|place| place.key).collect(),
             GroupFact::Place(LeafPlace { key, .. }) | GroupFact::Holding(LeafHolding { key, .. }) => {
                 vec![*key]
             }
-            GroupFact::Enrollment(_) | GroupFact::Succession(_) => Vec::new(),
+            GroupFact::Enrollment(_) | GroupFact::Succession(_) | GroupFact::Note(_) => Vec::new(),
         }
     }
 
@@ -147,20 +155,19 @@ impl MemberList {
         })
     }
 
-    /// Returns all groups, in no useful order.
+    /// Returns all groups, also the removed ones, in no useful order.
     pub fn groups(&self) -> impl Iterator<Item = &Group> {
-        self.winners(GROUP)
-            .filter_map(|it| if let GroupFact::Group(group) = it.fact() { Some(group) } else { None })
+        self.winners(GROUP).filter_map(GroupRecord::group)
     }
 
-    /// Returns a group.
+    /// Returns a group, also a removed one.
     #[must_use]
     pub fn group(&self, name: &str) -> Option<&Group> {
-        if let GroupFact::Group(group) = self.winner(group_subject(name))?.fact() {
-            Some(group)
-        } else {
-            None
-        }
+        self.winner(group_subject(name))?.group()
+    }
+
+    pub(super) fn note(&self, subject: RecordSubject) -> Option<&GroupNote> {
+        if let GroupFact::Note(note) = self.winner(subject)?.fact() { Some(note) } else { None }
     }
 
     /// Returns the places of all leaves, also of revoked ones, ordered by key.
@@ -211,12 +218,21 @@ impl MemberList {
         let ids = Vec::from_iter(self.keyring.trusted().iter().map(|keys| keys.id()));
         let Some((newest, previous)) = ids.split_first() else { return Vec::new() };
         if self.place(key).is_none() {
-            let is_ending = !previous.is_empty() && !self.records.contains_key(&(key, *newest));
-            return Vec::from_iter(is_ending.then_some(LeafWarning::NeedsInvitation));
+            // Without groups, `needs_invitation` keeps its released meaning: the secret of the device has ended.
+            let is_ending = !previous.is_empty()
+                && !self.records.contains_key(&(key, *newest))
+                && self.groups().next().is_some();
+            let is_lost = self.invitation(key).is_some_and(MemberRecord::is_for_group);
+            let all = [
+                is_ending.then_some(LeafWarning::NeedsInvitation),
+                is_lost.then_some(LeafWarning::GroupLost),
+            ];
+            return all.into_iter().flatten().collect();
         }
         let confirmed = self.holding(key).and_then(|holding| holding.confirmed);
         let all = [
             (LeafWarning::Outdated, self.current_holding(key).is_none()),
+            (LeafWarning::HubsUnreached, self.current_holding(key).is_some() && self.lacks_way(key)),
             (
                 LeafWarning::NotRenewed,
                 confirmed.map_or(!previous.is_empty(), |it| self.is_succeeded(it.secret)),

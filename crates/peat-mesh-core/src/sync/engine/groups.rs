@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::Engine;
+use super::trials::TrialState;
 use crate::id::{ConnId, EndpointId, NodeName};
 use crate::membership::{
     Asker, Capabilities, Enrolling, LeafRefusal, LeafStanding, ListHash, PendingDevices,
@@ -12,6 +13,7 @@ use crate::membership::{
 use crate::sync::io::{DialError, Disconnect, Effect, GroupInput, Input};
 use crate::sync::session::Session;
 use crate::sync::topology::asking::Asking;
+use crate::sync::topology::trying::Trying;
 use crate::wire::Frame;
 
 /// The time that a hub plans for the question and the new handshake of one leaf, in milliseconds.
@@ -29,9 +31,20 @@ pub(super) struct GroupState {
     pub(super) standings: BTreeMap<ConnId, (ListHash, Option<ListHash>)>,
     /// When the time ends that this hub has planned for the leaves that it has told to ask.
     renewed_ms: u64,
+    pub(super) trials: TrialState,
 }
 
 impl GroupState {
+    pub(super) fn next_wakeup(&self) -> Option<u64> {
+        let trial_ms = self.trials.trying.as_ref().and_then(Trying::next_wakeup);
+        self.asking.as_ref().and_then(Asking::next_wakeup).into_iter().chain(trial_ms).min()
+    }
+
+    pub(super) fn disconnected(&mut self, conn: ConnId) {
+        self.standings.remove(&conn);
+        self.trials.ordered.remove(&conn);
+    }
+
     /// Returns the time within which a further leaf asks, in milliseconds. One leaf asks at once, and a whole group takes turns.
     fn next_turn_ms(&mut self, now_ms: u64) -> u32 {
         // A leaf that is told again and again takes no turns from the others.
@@ -49,6 +62,7 @@ impl Engine {
                 let answer = self.answer(now_ms, key, origin, &question).unwrap_or_else(LeafRefusal::encode);
                 self.effects.push(Effect::Answer { id, answer });
             }
+            GroupInput::Tried { result, is_last } => self.hubs_tried(now_ms, result, is_last),
             GroupInput::Answered { hub, result } => self.question_ended(now_ms, hub, result),
         }
     }
@@ -88,7 +102,10 @@ impl Engine {
             }
         }
         let list = self.members().ok_or(LeafRefusal::NoHub)?;
-        let (answer, holding) = list.answer(&asker, (&name, self.peers.me), wall_ms)?;
+        let turns_away = list.group_of(key).is_some_and(|(place, group)| {
+            self.why_not_hub(now_ms, (&place.name, key), &group.rights(&place.name).write).is_some()
+        });
+        let (answer, holding) = list.answer(&asker, (&name, self.peers.me), turns_away, wall_ms)?;
         self.learn(now_ms, None, Vec::from_iter(holding.map(Into::into)));
         Ok(answer)
     }
@@ -97,6 +114,7 @@ impl Engine {
     pub(super) fn standing_told(&mut self, now_ms: u64, conn: ConnId, standing: ListHash) {
         if self.sessions.get(&conn).is_some_and(Session::is_with_leaf) {
             self.groups.standings.entry(conn).or_insert((standing, None)).0 = standing;
+            self.groups.trials.ordered.remove(&conn);
             self.review_leaf(now_ms, conn, true);
         }
     }
@@ -116,7 +134,10 @@ impl Engine {
         let own = list.standing(key);
         if *theirs == own {
             let holding = list.confirm_holding(&admission.record, is_fresh, self.clocks.now_ms());
-            self.learn(now_ms, None, Vec::from_iter(holding.map(Into::into)));
+            // The leaf stays outdated until it has tried its addresses.
+            if !self.order_trial(now_ms, conn, own) {
+                self.learn(now_ms, None, Vec::from_iter(holding.map(Into::into)));
+            }
         } else if told.replace(own) != Some(own) {
             let within_ms = self.groups.next_turn_ms(now_ms);
             self.leaves.wake_key(key, &mut self.sessions);
@@ -184,6 +205,7 @@ impl Engine {
             Ok(Some(standing)) if standing != asking.standing => {
                 self.peers.preferred = standing.hubs.clone().unwrap_or_default();
                 asking.standing = standing;
+                self.groups.trials.trying.iter_mut().for_each(|trying| trying.is_ordered = false);
                 self.conns().into_iter().for_each(|conn| self.tell_standing(now_ms, conn));
             }
             Err(DialError::Unsuitable(reason)) if conn.is_none() => self.peers.explain_refusal(hub, reason),

@@ -3,9 +3,10 @@
 use std::net::SocketAddr;
 
 use super::Engine;
-use crate::id::ConnId;
+use crate::id::{ConnId, EndpointId, NodeName};
 use crate::membership::Capabilities;
 use crate::presence::Label;
+use crate::scope::Collections;
 use crate::sync::io::{Disconnect, Event};
 use crate::sync::session::Session;
 use crate::sync::session::role::SessionRole;
@@ -38,7 +39,10 @@ impl Engine {
     ) {
         let peer = session.peer;
         let name = session.hello.name.clone();
-        let refusal = self.why_not_hub(now_ms, conn, &session);
+        // Former rights do not count, or a typo in a group would lock its leaves out forever.
+        let written =
+            self.roster.as_ref().and_then(|it| Some(it.list.present_writes(&it.admitted.get(&conn)?.record)));
+        let refusal = written.and_then(|written| self.why_not_hub(now_ms, (&name, peer), &written));
         self.fleet.known.note_refusal(now_ms, peer, refusal.as_ref());
         if let Some(reason) = refusal {
             let is_starting = (self.catch_up.is_some() || self.awaits_apply)
@@ -59,11 +63,15 @@ impl Engine {
         self.notify(Event::PeerConnected { peer, name, addresses: Vec::from_iter(address) });
     }
 
-    fn why_not_hub(&self, now_ms: u64, conn: ConnId, session: &Session) -> Option<String> {
+    /// Returns why this node turns away a leaf that can write these collections.
+    pub(super) fn why_not_hub(
+        &self,
+        now_ms: u64,
+        (name, key): (&NodeName, EndpointId),
+        written: &Collections,
+    ) -> Option<String> {
         let roster = self.roster.as_ref()?;
-        // Former rights do not count, or a typo in a group would lock its leaves out forever.
-        let written = &roster.list.present_writes(&roster.admitted.get(&conn)?.record);
-        let received = self.scopes.of(&session.hello.name).map_or(written, |scope| &scope.receive);
+        let received = self.scopes.of(name).map_or(written, |scope| &scope.receive);
         if !roster.has_own_secret() {
             Some("this node has no formation secret, and so is no hub".to_owned())
         } else if self.drain.has_begun() {
@@ -77,7 +85,7 @@ impl Engine {
         } else if written.and(received).and(self.evictions.taken()) != *written {
             Some(format!("the hub does not take all that the leaf may write: {written}"))
         } else {
-            self.leaves.refusal(now_ms, session.peer)
+            self.leaves.refusal(now_ms, key)
         }
     }
 

@@ -215,6 +215,10 @@ impl Engine {
         let mut new = Vec::new();
         let mut is_valid = true;
         for record in records {
+            // The sender needs a merge, too. It comes first, so that no leaf is judged by a half of it.
+            if let Some(merge) = self.members().and_then(|list| list.merge_for(&record)) {
+                self.learn(now_ms, None, vec![merge]);
+            }
             let Some(roster) = self.roster.as_mut().filter(|roster| roster.list.lacks_any(&record)) else {
                 continue;
             };

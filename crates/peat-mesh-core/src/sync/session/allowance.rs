@@ -45,6 +45,8 @@ impl Allowance {
                 | Frame::FleetWant
                 | Frame::Standing(_)
                 | Frame::Renew { .. }
+                | Frame::TryHubs(_)
+                | Frame::HubsTried(_)
         );
         if !is_presence
             && !is_notice

@@ -56,7 +56,11 @@ impl From<&Frame> for Encoded {
             Frame::Rows(RowFrame::Clock(_) | RowFrame::Time { .. }) => Lane::Settings,
             // The scope must not pass this frame.
             Frame::Hubs(HubFrame::Settings(_)) => Lane::Settings,
-            Frame::Share(_) | Frame::Standing(_) | Frame::Renew { .. } => Lane::Settings,
+            Frame::Share(_)
+            | Frame::Standing(_)
+            | Frame::Renew { .. }
+            | Frame::TryHubs(_)
+            | Frame::HubsTried(_) => Lane::Settings,
             // Checkpoints keep their order with the frames that show which rows are missing.
             Frame::Rows(_) | Frame::Hubs(_) | Frame::Mirror => Lane::Compare,
             Frame::Fleet(_) | Frame::FleetWant | Frame::Unverified { .. } => Lane::Backlog,

@@ -295,6 +295,11 @@ impl Leaves {
         self.penalties.get(&leaf)?.refusal(now_ms)
     }
 
+    /// Returns whether a leaf has connected without a relay.
+    pub(crate) fn is_direct(&self, conn: ConnId) -> bool {
+        self.links.get(&conn).is_some_and(|link| link.address.is_some())
+    }
+
     pub(crate) fn conn(&self, key: EndpointId) -> Option<ConnId> {
         self.keys.get(&key).copied()
     }

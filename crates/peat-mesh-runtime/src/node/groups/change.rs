@@ -4,9 +4,10 @@ use std::collections::BTreeSet;
 
 use peat_mesh_core::membership::{Group, GroupEdit, GroupError, HubAddress, MemberList};
 
-use super::{GroupSettings, places_in};
+use super::{GroupSettings, known_group, places_in};
 use crate::discovery::static_list::StaticPeer;
 use crate::error::first_names;
+use crate::node::older_nodes::is_before;
 use crate::node::{MemberError, Node};
 
 /// A change of a group. What it does not name stays as it is. Each list has commas between its entries, and can be empty.
@@ -50,7 +51,14 @@ impl GroupChange {
         self
     }
 
-    /// Sets whether the change may give devices [wider rights](GroupPreview::wider).
+    /// Sets whether the leaves remove what they may no longer read, with its files, as far as a hub proves to have it. That also covers
+    /// rights that earlier changes have taken away, and needs [a confirmation](Self::confirm). Leaves before version 0.6 remove nothing.
+    pub fn remove_data(mut self, removes_data: bool) -> Self {
+        self.edit.removes_data = removes_data;
+        self
+    }
+
+    /// Sets whether the change may give devices [wider rights](GroupPreview::wider), or remove their data.
     pub fn confirm(self, is_confirmed: bool) -> Self {
         Self { is_confirmed, ..self }
     }
@@ -86,6 +94,8 @@ pub struct GroupPreview {
     /// The rights that its leaves gain, such as `read depots`. They need [a confirmation](GroupChange::confirm). Empty while the group
     /// has neither a leaf nor an enrollment line.
     pub wider: Vec<String>,
+    /// What the admin should know about the change, for people.
+    pub warnings: Vec<String>,
 }
 
 impl GroupPreview {
@@ -112,6 +122,32 @@ fn gained(before: &GroupSettings, after: &GroupSettings) -> Vec<String> {
     let all =
         own.map(|it| ("own", it)).chain(read.map(|it| ("read", it))).chain(write.map(|it| ("write", it)));
     all.map(|(kind, right)| format!("{kind} {right}")).collect()
+}
+
+/// Returns what a change leaves undone, or puts at risk.
+fn warnings(list: &MemberList, group: &Group, preview: &GroupPreview, removes_data: bool) -> Vec<String> {
+    let (name, after) = (&group.name, &preview.after);
+    let mut all = Vec::from_iter(list.lines_losing_their_hubs(group).into_iter().map(|(key, is_certain)| {
+        let (line, drops) = (key.to_string(), if is_certain { "drops" } else { "may drop" });
+        format!(
+            "this {drops} the last address of the enrollment line with the key {line:.10}. Devices with that disk image that have not joined yet know no \
+             other one: keep it working, or give them a new line"
+        )
+    }));
+    let Some(before) = preview.before.as_ref().filter(|_| preview.devices_count > 0) else { return all };
+    if !after.peers.is_empty() && before.peers.iter().any(|peer| !after.peers.contains(peer)) {
+        all.push(format!("keep the dropped addresses working until `peat-mesh-node group list` counts no device of {name} as outdated"));
+    }
+    let lost = before.own.iter().filter(|it| !covers(&after.own, it)).chain(&before.read);
+    let lost = BTreeSet::from_iter(lost.filter(|right| !covers(&after.read, right)));
+    if !lost.is_empty() && !removes_data {
+        all.push(format!(
+            "the devices keep their copies of {}, with the files, and no erasure reaches these. To remove them, run \
+             `peat-mesh-node group set {name} --remove-data`",
+            Vec::from_iter(lost.into_iter().map(String::as_str)).join(", ")
+        ));
+    }
+    all
 }
 
 /// Returns the collections that a hub must take to serve the leaves of a group. None if the group names only other hubs.
@@ -164,11 +200,28 @@ impl Node {
                 let GroupPreview { wider, devices_count, .. } = preview;
                 return Err(MemberError::Unconfirmed { wider, devices_count });
             }
+            if change.edit.removes_data && !change.is_confirmed {
+                return Err(MemberError::Refused(
+                    "removing data from devices needs a confirmation".to_owned(),
+                ));
+            }
             Ok((list.set_group(&name, &change.to_edit()?, node.now_ms().unsigned_abs())?, preview))
         };
-        let (record, preview) = self.with_list(sign).await?;
-        self.add_many_records(Vec::from_iter(record.map(Into::into))).await?;
+        let (records, preview) = self.with_list(sign).await?;
+        self.add_many_records(records.into_iter().map(Into::into).collect()).await?;
         Ok(preview)
+    }
+
+    /// Removes a group whose devices and enrollment lines are all moved or revoked. A leaf of it that turns up later has no rights.
+    ///
+    /// # Errors
+    /// When the caller is no admin, this node has no secret, or the group is unknown or in use.
+    pub async fn remove_group(&self, name: &str) -> Result<(), MemberError> {
+        let name = name.to_owned();
+        let records = self
+            .with_list(move |node, list| Ok(list.remove_group(&name, node.now_ms().unsigned_abs())?))
+            .await?;
+        self.add_many_records(records.into_iter().map(Into::into).collect()).await
     }
 
     fn checked_change(
@@ -178,13 +231,17 @@ impl Node {
         change: &GroupChange,
     ) -> Result<GroupPreview, MemberError> {
         let edit = change.to_edit()?;
+        if edit.removes_data {
+            known_group(list, name)?;
+        }
         let group = list.edited_group(name, &edit)?;
-        let (before, after) = (list.group(name).map(GroupSettings::of), GroupSettings::of(&group));
+        let (before, after) = (list.listed_group(name).map(GroupSettings::of), GroupSettings::of(&group));
         let devices_count = places_in(list, name).count();
-        let has_line = list.enrollments().any(|it| it.group == group.name && !list.is_revoked(it.key));
         let old = before.clone().unwrap_or_default();
-        let wider = if devices_count > 0 || has_line { gained(&old, &after) } else { Vec::new() };
-        let preview = GroupPreview { before, after, devices_count, wider };
+        let wider = if list.is_in_use(&group.name) { gained(&old, &after) } else { Vec::new() };
+        let mut preview = GroupPreview { before, after, devices_count, wider, warnings: Vec::new() };
+        preview.warnings = warnings(list, &group, &preview, edit.removes_data);
+        preview.warnings.extend(edit.removes_data.then(|| self.unable_to_remove(list, name)).flatten());
         let mut refused = edit.refuse.iter().flat_map(|list| list.split(',')).map(str::trim);
         let is_present = |right: &&str| {
             !["", "*"].contains(right)
@@ -216,6 +273,18 @@ impl Node {
             return Err(MemberError::NeedsForce(reasons.join(". Also, ")));
         }
         Ok(preview)
+    }
+
+    /// Returns a warning about the leaves of a group that are too old to remove data.
+    fn unable_to_remove(&self, list: &MemberList, group: &str) -> Option<String> {
+        let known = self.shared.fleet.borrow().known.clone();
+        let reports = places_in(list, group).filter_map(|place| known.report(place.key));
+        let older = BTreeSet::from_iter(
+            reports.filter(|it| is_before(it.version.as_str(), [0, 6])).map(|it| &it.name),
+        );
+        (!older.is_empty()).then(|| {
+            format!("these devices remove nothing until they have version 0.6: {}", first_names(older))
+        })
     }
 
     /// A hub turns away each leaf that may write what the hub does not take. Only what a change adds is checked.

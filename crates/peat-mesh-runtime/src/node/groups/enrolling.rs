@@ -10,6 +10,9 @@ use zeroize::Zeroizing;
 use super::{ChosenDevice, DeviceChoice, Placement, known_group};
 use crate::node::{MemberError, Node};
 
+/// The enrollment key of a device without a line.
+const NO_LINE: EndpointId = EndpointId([0; 32]);
+
 /// A line that lets many devices join a group, each under a key of its own.
 #[non_exhaustive]
 pub struct NewEnrollment {
@@ -33,9 +36,9 @@ pub struct PendingLeaf {
     pub name: NodeName,
     /// The endpoint id of the device.
     pub key: EndpointId,
-    /// The group of its line.
+    /// The group of its line, or the one that it claims.
     pub group: NodeName,
-    /// The enrollment key of its line.
+    /// The enrollment key of its line. All zeros for a device that shows the invitation of a retired secret.
     pub enrollment: EndpointId,
     /// Why it waits.
     pub reason: PendingReason,
@@ -57,8 +60,9 @@ impl Node {
         self.check_admin()?;
         let limit = (devices_count_max.unwrap_or_default(), devices_count_max.is_none());
         let random = Zeroizing::new(rand::random());
-        let line = self.member_list().enroll(&random, group, limit, self.now_ms().unsigned_abs())?;
-        self.add_records(line.records().iter().cloned().map(Into::into).collect()).await?;
+        let list = self.member_list();
+        let line = list.enroll(&random, group, limit, self.now_ms().unsigned_abs())?;
+        self.add_records(list.records_of_line(&line)?.into_iter().map(Into::into).collect()).await?;
         Ok(NewEnrollment { key: line.enrollment().key, line: line.to_text() })
     }
 
@@ -88,7 +92,7 @@ impl Node {
             name: device.name.clone(),
             key: device.key,
             group: device.group.clone(),
-            enrollment: device.enrollment,
+            enrollment: device.enrollment.unwrap_or(NO_LINE),
             reason: device.reason,
             objection: list
                 .objection(device, &all)
@@ -122,8 +126,12 @@ impl Node {
                 if device.note.is_some() && !is_by_key {
                     placement.skipped.push(device);
                 } else {
-                    let place =
-                        list.set_place((name, key), &group, Some(*enrollment), node.now_ms().unsigned_abs());
+                    let place = list.set_place(
+                        (name, key),
+                        &group,
+                        Some(*enrollment).filter(|it| *it != NO_LINE),
+                        node.now_ms().unsigned_abs(),
+                    );
                     records.extend(placement.note(device, place)?);
                 }
             }

@@ -152,6 +152,7 @@ impl Node {
         let known = known_group(&list, group)?;
         let peers = GroupSettings::of(known).peers.join(",");
         let invitation = self.shared.members.secret.invite(name, known.rights(name), &peers, &[])?;
+        let invitation = list.keyring().mark_for_group(invitation);
         let place =
             list.set_place((name, invitation.record().key()), group, None, self.now_ms().unsigned_abs())?;
         self.add_records(vec![invitation.record().clone().into(), place.into()]).await?;
@@ -200,7 +201,7 @@ impl Node {
             _ => None,
         };
         if let Some((name, key)) = &named {
-            if self.waiting_devices().iter().any(|device| device.key == *key) {
+            if self.waiting_devices().iter().any(|device| device.key == *key && device.enrollment.is_some()) {
                 return Err(MemberError::Refused(format!("{name} is pending; use `peat-mesh-node approve`")));
             }
             choice.names.clear();

@@ -26,16 +26,30 @@ fn rank(record: &ListRecord) -> u8 {
 }
 
 impl Node {
-    /// Returns all records of the member list as lines, in the order for [`Node::restore_member_lines`]. They have no private key.
+    /// Returns the records of the member list as lines, in the order for [`Node::restore_member_lines`]. They have no private key.
     ///
     /// # Errors
     /// When the caller is no admin.
     pub async fn member_lines(&self) -> Result<Vec<String>, MemberError> {
         self.with_list(|_, list| {
             let members = list.records().cloned().map(ListRecord::Member);
-            let mut all = Vec::from_iter(members.chain(list.group_records().cloned().map(ListRecord::Group)));
+            let mut all = Vec::from_iter(
+                members
+                    .chain(list.group_records().filter(|it| !it.is_note()).cloned().map(ListRecord::Group)),
+            );
             all.sort_by_key(rank);
             Ok(all.iter().map(ToString::to_string).collect())
+        })
+        .await
+    }
+
+    /// Returns the further lines of the member list that only version 0.6 and later restore, such as the addresses that work for each leaf.
+    ///
+    /// # Errors
+    /// When the caller is no admin.
+    pub async fn member_notes(&self) -> Result<Vec<String>, MemberError> {
+        self.with_list(|_, list| {
+            Ok(list.group_records().filter(|it| it.is_note()).map(ToString::to_string).collect())
         })
         .await
     }
@@ -73,9 +87,10 @@ impl Node {
 }
 
 /// Returns the trusted records that a list lacks, and what it signs in place of the others.
-fn news(list: &MemberList, mut records: Vec<ListRecord>) -> Vec<ListRecord> {
-    records.retain(|record| list.lacks_any(record));
-    let (mut trusted, others): (Vec<_>, Vec<_>) = records.into_iter().partition(|record| list.trusts(record));
+fn news(list: &MemberList, records: Vec<ListRecord>) -> Vec<ListRecord> {
+    let records = records.into_iter().map(|record| list.merge_for(&record).unwrap_or(record));
+    let (mut trusted, others): (Vec<_>, Vec<_>) =
+        records.filter(|record| list.lacks_any(record)).partition(|record| list.trusts(record));
     trusted.extend(list.carried_over(&others, RecordSource::Backup));
     trusted
 }

@@ -17,9 +17,9 @@ pub struct SecretRetirement {
     pub is_present: bool,
     /// The leaves in groups that have connected with a newer secret.
     pub renewed: Vec<ChosenDevice>,
-    /// The other leaves in groups. They get a newer secret whenever they return.
+    /// The leaves in groups that get a newer secret whenever they return.
     pub carried_over: Vec<ChosenDevice>,
-    /// The members that lose their access. Each has the remedy as its note.
+    /// The members that lose their access, or can lose it. Each has the remedy as its note.
     pub cut_off: Vec<ChosenDevice>,
     /// The lines `retired:…` for the secret file, also those of earlier changes. They have only public data. Empty without groups.
     pub lines: Vec<String>,
@@ -60,13 +60,24 @@ impl Node {
             ..SecretRetirement::default()
         };
         let known = self.shared.fleet.borrow().known.clone();
+        let ids = list.keyring().secrets().map(|secret| secret.id());
+        let ending = ids.chain(list.successions().map(|it| it.ids().0)).find(|it| it.to_string() == id);
+        let moment = self.fleet_moment();
         for member in self.members() {
             let device =
                 |note: Option<&str>| ChosenDevice::new(&member.name, member.key, note.map(str::to_owned));
             let has_newer = member.secrets.iter().any(|it| newer.contains(it));
             let is_older = known.report(member.key).is_some_and(|it| is_before(it.version.as_str(), [0, 5]));
+            let is_connected = known.leaf(member.key).is_some_and(|leaf| moment.is_connected(leaf));
+            let obstacle = ending.filter(|_| !is_older).and_then(|ending| {
+                Some(
+                    list.return_obstacle(member.key, ending, is_connected, self.shared.members.has_relays)?
+                        .to_string(),
+                )
+            });
             let remedy = match member.kind {
                 Some(MemberKind::Revoked) => continue,
+                _ if obstacle.is_some() => obstacle.as_deref().unwrap_or_default(),
                 _ if member.group.is_some() && has_newer => {
                     result.renewed.push(device(None));
                     continue;

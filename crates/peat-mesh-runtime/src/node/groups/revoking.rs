@@ -110,7 +110,8 @@ impl Node {
         let selected = BTreeSet::from_iter(revocation.records.iter().map(MemberRecord::key));
         let mut affected = &selected & &lines;
         affected.extend(selected.iter().filter_map(|key| Some(list.place(*key)?.enrolled?.0)));
-        affected.extend(pending.iter().filter(|it| selected.contains(&it.key)).map(|it| it.enrollment));
+        affected
+            .extend(pending.iter().filter(|it| selected.contains(&it.key)).filter_map(|it| it.enrollment));
         let mut further = BTreeMap::new();
         for key in affected {
             let others =

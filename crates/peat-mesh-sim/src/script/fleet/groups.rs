@@ -3,15 +3,18 @@
 //! 1. When hubs and leaf have met, each write that the leaf has acknowledged is at the hubs, unless its key is revoked or its collection
 //!    refused.
 //! 2. The leaf then has the greatest place and group that anyone has. Its versions never fall.
-//! 3. An edit wins against all that its hub has seen. With right clocks, the last edit wins.
+//! 3. An edit wins against all that its hub has seen. With right clocks, the last edit of rights wins.
 //! 4. A hub that knows the place of a leaf sends no document outside its group, whichever invitation it shows.
 //! 5. No edit keeps a leaf from an address that once worked, and a corrected edit undoes a wrong one.
 //! 6. A revocation outlasts each change of the secret.
 //! 7. Without approval, no key gets a name that it did not derive, and a retired secret admits no key without a place.
 //! 8. No hub enrolls a device unapproved once it knows as many places as its line allows.
+//! 9. An admin who heeds each warning strands no leaf.
+//! 10. No edit of addresses changes a right.
 //!
-//! The world checks 4, 7, 8 and the falling versions as they happen. `verdict` has the checks after the faults.
+//! The world checks 4, 7, 8 and the falling versions as they happen. `verdict` has the checks after the faults, and `slips` has 9 and 10.
 
+mod slips;
 mod verdict;
 
 use peat_mesh_core::NodeName;
@@ -58,8 +61,13 @@ impl FleetScenario {
         self.admin.steps_counts = vec![0; self.fleet.hubs.len()];
         for group in GROUPS {
             let [own, read, write] = [&OWN[..], &SHARED, &SHARED].map(|it| Some(self.pick(it).to_owned()));
-            let edit =
-                GroupEdit { own, read, write, refuse: None, hubs: Some(self.fleet.addresses(FIRST_PORT)) };
+            let edit = GroupEdit {
+                own,
+                read,
+                write,
+                hubs: Some(self.fleet.addresses(FIRST_PORT)),
+                ..GroupEdit::default()
+            };
             self.fleet.set_group(hub, group, &edit).expect("a valid group");
         }
         for device in self.fleet.devices.clone() {
@@ -111,7 +119,7 @@ impl FleetScenario {
             16..19 => {
                 // A hub refuses this if it has lost the group, or has revoked the device.
                 for record in self.fleet.set_places(hub, &[device], group).unwrap_or_default() {
-                    self.check_edit(hub, record)?;
+                    self.check_edit(hub, record, true)?;
                 }
             }
             19 => self.make_line(hub, group),
@@ -123,7 +131,7 @@ impl FleetScenario {
             && (6..16).contains(&kind)
             && let Ok(Some(record)) = self.fleet.set_group(hub, group, &edit)
         {
-            self.check_edit(hub, record)?;
+            self.check_edit(hub, record, edit.hubs.is_none())?;
         }
         self.check_revocations()
     }
@@ -132,7 +140,8 @@ impl FleetScenario {
         if self.rng.random_bool(0.05) { "*" } else { self.pick(&SHARED) }.to_owned()
     }
 
-    fn check_edit(&mut self, hub: Site, edit: GroupRecord) -> Result<(), String> {
+    /// `names_rights`: it is no edit of addresses, whose record leaves the rights to others.
+    fn check_edit(&mut self, hub: Site, edit: GroupRecord, names_rights: bool) -> Result<(), String> {
         let world = &self.fleet.world;
         if world
             .members(hub)
@@ -144,6 +153,8 @@ impl FleetScenario {
         // The kind and the subject.
         let is_rival = |it: &&GroupRecord| it.head()[..33] == edit.head()[..33];
         if !self.admin.has_had_wrong_clock
+            && names_rights
+            && edit.version() > 0
             && self.admin.edits.iter().filter(is_rival).any(|it| it.body() > edit.body())
         {
             return Err(format!("an edit at {} loses against an earlier one", world.name(hub)));

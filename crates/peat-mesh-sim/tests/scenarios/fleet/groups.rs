@@ -52,6 +52,9 @@ fn each_omitted_rule_of_groups_breaks_its_property() {
         (GroupRule::DerivedName, "that it did not derive"),
         (GroupRule::RetiredLines, "with a retired secret"),
         (GroupRule::EnrollmentMax, "beyond the most devices"),
+        (GroupRule::SeparateParts, "has changed a right"),
+        (GroupRule::ProvedAddress, "does not return after a move of the hubs"),
+        (GroupRule::BannedSecret, "does not return after a change of the secret"),
     ];
     let all = of_hubs.map(|(rule, violation)| (OmittedRule::Group(rule), violation));
     for (rule, violation) in all.into_iter().chain([(OmittedRule::Reached, "is locked out")]) {

@@ -5,6 +5,7 @@
 use std::net::SocketAddr;
 
 use peat_mesh_core::membership::{GroupEdit, GroupRecord, MemberList};
+use peat_mesh_core::wire::LeafWarning;
 use rand::RngExt;
 
 use super::{FIRST_PORT, GROUPS};
@@ -17,7 +18,7 @@ const ADMITTED_MS_MAX: u64 = 3 * 3_600_000;
 const LOOK_MS: u64 = 20_000;
 
 impl FleetScenario {
-    fn list(&self) -> &MemberList {
+    pub(super) fn list(&self) -> &MemberList {
         self.fleet.world.members(self.fleet.hubs[0]).expect("the hubs run after the faults")
     }
 
@@ -117,7 +118,10 @@ impl FleetScenario {
             if machine.client_rights != group.rights(&machine.name) {
                 return Err(format!("{name} has other rights than its group: {:?}", machine.client_rights));
             }
-            if let [warning, ..] = list.renewal_warnings(machine.id)[..] {
+            // The admin can have left a dead address in the group.
+            if let Some(warning) =
+                list.renewal_warnings(machine.id).iter().find(|it| **it != LeafWarning::HubsUnreached)
+            {
                 return Err(format!("the hubs list {name} as {warning:?}: {:?}", list.holding(machine.id)));
             }
         }

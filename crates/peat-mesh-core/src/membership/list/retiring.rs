@@ -1,0 +1,88 @@
+//! Tells whether a leaf in a group finds its way back to the hubs after a secret has ended.
+
+use std::collections::BTreeSet;
+
+use super::{GroupRule, MemberList};
+use crate::id::EndpointId;
+use crate::membership::{HubAddress, SecretId, Succession};
+
+/// Why a leaf in a group does not return, or may not.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+pub enum ReturnObstacle {
+    /// The hubs once had two secrets in the other order, so the leaf can take the new one for retired.
+    #[error(
+        "the hubs once had these secrets in the other order, so it can have banned the new one; replace that by a third secret, \
+         and keep `previous:`"
+    )]
+    BannedSecret,
+    /// The leaf has had its chance, and a hub that has lost its data does not know the cause.
+    #[error(
+        "it is connected, and has not taken the new secret; if that lasts, replace the new secret by a third one"
+    )]
+    NotTaken,
+    /// A relay admits no device of a secret that has ended.
+    #[error(
+        "it has no proved way to the hubs but a relay, which needs the new secret; wait until it is renewed"
+    )]
+    OnlyRelay,
+    /// The leaf has no way to the hubs of its group.
+    #[error("no address of its group has worked for it; wait until it is renewed")]
+    NoWay,
+}
+
+impl MemberList {
+    /// Returns what can keep a leaf away once the hubs have only the secrets that are newer than `ending`. `has_relays`: the hubs use one.
+    #[must_use]
+    pub fn return_obstacle(
+        &self,
+        key: EndpointId,
+        ending: SecretId,
+        is_connected: bool,
+        has_relays: bool,
+    ) -> Option<ReturnObstacle> {
+        let (_, group) = self.group_of(key)?;
+        let newer = Vec::from_iter(
+            self.keyring.trusted().iter().map(|keys| keys.id()).take_while(|id| *id != ending),
+        );
+        let held = self.holding(key).and_then(|holding| holding.confirmed).map(|it| it.secret);
+        let is_renewed = held.is_some_and(|id| newer.contains(&id));
+        if is_renewed && is_connected {
+            return None;
+        }
+        if self.follows(GroupRule::BannedSecret) {
+            // The holding of a leaf that is off can be from before the ban.
+            if held.into_iter().chain([ending]).any(|own| self.can_have_banned(own, &newer)) {
+                return Some(ReturnObstacle::BannedSecret);
+            } else if is_connected {
+                return Some(ReturnObstacle::NotTaken);
+            }
+        }
+        match self.last_trial(key) {
+            _ if is_renewed => None,
+            Some(trial) if trial.is_direct() => None,
+            Some(trial) if trial.is_relayed => Some(ReturnObstacle::OnlyRelay),
+            Some(_) => Some(ReturnObstacle::NoWay),
+            None => (has_relays || group.hubs.iter().any(HubAddress::is_relay))
+                .then_some(ReturnObstacle::OnlyRelay),
+        }
+    }
+
+    /// Returns whether each way of successions from the secret of a leaf to a newer one passes a secret that the leaf can have banned.
+    /// A leaf bans the secrets that its own one succeeds.
+    fn can_have_banned(&self, own: SecretId, newer: &[SecretId]) -> bool {
+        let steps = Vec::from_iter(self.successions().map(Succession::ids));
+        let banned = reached(own, steps.iter().map(|(old, new)| (*new, *old)));
+        let is_newer = |all: BTreeSet<SecretId>| newer.iter().any(|id| all.contains(id));
+        is_newer(reached(own, steps.iter().copied()))
+            && !is_newer(reached(own, steps.iter().copied().filter(|(_, new)| !banned.contains(new))))
+    }
+}
+
+/// Returns a secret, and all to which the steps lead from it.
+fn reached(start: SecretId, steps: impl Iterator<Item = (SecretId, SecretId)> + Clone) -> BTreeSet<SecretId> {
+    let mut all = BTreeSet::from([start]);
+    while let Some((_, next)) = steps.clone().find(|(from, to)| all.contains(from) && !all.contains(to)) {
+        all.insert(next);
+    }
+    all
+}

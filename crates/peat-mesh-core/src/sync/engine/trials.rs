@@ -1,0 +1,91 @@
+//! Connects the trials of addresses to the engine. A hub orders them, and signs their results. A leaf makes them.
+
+use std::collections::BTreeMap;
+
+use super::Engine;
+use crate::id::{ConnId, EndpointId};
+use crate::membership::{Capabilities, ListHash, TrialOrder, TrialResult};
+use crate::sync::io::Effect;
+use crate::sync::topology::trying::Trying;
+use crate::wire::Frame;
+
+#[derive(Debug, Default)]
+pub(super) struct TrialState {
+    /// At a hub: the standing with which each connected leaf has last been told what to try.
+    pub(super) ordered: BTreeMap<ConnId, ListHash>,
+    /// At a leaf.
+    pub(super) trying: Option<Trying>,
+}
+
+/// At a hub.
+impl Engine {
+    /// Lets a leaf that has the present addresses of its group try them. Returns whether its first result is still missing.
+    pub(super) fn order_trial(&mut self, now_ms: u64, conn: ConnId, standing: ListHash) -> bool {
+        let Some((roster, name)) = self.roster.as_ref().zip(self.groups.name.as_ref()) else { return false };
+        let (Some(admission), list) = (roster.admitted.get(&conn), &roster.list) else { return false };
+        let key = admission.record.key();
+        let is_new = self.groups.trials.ordered.insert(conn, standing) != Some(standing);
+        if !admission.capabilities.has(Capabilities::GROUP_NOTES) {
+            if let Some(result) = list.assumed_trial(key, name, self.leaves.is_direct(conn)) {
+                self.note_trial(now_ms, key, result);
+            }
+            return false;
+        }
+        let Some(order) = list.trial_order(key) else { return false };
+        let is_missing = list.trial(key).is_none();
+        if is_new {
+            self.leaves.wake_key(key, &mut self.sessions);
+            self.say(now_ms, conn, &Frame::TryHubs(order.encode().into()));
+        }
+        is_missing
+    }
+
+    /// Handles the result that a leaf reports.
+    pub(super) fn trial_reported(&mut self, now_ms: u64, conn: ConnId, bytes: &[u8]) {
+        let key = self.sessions.get(&conn).filter(|it| it.is_with_leaf()).map(|session| session.peer);
+        if let Some((key, result)) = key.zip(TrialResult::decode(bytes)) {
+            self.note_trial(now_ms, key, result);
+            self.review_leaf(now_ms, conn, true);
+        }
+    }
+
+    fn note_trial(&mut self, now_ms: u64, key: EndpointId, result: TrialResult) {
+        let note = self.members().and_then(|list| list.note_trial(key, result, self.clocks.now_ms()));
+        self.learn(now_ms, None, Vec::from_iter(note.map(Into::into)));
+    }
+}
+
+/// At a leaf.
+impl Engine {
+    pub(super) fn trial_ordered(&mut self, now_ms: u64, bytes: &[u8]) {
+        if let Some(order) = TrialOrder::decode(bytes).filter(|_| self.groups.asking.is_some()) {
+            let trying = &mut self.groups.trials.trying;
+            *trying = Some(Trying::ordered(trying.take(), now_ms, order));
+            self.report_trial(now_ms);
+        }
+    }
+
+    pub(super) fn try_hubs_if_due(&mut self, now_ms: u64) {
+        let has_hub = self.groups.trials.trying.is_some() && self.hub_for_trials().is_some();
+        let due = self.groups.trials.trying.as_mut().and_then(|trying| trying.begin_due(now_ms, has_hub));
+        self.effects.extend(due.map(Effect::TryHubs));
+    }
+
+    pub(super) fn hubs_tried(&mut self, now_ms: u64, result: TrialResult, is_last: bool) {
+        self.groups.trials.trying.iter_mut().for_each(|trying| trying.tried(now_ms, result, is_last));
+        self.report_trial(now_ms);
+    }
+
+    fn report_trial(&mut self, now_ms: u64) {
+        let result = self.groups.trials.trying.as_ref().and_then(Trying::result);
+        if let Some((conn, result)) = self.hub_for_trials().zip(result) {
+            self.say(now_ms, conn, &Frame::HubsTried(result.encode().into()));
+        }
+    }
+
+    fn hub_for_trials(&self) -> Option<ConnId> {
+        let mut all = self.sessions.iter();
+        all.find(|(_, it)| it.scope.is_settled() && it.capabilities.has(Capabilities::GROUP_NOTES))
+            .map(|(conn, _)| *conn)
+    }
+}
