@@ -78,7 +78,7 @@ pub use self::forms::editable::{
 };
 pub use self::forms::full::{BranchWrite, Creator, Document, Merged, PastChange, PastWrite};
 pub use self::forms::op_set::{
-    Addition, DroppedWrite, FoundConflicts, KnownChanges, OpSet, PurgeRule, follows,
+    Addition, DroppedWrite, FoundConflicts, HistorySummary, KnownChanges, OpSet, PurgeRule, follows,
 };
 pub use self::forms::single_change::claimed_heads;
 pub use self::forms::thresholds::Thresholds;

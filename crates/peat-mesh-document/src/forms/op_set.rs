@@ -24,6 +24,7 @@ mod peers;
 mod present;
 mod purge;
 mod reread;
+mod summary;
 mod verified;
 mod writer;
 
@@ -38,6 +39,7 @@ pub(crate) use self::document::OpSetDocument;
 pub use self::known::{Addition, KnownChanges, follows};
 pub(crate) use self::purge::MarkedHistory;
 pub use self::purge::{DroppedWrite, PurgeRule};
+pub use self::summary::HistorySummary;
 use super::FastPath;
 use crate::format::chunks::{self, ChunkKind};
 use crate::format::claims::{ChunkReader, Size};

@@ -3,13 +3,13 @@
 //! A change is judged together with its ancestors. It is *obsolete* if markers name all writes among them, or a hard marker names any.
 //! The markers stay, and so do the changes that are not obsolete, with their ancestors.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 use automerge::ChangeHash;
 use bytes::Bytes;
 
-use super::{ChangeEntry, OpSet};
+use super::{ChangeEntry, HistorySummary, OpSet};
 use crate::author::node_of;
 use crate::diff::op_writer::is_continued;
 use crate::format::chunks::{self, ChunkKind};
@@ -167,6 +167,27 @@ impl<'a> MarkedHistory<'a> {
         (0..changes.len()).filter(is_lost).map(|at| changes[at].hash).collect()
     }
 
+    pub(super) fn summary(&self) -> HistorySummary {
+        let mut last = BTreeMap::new();
+        for change in self.op_set.changes.iter().filter(|change| self.is_write(change)) {
+            let seq = last.entry(self.digests[change.actor as usize]).or_default();
+            *seq = change.seq.max(*seq);
+        }
+        HistorySummary { last: Vec::from_iter(last), markers: self.marker_ids().collect() }
+    }
+
+    fn marker_ids(&self) -> impl Iterator<Item = MarkerId> {
+        self.markers.iter().filter_map(|(index, _)| self.op_set.marker_id(&self.op_set.changes[*index]))
+    }
+
+    /// Returns whether the markers name all writes of another history, and include its markers. A write that only builds on a named one
+    /// does not count, because nobody would report its loss.
+    pub(super) fn removes(&self, other: &HistorySummary) -> bool {
+        !other.last.is_empty()
+            && other.last.iter().all(|(actor, seq)| self.named.has(*actor, *seq))
+            && other.markers.iter().all(|id| self.marker_ids().any(|own| own == *id))
+    }
+
     /// Returns for each of the first `count` changes whether it is one of these writes, or an ancestor of one.
     fn with_ancestors(&self, writes: &NamedWrites, count: usize) -> Vec<bool> {
         let mut is_included = vec![false; count];
@@ -285,14 +306,20 @@ impl OpSet {
     /// # Errors
     /// When the document cannot be read.
     pub fn files_of(stored: &[Bytes]) -> Result<BTreeSet<String>, DocumentError> {
-        let size = chunks::total(stored).ok_or_else(|| chunks::bad("a stored chunk is invalid"))?;
-        chunks::check_memory(size.op_set_bytes())?;
-        let read = || {
-            let op_set = Self::load(stored)?;
+        Self::with_loaded(stored, |op_set| {
             let stays = vec![false; op_set.changes.len()];
             Ok(op_set.leaving_files(&stays))
-        };
-        memory::with_memory(size.op_set_bytes(), || chunks::guarded(read))
+        })
+    }
+
+    /// Loads a stored document within the memory budget, and lets `work` read it.
+    pub(super) fn with_loaded<T>(
+        stored: &[Bytes],
+        work: impl FnOnce(Self) -> Result<T, DocumentError>,
+    ) -> Result<T, DocumentError> {
+        let size = chunks::total(stored).ok_or_else(|| chunks::bad("a stored chunk is invalid"))?;
+        chunks::check_memory(size.op_set_bytes())?;
+        memory::with_memory(size.op_set_bytes(), || chunks::guarded(|| work(Self::load(stored)?)))
     }
 
     /// Returns the values of `$blob` in the changes that do not stay.
