@@ -5,6 +5,7 @@
 //! changed at this hub since the mark.
 
 mod causes;
+mod copies;
 mod delivery;
 mod draft;
 mod shards;

@@ -74,6 +74,7 @@ pub mod store;
 pub mod sync;
 pub mod take;
 pub mod wire;
+pub mod withdrawn;
 pub mod write;
 
 pub use heads::{ChangeHash, Heads, Version, VersionError};

@@ -36,6 +36,8 @@ pub struct NodeSetup {
     pub members: Option<Arc<MemberList>>,
     /// The rights of the node.
     pub rights: MemberRights,
+    /// The rights of its clients, if a group narrows those of the node.
+    pub present_rights: Option<MemberRights>,
     /// What a leaf has of its group. With `None`, the node asks no hub.
     pub standing: Option<LeafStanding>,
     /// Signs and accepts purge markers. With `None`, the node does neither.
@@ -87,6 +89,7 @@ impl NodeSetup {
             presence: None,
             members: None,
             rights: MemberRights::ALL,
+            present_rights: None,
             standing: None,
             authority: None,
             gossip: None,
@@ -189,7 +192,7 @@ pub fn open<C, G>(
         engine.omit_vouch();
     }
     engine.load_rules(store)?;
-    engine.count_hidden(&rights);
+    engine.count_withdrawn(setup.present_rights.unwrap_or_else(|| rights.clone()), rights.clone());
     engine.set_take(order);
     engine.load_sync_checkpoints(store)?;
     if let Some(me) = setup.presence {

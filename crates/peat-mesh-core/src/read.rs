@@ -8,6 +8,7 @@ mod markers;
 mod rows;
 mod rules;
 mod surplus;
+mod withdrawn;
 
 use std::collections::HashMap;
 

@@ -428,7 +428,7 @@ pub trait Store: Send + Sync + std::fmt::Debug {
     fn note(&self, name: &str) -> Result<String, StoreError>;
     /// Writes a text for [`Store::note`] durably, also on a full disk.
     fn set_note(&self, name: &str, text: &str) -> Result<(), StoreError>;
-    /// Durably records that the deletes of these rows were erasures. The next scrub removes what is left of them, and these blobs.
+    /// Durably records that the deletes or removals of these documents are erasures. The next scrub removes what is left of them, and these blobs.
     fn note_erased(&self, _erased: &[(DocId, Vec<[u8; 32]>)]) -> Result<(), StoreError> {
         Ok(())
     }

@@ -8,6 +8,7 @@ use crate::heads::Heads;
 use crate::id::{DocId, EndpointId, NameError, NodeName, check_collection};
 use crate::limits;
 use crate::scope::Collections;
+use crate::withdrawn::LeavingDocument;
 
 /// Most collections in a list. A scope has room for as many that are being evicted.
 pub(crate) const COLLECTIONS_COUNT_MAX: usize = limits::SCOPE_COLLECTIONS_COUNT_MAX / 2;
@@ -129,6 +130,15 @@ pub enum EvictWork {
     Blobs(Vec<(NodeName, EndpointId)>),
     /// Remove some documents.
     Remove,
+    /// Remove these [withdrawn](crate::withdrawn) documents, and let the next compaction remove their files and their bytes.
+    Withdraw {
+        /// The number of their page.
+        page: u64,
+        /// Whether no hub was asked.
+        is_forced: bool,
+        /// The documents.
+        documents: Vec<LeavingDocument>,
+    },
 }
 
 /// The documents that a step has listed or removed, or why it failed. An empty list ends this kind of steps.

@@ -28,6 +28,7 @@ mod rows;
 #[cfg(test)]
 mod tests;
 mod warnings;
+mod withdrawn;
 
 use std::sync::Arc;
 
@@ -45,6 +46,7 @@ pub use receipts::DeliveryReceipt;
 pub(crate) use receipts::{ConfirmedFiles, ReceiptTag, SectionReceipt};
 pub use rows::{KEYSPACE_PRINTS_COUNT_MAX, KeyspacePrints, RowFrame};
 pub use warnings::{LeafWarning, LeafWarnings};
+pub use withdrawn::WithdrawalFrame;
 
 use crate::document::UnverifiedMarkers;
 use crate::heads::{ChangeHash, Heads};
@@ -113,6 +115,8 @@ pub enum Frame {
     Rows(RowFrame),
     /// Kinds 36 to 40: lineages, and what a leaf is ahead by.
     Hubs(HubFrame),
+    /// Kinds 60 to 63.
+    Withdrawal(WithdrawalFrame),
     /// Kind 20: gossip does not use this far session from now on. The body is empty.
     Bridge,
     /// Kind 21: the versions of presence records that a far peer may lack.
@@ -372,6 +376,7 @@ impl Frame {
             Self::Presence(_) => "presence",
             Self::Rows(frame) => rows::name(frame.kind()),
             Self::Hubs(frame) => hubs::name(frame.kind()),
+            Self::Withdrawal(frame) => withdrawn::name(frame.kind()),
             Self::Bridge => "bridge",
             Self::Mirror => "mirror",
             Self::Share(_) => "share",

@@ -42,6 +42,7 @@ mod hidden;
 mod holders;
 mod leaves;
 mod open;
+mod proof;
 mod providers;
 mod quota;
 mod read;

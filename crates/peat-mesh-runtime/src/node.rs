@@ -234,9 +234,9 @@ pub(crate) trait Diagnostics: Send + Sync {
     fn connections_count(&self) -> u64 {
         0
     }
-    /// Returns the collections that are not evicted yet.
-    fn evictions(&self) -> Vec<Eviction> {
-        Vec::new()
+    /// Returns the collections that are not evicted yet, and those with documents that force spares.
+    fn evictions(&self) -> [Vec<Eviction>; 2] {
+        Default::default()
     }
     /// Switches the connections to peers on or off.
     fn set_online(&self, is_online: bool);

@@ -38,6 +38,7 @@ mod stop;
 mod trials;
 mod waits;
 mod watchdog;
+mod withdrawals;
 pub(crate) mod writer;
 
 use peat_mesh_core::store::StoreError;

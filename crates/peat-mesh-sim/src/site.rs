@@ -168,6 +168,8 @@ pub(crate) struct Machine {
     pub(crate) followed: u64,
     /// Collections whose eviction began after the last loss of a disk. Otherwise, the lost disk can have confirmed them.
     pub(crate) evicting: BTreeSet<String>,
+    /// What the node has removed under an order, each with whether a hub had its writes then, or has lost them after its proof.
+    pub(crate) removed: Vec<(DocId, bool)>,
     /// Number of process starts. Identifies the current process.
     pub(crate) epoch: u64,
     pub(crate) process: Option<Process>,
@@ -232,6 +234,7 @@ impl Machine {
             presence: Some(me),
             members,
             rights: self.rights.clone(),
+            present_rights: Some(self.client_rights.clone()),
             standing: keeper.as_ref().filter(|_| self.knows_groups()).map(|it| it.kept.standing()),
             authority: authority.map(|keys| Arc::new(keys) as Arc<_>),
             gossip: Some(gossip_for(self.id, max_peers)),

@@ -240,6 +240,7 @@ impl World {
             kept: Default::default(),
             followed: 0,
             evicting: BTreeSet::new(),
+            removed: Vec::new(),
             epoch: 0,
             process: None,
             clock_error_ms: 0,

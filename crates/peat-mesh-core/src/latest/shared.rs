@@ -45,7 +45,7 @@ pub(crate) fn short_hash(doc: &DocId) -> u32 {
 
 impl Anchor {
     /// Returns whether the hub had a row whose last change here is `seq`.
-    fn covers(&self, doc: &DocId, seq: u64) -> bool {
+    pub(crate) fn covers(&self, doc: &DocId, seq: u64) -> bool {
         self.rows.as_ref().is_some_and(|rows| {
             seq <= self.seq
                 && rows.prefixes.as_ref().is_none_or(|all| all.iter().any(|prefix| prefix == doc.prefix()))

@@ -10,7 +10,8 @@ pub(super) const RIGHTS_NOTE: u8 = 9;
 pub(super) const HUBS_NOTE: u8 = 10;
 pub(super) const LINE_NOTE: u8 = 11;
 pub(super) const TRIAL_NOTE: u8 = 12;
-pub(super) const NOTE_KINDS: [u8; 4] = [RIGHTS_NOTE, HUBS_NOTE, LINE_NOTE, TRIAL_NOTE];
+pub(super) const COPIES_NOTE: u8 = 13;
+pub(super) const NOTE_KINDS: [u8; 5] = [RIGHTS_NOTE, HUBS_NOTE, LINE_NOTE, TRIAL_NOTE, COPIES_NOTE];
 
 /// What a note states.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -23,6 +24,8 @@ pub enum GroupNote {
     Line(EndpointId, Vec<AddressHash>),
     /// Which addresses work for the leaf with this key.
     Trial(EndpointId, TrialResult),
+    /// What the leaf with this key can have on its disk.
+    Copies(EndpointId, Collections),
 }
 
 /// The edit of one part of a group.
@@ -116,6 +119,7 @@ impl GroupNote {
             Self::Hubs(note) => note_subject(HUBS_NOTE, &note.edit.group),
             Self::Line(key, _) => (LINE_NOTE, key.0),
             Self::Trial(key, _) => (TRIAL_NOTE, key.0),
+            Self::Copies(key, _) => (COPIES_NOTE, key.0),
         }
     }
 
@@ -143,6 +147,7 @@ impl GroupNote {
                 addresses.iter().for_each(|address| address.put(out));
             }
             Self::Trial(_, result) => out.extend(result.encode()),
+            Self::Copies(_, copies) => put_sized(out, copies.to_string().as_bytes()),
         }
     }
 
@@ -166,6 +171,7 @@ impl GroupNote {
             }),
             LINE_NOTE => Self::Line(key, fields.list(GROUP_HUBS_COUNT_MAX, AddressHash::read)?),
             TRIAL_NOTE => Self::Trial(key, TrialResult::decode(std::mem::take(&mut fields.0))?),
+            COPIES_NOTE => Self::Copies(key, fields.collections()?),
             _ => return None,
         })
     }

@@ -1,6 +1,7 @@
 //! The member list: a set of records that only grows. A revocation replaces the invitation of its key, in any order of arrival.
 
 mod answering;
+mod copies;
 mod edits;
 mod endorsing;
 mod group_edits;

@@ -37,6 +37,7 @@ mod tests;
 mod trials;
 mod unverified;
 mod uplink;
+mod withdrawals;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -64,6 +65,7 @@ use crate::sync::replication::receipts::ReceiptSender;
 use crate::sync::replication::rows::RowSync;
 use crate::sync::replication::rules::Rules;
 use crate::sync::replication::send_failures::SendFailures;
+use crate::sync::replication::withdrawals::Withdrawals;
 use crate::sync::session::far::UrgentDocuments;
 use crate::sync::session::outbox::Encoded;
 use crate::sync::session::reconcile::ReconcileReply;
@@ -95,6 +97,8 @@ pub struct Engine {
     awaits_apply: bool,
     drain: Drain,
     evictions: Evictions,
+    withdrawals: Withdrawals,
+    leaf_withdrawals: withdrawals::LeafWithdrawals,
     pub(super) presence: Presence,
     scopes: LinkScopes,
     send_failures: SendFailures,
@@ -142,6 +146,8 @@ impl Engine {
             awaits_apply: false,
             drain: Drain::default(),
             evictions: Evictions::default(),
+            withdrawals: Withdrawals::default(),
+            leaf_withdrawals: Default::default(),
             presence: Presence::new(me),
             scopes: LinkScopes::default(),
             send_failures: SendFailures::default(),
@@ -240,11 +246,8 @@ impl Engine {
             Input::Unreported(documents) => self.found(now_ms, &documents),
             Input::Ended(docs) => self.rows_ended(now_ms, &docs),
             Input::Dated(dating) => self.rows_dated(now_ms, dating),
-            Input::Take(order) => {
-                if self.evictions.obey(order, &self.fingerprints) {
-                    self.connect_again(now_ms);
-                }
-            }
+            Input::Take(order) => self.take_changed(now_ms, order),
+            Input::Withdrawal(news) => self.withdrawal_news(now_ms, news),
             Input::EvictDone(step, result) => self.evict_done(now_ms, &step, result),
             Input::ReadDone { conn, answer } => self.answered(now_ms, conn, *answer),
             Input::PartsDone { conn, reply } => self.parts_done(now_ms, conn, reply),
@@ -303,7 +306,7 @@ impl Engine {
             self.sessions.values().filter_map(Session::let_go_at_ms).min(),
             self.roster.as_ref().and_then(Roster::next_wakeup),
             self.standby.next_wakeup(),
-            self.evictions.next_wakeup(),
+            self.evictions_wakeup(),
             self.clocks.next_wakeup(),
             self.receipts.next_wakeup(),
             self.health.next_wakeup(),
@@ -351,6 +354,7 @@ impl Engine {
         self.end_reports(conn, &session, why);
         self.groups.disconnected(conn);
         self.leaves.remove(conn, &session);
+        self.end_withdrawals(conn);
         if !session.one_way.is_peer_limited {
             self.fingerprints.mirrors.remove(&session.peer);
         }
@@ -542,6 +546,7 @@ impl Engine {
             }
             Frame::Rows(frame) => self.row_frame(now_ms, conn, frame),
             Frame::Hubs(frame) => self.hub_frame(now_ms, conn, frame),
+            Frame::Withdrawal(frame) => self.withdrawal_frame(now_ms, conn, frame),
             Frame::Mirror => session.one_way.peer_has_mirror = true,
             Frame::Share(state) if self.uplink.is_some() => session.set_share(now_ms, state),
             Frame::Share(_) => {}

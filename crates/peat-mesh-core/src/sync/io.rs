@@ -24,6 +24,7 @@ use crate::store::DocumentChange;
 use crate::sync::violations::Violation;
 use crate::take::{EvictResult, EvictStep, TakeOrder};
 use crate::wire::{ChangesFrame, DeliveryReceipt, Frame, Hello, LeafHealth, LeafReport};
+use crate::withdrawn::{WithdrawalNews, WithdrawalRead};
 use crate::write::{Source, WriteHost, WriteOp, WriteOutcome, WriteRequest, WriterNews};
 
 pub use crate::id::Distance;
@@ -128,6 +129,8 @@ pub enum Input {
     Take(TakeOrder),
     /// An [`Effect::Evict`] has finished.
     EvictDone(EvictStep, EvictResult),
+    /// An [`Effect::Withdrawal`] has finished.
+    Withdrawal(WithdrawalNews),
     /// Rows have left the store, because they were deleted or expired long enough; or documents that a leaf has dropped.
     Ended(Vec<DocId>),
     /// The writer has corrected the dates of unsent writes.
@@ -335,6 +338,8 @@ pub enum Effect {
     },
     /// Do a step of an eviction. The result is [`Input::EvictDone`], in the order of the commits.
     Evict(EvictStep),
+    /// Read for the removal of withdrawn documents. The result is [`Input::Withdrawal`].
+    Withdrawal(Box<WithdrawalRead>),
     /// Report an event to subscribers.
     Notify(Event),
     /// Asks a hub for the invitation of this leaf. Ends in [`GroupInput::Answered`].

@@ -17,6 +17,7 @@ pub(super) mod receipts;
 pub(super) mod rows;
 pub(super) mod rules;
 pub(super) mod send_failures;
+pub(super) mod withdrawals;
 
 use std::collections::BTreeMap;
 

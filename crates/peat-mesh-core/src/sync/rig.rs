@@ -296,7 +296,7 @@ impl Rig {
                 self.run_writer(at);
             }
             Effect::Rows(note) => site.queue.take_note(&site.store, note).unwrap(),
-            Effect::Evict(_) => unreachable!("the rig takes all collections"),
+            Effect::Evict(_) | Effect::Withdrawal(_) => unreachable!("the rig takes all collections"),
             Effect::Notify(event) => site.events.push(event),
         }
     }

@@ -4,7 +4,7 @@ use bytes::{Buf, Bytes, BytesMut};
 
 use super::{
     ChangesFrame, Digest, Frame, HEADER_BYTES, Hello, RangeGroup, RangeItems, ShareState,
-    UNVERIFIED_COUNT_MAX, WINDOW_SHIFT, WINDOWS, Want, WantStage, WireError, far, hubs, rows,
+    UNVERIFIED_COUNT_MAX, WINDOW_SHIFT, WINDOWS, Want, WantStage, WireError, far, hubs, rows, withdrawn,
 };
 use crate::document::{MarkerId, UnverifiedMarkers};
 use crate::heads::{ChangeHash, Heads};
@@ -98,6 +98,7 @@ impl Frame {
             CONFIRMED => Self::Confirmed { id: body.u64()? },
             kind if rows::KINDS.contains(&kind) => Self::Rows(body.rows(kind)?),
             kind if hubs::KINDS.contains(&kind) => Self::Hubs(body.hubs(kind)?),
+            kind if withdrawn::KINDS.contains(&kind) => Self::Withdrawal(body.withdrawal(kind)?),
             20 => Self::Bridge,
             25 => Self::Mirror,
             56 => Self::Standing(body.array()?),
@@ -151,6 +152,7 @@ fn name(kind: u8) -> Option<&'static str> {
         CONFIRMED => "confirmed",
         kind if rows::KINDS.contains(&kind) => rows::name(kind),
         kind if hubs::KINDS.contains(&kind) => hubs::name(kind),
+        kind if withdrawn::KINDS.contains(&kind) => withdrawn::name(kind),
         20 => "bridge",
         21 => "presence-offer",
         22 => "presence-want",
@@ -379,7 +381,7 @@ impl FrameBody {
         Ok(ChangeHash(self.array()?))
     }
 
-    fn heads(&mut self) -> Result<Heads, WireError> {
+    pub(super) fn heads(&mut self) -> Result<Heads, WireError> {
         self.list("heads", limits::HEADS_COUNT_MAX, 32, Self::hash).map(Heads::new)
     }
 

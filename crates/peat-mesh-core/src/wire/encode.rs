@@ -65,6 +65,10 @@ impl Frame {
                 frame.put(&mut out);
                 frame.kind()
             }
+            Self::Withdrawal(frame) => {
+                frame.put(&mut out);
+                frame.kind()
+            }
             Self::Declined => return Self::Ranges(Vec::new()).encode(),
             Self::MembersEnd => return Self::Members(Vec::new()).encode(),
             Self::FleetWant => return Self::Fleet(Vec::new()).encode(),
@@ -217,7 +221,7 @@ fn put_collections(out: &mut BytesMut, collections: &Collections) {
     names.iter().for_each(|name| put_text(out, name));
 }
 
-fn put_hashes(out: &mut BytesMut, hashes: &[ChangeHash]) {
+pub(super) fn put_hashes(out: &mut BytesMut, hashes: &[ChangeHash]) {
     put_var(out, hashes.len() as u64);
     for hash in hashes {
         out.put_slice(&hash.0);

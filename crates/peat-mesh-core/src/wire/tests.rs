@@ -2,11 +2,13 @@ use bytes::BytesMut;
 use proptest::prelude::*;
 
 use super::*;
+use crate::document::HistorySummary;
 use crate::document::{MarkerId, MarkerKind};
 use crate::id::EndpointId;
 use crate::limits;
 use crate::presence::{Label, LinkKind, LinkPurpose, LinkReport, PathKind, PathStats, RecordVersion};
 use crate::scope::Collections;
+use crate::withdrawn::{CopyQuestion, CopyWrites, RowSummary, WithdrawnCopy};
 
 fn doc(text: &str) -> DocId {
     text.parse().unwrap()
@@ -14,6 +16,13 @@ fn doc(text: &str) -> DocId {
 
 fn summary(count: u64) -> Summary {
     if count == 0 { Summary::EMPTY } else { Summary { count, fingerprint: Fingerprint([7; 12]) } }
+}
+
+fn copy_question() -> CopyQuestion {
+    let history = HistorySummary { last: vec![([7; 8], 3)], ..HistorySummary::default() };
+    let copies = [("c/x", CopyWrites::History(history)), ("c~/x", CopyWrites::Row(RowSummary::default()))];
+    let copy = |(id, writes)| WithdrawnCopy { doc: doc(id), heads: Heads::none(), writes, files: Vec::new() };
+    CopyQuestion { number: 5, points: vec![(1, 2)], copies: copies.map(copy).into() }
 }
 
 fn examples() -> Vec<(Frame, &'static str)> {
@@ -51,6 +60,20 @@ fn examples() -> Vec<(Frame, &'static str)> {
             "070000000028 0103632f7801 01 0101010101010101010101010101010101010101010101010101010101010101 00",
         ),
         (Frame::Changes(changes), "080000000013 01 01 0909090909090909 01 03632f78 03 616263"),
+        (Frame::Withdrawal(WithdrawalFrame::Withdrawn(Collections::All)), "3c0000000003 01 012a"),
+        (
+            Frame::Withdrawal(WithdrawalFrame::Order(Collections::Only(["c/x".to_owned()].into()))),
+            "3d0000000005 01 03632f78",
+        ),
+        (
+            Frame::Withdrawal(WithdrawalFrame::Question(copy_question())),
+            "3e000000003b 05 01 000000000000000102 02 03632f78 00 01 070707070707070703 00 00 \
+             04637e2f78 00 000000000000000000 000000000000000000 00000000 00 00",
+        ),
+        (
+            Frame::Withdrawal(WithdrawalFrame::Proof { number: 5, proved: vec![true, false] }),
+            "3f0000000004 05 02 0100",
+        ),
         (Frame::Bridge, "140000000000"),
         (Frame::MemberHashes(vec![(3, [7; 16])]), "170000000012 01 03 07070707070707070707070707070707"),
         (Frame::MembersEnd, "180000000001 00"),

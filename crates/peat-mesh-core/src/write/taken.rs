@@ -7,6 +7,7 @@ use crate::heads::Heads;
 use crate::id::DocId;
 use crate::store::{Store, StoreError};
 use crate::take::{EvictResult, EvictStep, EvictWork, Take, TakeOrder};
+use crate::withdrawn::LeavingDocument;
 
 /// The name of the note with two lines: the configured list, and the one that has replaced it.
 const NOTE: &str = "take";
@@ -95,33 +96,45 @@ impl DocumentWriter {
         {
             return Err(format!("a write of {doc} is under way"));
         }
-        let is_taken = self.taken.order.take.has(&step.keyspace);
-        let rights = self.rights.clone();
-        let is_kept = |doc: &DocId| is_taken && rights.holds(doc);
         let done = match &step.work {
-            EvictWork::List(after) => list(store, &step.keyspace, after.as_ref(), |_| false),
+            EvictWork::List(after) => list(store, &step.keyspace, after.as_ref()),
             EvictWork::Blobs(_) => Ok(Vec::new()),
-            EvictWork::Remove => list(store, &step.keyspace, None, is_kept).and_then(|page| {
+            EvictWork::Remove => list(store, &step.keyspace, None).and_then(|page| {
                 self.remove(store, page.iter().map(|(doc, _)| doc.clone()).collect())?;
                 Ok(page)
             }),
+            EvictWork::Withdraw { documents, .. } => self.withdraw(store, documents),
         };
         done.map_err(|error| error.to_string())
     }
+
+    /// Removes those documents that have not changed since they were listed, and returns them.
+    fn withdraw(
+        &mut self,
+        store: &dyn Store,
+        documents: &[LeavingDocument],
+    ) -> Result<Vec<(DocId, Heads)>, StoreError> {
+        let (mut page, mut erased) = (Vec::new(), Vec::new());
+        for LeavingDocument { doc, heads, files } in documents {
+            if store.record(doc)?.is_some_and(|record| record.heads == *heads) {
+                page.push((doc.clone(), heads.clone()));
+                erased.push((doc.clone(), files.clone()));
+            }
+        }
+        // First, so that no crash loses the scrub. It spares the files of documents that are still here.
+        store.note_erased(&erased)?;
+        self.remove(store, erased.into_iter().map(|(doc, _)| doc).collect())?;
+        Ok(page)
+    }
 }
 
-/// Returns the next documents of a collection, including deleted ones. Leaves out the kept ones.
-fn list(
-    store: &dyn Store,
-    keyspace: &str,
-    after: Option<&DocId>,
-    is_kept: impl Fn(&DocId) -> bool,
-) -> Result<Vec<(DocId, Heads)>, StoreError> {
+/// Returns the next documents of a collection, including deleted ones.
+fn list(store: &dyn Store, keyspace: &str, after: Option<&DocId>) -> Result<Vec<(DocId, Heads)>, StoreError> {
     let (prefix, mut docs, mut bytes) = (format!("{keyspace}/"), Vec::new(), 0);
     let count_max = STEP_DOCUMENTS_COUNT_MAX.min(store.commit_count_max());
     store.for_each_chunks(after.map_or(&prefix, DocId::as_str), &mut |doc, chunks| {
         let is_inside = doc.as_str().starts_with(&prefix);
-        if is_inside && !is_kept(&doc) {
+        if is_inside {
             docs.push(doc);
             bytes += chunks.iter().map(|chunk| chunk.len()).sum::<usize>();
         }

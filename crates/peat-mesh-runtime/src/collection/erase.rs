@@ -119,6 +119,17 @@ impl<T> Collection<T> {
         Ok(self.node.absent_hubs())
     }
 
+    /// Returns the devices that have lost the right to read a document, and can still have a copy. An erasure does not reach them.
+    /// Without an id, this is about any document of the collection.
+    ///
+    /// # Errors
+    /// When the caller is no admin, or the id is not valid.
+    pub fn unreached_devices(&self, id: Option<&str>) -> Result<Vec<NodeName>, ReadError> {
+        self.node.check_admin()?;
+        let doc = id.map(|id| DocId::new(&self.name, id)).transpose()?;
+        Ok(self.node.unreached_devices(&self.name, doc.as_ref()))
+    }
+
     pub(super) fn check_eraser(&self) -> Result<(), WriteError> {
         self.node.check_admin()?;
         if self.name.starts_with('_') {

@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use peat_mesh_core::NodeName;
 use peat_mesh_core::membership::MemberRights;
 use peat_mesh_core::wire::{DeviceProblem, LeafSession, SessionEnd, SpaceUse, StrandedWrites};
+use peat_mesh_core::{DocId, NodeName};
 use tokio::sync::oneshot;
 use tokio::time::{sleep, timeout};
 
@@ -40,6 +40,8 @@ pub struct DeviceStatus {
     pub files_share: Option<SpaceUse>,
     /// What was wrong on the device at the last contact.
     pub problems: Vec<DeviceProblem>,
+    /// The collections and prefixes in which it can still have documents that it may neither read nor write. `*` stands for all.
+    pub withdrawn: Vec<String>,
     /// Its last connections to any hub, the newest one first.
     pub connections: Vec<DeviceConnection>,
     /// How long ago this hub has refused it, and why. `None` if this hub has accepted it since.
@@ -105,6 +107,7 @@ impl Node {
         let sessions = details.iter().flat_map(|details| &details.sessions);
         Ok(Some(DeviceStatus {
             other_keys: fleet,
+            withdrawn: known.withdrawn(&list, leaf.key),
             rights: of_group.or_else(|| list.invitation(leaf.key).map(|record| record.rights().clone())),
             uptime: details.and_then(|details| details.uptime_ms).map(Duration::from_millis),
             disk: health.map(|health| health.disk),
@@ -119,6 +122,12 @@ impl Node {
             store_share: timeout(SHARE_WAIT, self.store_share(&leaf.name)).await.ok().flatten(),
             leaf,
         }))
+    }
+
+    /// Returns the leaves that can have a copy of a collection, or of one of its documents, that no erasure reaches.
+    pub(crate) fn unreached_devices(&self, collection: &str, doc: Option<&DocId>) -> Vec<NodeName> {
+        let known = self.shared.fleet.borrow().known.clone();
+        known.unreached(&self.member_list(), collection, doc)
     }
 
     /// Waits until the writer has counted the documents of a leaf.

@@ -16,6 +16,8 @@ pub struct TakeStatus {
     pub take: Take,
     /// The collections that are not evicted yet, ordered by name.
     pub evicting: Vec<Eviction>,
+    /// The collections with documents that clients no longer see, and that [`Node::take_by_force`] does not remove.
+    pub staying: Vec<Eviction>,
     /// The collections of which the invitation of the node allows only a part, each with its [prefixes](Node::prefixes).
     pub parts: std::collections::BTreeMap<String, Vec<String>>,
 }
@@ -41,7 +43,7 @@ impl Node {
     }
 
     /// Works like [`Node::take`], but asks no peer. Writes that only this node has are lost. This also removes the documents
-    /// that the [invitation](Node::prefixes) of this node hides.
+    /// that the [invitation](Node::prefixes) of this node hides, with their files, except those in [`TakeStatus::staying`].
     ///
     /// # Errors
     /// When the caller is no admin, or the store fails.
@@ -55,11 +57,8 @@ impl Node {
     /// When the caller is no admin.
     pub fn take_status(&self) -> Result<TakeStatus, Denial> {
         self.check_admin()?;
-        Ok(TakeStatus {
-            take: self.shared.changes.taken().clone(),
-            evicting: self.shared.diagnostics.evictions(),
-            parts: self.parts(),
-        })
+        let [evicting, staying] = self.shared.diagnostics.evictions();
+        Ok(TakeStatus { take: self.shared.changes.taken().clone(), evicting, staying, parts: self.parts() })
     }
 
     async fn change_take(&self, take: Take, is_forced: bool) -> Result<TakeStatus, WriteError> {

@@ -252,7 +252,7 @@ impl Driver {
         let is_eviction = matches!(news, WriterNews::Take(_) | WriterNews::EvictDone(..));
         self.feed(state, news.into(), None);
         if is_eviction {
-            self.probes.set_evictions(self.engine.evictions());
+            self.probes.set_evictions(&self.engine);
         }
         // Without the rules, documents reach peers only by reconciliations.
         if is_unreported && let Err(error) = self.engine.load_rules(&*self.store) {
@@ -383,6 +383,7 @@ impl Driver {
                 Effect::Read { conn, requests } => state.answers.start(conn, requests),
                 Effect::Receipt { conn, draft } => self.receipts.start(conn, draft),
                 Effect::Evict(step) => self.evictions.start(step),
+                Effect::Withdrawal(read) => self.evictions.start_read(*read),
                 Effect::Parts { conn, work } => state.parts.start(conn, work),
                 Effect::Notify(event) => {
                     self.tell(event);
@@ -472,7 +473,7 @@ impl Driver {
             let views = self.engine.peers();
             state.clock_log.look(self.clock.status(), &views);
             self.renew_readiness(state, now_ms);
-            self.probes.set_evictions(self.engine.evictions());
+            self.probes.set_evictions(&self.engine);
             self.confirmation.send_replace(self.engine.hub_confirmation().cloned());
             let faults = self.engine.faults();
             self.faults.send_if_modified(|old| {

@@ -1,5 +1,6 @@
 //! Runs the steps of evictions: passes them to the writer, or hands blobs over to peers.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::stream;
@@ -7,9 +8,12 @@ use peat_mesh_core::index::blob_refs;
 use peat_mesh_core::store::IndexRange;
 use peat_mesh_core::sync::io::Input;
 use peat_mesh_core::take::{EvictStep, EvictWork};
+use peat_mesh_core::withdrawn::WithdrawalRead;
 use peat_mesh_core::{EndpointId, NodeName};
+use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 
+use super::withdrawals::{self, PROOFS_COUNT_MAX};
 use crate::blobs::api::{BlobHash, BlobState};
 use crate::node::take::TakeCommand;
 use crate::node::{Node, WriterCommand};
@@ -23,11 +27,12 @@ const BLOBS_WAIT: Duration = Duration::from_secs(30);
 pub(super) struct EvictTasks {
     node: Node,
     tasks: JoinSet<Option<Input>>,
+    proof_turns: Arc<Semaphore>,
 }
 
 impl EvictTasks {
     pub(super) fn new(node: Node) -> Self {
-        Self { node, tasks: JoinSet::new() }
+        Self { node, tasks: JoinSet::new(), proof_turns: Arc::new(Semaphore::new(PROOFS_COUNT_MAX)) }
     }
 
     pub(super) fn start(&mut self, step: EvictStep) {
@@ -41,6 +46,16 @@ impl EvictTasks {
             // The writer reports the result, unless it has stopped.
             let _ = node.shared().commands.send(WriterCommand::Take(TakeCommand::Step(step))).await;
             None
+        });
+    }
+
+    pub(super) fn start_read(&mut self, read: WithdrawalRead) {
+        let (node, turns) = (self.node.clone(), Arc::clone(&self.proof_turns));
+        self.tasks.spawn(async move {
+            node.stopping()
+                .run_until_cancelled(withdrawals::run(&node, read, &turns))
+                .await
+                .map(Input::Withdrawal)
         });
     }
 

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use peat_mesh_core::index::fingerprints::Fingerprints;
-use peat_mesh_core::membership::{LeafStanding, MemberList};
+use peat_mesh_core::membership::{KeptMembership, MemberList};
 use peat_mesh_core::open::{NodeCore, NodeSetup, StartFiles};
 use peat_mesh_core::store::{SavedDocument, Store, StoreError};
 use peat_mesh_core::sync::StartOptions;
@@ -61,7 +61,7 @@ impl StartFiles for StoreFiles<'_> {
 pub(super) fn open(
     config: &Config,
     identity: &Identity,
-    (folder, standing): (&Path, Option<LeafStanding>),
+    (folder, kept): (&Path, Option<&KeptMembership>),
     incarnation: u64,
     (started, progress): (Instant, &StartupProgress),
 ) -> Result<OpenedFolder, StartError> {
@@ -80,7 +80,8 @@ pub(super) fn open(
         presence: Some(presence::me(identity.name(), config, incarnation)),
         members: Some(Arc::clone(&list)),
         rights: identity.keys.rights(),
-        standing,
+        present_rights: kept.filter(|kept| kept.group().is_some()).map(KeptMembership::present_rights),
+        standing: kept.map(KeptMembership::standing),
         authority: Some(config.secret.keyring().clone()),
         gossip: Some(gossip_for(node, config.max_peers)),
         is_relayed: !config.relays.is_empty(),

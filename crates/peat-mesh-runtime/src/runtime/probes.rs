@@ -7,6 +7,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Instant;
 
 use peat_mesh_core::store::Store;
+use peat_mesh_core::sync::Engine;
 use peat_mesh_core::take::Eviction;
 use peat_mesh_core::{ConnId, EndpointId};
 use tokio::sync::watch;
@@ -30,7 +31,7 @@ pub(super) struct NodeProbes {
     sources: Vec<watch::Receiver<SourceStatus>>,
     self_elsewhere: Mutex<Option<String>>,
     sync: Mutex<ReadinessCheck>,
-    evictions: Mutex<Vec<Eviction>>,
+    evictions: Mutex<[Vec<Eviction>; 2]>,
     connections_count: AtomicU64,
     /// Details of all peers that discovery lists. Their number is limited by discovery.
     details: Mutex<BTreeMap<EndpointId, Details>>,
@@ -84,8 +85,9 @@ impl NodeProbes {
         *self.self_elsewhere.lock().unwrap_or_else(PoisonError::into_inner) = detail;
     }
 
-    pub(super) fn set_evictions(&self, evictions: Vec<Eviction>) {
-        *self.evictions.lock().unwrap_or_else(PoisonError::into_inner) = evictions;
+    pub(super) fn set_evictions(&self, engine: &Engine) {
+        *self.evictions.lock().unwrap_or_else(PoisonError::into_inner) =
+            [engine.evictions(), engine.spared_by_force()];
     }
 
     pub(super) fn set_sync(&self, ok: bool, detail: String) {
@@ -227,7 +229,7 @@ impl Diagnostics for NodeProbes {
         self.connections_count.load(Ordering::Acquire)
     }
 
-    fn evictions(&self) -> Vec<Eviction> {
+    fn evictions(&self) -> [Vec<Eviction>; 2] {
         self.evictions.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 

@@ -56,7 +56,7 @@ pub(super) async fn start(
     let OpenedFolder { database, list, core, clock, lives } = opening::open(
         &config,
         &identity,
-        (&folder, leaf.as_ref().map(|leaf| leaf.kept.standing())),
+        (&folder, leaf.as_ref().map(|leaf| &leaf.kept)),
         incarnation,
         (started, &progress),
     )?;
@@ -72,7 +72,7 @@ pub(super) async fn start(
     let changes = Arc::new(Publisher::new(&*store, queue.writer(), CHANGES_COUNT_MAX));
     changes.set_taken(take);
     changes.revoke(config.secret.revoked_names());
-    probes.set_evictions(engine.evictions());
+    probes.set_evictions(&engine);
     let node_events = broadcast::Sender::new(NODE_EVENTS_COUNT_MAX);
     let (peers, peers_seen) = watch::channel(Arc::default());
     let (fleet, fleet_seen) = watch::channel(Default::default());

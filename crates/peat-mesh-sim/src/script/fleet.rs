@@ -20,6 +20,7 @@ mod groups;
 mod lost_settings;
 mod parking;
 mod purges;
+mod removals;
 
 use std::collections::{BTreeMap, BTreeSet};
 

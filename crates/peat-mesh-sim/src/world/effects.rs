@@ -59,6 +59,9 @@ impl World {
                 let after_ms = self.rng.random_range(0..=self.commit_ms_max);
                 self.agenda.at(now_ms + after_ms, Event::Evict { site, epoch, step });
             }
+            Effect::Withdrawal(read) => {
+                self.agenda.at(now_ms + self.answer_ms_max, Event::Withdrawal { site, epoch, read })
+            }
             Effect::Parts { conn, work } => {
                 self.worked_ms = now_ms;
                 let disk = &mut self.machines[site.0].disk;

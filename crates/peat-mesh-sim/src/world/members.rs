@@ -200,6 +200,7 @@ impl World {
             Frame::Members(all) => {
                 all.iter().filter_map(|it| ListRecord::decode(it)).any(|it| !own.capabilities.has(it.needs()))
             }
+            Frame::Withdrawal(_) => !own.capabilities.has(Capabilities::WITHDRAWAL),
             Frame::TryHubs(_) | Frame::HubsTried(_) => !own.capabilities.has(Capabilities::GROUP_NOTES),
             _ => false,
         };

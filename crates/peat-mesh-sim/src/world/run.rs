@@ -7,6 +7,7 @@ use peat_mesh_core::read::{ReadRequest, answer};
 use peat_mesh_core::sync::io::{DialError, Disconnect, Distance, GroupInput, Input};
 use peat_mesh_core::take::EvictStep;
 use peat_mesh_core::wire::{Frame, HEADER_BYTES, Hello};
+use peat_mesh_core::withdrawn::WithdrawalRead;
 use peat_mesh_core::write::SlowJob;
 use peat_mesh_core::{ConnId, EndpointId};
 
@@ -34,6 +35,7 @@ pub(super) enum Event {
     Prepare { site: Site, epoch: u64, job: Box<SlowJob> },
     Tell { site: Site, epoch: u64 },
     Evict { site: Site, epoch: u64, step: EvictStep },
+    Withdrawal { site: Site, epoch: u64, read: Box<WithdrawalRead> },
     Answer { site: Site, epoch: u64, conn: ConnId, requests: Vec<ReadRequest> },
     Receipt { site: Site, epoch: u64, conn: ConnId, draft: ReceiptDraft },
     Renewal { site: Site, epoch: u64, step: Box<RenewalStep> },
@@ -155,6 +157,7 @@ impl World {
             Event::Prepare { site, epoch, job } => self.prepare(site, epoch, *job),
             Event::Commit { site, epoch } => self.commit_due(site, epoch),
             Event::Evict { site, epoch, step } => self.evict(site, epoch, step),
+            Event::Withdrawal { site, epoch, read } => self.read_withdrawn(site, epoch, *read),
             Event::Receipt { site, epoch, conn, draft } => {
                 let receipt = draft.complete(&self.machines[site.0].disk.store, &|_| false);
                 self.feed(site, epoch, Input::ReceiptDone { conn, receipt });

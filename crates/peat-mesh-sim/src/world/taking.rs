@@ -1,10 +1,13 @@
-//! Nodes that take only some collections, and evict the other ones.
+//! Nodes that take only some collections, and evict the other ones; and leaves that remove withdrawn documents.
 
+use peat_mesh_core::DocId;
+use peat_mesh_core::sync::io::Input;
 use peat_mesh_core::take::{EvictStep, EvictWork, Eviction};
+use peat_mesh_core::withdrawn::{WithdrawalNews, WithdrawalRead};
 use peat_mesh_core::write::WriterNews;
 
 use super::World;
-use crate::site::Site;
+use crate::site::{Machine, Site};
 
 /// Evictions.
 impl World {
@@ -34,6 +37,46 @@ impl World {
         self.machines[site.0].process.as_ref().map(|process| process.engine.evictions()).unwrap_or_default()
     }
 
+    /// Returns what a leaf has removed under an order since the last call, each with whether that was safe.
+    pub(crate) fn take_removed(&mut self, site: Site) -> Vec<(DocId, bool)> {
+        std::mem::take(&mut self.machines[site.0].removed)
+    }
+
+    /// Does a read for the removal of withdrawn documents. A simulated node has no files.
+    pub(super) fn read_withdrawn(&mut self, site: Site, epoch: u64, read: WithdrawalRead) {
+        let machine = &mut self.machines[site.0];
+        let store = &machine.disk.store;
+        let news = match read {
+            WithdrawalRead::List(read) => {
+                machine.evicting.insert(read.keyspace.clone());
+                WithdrawalNews::Listed(
+                    read.number,
+                    read.run(store, &|_| false).map_err(|error| error.to_string()),
+                )
+            }
+            WithdrawalRead::Prove(read) => {
+                WithdrawalNews::Proved(read.ticket, read.run(store).iter().map(Option::is_some).collect())
+            }
+        };
+        self.feed(site, epoch, Input::Withdrawal(news));
+    }
+
+    /// Records a document that a leaf has removed under an order.
+    fn note_removed(&mut self, site: Site, doc: &DocId) {
+        let leaf = &self.machines[site.0];
+        let has_it = |hub: &Machine| match leaf.disk.rows.get(doc) {
+            Some(own) => hub.disk.rows.get(doc).is_some_and(|it| own.heard.is_subset(&it.heard)),
+            None => hub.disk.known.contains_key(doc),
+        };
+        let is_safe = !leaf.evicting.contains(doc.keyspace())
+            || self.machines.iter().filter(|it| !it.rights.are_limited()).any(has_it);
+        if leaf.client_rights.holds(doc) {
+            self.ledger.violations.push(format!("{} has removed {doc:?} within its rights", leaf.name));
+        }
+        self.note(site, &format!("removes {doc:?}"));
+        self.machines[site.0].removed.push((doc.clone(), is_safe));
+    }
+
     /// Does a step of an eviction, and checks that each acknowledged write is still on a disk.
     pub(super) fn evict(&mut self, site: Site, epoch: u64, step: EvictStep) {
         let machine = &mut self.machines[site.0];
@@ -42,7 +85,17 @@ impl World {
         let Some(WriterNews::EvictDone(step, result)) = &report.event else { return };
         match (&step.work, result) {
             (EvictWork::List(None), _) => _ = machine.evicting.insert(step.keyspace.clone()),
-            (EvictWork::Remove, Ok(page)) if !page.is_empty() => {
+            (EvictWork::Remove | EvictWork::Withdraw { .. }, Ok(page)) if !page.is_empty() => {
+                match step.work {
+                    EvictWork::Withdraw { is_forced: true, .. } => {
+                        _ = machine.evicting.remove(&step.keyspace)
+                    }
+                    EvictWork::Withdraw { .. } => {
+                        page.iter().for_each(|(doc, _)| self.note_removed(site, doc))
+                    }
+                    _ => {}
+                }
+                let machine = &mut self.machines[site.0];
                 page.iter().for_each(|(doc, _)| _ = machine.disk.known.remove(doc));
                 page.iter().for_each(|(doc, _)| _ = machine.disk.rows.remove(doc));
                 let is_keeper_lost = !machine.evicting.contains(&step.keyspace);

@@ -7,6 +7,7 @@ mod health;
 mod hubs;
 mod lost_settings;
 mod purges;
+mod removals;
 mod restores;
 mod shares;
 mod star;

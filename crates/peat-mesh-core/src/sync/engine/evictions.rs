@@ -4,7 +4,6 @@ use super::Engine;
 use super::stored::StoredChange;
 use crate::heads::Heads;
 use crate::id::ConnId;
-use crate::membership::MemberRights;
 use crate::read::ReadRequest;
 use crate::sync::io::{Disconnect, Effect};
 use crate::sync::replication::evictions::EvictOutput;
@@ -12,24 +11,33 @@ use crate::take::{EvictResult, EvictStep, EvictWork, Eviction, TakeOrder};
 use crate::wire::{Frame, Want, WantStage};
 
 impl Engine {
-    /// Sets the collections that this node takes, before its first connection.
-    pub(crate) fn set_take(&mut self, order: TakeOrder) {
-        self.evictions.obey(order, &self.fingerprints);
+    /// Sets the collections that this node takes. Returns whether open connections need another scope.
+    pub(crate) fn set_take(&mut self, order: TakeOrder) -> bool {
+        self.withdrawals.obey(order.clone());
+        self.evictions.obey(order, &self.fingerprints)
     }
 
-    /// Counts the documents outside the invitation of this node, before its first connection.
-    pub(crate) fn count_hidden(&mut self, rights: &MemberRights) {
-        self.evictions.count_hidden(rights, &self.fingerprints);
+    pub(super) fn take_changed(&mut self, now_ms: u64, order: TakeOrder) {
+        if self.set_take(order) {
+            self.connect_again(now_ms);
+        }
     }
 
-    /// Returns the collections that this node does not take, and still has.
+    /// Returns the collections that this node does not take and still has, and those with documents outside its invitation.
     #[must_use]
     pub fn evictions(&self) -> Vec<Eviction> {
-        self.evictions.views(&self.fingerprints)
+        let mut all = [self.evictions.views(&self.fingerprints), self.withdrawals.hidden()].concat();
+        all.sort_by(|one, other| one.collection.cmp(&other.collection));
+        all
+    }
+
+    pub(super) fn evictions_wakeup(&self) -> Option<u64> {
+        let own = self.evictions.next_wakeup().filter(|_| !self.withdrawals.holds_evictions());
+        own.into_iter().chain(self.withdrawals.next_wakeup()).min()
     }
 
     pub(super) fn evict_done(&mut self, now_ms: u64, step: &EvictStep, result: EvictResult) {
-        if let (EvictWork::Remove, Ok(page)) = (&step.work, &result) {
+        if let (EvictWork::Remove | EvictWork::Withdraw { .. }, Ok(page)) = (&step.work, &result) {
             self.rows_evicted(now_ms, page.iter().map(|(doc, _)| doc));
             self.markers.forget_obsolete();
             for (doc, _) in page {
@@ -41,10 +49,19 @@ impl Engine {
                 self.connect_again(now_ms);
             }
         }
-        self.evictions.step_done(now_ms, step, result);
+        match step.work {
+            EvictWork::Withdraw { page, .. } => {
+                self.withdrawals.removed(now_ms, page, result.map(|it| it.len()))
+            }
+            _ => self.evictions.step_done(now_ms, step, result),
+        }
     }
 
     pub(super) fn run_evictions(&mut self, now_ms: u64) {
+        self.run_withdrawals(now_ms);
+        if self.withdrawals.holds_evictions() {
+            return;
+        }
         if self.evictions.release(now_ms) {
             self.connect_again(now_ms);
         }

@@ -138,6 +138,7 @@ impl Engine {
             if !self.order_trial(now_ms, conn, own) {
                 self.learn(now_ms, None, Vec::from_iter(holding.map(Into::into)));
             }
+            self.order_removal(now_ms, conn, key);
         } else if told.replace(own) != Some(own) {
             let within_ms = self.groups.next_turn_ms(now_ms);
             self.leaves.wake_key(key, &mut self.sessions);

@@ -108,6 +108,7 @@ impl Engine {
             self.say(now_ms, conn, &Frame::Presence(vec![record]));
         }
         self.begin_receipts(now_ms, conn);
+        self.begin_withdrawals(now_ms, conn);
     }
 
     /// Tells a leaf whether the disk has refused its last change. The leaf then looks for another hub.

@@ -25,6 +25,7 @@ impl Engine {
     pub(super) fn stored(&mut self, now_ms: u64, doc: &DocId, change: StoredChange<'_>) -> bool {
         use StoredChange::{Committed, Ended, Evicted, Unreported};
 
+        self.follow_withdrawn(now_ms, doc, !matches!(change, Ended | Evicted));
         // A receipt can name a state that the section has just left, so the fleet notes that state first.
         match change {
             Committed { .. } | Ended => self.fleet.changing(doc, &self.fingerprints),

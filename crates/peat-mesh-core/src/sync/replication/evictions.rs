@@ -12,10 +12,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crate::heads::Heads;
 use crate::id::{ConnId, DocId, collection_of};
-use crate::index::fingerprints::{Fingerprints, Prefix};
+use crate::index::fingerprints::Fingerprints;
 use crate::limits;
-use crate::membership::MemberRights;
-use crate::scope::{Collections, Coverage, Scope};
+use crate::scope::{Collections, Scope};
 use crate::sync::session::Session;
 use crate::take::{COLLECTIONS_COUNT_MAX, EvictResult, EvictStep, EvictWork, Eviction, TakeOrder};
 use crate::wire::Frame;
@@ -28,9 +27,6 @@ const AGAIN_MS: u64 = 2_000;
 const DOUBLINGS_MAX: usize = 5;
 /// How long a confirmed collection waits for other ones, so that they share the new connections, in milliseconds.
 const GATHER_MS: u64 = 5_000;
-
-/// Why documents outside the invitation of this node stay.
-const HIDDEN: &str = "these ids are outside the invitation, so they are hidden and no peer takes them; `take` with --force removes them";
 
 /// Returns whether the request for an ack with this number comes from an eviction.
 pub(crate) fn is_for_eviction(id: u64) -> bool {
@@ -47,8 +43,6 @@ pub(crate) struct Evictions {
     offered: BTreeSet<String>,
     /// Number of documents that were listed since the start.
     listed_count: u64,
-    /// The number of documents outside the invitation of this node, by keyspace. No peer takes them, so only force removes them.
-    hidden: BTreeMap<String, u64>,
 }
 
 /// The eviction of one collection.
@@ -121,24 +115,11 @@ impl Evictions {
             .counts()
             .map(|(keyspace, _)| keyspace)
             .chain(order.unwritten.iter().map(String::as_str));
-        let is_cleared = |keyspace: &str| order.is_forced && self.hidden.contains_key(keyspace);
-        let others = keyspaces.filter(|keyspace| !order.take.has(keyspace) || is_cleared(keyspace));
+        let others = keyspaces.filter(|keyspace| !order.take.has(keyspace));
         self.open = others.map(|keyspace| (keyspace.to_owned(), Departure::new(phase))).collect();
         self.order = order;
         self.offer();
         true
-    }
-
-    /// Counts the documents that an earlier, wider invitation has left. Their number cannot grow.
-    pub(crate) fn count_hidden(&mut self, rights: &MemberRights, fingerprints: &Fingerprints) {
-        let names = fingerprints.counts().map(|(keyspace, _)| collection_of(keyspace));
-        let limited = names.filter(|name| rights.held(name) != Coverage::All).map(str::to_owned);
-        fingerprints.of(&Collections::Only(limited.collect())).for_each(Prefix::ALL, &mut |entry| {
-            let doc = entry.doc();
-            if !rights.holds(&doc) {
-                *self.hidden.entry(doc.keyspace().to_owned()).or_default() += 1;
-            }
-        });
     }
 
     fn offer(&mut self) {
@@ -228,11 +209,9 @@ impl Evictions {
                 departure.enter(EvictPhase::Confirmed);
                 departure.pause = EvictPause::Until(now_ms + GATHER_MS);
             }
-            (EvictWork::Remove, Ok(page)) if page.is_empty() => {
-                self.open.remove(&step.keyspace);
-                self.hidden.remove(&step.keyspace);
-            }
+            (EvictWork::Remove, Ok(page)) if page.is_empty() => _ = self.open.remove(&step.keyspace),
             (EvictWork::Remove, Ok(_)) => departure.enter(EvictPhase::Removing),
+            (EvictWork::Withdraw { .. }, Ok(_)) => {}
         }
     }
 
@@ -265,13 +244,13 @@ impl Evictions {
     }
 
     pub(crate) fn views(&self, fingerprints: &Fingerprints) -> Vec<Eviction> {
-        if self.open.is_empty() && self.hidden.is_empty() {
+        if self.open.is_empty() {
             return Vec::new();
         }
         // A collection with documents of both kinds has two keyspaces.
         let mut views = BTreeMap::new();
         for (keyspace, documents) in fingerprints.counts() {
-            let Some(departure) = self.open.get(keyspace).filter(|_| !self.order.take.has(keyspace)) else {
+            let Some(departure) = self.open.get(keyspace) else {
                 continue;
             };
             let view = views.entry(collection_of(keyspace)).or_insert_with_key(|name| Eviction {
@@ -285,17 +264,6 @@ impl Evictions {
                 view.unconfirmed += documents.saturating_sub(departure.confirmed_count);
                 view.reason = departure.reason();
             }
-        }
-        for (keyspace, documents) in self.hidden.iter().filter(|(keyspace, _)| self.order.take.has(keyspace))
-        {
-            let view = views.entry(collection_of(keyspace)).or_insert_with_key(|name| Eviction {
-                collection: (*name).to_owned(),
-                documents: 0,
-                unconfirmed: 0,
-                reason: self.open.get(keyspace).map_or_else(|| HIDDEN.to_owned(), Departure::reason),
-            });
-            view.documents += documents;
-            view.unconfirmed += documents;
         }
         views.into_values().collect()
     }

@@ -185,11 +185,16 @@ impl Lineages {
         }
     }
 
+    /// Returns the last point of a run in the lineage of a keyspace.
+    pub(crate) fn end_of(&self, keyspace: &str, run: u64) -> Option<u64> {
+        self.all.get(keyspace)?.runs.get(&run).copied()
+    }
+
     /// Returns the reply to [`HubFrame::Anchors`].
     pub(crate) fn reached(&self, mut asked: BTreeMap<String, Lineage>) -> HubFrame {
         for (keyspace, runs) in &mut asked {
-            let own = |run: &u64| self.all.get(keyspace)?.runs.get(run);
-            *runs = runs.iter().filter_map(|(run, run_ms)| Some((*run, *own(run)?.min(run_ms)))).collect();
+            let own = |run: &u64| self.end_of(keyspace, *run);
+            *runs = runs.iter().filter_map(|(run, run_ms)| Some((*run, own(run)?.min(*run_ms)))).collect();
         }
         HubFrame::Reached(asked)
     }

@@ -41,6 +41,7 @@ impl Allowance {
             frame,
             Frame::Bridge
                 | Frame::Mirror
+                | Frame::Withdrawal(_)
                 | Frame::Fleet(_)
                 | Frame::FleetWant
                 | Frame::Standing(_)

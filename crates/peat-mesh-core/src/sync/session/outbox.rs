@@ -5,7 +5,7 @@ use std::collections::VecDeque;
 use bytes::Bytes;
 
 use crate::limits;
-use crate::wire::{FarFrame, Frame, HubFrame, Lane, RowFrame};
+use crate::wire::{FarFrame, Frame, HubFrame, Lane, RowFrame, WithdrawalFrame};
 
 /// Smaller requests pass a reconciliation on a far connection, in bytes. They can be for a new change.
 const QUICK_REQUEST_BYTES_MAX: usize = 1024;
@@ -64,6 +64,8 @@ impl From<&Frame> for Encoded {
             // Checkpoints keep their order with the frames that show which rows are missing.
             Frame::Rows(_) | Frame::Hubs(_) | Frame::Mirror => Lane::Compare,
             Frame::Fleet(_) | Frame::FleetWant | Frame::Unverified { .. } => Lane::Backlog,
+            Frame::Withdrawal(WithdrawalFrame::Question(_)) => Lane::Backlog,
+            Frame::Withdrawal(_) => Lane::Settings,
             Frame::Want(_) if bytes.len() <= QUICK_REQUEST_BYTES_MAX => Lane::Fresh,
             // The end of a transfer must not pass older requests for its document.
             Frame::Far(_) => Lane::Compare,

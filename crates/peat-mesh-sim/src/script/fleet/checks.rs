@@ -15,6 +15,8 @@ impl FleetScenario {
         let world = &self.fleet.world;
         world.violations().first().cloned().map_or(Ok(()), Err)?;
         self.deleted.extend(world.retired().iter().cloned());
+        self.check_removals()?;
+        let world = &self.fleet.world;
         for site in world.sites() {
             let held = self.held.entry(site).or_default();
             let may_be_gone =
@@ -41,7 +43,7 @@ impl FleetScenario {
         let verdict = if self.has_groups { self.check_groups() } else { Ok(()) };
         let verdict =
             verdict.and_then(|()| self.check_delivered()).and_then(|()| self.fleet.check_leaves(|_| true));
-        let verdict = verdict.and_then(|()| self.check_settled_claims());
+        let verdict = verdict.and_then(|()| self.check_settled_claims()).and_then(|()| self.check_copies());
         let world = &self.fleet.world;
         for device in &self.fleet.devices {
             let rights = &world.machine(*device).rights;

@@ -95,7 +95,7 @@ impl FleetScenario {
         let (hub, device) = (self.pick(&self.fleet.hubs.clone()), self.pick(&self.fleet.devices.clone()));
         let (group, kind) = (self.pick(&GROUPS), self.rng.random_range(0..40));
         let can_sign = self.fleet.world.is_up(hub) && self.fleet.world.machine(hub).knows_groups();
-        let mut edit = GroupEdit::default();
+        let mut edit = GroupEdit { removes_data: matches!(kind, 7 | 9 | 11 | 12), ..GroupEdit::default() };
         match kind {
             0..3 => self.change_secret(),
             3 | 4 => {

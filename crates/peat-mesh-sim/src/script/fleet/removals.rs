@@ -1,0 +1,37 @@
+//! The checks for documents that leaves may no longer read. The world also checks that each write with history stays on a disk.
+
+use super::FleetScenario;
+
+impl FleetScenario {
+    /// Checks what leaves have removed under an order since the last call, and no longer expects it on their disks.
+    pub(super) fn check_removals(&mut self) -> Result<(), String> {
+        for leaf in self.fleet.world.sites() {
+            for (doc, is_safe) in self.fleet.world.take_removed(leaf) {
+                if !is_safe && !self.deleted.contains(&doc) {
+                    return Err(format!(
+                        "{} has removed {doc:?}, which no hub has",
+                        self.fleet.world.name(leaf)
+                    ));
+                }
+                self.held.entry(leaf).or_default().remove(&doc);
+            }
+        }
+        Ok(())
+    }
+
+    /// Checks that each hub of a settled fleet knows where a leaf has documents.
+    pub(super) fn check_copies(&self) -> Result<(), String> {
+        let world = &self.fleet.world;
+        for &leaf in self.fleet.devices.iter().filter(|it| world.machine(**it).rights.is_leaf()) {
+            for list in self.fleet.hubs.iter().filter_map(|hub| world.members(*hub)) {
+                let copies = list.copies(world.machine(leaf).id);
+                if let Some(doc) =
+                    self.docs.iter().find(|doc| !copies.has(doc) && world.get(leaf, doc.as_str()).is_some())
+                {
+                    return Err(format!("a hub does not know that {} can have {doc:?}", world.name(leaf)));
+                }
+            }
+        }
+        Ok(())
+    }
+}
