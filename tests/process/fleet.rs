@@ -8,6 +8,7 @@ mod health;
 mod holdings;
 mod lost_settings;
 mod managing;
+mod removal;
 mod retention;
 mod secrets;
 mod shares;

@@ -85,6 +85,10 @@ fn page(device: &Value) -> String {
     let secs = |value: &Value| value.as_u64().unwrap_or_default();
     let problem = |it: &Value| format!("{}: {}", text(&it["kind"]), text(&it["message"]));
     section("Problems", list(&device["problems"]).map(problem).collect());
+    let withdrawn = device["withdrawn"]
+        .as_object()
+        .map(|it| vec![Vec::from_iter(list(&it["collections"]).map(text)).join(","), text(&it["remedy"])]);
+    section("Can still have data that it may no longer read", withdrawn.unwrap_or_default());
     let refusal = device["refusal"]
         .as_object()
         .map(|it| format!("{}: {}", ago(secs(&it["ago_secs"])), text(&it["reason"])));

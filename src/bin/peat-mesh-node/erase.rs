@@ -12,6 +12,9 @@ use crate::documents::document;
 use crate::env::Strings;
 use crate::terminal::counted;
 
+/// Most devices that a warning names.
+const NAMED_DEVICES_COUNT_MAX: usize = 10;
+
 /// The arguments of `erase`.
 #[derive(Debug, Args)]
 #[command(after_help = client::AFTER_HELP)]
@@ -178,6 +181,17 @@ pub(crate) fn tell_limits(collection: &str, answer: &Value) {
         say!(
             "{collection} keeps no history, so this is only a delete with compaction: an edit at an offline node, or a restore, \
              can bring the content back, and other nodes have it in their files for a day, or until you run `compact` there"
+        );
+    }
+    if let Some(devices) = answer["unreached"]["devices"].as_array() {
+        let mut names =
+            Vec::from_iter(devices.iter().filter_map(Value::as_str).take(NAMED_DEVICES_COUNT_MAX));
+        names.extend((devices.len() > names.len()).then_some("…"));
+        say!(
+            "warning: the erasure does not reach {} that lost the right to read this, and can still have a copy: {}; {}",
+            counted(devices.len() as u64, "device"),
+            names.join(", "),
+            answer["unreached"]["remedy"].as_str().unwrap_or_default()
         );
     }
     if !older.is_empty() {

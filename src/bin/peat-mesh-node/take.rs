@@ -76,11 +76,20 @@ fn tell_change(old: &Value, new: &Value, is_forced: bool) {
     if names(old) != names(new) {
         changed!("the node takes {} (before: {})", taken(new), taken(old));
     } else if is_forced && was_evicting && names(new).is_none() {
-        changed!("the node removes the documents outside its invitation");
+        changed!(
+            "the node removes the documents outside its invitation, and the files that no other document names"
+        );
     } else if is_forced && was_evicting {
         changed!("the node evicts all other collections without asking peers");
     } else {
         unchanged!("the node takes {} already", taken(new));
+    }
+    let is_untaken =
+        |it: &Value| names(new).is_some_and(|names| names.iter().all(|name| it["collection"] != *name));
+    if is_forced && new["evicting"].as_array().is_some_and(|all| all.iter().any(is_untaken)) {
+        say!(
+            "the files of evicted documents that the node may read stay until their grace period ends, and pinned ones stay for good"
+        );
     }
 }
 
@@ -99,6 +108,11 @@ fn describe(status: &Value) -> String {
             "evicts {name} ({} left, {} not confirmed): {reason}\n",
             eviction["documents"], eviction["unconfirmed"]
         );
+    }
+    for staying in status["staying"].as_array().into_iter().flatten() {
+        let [name, reason] =
+            ["collection", "reason"].map(|field| staying[field].as_str().unwrap_or_default());
+        text += &format!("keeps {name} ({} hidden): {reason}\n", staying["documents"]);
     }
     text
 }

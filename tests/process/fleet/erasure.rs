@@ -16,7 +16,7 @@ fn has(bytes: &[u8], word: &str) -> bool {
     String::from_utf8_lossy(bytes).contains(word)
 }
 
-fn files_with(path: &Path, word: &str) -> Vec<PathBuf> {
+pub(super) fn files_with(path: &Path, word: &str) -> Vec<PathBuf> {
     match fs::read_dir(path) {
         Ok(entries) => entries.flat_map(|entry| files_with(&entry.unwrap().path(), word)).collect(),
         Err(_) => {

@@ -78,6 +78,7 @@ function Page({ id, revoked }) {
     ${device.inactive_key && !isPending && html`<p class="notice">Another key of this name has connected later, and counts in deliveries. This key can still sync until you revoke it.</p>`}
     ${device.refusal && html`<p class="notice">This hub refused the device ${ago(device.refusal.ago_secs)}: ${device.refusal.reason}.</p>`}
     ${problems.length > 0 && html`<section><h2>Problems</h2><ul class="checks">${problems.map(({ kind, message }) => html`<li class="behind"><b>✗ ${kind}</b> ${message}</li>`)}</ul></section>`}
+    ${device.withdrawn && html`<section><h2>Data that it may no longer read</h2><p>It can still have documents of ${device.withdrawn.collections.join(", ")}: ${device.withdrawn.remedy}.</p></section>`}
     <section><h2>At the last contact</h2><dl>${facts(device).map(([title, content]) => html`<dt>${title}</dt><dd class=${content ? "" : "faint"}>${content ?? "unknown"}</dd>`)}</dl></section>
     ${device.connections.length > 0 && html`<section><h2>Last connections</h2>
       <${Table} label="Last connections" heads=${["began", "hub", "lasted", "end"]} rows=${device.connections.map(connectionRow)} /></section>`}

@@ -12,6 +12,9 @@ const ONLY_DELETE = "This collection keeps no history, so an erasure leaves no m
 /** @param {string} collection */
 const retentionPath = collection => `/retention/${encodeURIComponent(collection)}`;
 
+/** @param {{ devices: string[], remedy: string } | undefined} unreached */
+const unreachedText = unreached => (unreached ? ` ${count(unreached.devices.length, "device")} without the right to read it can still have a copy: ${unreached.remedy}.` : "");
+
 /**
  * Sends a request. If older nodes or absent hubs can be the cause of its refusal, asks whether to force it.
  * @template T
@@ -35,10 +38,10 @@ export function EraseDocument({ collection, id, exists, isLatest, done }) {
   const [result, setResult] = useState("");
   /** @param {string} keep */
   const erase = async keep => {
-    const { absent_hubs, other_ids } = await despiteOlderNodes(collection, force => call("POST", `${documentPath(collection, id)}/erase${query({ keep, force })}`), keep !== "");
+    const { absent_hubs, other_ids, unreached } = await despiteOlderNodes(collection, force => call("POST", `${documentPath(collection, id)}/erase${query({ keep, force })}`), keep !== "");
     const warning = keep && absent_hubs.length ? ` These nodes are away, so their unsent edits of it are dropped: ${absent_hubs.join(", ")}.` : "";
     const copies = other_ids?.length ? ` It was moved, so these ids have its content, too: ${other_ids.join(", ")}.` : "";
-    setResult((keep ? `The earlier versions are erased.${warning}` : "The document is erased.") + copies);
+    setResult((keep ? `The earlier versions are erased.${warning}` : "The document is erased.") + copies + unreachedText(unreached));
     done();
   };
   return isAdmin && html`<div class="bar">
@@ -73,8 +76,8 @@ export function DropCollection({ collection, isLatest }) {
   const [name, setName] = useState("");
   const [result, setResult] = useState("");
   const drop = async () => {
-    const { erased } = await despiteOlderNodes(collection, force => call("DELETE", `/collections/${encodeURIComponent(collection)}${query({ confirm: name, force })}`));
-    setResult(`Erased ${count(erased, "document")}.`);
+    const { erased, unreached } = await despiteOlderNodes(collection, force => call("DELETE", `/collections/${encodeURIComponent(collection)}${query({ confirm: name, force })}`));
+    setResult(`Erased ${count(erased, "document")}.${unreachedText(unreached)}`);
     setName("");
   };
   return html`<section class="panel"><h2>Drop the collection</h2>

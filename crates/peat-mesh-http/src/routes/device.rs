@@ -1,5 +1,8 @@
 //! The route for one device of a fleet.
 
+use std::collections::BTreeSet;
+use std::fmt::Display;
+
 use axum::Json;
 use peat_mesh_runtime::{DeviceConnection, DeviceStatus, SpaceUse};
 use serde::Serialize;
@@ -20,6 +23,9 @@ pub(crate) struct DevicePage {
     read: Option<Vec<String>>,
     /// What it may write.
     write: Option<Vec<String>>,
+    /// Where it can still have documents that it may neither read nor write. Missing if there is no such place.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    withdrawn: Option<WithdrawnData>,
     /// How long its node had run at the last contact. A renewal restarts the node.
     uptime_secs: Option<u64>,
     /// The file system of its data folder. This field and the next two are null unless the device and its hub run version 0.5.
@@ -40,6 +46,27 @@ pub(crate) struct DevicePage {
     refusal: Option<LastRefusal>,
     /// The other keys with its name that are not revoked.
     other_keys: Vec<FleetDevice>,
+}
+
+#[derive(Serialize, ToSchema)]
+struct WithdrawnData {
+    /// Collections and prefixes. `*` stands for all.
+    collections: Vec<String>,
+    /// What removes the documents, for people.
+    remedy: String,
+}
+
+/// Returns how to remove the withdrawn documents from devices in these groups.
+pub(super) fn removal_remedy(groups: impl IntoIterator<Item = impl Display>) -> String {
+    let orders =
+        BTreeSet::from_iter(groups.into_iter().map(|group| format!("`group set {group} --remove-data`")));
+    if orders.is_empty() {
+        return "run `take --all --force` on the device".to_owned();
+    }
+    format!(
+        "{} removes what a hub has, when a device connects; on a device without a group, or of version 0.5, run `take --all --force`",
+        Vec::from_iter(orders).join(" and ")
+    )
 }
 
 #[derive(Serialize, ToSchema)]
@@ -118,6 +145,9 @@ impl From<DeviceStatus> for DevicePage {
         let names = |list: String| list.split_terminator(',').map(str::to_owned).collect();
         Self {
             problems: problems(&device),
+            withdrawn: Some(device.withdrawn)
+                .filter(|all| !all.is_empty())
+                .map(|collections| WithdrawnData { collections, remedy: removal_remedy(&device.leaf.group) }),
             row: device.leaf.into(),
             read: device.rights.as_ref().map(|rights| names(rights.read())),
             write: device.rights.as_ref().map(|rights| names(rights.write())),

@@ -3,12 +3,13 @@
 use axum::Json;
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
-use peat_mesh_runtime::{Collection, OlderNodes, WriteError};
+use peat_mesh_runtime::{Collection, Node, OlderNodes, WriteError};
 use serde::Serialize;
 use serde_json::Value;
 use utoipa::{IntoParams, ToSchema};
 
 use super::collections::HistoryKind;
+use super::device::removal_remedy;
 use super::documents::{if_match_tags, parse_version};
 use crate::auth::Caller;
 use crate::error::ApiError;
@@ -49,6 +50,9 @@ struct ErasedDocument {
     /// The earlier and later ids of a moved document. They keep their copy of the content until you erase them, too. Null if a
     /// history could not be read.
     other_ids: Option<Vec<String>>,
+    /// The devices that have lost the right to read this, and can still have a copy. Missing if there are none.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    unreached: Option<UnreachedDevices>,
 }
 
 #[derive(Serialize, ToSchema)]
@@ -59,6 +63,32 @@ struct DroppedCollection {
     history: HistoryKind,
     /// Known nodes before version 0.4. They keep the content until their upgrade.
     older_nodes: Vec<String>,
+    /// The devices that have lost the right to read this, and can still have a copy. Missing if there are none.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    unreached: Option<UnreachedDevices>,
+}
+
+#[derive(Serialize, ToSchema)]
+struct UnreachedDevices {
+    /// Their names.
+    devices: Vec<String>,
+    /// What removes their copies, for people.
+    remedy: String,
+}
+
+fn unreached(
+    node: &Node,
+    collection: &Collection,
+    id: Option<&str>,
+) -> Result<Option<UnreachedDevices>, ApiError> {
+    let names = collection.unreached_devices(id)?;
+    if names.is_empty() {
+        return Ok(None);
+    }
+    let mut fleet = node.reported_fleet();
+    fleet.retain(|leaf| !leaf.is_inactive_key && names.binary_search(&leaf.name).is_ok());
+    let remedy = removal_remedy(fleet.iter().filter_map(|leaf| leaf.group.as_ref()));
+    Ok(Some(UnreachedDevices { devices: names.iter().map(ToString::to_string).collect(), remedy }))
 }
 
 pub(super) fn older_nodes(collection: &Collection) -> Result<Vec<String>, ApiError> {
@@ -136,6 +166,7 @@ pub(crate) async fn document(
         older_nodes: older_nodes(&collection)?,
         absent_hubs: absent_hubs(&collection)?,
         other_ids,
+        unreached: unreached(&node, &collection, Some(doc.key()))?,
     };
     Ok(Json(body).into_response())
 }
@@ -167,6 +198,7 @@ pub(crate) async fn collection(
         erased: erased.ok_or(ApiError::Stopping)??,
         history: collection.settings()?.history.into(),
         older_nodes: older_nodes(&collection)?,
+        unreached: unreached(&node, &collection, None)?,
     };
     Ok(Json(body).into_response())
 }

@@ -29,6 +29,10 @@ pub(crate) struct TakenList {
     collections: Option<Vec<String>>,
     /// The other collections that this node still has, and those with documents outside its invitation.
     evicting: Vec<EvictedCollection>,
+    /// The collections with hidden documents that `force` does not remove. Missing if there are none.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    #[schema(required = false)]
+    staying: Vec<EvictedCollection>,
     /// The collections of which the invitation of this node allows only some ids. Missing if there are none.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[schema(required = false)]
@@ -62,6 +66,7 @@ fn answer(status: TakeStatus) -> Json<TakenList> {
     Json(TakenList {
         collections: status.take.names(),
         evicting: status.evicting.into_iter().map(evicted).collect(),
+        staying: status.staying.into_iter().map(evicted).collect(),
         parts: status
             .parts
             .into_iter()
