@@ -10,5 +10,6 @@ mod formation;
 mod kubernetes;
 mod recovery;
 mod relays;
+mod restarts;
 mod rig;
 mod two_nodes;

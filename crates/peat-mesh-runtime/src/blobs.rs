@@ -205,6 +205,7 @@ impl BlobTasks {
         {
             warn!("Blob server task panicked; this is a bug: {error}");
         }
+        self.blobs.fetcher.providers.forget_all();
         self.blobs.stored.close().await;
         self.blobs.references.close();
     }

@@ -8,6 +8,7 @@ mod absence;
 mod accept;
 mod addresses;
 mod backlog;
+mod closing;
 mod congestion;
 mod connections;
 mod dial;
@@ -33,7 +34,6 @@ pub(crate) mod tls;
 mod traffic;
 
 use std::net::{IpAddr, SocketAddr};
-use std::pin::pin;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -77,9 +77,6 @@ const GOODBYE_MS_MAX: u64 = 2_000;
 const CONFIRM_MS: u64 = 50;
 /// How many round trips a peer in sync may take to confirm the disconnect, in addition to [`CONFIRM_MS`].
 const CONFIRM_ROUND_TRIPS: u64 = 3;
-/// Longest wait until the endpoint has closed, in milliseconds. An unanswered dial delays this by 3 s: three probe timeouts
-/// at QUIC's initial round-trip time.
-const CLOSE_MS_MAX: u64 = 4_000;
 
 /// A network event for the engine.
 #[derive(Debug)]
@@ -129,6 +126,7 @@ pub struct Transport {
     relays: Option<watch::Receiver<RelayStatus>>,
     tasks: JoinSet<()>,
     cancel: CancellationToken,
+    has_fixed_port: bool,
 }
 
 /// State that the tasks of all connections share.
@@ -149,6 +147,7 @@ struct TransportState {
     locality: Locality,
     absences: absence::Absences,
     first_dials: first_dials::FirstDials,
+    far_attempts: closing::FarAttempts,
     /// When this node has last detected a new address of its own.
     gained_at: watch::Receiver<Option<Instant>>,
     /// Takes the connections that replace others.
@@ -206,6 +205,7 @@ impl Transport {
             locality: settings.locality,
             absences,
             first_dials,
+            far_attempts: closing::FarAttempts::default(),
             gained_at,
             renewed,
         });
@@ -234,7 +234,7 @@ impl Transport {
             gains,
             cancel.clone(),
         ));
-        Ok(Self { shared, relays, tasks, cancel })
+        Ok(Self { shared, relays, tasks, cancel, has_fixed_port: settings.port != 0 })
     }
 
     /// Returns the addresses of the bound sockets.
@@ -258,11 +258,7 @@ impl Transport {
     /// Returns a dialer that opens connections of other protocols to authenticated peers.
     #[must_use]
     pub fn opener(&self) -> ProtocolDialer {
-        ProtocolDialer::new(
-            self.shared.endpoint.clone(),
-            self.shared.live.clone(),
-            Arc::clone(&self.shared.relays),
-        )
+        ProtocolDialer::new(&self.shared)
     }
 
     /// Returns what lets this leaf ask its hubs.
@@ -351,8 +347,8 @@ impl Transport {
     /// Disconnects from all peers and releases the sockets. The peers of the connections in `lacking` first receive what
     /// was sent to them.
     ///
-    /// Drops `parted` after the disconnect: from then on, the process may exit. The sockets can take 3 s longer.
-    pub async fn shutdown(mut self, lacking: &[ConnId], parted: mpsc::Sender<()>) {
+    /// Drops `parted` after the disconnect: from then on, the process may exit. The sockets can take some seconds longer.
+    pub async fn shutdown(self, lacking: &[ConnId], parted: mpsc::Sender<()>) {
         let live = &self.shared.live;
         let round_trips_ms = CONFIRM_ROUND_TRIPS * live.slowest_rtt_us() / 1_000;
         let confirming = Duration::from_millis((CONFIRM_MS + round_trips_ms).min(GOODBYE_MS_MAX));
@@ -364,13 +360,7 @@ impl Transport {
         if !received || !confirmed {
             debug!(received, confirmed, "some peers did not confirm the disconnect in time");
         }
-        self.cancel.cancel();
-        let mut closing = pin!(self.shared.endpoint.close());
-        if timeout(confirming, &mut closing).await.is_err() {
-            drop(parted);
-            let _ = timeout(Duration::from_millis(CLOSE_MS_MAX), closing).await;
-        }
-        self.tasks.shutdown().await;
+        self.close_endpoint(confirming, parted).await;
     }
 }
 

@@ -1,10 +1,12 @@
 //! Runs the node with its HTTP server until a signal comes, and restarts both when a hub has renewed this leaf.
 
+use std::future::pending;
+use std::pin::pin;
 use std::process::ExitCode;
 use std::time::Duration;
 
 use peat_mesh::{Error, HttpListener, HttpServer, KeptPort, LogTail, Node, StartupProgress};
-use tokio::time::{Instant, sleep_until};
+use tokio::time::{Instant, sleep, sleep_until};
 use tracing::{error, info, warn};
 
 use crate::env::{self, ChildEnvironment, ProgramSettings, Strings};
@@ -14,6 +16,10 @@ use crate::{RUN_HELP, StopSignals, apply, failed, parent, revocations, until_sto
 const RUN_MIN: Duration = Duration::from_secs(1);
 /// The same after many restarts. A longer run makes the next restart prompt again.
 const RUN_MIN_MAX: Duration = Duration::from_secs(60);
+/// Wait after the first failure of a restart. Each further failure doubles it.
+const RETRY_AFTER_MIN: Duration = Duration::from_millis(250);
+/// Longest wait after a failure of a restart.
+const RETRY_AFTER_MAX: Duration = Duration::from_secs(15);
 
 /// Logs why the program ends, and returns its exit status. `child` is the environment of `run --child`.
 pub(crate) async fn run(
@@ -23,38 +29,40 @@ pub(crate) async fn run(
     log: LogTail,
 ) -> ExitCode {
     let mut signals = StopSignals::watch();
-    let mut input = match child.map(|_| parent::watch()).transpose() {
+    let input = match child.map(|_| parent::watch()).transpose() {
         Ok(input) => input,
         Err(error) => return failed(format!("standard input cannot be watched: {error}")),
     };
-    // The parent hears only of the first start.
-    let mut unreported = child;
-    let (mut port, mut run_min) = (None, Duration::ZERO);
-    loop {
-        let (node, mut server) = match start(&settings, strings, &mut port, log.clone()).await {
-            Ok(running) => running,
-            Err(error) => {
-                error!("{error}");
-                if unreported.is_some() {
-                    parent::report_failure(&error);
-                }
-                return failed(error);
+    let mut orphaned = pin!(async {
+        match input {
+            Some(input) => input.await.unwrap_or_default(),
+            None => pending().await,
+        }
+        info!("Standard input is closed: shutting down");
+        ExitCode::SUCCESS
+    });
+    let mut starter =
+        NodeStarter { settings: &settings, strings, log, port: None, progress: StartupProgress::default() };
+    let (mut node, mut server) = match starter.start().await {
+        Ok(running) => running,
+        Err(error) => {
+            error!("{error}");
+            if child.is_some() {
+                parent::report_failure(&error);
             }
-        };
-        let has_tls = settings.http.certificate.is_some();
-        if let Some(child) = unreported.take()
-            && let Err(error) = parent::report_start(child, &node, server.address(), has_tls)
-        {
-            parent::report_failure(&error);
-            node.leave().await;
             return failed(error);
         }
-        let orphaned = async {
-            match &mut input {
-                Some(input) => input.await.unwrap_or_default(),
-                None => std::future::pending().await,
-            }
-        };
+    };
+    let has_tls = settings.http.certificate.is_some();
+    if let Some(child) = child
+        && let Err(error) = parent::report_start(child, &node, server.address(), has_tls)
+    {
+        parent::report_failure(&error);
+        node.leave().await;
+        return failed(error);
+    }
+    let mut run_min = Duration::ZERO;
+    loop {
         let started = Instant::now();
         let renewed = async {
             node.renewed().await;
@@ -69,64 +77,127 @@ pub(crate) async fn run(
             }
         };
         let status = tokio::select! {
-            status = until_stopped(&mut signals, broken) => status,
-            () = orphaned => {
-                info!("Standard input is closed: shutting down");
-                ExitCode::SUCCESS
-            }
-            () = renewed => {
-                info!("Restarting the node with its new invitation; HTTP clients wait meanwhile");
-                let is_soon = started.elapsed() < 2 * RUN_MIN_MAX;
-                run_min = if is_soon { (2 * run_min).clamp(RUN_MIN, RUN_MIN_MAX) } else { Duration::ZERO };
-                node.shutdown().await;
-                continue;
+            status = until_stopped(&mut signals, broken) => Some(status),
+            status = &mut orphaned => Some(status),
+            () = renewed => None,
+        };
+        if let Some(status) = status {
+            drop(starter.port);
+            // The exit of the process releases the other ports.
+            node.leave().await;
+            return status;
+        }
+        info!("Restarting the node with its new invitation; HTTP clients wait meanwhile");
+        let is_soon = started.elapsed() < 2 * RUN_MIN_MAX;
+        run_min = if is_soon { (2 * run_min).clamp(RUN_MIN, RUN_MIN_MAX) } else { Duration::ZERO };
+        let stop = async {
+            tokio::select! {
+                status = until_stopped(&mut signals, pending()) => status,
+                status = &mut orphaned => status,
             }
         };
-        drop(port);
-        // The exit of the process releases the other ports.
-        node.leave().await;
-        return status;
+        (node, server) = match starter.restart(node, stop).await {
+            Ok(running) => running,
+            Err(status) => return status,
+        };
     }
 }
 
-/// Binds the HTTP port before the node starts, so that a second node on this machine fails at once.
-async fn start(
-    settings: &ProgramSettings,
-    strings: &dyn Strings,
-    port: &mut Option<KeptPort>,
+/// What all starts of the node in this process share.
+struct NodeStarter<'a> {
+    settings: &'a ProgramSettings,
+    strings: &'a dyn Strings,
     log: LogTail,
-) -> Result<(Node, HttpServer), Error> {
-    let http = listen(settings, port)?.about(log, env::shown(strings, RUN_HELP));
-    if let Some(name) = &settings.name {
-        name.log_difference();
-        // The start reports a folder that cannot be written.
-        let _ = name.save_if_new();
-    }
-    let is_awaited = settings.apply_file.as_ref().is_some_and(apply::is_awaited);
-    let progress = StartupProgress::default();
-    let node = settings.node.clone().progress(progress.clone());
-    let node =
-        http.answer_until(&progress, if is_awaited { node.await_apply() } else { node }.start()).await?;
-    if let Some(Err(error)) = settings.name.as_ref().map(|name| name.save()) {
-        warn!("Cannot save the name of this node, set HOSTNAME for its next start: {error}");
-    }
-    let server = http.serve(&node);
-    Ok((node, server))
+    /// `None` if the node never restarts.
+    port: Option<KeptPort>,
+    progress: StartupProgress,
 }
 
-fn listen(settings: &ProgramSettings, port: &mut Option<KeptPort>) -> Result<HttpListener, Error> {
-    let env::HttpSettings { address, hosts, origins, proxies, files, access, certificate } =
-        settings.http.clone();
-    let http = port.as_ref().map_or_else(|| HttpServer::bind(address), HttpServer::reopen)?;
-    if settings.is_invited && port.is_none() {
-        *port = Some(http.keep_port()?);
+impl NodeStarter<'_> {
+    /// Binds the HTTP port before the node starts, so that a second node on this machine fails at once.
+    async fn start(&mut self) -> Result<(Node, HttpServer), Error> {
+        let http = self.listen()?;
+        self.port = self.settings.is_invited.then(|| http.keep_port()).transpose()?;
+        let node = http.answer_until(&self.progress, self.start_node()).await?;
+        let server = http.serve(&node);
+        Ok((node, server))
     }
-    let mut http = http.hosts(hosts).origins(origins).access(access).proxies(&proxies);
-    if let Some((certificate, key)) = certificate {
-        http = http.certificate(certificate, key)?;
+
+    /// Replaces a node. Tries until that succeeds, because nobody may be there to start the program again. Returns the exit status if
+    /// `stop` comes first.
+    async fn restart(
+        &self,
+        old: Node,
+        stop: impl Future<Output = ExitCode>,
+    ) -> Result<(Node, HttpServer), ExitCode> {
+        old.leave().await;
+        let attempts = async {
+            let (mut stop, mut wait, mut last_failure) = (pin!(stop), RETRY_AFTER_MIN, String::new());
+            unless_stopped(&mut stop, async move { old.shutdown().await }).await?;
+            loop {
+                let attempt = async { Ok::<_, Error>((self.listen()?, self.start_node().await?)) };
+                let failure = match attempt.await {
+                    Ok(started) => return Ok::<_, ExitCode>(started),
+                    Err(error) => error.to_string(),
+                };
+                if failure != last_failure {
+                    warn!("Cannot restart the node, retrying: {failure}");
+                }
+                unless_stopped(&mut stop, sleep(wait)).await?;
+                (wait, last_failure) = ((2 * wait).min(RETRY_AFTER_MAX), failure);
+            }
+        };
+        // The certificate or the folder of the app can be what fails.
+        let (http, node) = match self.listen().or_else(|_| self.bind()) {
+            Ok(meanwhile) => meanwhile.answer_until(&self.progress, attempts).await?,
+            Err(_) => attempts.await?,
+        };
+        let server = http.serve(&node);
+        Ok((node, server))
     }
-    if let Some(folder) = files {
-        http = http.files(folder)?;
+
+    async fn start_node(&self) -> Result<Node, Error> {
+        let settings = self.settings;
+        if let Some(name) = &settings.name {
+            name.log_difference();
+            // The start reports a folder that cannot be written.
+            let _ = name.save_if_new();
+        }
+        let is_awaited = settings.apply_file.as_ref().is_some_and(apply::is_awaited);
+        let node = settings.node.clone().progress(self.progress.clone());
+        let node = if is_awaited { node.await_apply() } else { node }.start().await?;
+        if let Some(Err(error)) = settings.name.as_ref().map(|name| name.save()) {
+            warn!("Cannot save the name of this node, set HOSTNAME for its next start: {error}");
+        }
+        Ok(node)
     }
-    Ok(http)
+
+    /// Returns a listener with the settings that need no file.
+    fn bind(&self) -> Result<HttpListener, Error> {
+        let env::HttpSettings { address, hosts, origins, proxies, access, .. } = self.settings.http.clone();
+        let http = self.port.as_ref().map_or_else(|| HttpServer::bind(address), HttpServer::reopen)?;
+        Ok(http.hosts(hosts).origins(origins).access(access).proxies(&proxies))
+    }
+
+    fn listen(&self) -> Result<HttpListener, Error> {
+        let mut http = self.bind()?.about(self.log.clone(), env::shown(self.strings, RUN_HELP));
+        if let Some((certificate, key)) = self.settings.http.certificate.clone() {
+            http = http.certificate(certificate, key)?;
+        }
+        if let Some(folder) = self.settings.http.files.clone() {
+            http = http.files(folder)?;
+        }
+        Ok(http)
+    }
+}
+
+async fn unless_stopped(
+    stop: impl Future<Output = ExitCode>,
+    wait: impl Future<Output = ()>,
+) -> Result<(), ExitCode> {
+    tokio::select! {
+        biased;
+        status = stop => Err(status),
+        () = wait => Ok(()),
+    }
 }

@@ -170,6 +170,11 @@ impl ProviderConnections {
         all.retain(|(other, _), _| *other != peer);
     }
 
+    /// Drops all connections. Even a closed one keeps the port of the node bound.
+    pub(super) fn forget_all(&self) {
+        self.kept.lock().unwrap_or_else(PoisonError::into_inner).clear();
+    }
+
     async fn connection(
         &self,
         kept: &OpenConnection,

@@ -45,7 +45,7 @@ impl Running {
         self.left.cancelled().await;
     }
 
-    /// Waits until the ports are free. That can take up to 4 s longer than [`Running::leave`], if the node was dialing a
+    /// Waits until the ports are free. That can take some seconds longer than [`Running::leave`], if the node was dialing a
     /// peer that does not answer.
     pub(crate) async fn released(&self) {
         self.ended.cancelled().await;

@@ -510,7 +510,7 @@ impl NodeBuilder {
         Box::pin(async {
             let progress = self.progress.clone().unwrap_or_default();
             let (name, config) = self.checked().map_err(StartError::Settings)?;
-            start::start(name, config, progress).await
+            start::start(name, config, progress.clone()).await.inspect_err(|_| progress.fail())
         })
     }
 }

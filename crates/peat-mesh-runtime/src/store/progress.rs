@@ -32,12 +32,20 @@ struct ProgressState {
     checked_bytes_max: Option<u64>,
     read_at: Instant,
     logged_at: Instant,
+    has_failed: bool,
 }
 
 impl Default for ProgressState {
     fn default() -> Self {
         let now = Instant::now();
-        Self { node: String::new(), read_bytes: 0, checked_bytes_max: None, read_at: now, logged_at: now }
+        Self {
+            node: String::new(),
+            read_bytes: 0,
+            checked_bytes_max: None,
+            read_at: now,
+            logged_at: now,
+            has_failed: false,
+        }
     }
 }
 
@@ -73,6 +81,11 @@ impl StartupProgress {
         self.0.has_ended.store(true, Ordering::Relaxed);
     }
 
+    pub(crate) fn fail(&self) {
+        self.state().has_failed = true;
+        self.end();
+    }
+
     pub(super) fn begin_check(&self, file_bytes: u64) {
         self.state().checked_bytes_max = Some(file_bytes);
     }
@@ -98,6 +111,9 @@ impl StartupProgress {
 
 impl fmt::Display for StartupProgress {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if self.state().has_failed {
+            return f.write_str("the last attempt has failed, and the log has the cause");
+        }
         let (read_bytes, bytes_max) = {
             let state = self.state();
             (state.read_bytes, state.checked_bytes_max)

@@ -207,11 +207,17 @@ impl ControllerFactory for Shaper {
 pub(super) struct Attempt {
     shaper: Arc<Shaper>,
     has_failed: AtomicBool,
+    is_answered: AtomicBool,
 }
 
 impl Attempt {
     pub(super) fn new(shaper: Arc<Shaper>) -> Arc<Self> {
-        Arc::new(Self { shaper, has_failed: AtomicBool::new(false) })
+        Arc::new(Self { shaper, has_failed: AtomicBool::new(false), is_answered: AtomicBool::new(false) })
+    }
+
+    /// Returns whether the peer has acknowledged a packet, so that QUIC knows the round-trip time.
+    pub(super) fn is_answered(&self) -> bool {
+        self.is_answered.load(Ordering::Relaxed)
     }
 
     pub(super) fn failed(&self) {
@@ -252,6 +258,7 @@ impl Controller for ShapedCubic {
         rtt: &RttEstimator,
     ) {
         self.has_rtt = true;
+        self.attempt.is_answered.store(true, Ordering::Relaxed);
         // Neither window grows far beyond the other one, because the link has not carried that much.
         let is_cubic_smaller = self.window() == self.cubic.window();
         if let Some((link, _)) = self.attempt.shaper.0.get() {

@@ -254,6 +254,7 @@ async fn reach(
                 config = config.initial_rtt(endpoint::LEAF_RTT);
             }
             alpns.push(FAR_HINT.to_vec());
+            shared.far_attempts.add(&attempt);
         }
         let config = config.congestion_controller_factory(Arc::<Attempt>::clone(&attempt));
         let options =

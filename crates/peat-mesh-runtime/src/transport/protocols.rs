@@ -5,10 +5,9 @@
 //! connection of the peer ends.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, PoisonError, Weak};
 use std::time::Duration;
 
-use iroh::Endpoint;
 use iroh::endpoint::{ConnectOptions, Connection, VarInt};
 use peat_mesh_core::EndpointId;
 use peat_mesh_core::presence::PathStats;
@@ -18,7 +17,6 @@ use tokio_util::sync::CancellationToken;
 use super::congestion::{Payload, Shaper};
 use super::connections::{ConnectedLeaf, Connections};
 use super::handshake::HandshakeError;
-use super::relays::RelayClient;
 use super::{DIAL_MS_MAX, TransportState, endpoint, handshake, peer};
 
 /// Most connections of other protocols from one peer. A further one replaces the oldest, which may be left over from a
@@ -163,14 +161,14 @@ impl ProtocolConnection {
 /// Opens connections of other protocols to authenticated peers.
 #[derive(Debug, Clone)]
 pub struct ProtocolDialer {
-    endpoint: Endpoint,
+    /// Weak, because the handle of a stopped node must not keep its port.
+    shared: Weak<TransportState>,
     live: Connections,
-    relays: Arc<RelayClient>,
 }
 
 impl ProtocolDialer {
-    pub(super) fn new(endpoint: Endpoint, live: Connections, relays: Arc<RelayClient>) -> Self {
-        Self { endpoint, live, relays }
+    pub(super) fn new(shared: &Arc<TransportState>) -> Self {
+        Self { shared: Arc::downgrade(shared), live: shared.live.clone() }
     }
 
     /// Returns the connected leaves.
@@ -220,11 +218,11 @@ impl ProtocolDialer {
     /// # Errors
     /// When the peer is not connected or does not answer in time.
     pub async fn open(&self, peer: EndpointId, alpn: &[u8]) -> Result<Connection, String> {
-        if !self.live.is_admitted(peer) {
-            return Err("the peer is not connected".to_owned());
-        }
+        let shared = self.shared.upgrade().filter(|_| self.live.is_admitted(peer));
+        let shared = shared.ok_or("the peer is not connected")?;
         let direct = self.live.address(peer);
-        let relays: &[_] = if self.relays.is_on_demand && direct.is_some() { &[] } else { &self.relays.urls };
+        let relays: &[_] =
+            if shared.relays.is_on_demand && direct.is_some() { &[] } else { &shared.relays.urls };
         let address = super::ways_to(relays, peer, direct.into_iter().collect())?;
         let time = Duration::from_millis(DIAL_MS_MAX);
         let shaper = Arc::new(Shaper::default());
@@ -233,7 +231,7 @@ impl ProtocolDialer {
         let hint = link.iter().map(|_| endpoint::FAR_HINT.to_vec()).collect();
         let options = ConnectOptions::new().with_transport_config(config).with_additional_alpns(hint);
         let opening = async {
-            let connecting = self.endpoint.connect_with_opts(address, alpn, options).await;
+            let connecting = shared.endpoint.connect_with_opts(address, alpn, options).await;
             let connecting = connecting.map_err(|error| super::n0_chain(&error))?;
             connecting.await.map_err(|error| handshake::connecting_error(&error).to_string())
         };

@@ -160,6 +160,7 @@ impl HubAsker {
         let address = ways_to(relays, hub, addresses).map_err(DialError::Other)?;
         let (shaper, hints) = (Arc::default(), vec![endpoint::FAR_HINT.to_vec()]);
         let attempt = Attempt::new(Arc::clone(&shaper));
+        self.0.far_attempts.add(&attempt);
         let config = endpoint::far(endpoint::transport(1, &shaper)).initial_rtt(endpoint::LEAF_RTT);
         let config = config.congestion_controller_factory(Arc::<Attempt>::clone(&attempt)).build();
         let options = ConnectOptions::new().with_transport_config(config).with_additional_alpns(hints);

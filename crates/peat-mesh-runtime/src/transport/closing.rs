@@ -1,0 +1,87 @@
+//! Closes the endpoint, so that the next node of this process can bind the same port.
+//!
+//! iroh releases its sockets when its tasks have ended, and nobody has the endpoint or a connection any more. Its `close` first waits
+//! for each connection, and cannot be cut short: once it has begun, dropping the endpoint no longer ends the tasks.
+
+use std::io::ErrorKind;
+use std::net::{SocketAddr, UdpSocket};
+use std::pin::pin;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::time::Duration;
+
+use tokio::sync::mpsc;
+use tokio::time::{Instant, sleep, timeout};
+use tracing::{Dispatch, Level};
+
+use super::Transport;
+use super::congestion::Attempt;
+
+/// Longest wait until the endpoint has closed. QUIC waits for three probe timeouts of a silent peer, but at most for a minute.
+const CLOSE_MAX: Duration = Duration::from_secs(65);
+/// Longest wait until the other parts of the node have dropped the endpoint and their connections.
+const RELEASE_MAX: Duration = Duration::from_secs(4);
+/// Pause between two checks in this time.
+const CHECK_EVERY: Duration = Duration::from_millis(5);
+
+/// The attempts to connect to far peers, for as long as QUIC has their connections.
+///
+/// If nobody answers, that is nine initial round-trip times after the attempt has ended: 22.5 s at a leaf.
+#[derive(Debug, Default)]
+pub(super) struct FarAttempts(Mutex<Vec<Weak<Attempt>>>);
+
+impl FarAttempts {
+    pub(super) fn add(&self, attempt: &Arc<Attempt>) {
+        self.unanswered().push(Arc::downgrade(attempt));
+    }
+
+    fn unanswered(&self) -> MutexGuard<'_, Vec<Weak<Attempt>>> {
+        let mut attempts = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        attempts.retain(|attempt| attempt.upgrade().is_some_and(|attempt| !attempt.is_answered()));
+        attempts
+    }
+}
+
+impl Transport {
+    /// Ends all tasks, and waits until a fixed port is free. Drops `parted` after `confirming` at the latest, which is the time for the
+    /// last packets.
+    pub(super) async fn close_endpoint(self, confirming: Duration, parted: mpsc::Sender<()>) {
+        let Self { shared, mut tasks, cancel, has_fixed_port, .. } = self;
+        let bound = shared.endpoint.bound_sockets();
+        cancel.cancel();
+        let must_abort = !shared.far_attempts.unanswered().is_empty();
+        if must_abort {
+            sleep(confirming).await;
+            drop(parted);
+        } else {
+            let mut closing = pin!(shared.endpoint.close());
+            let is_closed = timeout(confirming, &mut closing).await.is_ok();
+            drop(parted);
+            if !is_closed {
+                let _ = timeout(CLOSE_MAX, closing).await;
+            }
+        }
+        tasks.shutdown().await;
+        // An aborted task leaves its connection in the table, which the handles of the node keep.
+        shared.live.connections().into_iter().for_each(|(conn, _)| shared.live.remove(conn));
+        let deadline = Instant::now() + RELEASE_MAX;
+        poll_until(deadline, || !must_abort || Arc::strong_count(&shared) == 1).await;
+        if must_abort && tracing::enabled!(target: "iroh::socket", Level::ERROR) {
+            // A drop is the only way to abort the endpoint, and iroh logs it as a mistake.
+            tracing::dispatcher::with_default(&Dispatch::none(), || drop(shared));
+        } else {
+            drop(shared);
+        }
+        // iroh closes its sockets on another thread, and does not tell when.
+        poll_until(deadline, || !has_fixed_port || !bound.iter().any(is_in_use)).await;
+    }
+}
+
+fn is_in_use(address: &SocketAddr) -> bool {
+    UdpSocket::bind(address).is_err_and(|error| error.kind() == ErrorKind::AddrInUse)
+}
+
+async fn poll_until(deadline: Instant, condition: impl Fn() -> bool) {
+    while !condition() && Instant::now() < deadline {
+        sleep(CHECK_EVERY).await;
+    }
+}
