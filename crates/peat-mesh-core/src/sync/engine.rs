@@ -313,7 +313,7 @@ impl Engine {
             self.rows.lineages.next_wakeup(),
             self.leaves.next_wakeup().filter(|_| !is_writing),
             self.uplink.as_ref().and_then(Uplink::next_wakeup),
-            self.groups.next_wakeup(),
+            self.groups.next_wakeup(&self.peers),
         ];
         links.chain(others.into_iter().flatten()).min()
     }

@@ -524,7 +524,7 @@ pub enum GroupInput {
     Answered {
         /// The hub of that effect.
         hub: EndpointId,
-        /// The standing that this leaf has on disk now; `None` if it must restart to use it. A refusal is [`DialError::Unsuitable`].
+        /// The standing that this leaf has on disk now; `None` if it must restart to use it.
         result: Result<Option<LeafStanding>, DialError>,
     },
 }

@@ -1,5 +1,6 @@
 //! The membership of a running leaf: asks hubs when the engine says so, stores their answers, and tells when the node must restart.
 
+use std::collections::BTreeMap;
 use std::io;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
@@ -110,6 +111,8 @@ pub(super) struct MembershipKeeper {
     asker: HubAsker,
     news: watch::Sender<LeafNews>,
     last_refusal: Option<LeafRefusal>,
+    /// The key that has answered for each hub at which this leaf is pending. After a change of the secret, finding it takes two handshakes.
+    pending_keys: BTreeMap<EndpointId, EndpointId>,
     /// Whether the last write has failed.
     has_failed: bool,
 }
@@ -119,7 +122,18 @@ impl MembershipKeeper {
         let (kept, secret, dialed) = (start.kept.clone(), config.secret.clone(), config.static_peers.clone());
         let news = LeafNews { token_key: Some(secret.token_key_with(&kept)), must_restart: false };
         let news = watch::Sender::new(news);
-        Self { start, secret, dialed, kept, folder, asker, news, last_refusal: None, has_failed: false }
+        Self {
+            start,
+            secret,
+            dialed,
+            kept,
+            folder,
+            asker,
+            news,
+            last_refusal: None,
+            pending_keys: BTreeMap::new(),
+            has_failed: false,
+        }
     }
 
     pub(super) fn news(&self) -> watch::Receiver<LeafNews> {
@@ -184,19 +198,17 @@ impl MembershipKeeper {
 
     /// Returns an answer only when it is on disk.
     async fn ask(&mut self, hub: EndpointId, addresses: Vec<SocketAddr>) -> Result<LeafStanding, DialError> {
-        let (key, address, answer) = self.asker.ask(hub, addresses, &self.kept.question()).await?;
+        let expected = self.pending_keys.remove(&hub).unwrap_or(hub);
+        let (key, address, answer) = self.asker.ask(expected, addresses, &self.kept.question()).await?;
         let answered = self.kept.answered(key, &answer);
         let refusal = answered.as_ref().err().copied();
+        self.pending_keys.extend((refusal == Some(LeafRefusal::Pending)).then_some((hub, key)));
         if std::mem::replace(&mut self.last_refusal, refusal) != refusal
             && refusal == Some(LeafRefusal::Pending)
         {
             info!(name = %self.kept.name(), "Not enrolled yet: {}", LeafRefusal::Pending);
         }
-        let mut kept = answered.map_err(|refusal| match refusal {
-            LeafRefusal::Pending | LeafRefusal::Revoked => DialError::Unsuitable(refusal.to_string()),
-            // The failed handshake has a better hint.
-            _ => DialError::Other(refusal.to_string()),
-        })?;
+        let mut kept = answered?;
         if kept.encode() != self.kept.encode() {
             // The answer can take the only address that works out of the group, before any handshake has passed there.
             self.start.entries_to(None, address).await.into_iter().for_each(|peer| _ = kept.reached(peer));

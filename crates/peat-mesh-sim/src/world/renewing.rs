@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 
 use peat_mesh_core::EndpointId;
 use peat_mesh_core::membership::{
-    FirstPeer, HubAddress, KeptMembership, LeafRefusal, LeafStanding, MemberRights, RestartNeed,
+    FirstPeer, HubAddress, KeptMembership, LeafStanding, MemberRights, RestartNeed,
 };
 use peat_mesh_core::sync::io::{DialError, Disconnect, GroupInput, Input};
 use rand::RngExt;
@@ -234,10 +234,7 @@ impl World {
     ) -> Option<Result<Option<LeafStanding>, DialError>> {
         let mut kept = match self.kept(leaf)?.answered(answer.key, &answer.bytes) {
             Ok(kept) => kept,
-            Err(refusal @ (LeafRefusal::Pending | LeafRefusal::Revoked)) => {
-                return Some(Err(DialError::Unsuitable(refusal.to_string())));
-            }
-            Err(refusal) => return Some(Err(DialError::Other(refusal.to_string()))),
+            Err(refusal) => return Some(Err(refusal.into())),
         };
         if self.kept(leaf).is_some_and(|old| old.encode() != kept.encode()) {
             if self.store(leaf).may_refuse() {

@@ -6,6 +6,7 @@ mod groups;
 mod health;
 mod hubs;
 mod lost_settings;
+mod pending;
 mod purges;
 mod removals;
 mod restores;

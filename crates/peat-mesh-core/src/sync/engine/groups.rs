@@ -13,6 +13,7 @@ use crate::membership::{
 use crate::sync::io::{DialError, Disconnect, Effect, GroupInput, Input};
 use crate::sync::session::Session;
 use crate::sync::topology::asking::Asking;
+use crate::sync::topology::peers::Peers;
 use crate::sync::topology::trying::Trying;
 use crate::wire::Frame;
 
@@ -35,9 +36,9 @@ pub(super) struct GroupState {
 }
 
 impl GroupState {
-    pub(super) fn next_wakeup(&self) -> Option<u64> {
+    pub(super) fn next_wakeup(&self, peers: &Peers) -> Option<u64> {
         let trial_ms = self.trials.trying.as_ref().and_then(Trying::next_wakeup);
-        self.asking.as_ref().and_then(Asking::next_wakeup).into_iter().chain(trial_ms).min()
+        self.asking.as_ref().and_then(|asking| asking.next_wakeup(peers)).into_iter().chain(trial_ms).min()
     }
 
     pub(super) fn disconnected(&mut self, conn: ConnId) {
@@ -183,13 +184,12 @@ impl Engine {
         }
     }
 
-    /// Asks the own hub when that is due.
+    /// Asks the own hub, or one at which this leaf is pending, when that is due.
     pub(super) fn ask_if_due(&mut self, now_ms: u64) {
         let Some(asking) = &mut self.groups.asking else { return };
         let hub = self.sessions.values().find(|it| it.scope.is_settled()).map(|session| session.peer);
-        if asking.begin_due(now_ms, hub.is_some())
-            && let Some(hub) = hub
-        {
+        let is_due = asking.begin_due(now_ms, hub.is_some());
+        if let Some(hub) = hub.filter(|_| is_due).or_else(|| asking.begin_pending(now_ms, &self.peers)) {
             self.effects.push(Effect::Ask { hub, addresses: self.peers.addresses_of(hub) });
         }
     }
@@ -202,6 +202,7 @@ impl Engine {
     ) {
         let (Some(asking), conn) = (&mut self.groups.asking, self.peers.conn(hub)) else { return };
         asking.ended(now_ms, result.is_err() && conn.is_some());
+        self.peers.asked(now_ms, hub, result.as_ref().err(), asking.pending_wait_ms(now_ms, &mut self.rng));
         match result {
             Ok(Some(standing)) if standing != asking.standing => {
                 self.peers.preferred = standing.hubs.clone().unwrap_or_default();

@@ -1,5 +1,7 @@
 //! Causes of failed dials.
 
+use crate::membership::LeafRefusal;
+
 /// Why a dial failed. Each cause needs a different action of the operator.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
@@ -28,6 +30,20 @@ pub enum DialError {
     /// Any other cause.
     #[error("{0}")]
     Other(String),
+    /// The hub has answered the question of this leaf, which must wait for an admin.
+    #[error("{}", LeafRefusal::Pending)]
+    Pending,
+}
+
+impl From<LeafRefusal> for DialError {
+    fn from(refusal: LeafRefusal) -> Self {
+        match refusal {
+            LeafRefusal::Pending => Self::Pending,
+            LeafRefusal::Revoked => Self::Unsuitable(refusal.to_string()),
+            // The failed handshake has a better hint.
+            _ => Self::Other(refusal.to_string()),
+        }
+    }
 }
 
 impl DialError {

@@ -1,16 +1,24 @@
-//! When a leaf asks a hub for its invitation: when the hub says so, and when hubs refuse the leaf.
+//! When a leaf asks a hub for its invitation: when the hub says so, when hubs refuse the leaf, and while it is pending.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 
 use rand::{Rng, RngExt};
 
+use super::peers::Peers;
 use crate::id::EndpointId;
 use crate::membership::LeafStanding;
 
-/// Wait before a question that the own hub has not answered is repeated for the first time, in milliseconds.
+/// Wait before a question is repeated for the first time, in milliseconds.
 const RETRY_MS_MIN: u64 = 1_000;
 /// Longest wait between two questions that bring nothing, in milliseconds.
 const WAIT_MS_MAX: u64 = 3_600_000;
+/// For how long after its first question a pending leaf asks often, in milliseconds. The person who has installed it may be waiting.
+const EARLY_MS: u64 = 3_600_000;
+/// Wait between two questions of a pending leaf in that time, in milliseconds. With its restart, an approved leaf joins within 45 s.
+const EARLY_PENDING_WAIT_MS: Range<u64> = 28_000..34_000;
+/// The same afterwards, so that it joins within 15 minutes.
+const PENDING_WAIT_MS: Range<u64> = 720_000..840_000;
 
 #[derive(Debug)]
 pub(crate) struct Asking {
@@ -20,17 +28,27 @@ pub(crate) struct Asking {
     /// The wait after the next question that this hub does not answer.
     retry_ms: u64,
     is_running: bool,
+    /// When the first question of this run has ended.
+    first_ms: Option<u64>,
     /// For each hub that has refused this leaf since its last session: when it did so first, and when it can be asked again.
     refusing: BTreeMap<EndpointId, (u64, u64)>,
 }
 
 impl Asking {
     pub(crate) fn new(standing: LeafStanding) -> Self {
-        Self { standing, due_ms: None, retry_ms: RETRY_MS_MIN, is_running: false, refusing: BTreeMap::new() }
+        Self {
+            standing,
+            due_ms: None,
+            retry_ms: RETRY_MS_MIN,
+            is_running: false,
+            first_ms: None,
+            refusing: BTreeMap::new(),
+        }
     }
 
-    pub(crate) fn next_wakeup(&self) -> Option<u64> {
-        self.due_ms.filter(|_| !self.is_running)
+    pub(crate) fn next_wakeup(&self, peers: &Peers) -> Option<u64> {
+        let pending_ms = peers.next_pending().map(|(at_ms, _)| at_ms);
+        self.due_ms.into_iter().chain(pending_ms).min().filter(|_| !self.is_running)
     }
 
     /// Records that a hub has accepted this leaf. That hub decides anew whether the leaf must ask.
@@ -63,6 +81,22 @@ impl Asking {
         *next_ms = now_ms + (now_ms - *first_ms).min(WAIT_MS_MAX);
         self.is_running = true;
         true
+    }
+
+    /// Returns a hub at which this leaf is pending, if a question for it begins now.
+    pub(crate) fn begin_pending(&mut self, now_ms: u64, peers: &Peers) -> Option<EndpointId> {
+        let (_, hub) = peers.next_pending().filter(|(at_ms, _)| *at_ms <= now_ms && !self.is_running)?;
+        self.is_running = true;
+        Some(hub)
+    }
+
+    /// Returns how long this leaf waits after the question that has just ended, if it is pending, in milliseconds.
+    pub(crate) fn pending_wait_ms(&mut self, now_ms: u64, rng: &mut impl Rng) -> u64 {
+        let age_ms = now_ms - *self.first_ms.get_or_insert(now_ms);
+        let wait_ms =
+            rng.random_range(if age_ms < EARLY_MS { EARLY_PENDING_WAIT_MS } else { PENDING_WAIT_MS });
+        // A script approves a device within seconds.
+        wait_ms.min(age_ms.max(RETRY_MS_MIN))
     }
 
     /// Records the end of a question. `must_repeat`: the own hub has not answered it.

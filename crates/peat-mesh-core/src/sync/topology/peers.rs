@@ -310,6 +310,7 @@ impl Peers {
         peer.addresses.reached = address;
         peer.status = DialState::Live(conn);
         peer.was_connected = true;
+        peer.refusals.ask_ms = None;
         peer.backoff.forget_refusals();
         peer.dial_anew_at_ms = None;
         peer.since_ms = now_ms;

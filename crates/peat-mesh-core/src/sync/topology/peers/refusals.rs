@@ -2,6 +2,8 @@
 //!
 //! A refused dial costs up to three handshakes, and a leaf often pays for its bytes. So all hubs that refuse it share one growing
 //! wait, and take turns: the cost does not depend on their number. No hint shortens the wait, because a better network does not help.
+//!
+//! A hub at which the leaf is pending gets questions instead of dials, because no handshake can pass before it has given an invitation.
 
 use std::net::SocketAddr;
 
@@ -9,6 +11,7 @@ use rand::{Rng, RngExt};
 
 use super::Peers;
 use crate::id::EndpointId;
+use crate::sync::io::DialError;
 
 /// The wait after the first refusal, in milliseconds.
 const WAIT_MS_MIN: u64 = 1_000;
@@ -19,6 +22,8 @@ const GROWTH: u64 = 4;
 /// How many times a hub can be unavailable before that counts as a refusal: about 10 minutes of dials. A hub that is full or cannot
 /// write often recovers sooner, and an older hub gives the same answer while it starts.
 const UNAVAILABLE_COUNT_MAX: u32 = 48;
+/// For how many waits between questions the answer "pending" prevents dials. So a single lost question leads to no dial.
+const PENDING_WAITS_COUNT: u64 = 3;
 
 /// The turns of the hubs that have refused this leaf since its last steady connection.
 #[derive(Debug, Default)]
@@ -36,6 +41,8 @@ pub(super) struct Refusals {
     pub(super) turn_ms: u64,
     /// What the hub has answered when this leaf asked it. The failed handshake tells less.
     pub(super) reason: Option<String>,
+    /// When the hub is asked again. `None` unless this leaf is pending there.
+    pub(super) ask_ms: Option<u64>,
 }
 
 impl Peers {
@@ -54,6 +61,34 @@ impl Peers {
         if let Some(peer) = self.peers.get_mut(&hub) {
             peer.refusals.reason = Some(reason);
         }
+    }
+
+    /// Records how a question has ended; `error` is `None` after a valid answer. A pending leaf asks again after `wait_ms`.
+    pub(crate) fn asked(&mut self, now_ms: u64, hub: EndpointId, error: Option<&DialError>, wait_ms: u64) {
+        let is_refused = self.conn(hub).is_none();
+        let Some(peer) = self.peers.get_mut(&hub).filter(|_| is_refused) else { return };
+        let refusals = &mut peer.refusals;
+        match error {
+            Some(DialError::Pending) => {
+                refusals.reason = Some(DialError::Pending.to_string());
+                refusals.ask_ms = Some(now_ms + wait_ms);
+                refusals.turn_ms = now_ms + PENDING_WAITS_COUNT * wait_ms;
+            }
+            _ if refusals.ask_ms.is_none() => {}
+            // The link has failed, or the hub is restarting.
+            Some(error) if !error.is_lasting() => refusals.ask_ms = Some(now_ms + wait_ms),
+            _ => *refusals = Refusals::default(),
+        }
+    }
+
+    /// Returns when this leaf next asks a hub at which it is pending, and that hub. Leaves out hubs that are off: dials find out with fewer
+    /// bytes when they are back.
+    pub(crate) fn next_pending(&self) -> Option<(u64, EndpointId)> {
+        let hubs = self
+            .peers
+            .iter()
+            .filter(|(id, peer)| self.is_wanted(**id) && peer.dial_error != Some(DialError::NoAnswer));
+        hubs.filter_map(|(id, peer)| Some((peer.refusals.ask_ms?, *id))).min()
     }
 
     pub(super) fn refused(&mut self, now_ms: u64, id: EndpointId, rng: &mut impl Rng) {
