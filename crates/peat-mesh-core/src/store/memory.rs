@@ -131,6 +131,13 @@ impl MemoryStore {
         disk.failure.is_some() || disk.is_failing || disk.room.is_some()
     }
 
+    /// Returns whether a test has made the disk fail, so that reserved space does not help.
+    #[must_use]
+    pub fn may_fail(&self) -> bool {
+        let disk = self.disk();
+        disk.failure.is_some() || disk.is_failing
+    }
+
     /// Cancels a failure that has not happened yet.
     pub fn end_failures(&self) {
         self.disk().failure = None;

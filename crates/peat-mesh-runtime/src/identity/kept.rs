@@ -1,5 +1,7 @@
 //! The file `membership` in the data folder of a leaf, which replaces its secret file once it is in a group.
 
+pub(crate) mod spares;
+
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
@@ -25,10 +27,13 @@ pub(crate) fn read(folder: &Path) -> io::Result<Option<KeptMembership>> {
     }
 }
 
-/// Replaces the file, and waits until that is on disk.
+/// Replaces the file, also on a full disk, and waits until that is on disk.
 pub(crate) fn write(folder: &Path, kept: &KeptMembership) -> io::Result<()> {
-    private::replace_file(&folder.join(NAME), |file| file.write_all(&kept.encode()))?;
-    std::fs::File::open(folder)?.sync_all()
+    private::replace_file(&folder.join(NAME), |file| file.write_all(&kept.encode()))
+        .or_else(|_| spares::swap_in(folder, kept))?;
+    std::fs::File::open(folder)?.sync_all()?;
+    spares::reserve(folder);
+    Ok(())
 }
 
 impl FormationSecret {

@@ -78,6 +78,7 @@ pub(super) fn begin(
         // Before the first write, because ids begin with the name.
         kept::write(folder, &kept)?;
     }
+    kept::spares::reserve(folder);
     if let Some(secret) = file.replaced_by(&kept) {
         *name = kept.name().clone();
         let peers = secret.peers_of(name);

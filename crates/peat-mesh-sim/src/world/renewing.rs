@@ -142,7 +142,7 @@ impl World {
     /// Notes at a leaf that a hub has accepted it at an address.
     pub(super) fn note_reached(&mut self, leaf: Site, at: SocketAddr) {
         if self.machine(leaf).knows_groups()
-            && !self.store(leaf).may_refuse()
+            && !self.store(leaf).may_fail()
             && let Some(peer) = self.count_reached(leaf, at)
             && let Machine { process: Some(Process { keeper: Some(keeper), .. }), disk, .. } =
                 &mut self.machines[leaf.0]
@@ -237,7 +237,7 @@ impl World {
             Err(refusal) => return Some(Err(refusal.into())),
         };
         if self.kept(leaf).is_some_and(|old| old.encode() != kept.encode()) {
-            if self.store(leaf).may_refuse() {
+            if self.store(leaf).may_fail() {
                 return None;
             }
             self.count_reached(leaf, answer.from).into_iter().for_each(|peer| _ = kept.reached(peer));

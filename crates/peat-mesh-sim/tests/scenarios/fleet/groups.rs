@@ -93,14 +93,11 @@ fn refused_write_stays_on_the_leaf() {
 }
 
 #[test]
-fn leaf_with_a_full_disk_asks_once_and_is_renewed_when_it_has_space() {
+fn leaf_with_a_full_disk_asks_once_and_is_renewed() {
     let (mut fleet, _, leaf) = one_truck(None);
     fleet.world.fill_disk(leaf, 0);
     fleet.world.take_renewal_costs();
     edit(&mut fleet, &rights("orders,p", "depots,maps"));
-    fleet.world.run_for(600_000);
-    assert_eq!(fleet.world.client_rights(leaf).read(), "maps,orders/truck-7,p/truck-7");
-    fleet.world.store(leaf).free_disk();
     fleet.world.run_for(10_000);
     assert!(fleet.world.client_rights(leaf).may_read("depots"));
     assert_eq!(fleet.world.take_renewal_costs().questions.len(), 1);
