@@ -41,6 +41,7 @@ pub use group_record::{
     ListRecord,
 };
 pub use invitation::{FirstPeer, Invitation};
+pub use kept::mismatch::IdentityMismatch;
 pub use kept::{KeptMembership, LeafStanding, RestartNeed};
 pub use keyring::{Keyring, SignError};
 pub(crate) use list::{Asker, Enrolling};

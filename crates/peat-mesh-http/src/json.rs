@@ -55,13 +55,16 @@ pub(super) struct Ready<'a> {
     /// Why the node reaches none of its relays. It is ready all the same.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) relay_problem: Option<String>,
+    /// Why an enrolled device does not follow its name or its enrollment line, and the remedy.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) identity_problem: Option<String>,
 }
 
 impl<'a> Ready<'a> {
     /// Returns the readiness of a node that still opens its store.
     pub(super) fn starting(node_id: &'a str, detail: String) -> Self {
         let store = Check { name: peat_mesh_runtime::CheckName::Store.as_str(), ok: false, detail };
-        Self { ready: false, node_id, checks: vec![store], relay_problem: None }
+        Self { ready: false, node_id, checks: vec![store], relay_problem: None, identity_problem: None }
     }
 }
 

@@ -29,6 +29,7 @@ mod retention;
 mod revoked_lines;
 mod running;
 pub(crate) mod schemas;
+mod stored_identity;
 mod sync;
 pub(crate) mod take;
 mod tokens;

@@ -133,8 +133,11 @@ impl EnvReader<'_> {
         parsed
     }
 
-    fn name(&mut self) -> Option<NodeName> {
-        let host = self.host()?;
+    fn name(&mut self, secret: Option<&FormationSecret>) -> Option<NodeName> {
+        let host = match secret.filter(|secret| secret.is_enrollment()) {
+            Some(line) => self.enrolling_host(line),
+            None => self.host()?,
+        };
         let host_name = NodeName::new(&host).map_err(|error| error.to_string());
         let host_name = host_name.and_then(|name| match host.contains('/') {
             false => Ok(name),
@@ -384,7 +387,10 @@ pub(crate) fn read(strings: &dyn Strings) -> Result<ProgramSettings, Mistakes> {
     match (secret, name) {
         (Some(secret), Some(name)) if reader.mistakes.is_empty() => {
             let is_invited = !secret.can_sign();
-            let name = (!secret.is_enrollment()).then(|| reader.kept_name(&name, is_invited));
+            let name = match secret.is_enrollment() {
+                true => reader.written_host(&secret).map(|_| reader.kept_name(&name, false)),
+                false => Some(reader.kept_name(&name, is_invited)),
+            };
             Ok(ProgramSettings { node, name, is_invited, http, apply_file })
         }
         _ => Err(Mistakes(reader.mistakes)),

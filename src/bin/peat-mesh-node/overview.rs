@@ -79,8 +79,10 @@ async fn status(client: &Client, output: Format) -> Result<(), ClientError> {
     if output != Format::Table {
         let mut all =
             json!({ "ready": is_ready, "checks": ready["checks"], "sync": sync, "formation": formation });
-        if let Some(problem) = ready.get("relay_problem") {
-            all["relay_problem"] = problem.clone();
+        for name in ["relay_problem", "identity_problem"] {
+            if let Some(problem) = ready.get(name) {
+                all[name] = problem.clone();
+            }
         }
         print(output.text(&all, String::new).as_bytes())?;
         return if is_ready { Ok(()) } else { Err(ClientError::Told) };
@@ -116,6 +118,9 @@ async fn status(client: &Client, output: Format) -> Result<(), ClientError> {
     if let Some(problem) = ready["relay_problem"].as_str() {
         // The text can quote a relay.
         print(format!("\nRelay: {}\n", problem.replace(char::is_control, " ")).as_bytes())?;
+    }
+    if let Some(problem) = ready["identity_problem"].as_str() {
+        print(format!("\nStored identity: {problem}\n").as_bytes())?;
     }
     if let Some(warning) = sync["clock"]["warning"].as_str() {
         print(format!("\nWrong clock: {warning}\n").as_bytes())?;

@@ -4,6 +4,7 @@
 //! While that line is unchanged, only the state counts. Another invitation discards it, so an admin can always replace a device by hand.
 
 mod file;
+pub(super) mod mismatch;
 
 use std::collections::BTreeSet;
 

@@ -55,8 +55,12 @@ pub(crate) async fn ready(State(node): State<Node>) -> Response {
     let ready = checks.iter().all(|check| check.ok);
     let code = if ready { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE };
     let checks = checks.into_iter().map(json::Check::from).collect();
-    let relay_problem = node.relay_problem();
-    (code, Json(json::Ready { ready, node_id: node.name().as_str(), checks, relay_problem })).into_response()
+    let (relay_problem, identity_problem) = (node.relay_problem(), node.identity_problem());
+    (
+        code,
+        Json(json::Ready { ready, node_id: node.name().as_str(), checks, relay_problem, identity_problem }),
+    )
+        .into_response()
 }
 
 /// Returns the name, keys and addresses of this node.

@@ -1,5 +1,6 @@
 //! The file `membership` in the data folder of a leaf, which replaces its secret file once it is in a group.
 
+pub(crate) mod configured;
 pub(crate) mod spares;
 
 use std::io;
@@ -42,6 +43,21 @@ impl FormationSecret {
     #[must_use]
     pub fn is_enrollment(&self) -> bool {
         self.0.enrollment().is_some()
+    }
+
+    /// Returns whether this is an enrollment line that needs no approval. For the program; it changes without notice.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn derives_name(&self) -> bool {
+        self.0.enrollment().is_some_and(|line| !line.enrollment().needs_approval)
+    }
+
+    /// Returns the name in the file `membership`, whichever line it is of. For the program; it changes without notice.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn enrolled_name(&self, data_dir: &Path) -> Option<NodeName> {
+        self.0.enrollment()?;
+        Some(read(data_dir).ok()??.name().clone())
     }
 
     /// Returns the invitations and the name with which a leaf in a group runs, if it has this secret file and this data folder. Returns

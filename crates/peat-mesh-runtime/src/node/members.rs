@@ -63,6 +63,12 @@ pub(crate) struct LeafNews {
     /// Also accepts the tokens of all secrets that the hubs trust. `None` unless this node is a leaf.
     pub(crate) token_key: Option<TokenKey>,
     pub(crate) must_restart: bool,
+    /// Whether the secret file has an enrollment line, so that the key is only in the data folder.
+    pub(crate) is_enrolled: bool,
+    /// Whether the last answer says that the key is revoked.
+    pub(crate) is_revoked: bool,
+    /// What the stored identity overrides of the configuration.
+    pub(crate) identity_problem: Option<String>,
 }
 
 /// The member list after the last attempt to store it.

@@ -22,6 +22,8 @@ use crate::node::NodeClock;
 use crate::node::lives::Lives;
 use crate::store::{RedbStore, StartupProgress};
 
+const STORE_FOLDER: &str = "automerge";
+
 /// What a node has from its data folder.
 pub(super) struct OpenedFolder {
     pub(super) database: Arc<RedbStore>,
@@ -58,17 +60,24 @@ impl StartFiles for StoreFiles<'_> {
     }
 }
 
+pub(super) fn open_store(
+    config: &Config,
+    folder: &Path,
+    progress: &StartupProgress,
+) -> Result<RedbStore, StartError> {
+    Ok(RedbStore::open_with(&folder.join(STORE_FOLDER), Some(progress))?
+        .with_bytes_max(config.store_bytes_max)
+        .with_copy_limit(folder, config.compaction_bytes_max))
+}
+
 pub(super) fn open(
     config: &Config,
     identity: &Identity,
     (folder, kept): (&Path, Option<&KeptMembership>),
     incarnation: u64,
-    (started, progress): (Instant, &StartupProgress),
+    (started, database): (Instant, RedbStore),
 ) -> Result<OpenedFolder, StartError> {
-    let store_folder = folder.join("automerge");
-    let database = RedbStore::open_with(&store_folder, Some(progress))?
-        .with_bytes_max(config.store_bytes_max)
-        .with_copy_limit(folder, config.compaction_bytes_max);
+    let store_folder = folder.join(STORE_FOLDER);
     let list = member_file::load(folder, config.secret.keyring()).map_err(StartError::Members)?;
     if let Some(bytes) = memory_limit::read() {
         peat_mesh_core::memory::set_process_limit(bytes);

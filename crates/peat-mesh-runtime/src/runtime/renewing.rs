@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use peat_mesh_core::membership::{FirstPeer, KeptMembership, LeafRefusal, LeafStanding, RestartNeed};
+use peat_mesh_core::store::Store;
 use peat_mesh_core::sync::PeerView;
 use peat_mesh_core::sync::io::{DialError, GroupInput};
 use peat_mesh_core::{EndpointId, NodeName};
@@ -33,6 +34,8 @@ pub(super) struct LeafStart {
     pub(super) kept: KeptMembership,
     /// The lines of the secret file.
     file: FormationSecret,
+    /// What the stored identity overrides of the configuration.
+    problem: Option<String>,
 }
 
 impl LeafStart {
@@ -54,6 +57,7 @@ impl LeafStart {
 /// there. Returns `None` for other nodes.
 pub(super) fn begin(
     folder: &Path,
+    store: &dyn Store,
     name: &mut NodeName,
     config: &mut Config,
 ) -> io::Result<Option<LeafStart>> {
@@ -61,7 +65,7 @@ pub(super) fn begin(
     if file.can_sign() {
         return Ok(None);
     }
-    let stored = match kept::read(folder) {
+    let mut stored = match kept::read(folder) {
         // An invitation has the key, and a hub has the rest.
         Err(cause) if cause.kind() == io::ErrorKind::InvalidData && !file.is_enrollment() => {
             warn!(
@@ -71,6 +75,12 @@ pub(super) fn begin(
         }
         stored => stored?,
     };
+    if let Some(unused) = stored.take_if(|stored| kept::configured::takes_name(stored, &file, name, store)) {
+        info!(
+            "This device is {name} now, with a new key. As {}, it had no writes and no invitation",
+            unused.name()
+        );
+    }
     let is_stored = stored.as_ref().is_some_and(|stored| stored.is_of(file.keyring()));
     let random = Zeroizing::new(rand::random());
     let Some(kept) = KeptMembership::at_start(stored, file.keyring(), name, &random) else { return Ok(None) };
@@ -79,6 +89,10 @@ pub(super) fn begin(
         kept::write(folder, &kept)?;
     }
     kept::spares::reserve(folder);
+    let problem = kept::configured::problem(folder, &kept, &file, name);
+    if let Some(problem) = &problem {
+        warn!(folder = %folder.display(), "Keeping the stored identity: {problem}");
+    }
     if let Some(secret) = file.replaced_by(&kept) {
         *name = kept.name().clone();
         let peers = secret.peers_of(name);
@@ -89,7 +103,7 @@ pub(super) fn begin(
         }
         config.secret = secret;
     }
-    Ok(Some(LeafStart { kept, file }))
+    Ok(Some(LeafStart { kept, file, problem }))
 }
 
 /// The way from the driver to the [`MembershipKeeper`].
@@ -121,7 +135,12 @@ pub(super) struct MembershipKeeper {
 impl MembershipKeeper {
     pub(super) fn new(start: LeafStart, config: &Config, folder: PathBuf, asker: HubAsker) -> Self {
         let (kept, secret, dialed) = (start.kept.clone(), config.secret.clone(), config.static_peers.clone());
-        let news = LeafNews { token_key: Some(secret.token_key_with(&kept)), must_restart: false };
+        let news = LeafNews {
+            token_key: Some(secret.token_key_with(&kept)),
+            is_enrolled: start.file.is_enrollment(),
+            identity_problem: start.problem.clone(),
+            ..LeafNews::default()
+        };
         let news = watch::Sender::new(news);
         Self {
             start,
@@ -209,6 +228,7 @@ impl MembershipKeeper {
         {
             info!(name = %self.kept.name(), "Not enrolled yet: {}", LeafRefusal::Pending);
         }
+        self.news.send_modify(|news| news.is_revoked = refusal == Some(LeafRefusal::Revoked));
         let mut kept = answered?;
         if kept.encode() != self.kept.encode() {
             // The answer can take the only address that works out of the group, before any handshake has passed there.

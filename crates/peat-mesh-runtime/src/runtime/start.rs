@@ -49,8 +49,11 @@ pub(super) async fn start(
     let started = Instant::now();
     tls::use_one_provider();
     let folder = folder::prepare(&config.data_folder)?;
-    let leaf = renewing::begin(&folder, &mut name, &mut config).map_err(StartError::Membership)?;
-    progress.begin(name.as_str());
+    progress.begin(config.secret.enrolled_name(&folder).as_ref().unwrap_or(&name).as_str());
+    // The identity of a device depends on its writes. The lock of the store also keeps a second process from changing it.
+    let database = opening::open_store(&config, &folder, &progress)?;
+    let leaf = renewing::begin(&folder, &database, &mut name, &mut config).map_err(StartError::Membership)?;
+    progress.set_name(name.as_str());
     let identity = Identity::new(config.secret.clone(), name);
     let incarnation = Hello::incarnation(rand::random());
     let OpenedFolder { database, list, core, clock, lives } = opening::open(
@@ -58,7 +61,7 @@ pub(super) async fn start(
         &identity,
         (&folder, leaf.as_ref().map(|leaf| &leaf.kept)),
         incarnation,
-        (started, &progress),
+        (started, database),
     )?;
     let NodeCore { engine, queue, take, .. } = core;
     let store: Arc<dyn Store> = database.clone();

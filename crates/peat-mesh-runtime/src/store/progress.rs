@@ -77,6 +77,10 @@ impl StartupProgress {
         self.0.has_ended.store(false, Ordering::Relaxed);
     }
 
+    pub(crate) fn set_name(&self, node: &str) {
+        node.clone_into(&mut self.state().node);
+    }
+
     pub(crate) fn end(&self) {
         self.0.has_ended.store(true, Ordering::Relaxed);
     }

@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::{fs, io};
 
-use peat_mesh::{NodeName, decode_text};
+use peat_mesh::{FormationSecret, NodeName, decode_text};
 use rustix::fs::{Access, access};
 use tracing::{info, warn};
 
@@ -114,18 +114,37 @@ impl EnvReader<'_> {
                 self.wrong("HOSTNAME", problem, "HOSTNAME=vehicle-7");
                 None
             }
-            Ok(None) | Err(_) => {
-                let id = machine_id().unwrap_or_else(|| rand::random::<[u8; 16]>().into());
-                Some(distinct(&machine_name(), &id))
-            }
+            Ok(None) | Err(_) => Some(new_name(&machine_name())),
         }
+    }
+
+    /// Returns the configured name of a device with an enrollment line. The node takes a change for a sign of another machine, so the
+    /// name must be the same at each start on this one.
+    pub(super) fn enrolling_host(&mut self, line: &FormationSecret) -> String {
+        let (given, machine) = (self.text("HOSTNAME").or_else(|| self.written_host(line)), machine_name());
+        if line.derives_name() {
+            let host = given.unwrap_or_else(|| distinct(&machine, &machine_id().unwrap_or_default()));
+            return if is_container_id(&host) { HOSTNAME_DEFAULT.to_owned() } else { host };
+        }
+        let stored = line.enrolled_name(&self.used_folder()).map(|name| without_cluster(&name));
+        let is_own =
+            |host: &String| is_container_id(&machine) || is_name_of(host, &machine, machine_id().as_deref());
+        given.or(stored.filter(is_own)).unwrap_or_else(|| new_name(&machine))
+    }
+
+    /// Returns the name in the data folder, if that decides for a device with this enrollment line. Such a device saves no name itself.
+    pub(super) fn written_host(&self, line: &FormationSecret) -> Option<String> {
+        let folder = self.used_folder();
+        let counts =
+            !line.derives_name() && self.text("HOSTNAME").is_none() && folder.join(NAME_FILE).exists();
+        // The systemd unit of version 0.5 writes the name of the machine there, without the suffix of a common name.
+        earlier_name(&folder).ok()?.filter(|name| counts && *name != machine_name())
     }
 
     pub(super) fn kept_name(&self, name: &NodeName, is_invited: bool) -> KeptName {
         let is_given = is_invited || self.text("HOSTNAME").is_some();
         let source = if is_given { NameSource::Given } else { NameSource::Found };
-        let host = name.as_str().rsplit('/').next().unwrap_or_default().to_owned();
-        KeptName { folder: self.used_folder(), host, source }
+        KeptName { folder: self.used_folder(), host: without_cluster(name), source }
     }
 
     /// Returns the data folder that the node will use, without creating it.
@@ -152,6 +171,14 @@ fn earlier_name(folder: &Path) -> Result<Option<String>, String> {
         }
         name => Ok(Some(name.to_owned())),
     }
+}
+
+fn without_cluster(name: &NodeName) -> String {
+    name.as_str().rsplit('/').next().unwrap_or_default().to_owned()
+}
+
+fn new_name(machine: &str) -> String {
+    distinct(machine, &machine_id().unwrap_or_else(|| rand::random::<[u8; 16]>().into()))
 }
 
 fn machine_id() -> Option<Vec<u8>> {
@@ -249,6 +276,9 @@ mod tests {
         };
         assert_eq!(name_on("raspberrypi"), None);
         fs::create_dir(folder.path().join(STORE_FOLDER)).unwrap();
+        fs::write(folder.path().join("membership"), "").unwrap();
+        assert_ne!(name_on("master").unwrap(), "master");
+        fs::remove_file(folder.path().join("membership")).unwrap();
         assert_eq!(name_on("raspberrypi").unwrap(), "raspberrypi");
         assert_eq!(name_on("renamed").unwrap(), "raspberrypi");
     }

@@ -35,7 +35,7 @@ impl EnvReader<'_> {
     pub(super) fn member_name(&mut self, secret: Option<&FormationSecret>) -> Option<NodeName> {
         match secret.filter(|secret| !secret.can_sign()).map(FormationSecret::invited_names).as_deref() {
             Some([name]) if self.text("HOSTNAME").is_none() => Some(name.clone()),
-            _ => self.name(),
+            _ => self.name(secret),
         }
     }
 
