@@ -12,9 +12,9 @@ use peat_mesh_testing::{
 use serde_json::{Value, json};
 
 /// Mounts a disk of 8 MB at the data folder, which only the node sees. Then starts the node.
-const DISK: &str = "mount -t tmpfs -o size=8m tmpfs \"$0\" && exec \"$@\"";
+pub(crate) const DISK: &str = "mount -t tmpfs -o size=8m tmpfs \"$0\" && exec \"$@\"";
 
-fn can_have_a_disk(folder: &Path) -> Result<(), String> {
+pub(crate) fn can_have_a_disk(folder: &Path) -> Result<(), String> {
     if !is_root() {
         return Err("only root can mount a disk".to_owned());
     }
@@ -28,8 +28,9 @@ fn can_have_a_disk(folder: &Path) -> Result<(), String> {
 }
 
 /// Fills the disk completely.
-fn fill(node: &Process, folder: &Path) {
-    let mut filler = File::create(within(node, &folder.join("filler"))).unwrap();
+pub(crate) fn fill(node: &Process, folder: &Path) {
+    let mut filler =
+        File::options().create(true).append(true).open(within(node, &folder.join("filler"))).unwrap();
     for size in [1 << 20, 1 << 12, 1] {
         while filler.write_all(&vec![0; size]).is_ok() {}
     }
