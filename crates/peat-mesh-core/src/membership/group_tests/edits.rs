@@ -83,3 +83,18 @@ fn order_to_remove_data_covers_no_later_edit_and_no_later_leaf() {
     leaf.place(&mut hub, "vans", None);
     assert_eq!([spared(&overridden), spared(&hub)], [None, None]);
 }
+
+#[test]
+fn dropped_address_does_not_carry_a_leaf_over_a_change_of_the_secret() {
+    let (mut hub, leaf) = one_van();
+    set_group(&mut hub, "vans", &dials("a:1"));
+    let mut result = hub.trial_order(leaf.key()).unwrap().known;
+    result.note(0, true);
+    let note = hub.note_trial(leaf.key(), result, 50);
+    add(&mut hub, note);
+    let (ending, mut hub) = (hub.keyring().newest().id(), start(&[2, 1], Some(&hub)));
+    assert_eq!(hub.return_obstacle(leaf.key(), ending, false, true), None);
+    let records = hub.set_group("vans", &dials("relay"), 99).unwrap();
+    add(&mut hub, records);
+    assert_eq!(hub.return_obstacle(leaf.key(), ending, false, true), Some(ReturnObstacle::OnlyRelay));
+}

@@ -59,11 +59,11 @@ impl MemberList {
         }
         match self.last_trial(key) {
             _ if is_renewed => None,
+            _ if has_relays && self.trial(key).is_none() => Some(ReturnObstacle::OnlyRelay),
             Some(trial) if trial.is_direct() => None,
             Some(trial) if trial.is_relayed => Some(ReturnObstacle::OnlyRelay),
             Some(_) => Some(ReturnObstacle::NoWay),
-            None => (has_relays || group.hubs.iter().any(HubAddress::is_relay))
-                .then_some(ReturnObstacle::OnlyRelay),
+            None => group.hubs.iter().any(HubAddress::is_relay).then_some(ReturnObstacle::OnlyRelay),
         }
     }
 
