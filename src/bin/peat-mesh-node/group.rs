@@ -244,6 +244,10 @@ async fn set(client: &Client, arguments: GroupSetArguments) -> Result<(), Client
     let planned = send("dry_run=true".to_owned()).await?;
     let verb = if planned.before.is_some() { "update" } else { "create" };
     if !planned.changed && !remove_data {
+        if !dry_run {
+            // Then the settings also win against an edit that this hub has lost.
+            send("confirm=false".to_owned()).await?;
+        }
         unchanged!("the group {group} has these settings already");
         return Ok(());
     }

@@ -80,6 +80,16 @@ pub struct GroupEdit {
     pub removes_data: bool,
 }
 
+impl GroupEdit {
+    /// Returns whether the edit gives all lists of a part.
+    pub(super) fn names_all_of(&self, part: GroupPart) -> bool {
+        match part {
+            GroupPart::Rights => self.own.is_some() && self.read.is_some() && self.write.is_some(),
+            GroupPart::Hubs => self.hubs.is_some(),
+        }
+    }
+}
+
 /// Why a group, a place in one, or an enrollment cannot be signed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]

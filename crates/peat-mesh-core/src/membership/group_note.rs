@@ -36,6 +36,9 @@ pub(super) struct NotedEdit {
     pub(super) version: u64,
     /// Its version before, at the hub of the edit.
     pub(super) known_version: u64,
+    /// The version with which the part competes: `version`, or a later one if an admin has set the same content again. The group gets it
+    /// only when a rival turns up, so a repeated command makes no leaf outdated.
+    pub(super) restated_version: u64,
 }
 
 /// Counts only while the rights of its group have the version of its edit.
@@ -97,13 +100,24 @@ impl AddressHash {
 }
 
 impl NotedEdit {
+    pub(super) fn is_about(&self, version: u64) -> bool {
+        [self.version, self.restated_version].contains(&version)
+    }
+
     fn put(&self, out: &mut Vec<u8>) {
         put_sized(out, self.group.as_str().as_bytes());
-        out.extend([self.version, self.known_version].map(u64::to_be_bytes).as_flattened());
+        out.extend(
+            [self.version, self.known_version, self.restated_version].map(u64::to_be_bytes).as_flattened(),
+        );
     }
 
     fn read(fields: &mut UnreadFields<'_>) -> Option<Self> {
-        Some(Self { group: fields.name()?, version: fields.number()?, known_version: fields.number()? })
+        Some(Self {
+            group: fields.name()?,
+            version: fields.number()?,
+            known_version: fields.number()?,
+            restated_version: fields.number()?,
+        })
     }
 }
 

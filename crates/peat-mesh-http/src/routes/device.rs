@@ -64,7 +64,7 @@ pub(super) fn removal_remedy(groups: impl IntoIterator<Item = impl Display>) -> 
         return "run `take --all --force` on the device".to_owned();
     }
     format!(
-        "{} removes what a hub has, when a device connects; on a device without a group, or of version 0.5, run `take --all --force`",
+        "{} removes what a hub has, when a device connects with version 0.6 or later; on a device without a group, run `take --all --force`",
         Vec::from_iter(orders).join(" and ")
     )
 }

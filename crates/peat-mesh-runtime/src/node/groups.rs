@@ -101,7 +101,7 @@ pub struct GroupDevice {
 impl GroupDevice {
     fn of(list: &MemberList, place: &LeafPlace) -> Self {
         let time = |at_ms| SystemTime::UNIX_EPOCH + Duration::from_millis(at_ms);
-        let trial = list.trial(place.key).unwrap_or_default();
+        let trial = list.trial(place.key);
         let hubs = list.group(place.group.as_str()).into_iter().flat_map(|group| &group.hubs).enumerate();
         Self {
             name: place.name.clone(),
@@ -109,7 +109,9 @@ impl GroupDevice {
             enrolled: place.enrolled.map(|(by, at_ms)| (by, time(at_ms))),
             is_outdated: list.current_holding(place.key).is_none() || list.lacks_way(place.key),
             unreached: hubs
-                .filter(|(position, _)| trial.has_failed(*position))
+                .filter(|(position, hub)| {
+                    trial.is_some_and(|it| it.has_failed(*position) || hub.is_relay() && !it.has_way())
+                })
                 .map(|(_, hub)| printed(hub))
                 .collect(),
         }

@@ -98,3 +98,36 @@ fn dropped_address_does_not_carry_a_leaf_over_a_change_of_the_secret() {
     add(&mut hub, records);
     assert_eq!(hub.return_obstacle(leaf.key(), ending, false, true), Some(ReturnObstacle::OnlyRelay));
 }
+
+#[test]
+fn whole_part_that_is_set_again_wins_against_a_forgotten_edit() {
+    let (hub, leaf) = one_van();
+    let same_rights = GroupEdit { read: Some(String::new()), ..edit("orders", "") };
+    for (forgotten, again, wins) in [
+        (reads("wages"), same_rights, true),
+        (dials("a:1"), dials("relay"), true),
+        (reads("wages"), edit("orders", ""), false),
+    ] {
+        let mut restored = hub.clone();
+        add(&mut restored, hub.set_group("vans", &again, 99).unwrap());
+        assert_eq!(restored.standing(leaf.key()), hub.standing(leaf.key()));
+        add(&mut restored, hub.set_group("vans", &forgotten, 50).unwrap().into_iter().take(1));
+        assert_eq!(restored.group("vans") == hub.group("vans"), wins, "{again:?}");
+    }
+}
+
+#[test]
+fn connection_over_a_relay_ends_the_proof_of_an_address() {
+    let (mut hub, leaf) = one_van();
+    set_group(&mut hub, "vans", &dials("a:1"));
+    let mut result = hub.trial_order(leaf.key()).unwrap().known;
+    result.note(0, true);
+    let note = hub.note_trial(leaf.key(), result, 50);
+    add(&mut hub, note);
+    let note = hub.note_relayed(leaf.key(), &name("hub"), 60);
+    add(&mut hub, note);
+    assert!(hub.trial_order(leaf.key()).is_some() && !hub.lacks_way(leaf.key()));
+    let obstacle =
+        start(&[2, 1], Some(&hub)).return_obstacle(leaf.key(), hub.keyring().newest().id(), false, true);
+    assert_eq!(obstacle, Some(ReturnObstacle::OnlyRelay));
+}

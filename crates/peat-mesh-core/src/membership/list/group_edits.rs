@@ -38,7 +38,7 @@ impl MemberList {
         Ok(group)
     }
 
-    /// Signs the edit of a group, and its notes. Returns no record if the edit changes nothing.
+    /// Signs the edit of a group, and its notes. An edit that changes nothing gives at most notes.
     ///
     /// # Errors
     /// As [`MemberList::edited_group`], and when this node has no secret.
@@ -49,10 +49,14 @@ impl MemberList {
         now_ms: u64,
     ) -> Result<Vec<GroupRecord>, GroupError> {
         let group = self.edited_group(name, edit)?;
+        // This hub can have lost an edit, which the admin now undoes.
+        let is_same = self.listed_group(name) == Some(&group);
+        let restated =
+            Vec::from_iter(GroupPart::ALL.into_iter().filter(|part| is_same && edit.names_all_of(*part)));
         match edit.removes_data {
-            true => self.sign_group(&group, FurtherOrder::RemoveData, now_ms),
-            false if self.listed_group(name) == Some(&group) => Ok(Vec::new()),
-            false => self.sign_group(&group, FurtherOrder::Nothing, now_ms),
+            true => self.sign_group(&group, &restated, FurtherOrder::RemoveData, now_ms),
+            false if is_same && restated.is_empty() => Ok(Vec::new()),
+            false => self.sign_group(&group, &restated, FurtherOrder::Nothing, now_ms),
         }
     }
 
@@ -67,6 +71,7 @@ impl MemberList {
         }
         self.sign_group(
             &Group { refused: old.refused.clone(), ..Group::new(name)? },
+            &[],
             FurtherOrder::RemoveGroup,
             now_ms,
         )
@@ -75,6 +80,7 @@ impl MemberList {
     fn sign_group(
         &self,
         group: &Group,
+        restated: &[GroupPart],
         further: FurtherOrder,
         now_ms: u64,
     ) -> Result<Vec<GroupRecord>, GroupError> {
@@ -89,8 +95,15 @@ impl MemberList {
             let is_edited = is_removed
                 || old.bytes_of(part) != group.bytes_of(part)
                 || !self.follows(GroupRule::SeparateParts);
-            let version = if is_edited { self.next_version(known_version, now_ms) } else { known_version };
-            NotedEdit { group: group.name.clone(), version, known_version }
+            let competing =
+                self.noted_edit(&group.name, part).map_or(known_version, |it| it.restated_version);
+            let restated_version = if is_edited || restated.contains(&part) {
+                self.next_version(competing, now_ms)
+            } else {
+                competing
+            };
+            let version = if is_edited { restated_version } else { known_version };
+            NotedEdit { group: group.name.clone(), version, known_version, restated_version }
         });
         let mut records = Vec::new();
         if known.is_none() || [&rights, &hubs].iter().any(|it| it.version != it.known_version) {
@@ -103,6 +116,7 @@ impl MemberList {
         let sign = |note| self.sign_edit(GroupFact::Note(note), now_ms);
         let earlier = self.rights_note(&group.name);
         if rights.version != rights.known_version
+            || restated.contains(&GroupPart::Rights)
             || further != FurtherOrder::Nothing
             || earlier.is_some_and(|it| it.is_removed)
         {
@@ -124,7 +138,7 @@ impl MemberList {
                 _ => note(None)?,
             });
         }
-        if hubs.version != hubs.known_version {
+        if hubs.version != hubs.known_version || restated.contains(&GroupPart::Hubs) {
             let dropped = self.dropped_after(old, group, hubs.version);
             records.push(sign(GroupNote::Hubs(HubsNote { edit: hubs, dropped }))?);
         }
@@ -148,7 +162,16 @@ impl MemberList {
     /// Returns the note about the present rights of a group.
     pub(super) fn rights_note(&self, group: &NodeName) -> Option<&RightsNote> {
         let GroupNote::Rights(note) = self.note(note_subject(RIGHTS_NOTE, group))? else { return None };
-        (self.winner(group_subject(group.as_str()))?.version() == note.edit.version).then_some(note)
+        note.edit.is_about(self.winner(group_subject(group.as_str()))?.version()).then_some(note)
+    }
+
+    /// Returns the edit that has made the present content of a part.
+    pub(super) fn noted_edit(&self, group: &NodeName, part: GroupPart) -> Option<&NotedEdit> {
+        let edit = match part {
+            GroupPart::Rights => &self.rights_note(group)?.edit,
+            GroupPart::Hubs => &self.hubs_note(group)?.edit,
+        };
+        edit.is_about(self.winner(group_subject(group.as_str()))?.version_of(part)).then_some(edit)
     }
 
     pub(super) fn hubs_note(&self, group: &NodeName) -> Option<&HubsNote> {

@@ -16,19 +16,23 @@ impl MemberList {
     /// Signs the merge of a record with the one in this list, without checking a signature. Returns `None` if one of them wins as a whole,
     /// or the result is too large.
     pub(super) fn merged(&self, record: &GroupRecord) -> Option<GroupRecord> {
-        let known = record.group().and_then(|_| self.winner_for(record))?;
-        let [rights, hubs] =
-            GroupPart::ALL.map(|part| std::cmp::max_by_key(known, record, |it| rank(it, part)));
+        let (theirs, known) = (record.group()?, self.winner_for(record)?);
+        let own = known.group()?;
+        let [rights, hubs] = GroupPart::ALL.map(|part| {
+            let restated = self.noted_edit(&own.name, part).map_or(0, |edit| edit.restated_version);
+            if rank(record, part) <= rank(known, part) {
+                (known.version_of(part), own)
+            } else if restated > record.version_of(part) {
+                (restated, own)
+            } else {
+                (record.version_of(part), theirs)
+            }
+        });
+        let (group, versions) = (Group { hubs: hubs.1.hubs.clone(), ..rights.1.clone() }, [rights.0, hubs.0]);
         let winner = std::cmp::max_by_key(known, record, |it| it.body());
-        let has_all = GroupPart::ALL
-            .into_iter()
-            .zip([rights, hubs])
-            .all(|(part, best)| rank(winner, part) == rank(best, part));
-        if has_all || [known, record].iter().all(|it| it.known_version().is_some()) {
+        if winner.group() == Some(&group) && GroupPart::ALL.map(|part| winner.version_of(part)) == versions {
             return None;
         }
-        let group = Group { hubs: hubs.group()?.hubs.clone(), ..rights.group()?.clone() };
-        let versions = [rights.version(), hubs.version_of(GroupPart::Hubs)];
         within_limits(GroupRecord::sign_group(self.keyring.secrets().next()?, group, versions)).ok()
     }
 
@@ -46,10 +50,8 @@ impl MemberList {
         let Some((old, new)) = edit.group().zip(winner.group()) else {
             return winner.fact() != edit.fact() && winner.known_version() < Some(edit.version());
         };
-        let notes =
-            [self.rights_note(&new.name).map(|it| &it.edit), self.hubs_note(&new.name).map(|it| &it.edit)];
-        GroupPart::ALL.into_iter().zip(notes).any(|(part, note)| {
-            let noted = note.filter(|it| it.version == winner.version_of(part)).map(|it| it.known_version);
+        GroupPart::ALL.into_iter().any(|part| {
+            let noted = self.noted_edit(&new.name, part).map(|it| it.known_version);
             // A hub of version 0.5 names only the version of the rights that it knew.
             let is_unknown = winner.known_version().is_some_and(|known| known < edit.version())
                 || noted.unwrap_or(winner.version_of(part)) < edit.version_of(part);

@@ -51,6 +51,14 @@ impl MemberList {
         self.sign_edit(GroupFact::Note(GroupNote::Trial(key, joined)), now_ms).ok()
     }
 
+    /// Signs that a leaf has needed a relay to reach a hub of its group, so that it must prove its addresses again.
+    pub(crate) fn note_relayed(&self, key: EndpointId, hub: &NodeName, now_ms: u64) -> Option<GroupRecord> {
+        let (group, mut result) = self.untried(key)?;
+        self.trial(key).filter(|known| known.is_direct() && group.hubs.iter().any(|it| it.name == *hub))?;
+        result.is_relayed = true;
+        self.sign_edit(GroupFact::Note(GroupNote::Trial(key, result)), now_ms).ok()
+    }
+
     /// Returns what it proves that a leaf of version 0.5, which makes no trial, has connected to a hub. The hub cannot see which address
     /// the leaf has dialed, so that counts only if the group has all addresses of this hub that the leaf can know.
     pub(crate) fn assumed_trial(

@@ -56,6 +56,9 @@ impl Engine {
             let is_same_run = self.sessions.get(&old).is_some_and(|old| old.hello == session.hello);
             self.close(old, if is_same_run { Disconnect::Duplicate } else { Disconnect::DuplicateIdentity });
         }
+        if address.is_none() {
+            self.doubt_addresses(now_ms, peer);
+        }
         self.leaves.add(conn, &session, address);
         self.sessions.insert(conn, session);
         self.say_scope(now_ms, conn);

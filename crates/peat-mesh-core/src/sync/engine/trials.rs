@@ -40,6 +40,13 @@ impl Engine {
         is_missing
     }
 
+    /// Must be called when a leaf has connected over a relay.
+    pub(super) fn doubt_addresses(&mut self, now_ms: u64, key: EndpointId) {
+        let own = self.members().zip(self.groups.name.as_ref());
+        let note = own.and_then(|(list, name)| list.note_relayed(key, name, self.clocks.now_ms()));
+        self.learn(now_ms, None, Vec::from_iter(note.map(Into::into)));
+    }
+
     /// Handles the result that a leaf reports.
     pub(super) fn trial_reported(&mut self, now_ms: u64, conn: ConnId, bytes: &[u8]) {
         let key = self.sessions.get(&conn).filter(|it| it.is_with_leaf()).map(|session| session.peer);

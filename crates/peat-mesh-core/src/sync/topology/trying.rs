@@ -23,7 +23,10 @@ pub(crate) struct Trying {
 impl Trying {
     /// Returns the state after an order.
     pub(crate) fn ordered(earlier: Option<Self>, now_ms: u64, mut order: TrialOrder) -> Self {
-        match earlier.filter(|it| it.order.known.list == order.known.list) {
+        // The hub has seen this leaf come over a relay, so it takes no earlier success.
+        let is_doubted =
+            |own: TrialResult| own.is_direct() && order.known.is_relayed && !order.known.is_direct();
+        match earlier.filter(|it| it.order.known.list == order.known.list && !is_doubted(it.order.known)) {
             Some(earlier) => {
                 order.known = order.known.joined(earlier.order.known);
                 Self { order, is_ordered: true, ..earlier }

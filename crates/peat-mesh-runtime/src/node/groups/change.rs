@@ -205,6 +205,9 @@ impl Node {
                     "removing data from devices needs a confirmation".to_owned(),
                 ));
             }
+            if !preview.is_change() && !change.edit.removes_data && !node.can_invite() {
+                return Ok((Vec::new(), preview));
+            }
             Ok((list.set_group(&name, &change.to_edit()?, node.now_ms().unsigned_abs())?, preview))
         };
         let (records, preview) = self.with_list(sign).await?;
