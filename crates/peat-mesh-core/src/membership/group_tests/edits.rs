@@ -13,6 +13,16 @@ fn dials(address: &str) -> GroupEdit {
     }
 }
 
+fn van_with_proved_address() -> (MemberList, TestLeaf) {
+    let (mut hub, leaf) = one_van();
+    set_group(&mut hub, "vans", &dials("a:1"));
+    let mut result = hub.trial_order(leaf.key()).unwrap().known;
+    result.note(0, true);
+    let note = hub.note_trial(leaf.key(), result, 50);
+    add(&mut hub, note);
+    (hub, leaf)
+}
+
 #[test]
 fn concurrent_edits_merge_by_part_in_any_order() {
     let (hub, _) = one_van();
@@ -86,12 +96,7 @@ fn order_to_remove_data_covers_no_later_edit_and_no_later_leaf() {
 
 #[test]
 fn dropped_address_does_not_carry_a_leaf_over_a_change_of_the_secret() {
-    let (mut hub, leaf) = one_van();
-    set_group(&mut hub, "vans", &dials("a:1"));
-    let mut result = hub.trial_order(leaf.key()).unwrap().known;
-    result.note(0, true);
-    let note = hub.note_trial(leaf.key(), result, 50);
-    add(&mut hub, note);
+    let (hub, leaf) = van_with_proved_address();
     let (ending, mut hub) = (hub.keyring().newest().id(), start(&[2, 1], Some(&hub)));
     assert_eq!(hub.return_obstacle(leaf.key(), ending, false, true), None);
     let records = hub.set_group("vans", &dials("relay"), 99).unwrap();
@@ -118,12 +123,7 @@ fn whole_part_that_is_set_again_wins_against_a_forgotten_edit() {
 
 #[test]
 fn connection_over_a_relay_ends_the_proof_of_an_address() {
-    let (mut hub, leaf) = one_van();
-    set_group(&mut hub, "vans", &dials("a:1"));
-    let mut result = hub.trial_order(leaf.key()).unwrap().known;
-    result.note(0, true);
-    let note = hub.note_trial(leaf.key(), result, 50);
-    add(&mut hub, note);
+    let (mut hub, leaf) = van_with_proved_address();
     let note = hub.note_relayed(leaf.key(), &name("hub"), 60);
     add(&mut hub, note);
     assert!(hub.trial_order(leaf.key()).is_some() && !hub.lacks_way(leaf.key()));

@@ -5,7 +5,7 @@ use peat_mesh_core::latest::{HORIZON_MS, Row};
 use peat_mesh_core::store::{Origin, Store};
 use peat_mesh_core::{DocId, Heads};
 
-use super::{FleetScenario, SETTLE_MS};
+use super::FleetScenario;
 use crate::site::Site;
 use crate::world::{OmittedRule, World};
 
@@ -37,7 +37,7 @@ impl FleetScenario {
 
     /// Checks once, after a pause, that all nodes have what they may get, and the leaves are in sync.
     pub(super) fn settle(&mut self) -> Result<(), String> {
-        self.fleet.world.run_for(SETTLE_MS);
+        self.run_until_quiet()?;
         self.check_disks()?;
         self.check_claims()?;
         let verdict = if self.has_groups { self.check_groups() } else { Ok(()) };

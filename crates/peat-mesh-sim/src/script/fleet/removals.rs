@@ -1,8 +1,21 @@
 //! The checks for documents that leaves may no longer read. The world also checks that each write with history stays on a disk.
 
-use super::FleetScenario;
+use super::{FleetScenario, SETTLE_MS};
 
 impl FleetScenario {
+    /// Gives the fleet its time to settle after the last change of a store. A leaf that asks again for a proof can make that change long
+    /// after the faults, but only once for each document.
+    pub(super) fn run_until_quiet(&mut self) -> Result<(), String> {
+        for _ in 0..=self.docs.len() * self.fleet.devices.len() {
+            self.fleet.world.run_for(SETTLE_MS);
+            if self.fleet.devices.iter().all(|leaf| self.fleet.world.machine(*leaf).removed.is_empty()) {
+                return Ok(());
+            }
+            self.check_disks()?;
+        }
+        Err("leaves remove the same documents again and again".to_owned())
+    }
+
     /// Checks what leaves have removed under an order since the last call, and no longer expects it on their disks.
     pub(super) fn check_removals(&mut self) -> Result<(), String> {
         for leaf in self.fleet.world.sites() {
