@@ -177,3 +177,13 @@ fn copy_fills_follows_and_continues() {
     node.until_document("new/3", &json!({"n": 3}));
     assert_eq!(json!(node.collection("new")), json!({"1": {"n": "changed over"}, "3": {"n": 3}}));
 }
+
+#[test]
+fn forced_eviction_says_that_files_stay() {
+    let folder = tempfile::tempdir().unwrap();
+    let node = Setup::node("n", &folder.path().join("n")).serve();
+    take(&node, &["maps", "--force"]).well();
+    std::fs::write(folder.path().join("map"), "a map").unwrap();
+    Done::new(program(node.broker(), folder.path(), &["blob", "put", "map"]).output().unwrap()).well();
+    assert!(take(&node, &["--none", "--force"]).err.contains("stay until their grace period ends"));
+}

@@ -52,6 +52,11 @@ pub(crate) async fn run(
             status =
                 client.send_json(Method::PUT, &format!("/take?force={force}"), &body).await?.json().await?;
             tell_change(&old, &status, force);
+            if force && !all && may_have_files(client).await {
+                say!(
+                    "the files of evicted documents that the node may read stay until their grace period ends, and pinned ones stay for good"
+                );
+            }
         }
         print(if output == Format::Table { describe(&status) } else { format!("{status}\n") }.as_bytes())
     };
@@ -84,13 +89,11 @@ fn tell_change(old: &Value, new: &Value, is_forced: bool) {
     } else {
         unchanged!("the node takes {} already", taken(new));
     }
-    let is_untaken =
-        |it: &Value| names(new).is_some_and(|names| names.iter().all(|name| it["collection"] != *name));
-    if is_forced && new["evicting"].as_array().is_some_and(|all| all.iter().any(is_untaken)) {
-        say!(
-            "the files of evicted documents that the node may read stay until their grace period ends, and pinned ones stay for good"
-        );
-    }
+}
+
+/// Returns whether the node has files. The change is done, so a failure only leads to a needless message.
+async fn may_have_files(client: &Client) -> bool {
+    !matches!(client.find("/blobs?limit=1").await, Ok(Some(page)) if page["blobs"] == json!([]))
 }
 
 fn describe(status: &Value) -> String {
