@@ -40,3 +40,40 @@ impl World {
         Some(kept.is_welcome((&hub.name, self.machine(to).id), &answer))
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use peat_mesh_core::limits::SEND_WINDOW_BYTES;
+    use peat_mesh_core::membership::{GroupEdit, MemberRights};
+    use peat_mesh_core::wire::Frame;
+
+    use super::*;
+    use crate::fleet::FleetWorld;
+
+    const ADDRESS_BYTES: usize = 1_000;
+
+    #[test]
+    fn leaf_that_repeats_its_standing_fills_only_its_send_window() {
+        let mut fleet = FleetWorld::new(World::new(1), 1);
+        let (hub, leaf) =
+            (fleet.hubs[0], fleet.add([("van".to_owned(), MemberRights::none().leaf(true))])[0]);
+        let mut hubs = fleet.addresses(9);
+        hubs[0].address = "x".repeat(ADDRESS_BYTES);
+        fleet.set_group(hub, "vans", &GroupEdit { hubs: Some(hubs), ..GroupEdit::default() }).unwrap();
+        fleet.set_places(hub, &[leaf], "vans").unwrap();
+        let world = &mut fleet.world;
+        world.run_for(60_000);
+        let (conn, standing) =
+            (world.leaves(hub)[0].conn.unwrap(), world.kept(leaf).unwrap().standing().hash);
+        // No time passes, so the leaf reads nothing.
+        for _ in 0..2 * SEND_WINDOW_BYTES / ADDRESS_BYTES {
+            world.feed(
+                hub,
+                world.machine(hub).epoch,
+                Input::Received { conn, frame: Frame::Standing(standing) },
+            );
+        }
+        let unsent = world.leaves(hub)[0].bytes_unsent as usize;
+        assert!(unsent < SEND_WINDOW_BYTES + 2 * ADDRESS_BYTES, "{unsent}");
+    }
+}

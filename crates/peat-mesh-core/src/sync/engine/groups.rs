@@ -11,7 +11,6 @@ use crate::membership::{
     Asker, Capabilities, Enrolling, LeafRefusal, LeafStanding, ListHash, PendingDevices,
 };
 use crate::sync::io::{DialError, Disconnect, Effect, GroupInput, Input};
-use crate::sync::session::Session;
 use crate::sync::topology::asking::Asking;
 use crate::sync::topology::peers::Peers;
 use crate::sync::topology::trying::Trying;
@@ -113,9 +112,12 @@ impl Engine {
 
     /// Handles the standing that a leaf has told.
     pub(super) fn standing_told(&mut self, now_ms: u64, conn: ConnId, standing: ListHash) {
-        if self.sessions.get(&conn).is_some_and(Session::is_with_leaf) {
+        if let Some(session) = self.sessions.get(&conn).filter(|it| it.is_with_leaf()) {
             self.groups.standings.entry(conn).or_insert((standing, None)).0 = standing;
-            self.groups.trials.ordered.remove(&conn);
+            // The leaf has paused its trials. One that does not read gets the same order only once.
+            if !session.outbox.is_full() {
+                self.groups.trials.ordered.remove(&conn);
+            }
             self.review_leaf(now_ms, conn, true);
         }
     }
