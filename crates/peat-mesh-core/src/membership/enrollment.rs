@@ -51,12 +51,6 @@ impl EnrollmentLine {
         &self.enrollment
     }
 
-    /// Returns the records for the member list.
-    #[must_use]
-    pub fn records(&self) -> &[GroupRecord] {
-        &self.records
-    }
-
     /// Returns the line that a device gets instead of the formation secret. It has a private key.
     #[must_use]
     pub fn to_text(&self) -> Zeroizing<String> {

@@ -167,7 +167,7 @@ impl KeptMembership {
     /// Returns the group of the leaf, or that of its enrollment line.
     #[must_use]
     pub fn group(&self) -> Option<&Group> {
-        if let GroupFact::Group(group) = self.best(GROUP)?.fact() { Some(group) } else { None }
+        self.best(GROUP)?.group()
     }
 
     fn invited_rights(&self) -> &MemberRights {

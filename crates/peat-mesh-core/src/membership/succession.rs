@@ -88,9 +88,10 @@ impl SuccessionSteps {
     }
 }
 
-fn reached<'a, I>(known: &[VerifyingKey], steps: impl Fn() -> I) -> Vec<VerifyingKey>
+/// Returns the secrets to which the steps lead from `known`, without these.
+pub(super) fn reached<'a, T: Copy + PartialEq + 'a, I>(known: &[T], steps: impl Fn() -> I) -> Vec<T>
 where
-    I: Iterator<Item = (&'a VerifyingKey, &'a VerifyingKey)>,
+    I: Iterator<Item = (&'a T, &'a T)>,
 {
     let mut all = known.to_vec();
     while let Some((_, next)) = steps().find(|(from, to)| all.contains(from) && !all.contains(to)) {

@@ -127,8 +127,7 @@ impl MemoryStore {
     /// Returns whether a test has made the disk fail or fill up, so that it can refuse a commit.
     #[must_use]
     pub fn may_refuse(&self) -> bool {
-        let disk = self.disk();
-        disk.failure.is_some() || disk.is_failing || disk.room.is_some()
+        self.may_fail() || self.disk().room.is_some()
     }
 
     /// Returns whether a test has made the disk fail, so that reserved space does not help.

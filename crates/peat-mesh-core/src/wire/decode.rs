@@ -248,8 +248,7 @@ impl FrameBody {
     }
 
     pub(super) fn text(&mut self, field: &'static str, bytes_max: usize) -> Result<String, WireError> {
-        let bytes = self.count(field, bytes_max, 1)?;
-        String::from_utf8(self.take(bytes)?.into()).map_err(|_| self.bad(field, "not UTF-8"))
+        String::from_utf8(self.sized(field, bytes_max)?.into()).map_err(|_| self.bad(field, "not UTF-8"))
     }
 
     fn member(&mut self) -> Result<Bytes, WireError> {

@@ -94,9 +94,10 @@ fn drop_replaced(path: &Path, stored: &[ListRecord]) -> io::Result<()> {
 
 fn append_new(folder: &Path, old: &MemberList, new: &MemberList) -> io::Result<()> {
     append(folder, MEMBERS, new.records().filter(|record| old.lacks(record)))?;
+    let (notes, groups): (Vec<_>, Vec<_>) = new.group_records_since(old).partition(|record| record.is_note());
     // Notes come first, because a holding without the result of its trial would hide a warning.
-    append(folder, NOTES, new.group_records_since(old).filter(|record| record.is_note()))?;
-    append(folder, GROUPS, new.group_records_since(old).filter(|record| !record.is_note()))
+    append(folder, NOTES, notes.iter())?;
+    append(folder, GROUPS, groups.iter())
 }
 
 fn append(folder: &Path, name: &str, records: impl Iterator<Item = impl ToString>) -> io::Result<()> {

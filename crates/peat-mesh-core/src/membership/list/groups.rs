@@ -82,11 +82,13 @@ impl MemberList {
         }
         self.groups.insert((record.subject(), record.signer()), Arc::new(record.clone()));
         self.hashes = Default::default();
-        self.leaves_of(record).into_iter().for_each(|key| self.show_rights_of_group(key));
+        if !record.is_note() {
+            self.leaves_of(record).into_iter().for_each(|key| self.show_rights_of_group(key));
+        }
         true
     }
 
-    /// Returns the leaves whose rights a record can change.
+    /// Returns the leaves whose rights a record can change, or that it can order to remove data.
     pub(crate) fn leaves_of(&self, record: &GroupRecord) -> Vec<EndpointId> {
         match record.fact() {
             GroupFact::Group(Group { name, .. })
@@ -230,9 +232,10 @@ impl MemberList {
             return all.into_iter().flatten().collect();
         }
         let confirmed = self.holding(key).and_then(|holding| holding.confirmed);
+        let is_current = self.current_holding(key).is_some();
         let all = [
-            (LeafWarning::Outdated, self.current_holding(key).is_none()),
-            (LeafWarning::HubsUnreached, self.current_holding(key).is_some() && self.lacks_way(key)),
+            (LeafWarning::Outdated, !is_current),
+            (LeafWarning::HubsUnreached, is_current && self.lacks_way(key)),
             (
                 LeafWarning::NotRenewed,
                 confirmed.map_or(!previous.is_empty(), |it| self.is_succeeded(it.secret)),

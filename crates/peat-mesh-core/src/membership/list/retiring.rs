@@ -1,9 +1,8 @@
 //! Tells whether a leaf in a group finds its way back to the hubs after a secret has ended.
 
-use std::collections::BTreeSet;
-
 use super::{GroupRule, MemberList};
 use crate::id::EndpointId;
+use crate::membership::succession::reached;
 use crate::membership::{HubAddress, SecretId, Succession};
 
 /// Why a leaf in a group does not return, or may not.
@@ -71,18 +70,10 @@ impl MemberList {
     /// A leaf bans the secrets that its own one succeeds.
     fn can_have_banned(&self, own: SecretId, newer: &[SecretId]) -> bool {
         let steps = Vec::from_iter(self.successions().map(Succession::ids));
-        let banned = reached(own, steps.iter().map(|(old, new)| (*new, *old)));
-        let is_newer = |all: BTreeSet<SecretId>| newer.iter().any(|id| all.contains(id));
-        is_newer(reached(own, steps.iter().copied()))
-            && !is_newer(reached(own, steps.iter().copied().filter(|(_, new)| !banned.contains(new))))
+        let forwards = || steps.iter().map(|(old, new)| (old, new));
+        let banned = reached(&[own], || steps.iter().map(|(old, new)| (new, old)));
+        let is_newer = |later: Vec<SecretId>| newer.iter().any(|id| *id == own || later.contains(id));
+        is_newer(reached(&[own], forwards))
+            && !is_newer(reached(&[own], || forwards().filter(|(_, new)| !banned.contains(new))))
     }
-}
-
-/// Returns a secret, and all to which the steps lead from it.
-fn reached(start: SecretId, steps: impl Iterator<Item = (SecretId, SecretId)> + Clone) -> BTreeSet<SecretId> {
-    let mut all = BTreeSet::from([start]);
-    while let Some((_, next)) = steps.clone().find(|(from, to)| all.contains(from) && !all.contains(to)) {
-        all.insert(next);
-    }
-    all
 }
