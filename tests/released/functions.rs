@@ -1,4 +1,4 @@
-//! Nodes before the fifth release know no macros, patterns or times in indexes, and do not search in lists.
+//! Released nodes know fewer functions in rules and indexes, and read some of them differently.
 
 use std::fs;
 
@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 
 use crate::api::send;
 use crate::devices::command;
-use crate::files::{FOURTH, THIRD};
+use crate::files::{FIFTH, FOURTH, THIRD};
 use crate::formation::{Formation, put};
 use crate::rules::Client;
 
@@ -149,5 +149,83 @@ fn rule_with_a_macro_needs_force_while_a_released_node_is_known() {
         alice.until_ready();
         assert!(alice.document("_rules/visits").is_some());
         assert_eq!(anna.send(&bob, "GET", "orders/1", "").0, 200);
+    }
+}
+
+#[test]
+#[ignore = "extended: needs released programs"]
+fn rule_needs_force_just_if_the_fifth_release_refuses_it_and_warns_if_that_reads_it_differently() {
+    let Some(released) = released_program(FIFTH) else { return };
+    let formation = Formation::new(&[None, Some(&released)]);
+    let (alice, bob) = (formation.nodes[0].serve(), formation.nodes[1].serve());
+    alice.until_answer("/api/v1/topology", |all| all["nodes"].as_array().is_some_and(|it| it.len() == 2));
+    let check = |node: &Process, rule: &str| {
+        let (path, body) = ("/api/v1/rules/orders?dry_run=true", json!({ "read": rule }).to_string());
+        node.http().exchange("PUT", path, "content-type: application/json\r\n", body.as_bytes()).unwrap()
+    };
+    for rule in [
+        "doc.members[auth.name] == 'editor'",
+        "doc.members['user:' + auth.name] == 'editor'",
+        "auth.name in [doc.from, doc.to]",
+        "fold(doc.owner) == auth.name",
+        "timestamp(auth.claims.until) > doc.at",
+        "search(doc.text, auth.name)",
+    ] {
+        assert_eq!([&alice, &bob].map(|node| check(node, rule).status), [409, 400], "{rule}");
+    }
+    for (rule, has_warning) in [
+        (RULE, false),
+        ("!has(doc.closed) && doc.n + 1 > 2", false),
+        ("!doc.closed", true),
+        ("!(('user:' + auth.name) in doc.blocked)", true),
+        ("doc.until > now()", true),
+    ] {
+        let answer = check(&alice, rule);
+        assert_eq!([answer.status, check(&bob, rule).status], [200, 200], "{rule}");
+        assert_eq!(answer.json()["warnings"].to_string().contains("upgrade bob"), has_warning, "{rule}");
+    }
+    let folder = tempfile::tempdir().unwrap();
+    let file = folder.path().join("settings.json");
+    fs::write(&file, json!({"collections": {"jobs": {"rule": {"read": "!doc.closed"}}}}).to_string())
+        .unwrap();
+    let client = formation.nodes[0].clone().set("PEAT_BROKER_PORT", &alice.broker().port().to_string());
+    for words in [
+        &["rule", "set", "orders", "--read", "!doc.closed"][..],
+        &["rule", "list"],
+        &["apply", file.to_str().unwrap()],
+    ] {
+        let ended = client.clone().arguments(words).run();
+        assert!(ended.status.success() && ended.all().contains("upgrade bob"), "{words:?}: {}", ended.all());
+    }
+}
+
+#[test]
+#[ignore = "extended: needs released programs"]
+fn indexes_have_what_was_written_while_the_node_was_back_at_the_fifth_release() {
+    let Some(released) = released_program(FIFTH) else { return };
+    let folder = tempfile::tempdir().unwrap();
+    let today = Setup::node("alice", folder.path());
+    let order = json!({"name": "St.Gallen", "lines": [{"sku": "a"}]});
+    let node = today.serve();
+    define(&node, "words", &json!({"text": ["doc.name"]}));
+    define(&node, "name", &json!({"fields": ["fold(doc.name)"]}));
+    define(&node, "sku", &json!({"fields": ["doc.lines.sku"]}));
+    put(&node, "orders/1", &order);
+    until_built(&node, 3);
+    node.stop();
+
+    let node = today.clone().program(&released).serve();
+    put(&node, "orders/2", &order);
+    until_built(&node, 2);
+    node.stop();
+
+    let node = today.serve();
+    until_built(&node, 3);
+    for (filter, index) in [
+        ("search(doc.name, 'gallen')", "words"),
+        ("fold(doc.name) == 'st.gallen'", "name"),
+        ("doc.lines.exists(line, line.sku == 'a')", "sku"),
+    ] {
+        assert_eq!(find(&node, filter), json!([["1", "2"], index]));
     }
 }

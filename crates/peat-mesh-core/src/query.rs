@@ -8,10 +8,12 @@
 //! have a budget for each document, and the caller can stop a query at any time.
 //!
 //! - A missing field, or a value of another type, makes a comparison false. As a condition, it counts as false.
+//! - `!` of a value that is neither true, false nor empty is an error. Only `|| true` and `&& false` absorb it, and it never matches.
 //! - A document that needs more than the budget does not match, whatever `!` and `||` make of the parts.
 //! - Numbers compare by value. `$counter` is a number, `$text` a text, `$timestamp` a time.
 
 mod aggregate;
+mod conversion;
 pub(crate) mod datum;
 pub mod definition;
 mod earlier;
@@ -19,6 +21,8 @@ mod evaluation;
 mod everywhere;
 mod expression;
 mod find;
+mod findings;
+mod formula;
 mod functions;
 pub(crate) mod geo;
 mod group;
@@ -28,15 +32,18 @@ mod limit;
 mod live;
 mod macros;
 mod notes;
+mod observer;
 mod order;
 mod parse;
 mod path;
 mod pattern;
 mod plan;
+mod projection;
 mod prospect;
 #[cfg(test)]
 mod tests;
 mod token;
+mod versions;
 pub(crate) mod words;
 
 use serde_json::{Map, Value};
@@ -47,12 +54,14 @@ use expression::{Comparison, Expression, Purpose};
 pub use find::{Explanation, Found, MayContinue, Query, QueryError, Selection};
 use limit::Limit;
 pub use live::{LiveAction, LiveQueries, Moment};
-use notes::Observer;
+use observer::Observer;
 pub use order::Order;
 pub use path::FieldPath;
 use path::Needs;
+pub use projection::Projection;
+pub use versions::{LanguageUsage, ReleaseNumber};
 
-use crate::limits::{GROUPS_COUNT_MAX, PROJECTION_FIELDS_COUNT_MAX};
+use crate::limits::GROUPS_COUNT_MAX;
 
 /// Why an expression is refused.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -224,21 +233,15 @@ impl WriteCondition {
     }
 }
 
-/// Returns whether a valid condition of a rule has a function that nodes before version 0.5 do not know.
-pub(crate) fn needs_version_0_5(text: &str, is_for_writes: bool, scope: Variables<'_>) -> bool {
-    let purpose = if is_for_writes { Purpose::WriteRule } else { Purpose::ReadRule };
-    parse::whole(text, purpose, &scope).is_ok_and(|(_, is_needed)| is_needed)
-}
-
 /// Parses a path such as `doc.position.lat`.
 ///
 /// # Errors
 /// When the text is no path.
 pub fn parse_path(text: &str) -> Result<FieldPath, ExpressionError> {
-    parse_key(text).and_then(|path| if path.is_time() { Err(no_field(text)) } else { Ok(path) })
+    parse_key(text).and_then(|path| if path.is_converted() { Err(no_field(text)) } else { Ok(path) })
 }
 
-/// Parses what documents can be ordered, grouped and indexed by: a path, or `timestamp(…)` of one.
+/// Parses what documents can be indexed by: a path, or `timestamp(…)` or `fold(…)` of one.
 ///
 /// # Errors
 /// When the text is neither.
@@ -252,49 +255,4 @@ pub fn parse_key(text: &str) -> Result<FieldPath, ExpressionError> {
 
 fn no_field(text: &str) -> ExpressionError {
     ExpressionError::at(text, 0, format!("expected a field such as doc.name, found {text:?}"))
-}
-
-/// Reduces documents to some of their fields.
-#[derive(Debug, Clone)]
-pub struct Projection(Vec<FieldPath>);
-
-impl Projection {
-    /// Parses fields with commas between them, such as `doc.name,doc.position.h`.
-    ///
-    /// # Errors
-    /// When a part is no field, or there are too many.
-    pub fn parse(text: &str) -> Result<Self, ExpressionError> {
-        let (mut paths, mut at) = (Vec::new(), 0);
-        for part in text.split(',') {
-            if paths.len() == PROJECTION_FIELDS_COUNT_MAX {
-                let reason = format!("more than {PROJECTION_FIELDS_COUNT_MAX} fields");
-                return Err(ExpressionError::at(text, at, reason));
-            }
-            let path = parse_path(part.trim()).ok().filter(FieldPath::has_only_keys).ok_or_else(|| {
-                let reason = format!("expected fields, as in doc.name,doc.position.h, found {part:?}");
-                ExpressionError::at(text, at, reason)
-            })?;
-            if !paths.contains(&path) {
-                paths.push(path);
-            }
-            at += part.len() + 1;
-        }
-        Ok(Self(paths))
-    }
-
-    /// Returns the JSON text of a document with only these fields. Large fields wait for other large work.
-    #[must_use]
-    pub fn apply_to_text(&self, json: &str) -> String {
-        let mut needs = Needs::default();
-        self.0.iter().for_each(|path| needs.add(path));
-        needs.with(json, |_, document| self.apply(document).to_string())
-    }
-
-    /// Returns an object of the same shape with only these fields.
-    #[must_use]
-    pub fn apply(&self, document: &Value) -> Value {
-        let mut fields = Map::new();
-        self.0.iter().for_each(|path| path.copy(document, &mut fields));
-        Value::Object(fields)
-    }
 }

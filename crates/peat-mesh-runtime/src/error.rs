@@ -215,9 +215,9 @@ pub enum WriteError {
         /// All such nodes that this one knows.
         nodes: Vec<NodeName>,
     },
-    /// The rule has a function that these nodes do not know. Nothing was written.
+    /// The rule has a function or a form that these nodes do not know. Nothing was written.
     #[error(
-        "nodes before version 0.5 do not know a function of this rule, and would deny everything in collection {collection:?} to \
+        "older nodes cannot read this rule, and would deny everything in collection {collection:?} to \
          all but admins: {}; upgrade them, or use force",
         first_names(nodes)
     )]

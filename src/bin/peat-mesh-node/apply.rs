@@ -137,7 +137,7 @@ async fn carry_out(client: &Client, step: &ApplyStep, force: bool) -> Result<(),
     let path = match step.setting {
         ChangedSetting::Group(_) => format!("{}?confirm=true&force={force}", step.setting.path()),
         // Only where it is needed, because older nodes refuse the parameter.
-        _ if force && step.needs_version_0_5() => step.setting.path() + "?force=true",
+        _ if force && step.needs_new_nodes() => step.setting.path() + "?force=true",
         _ => step.setting.path(),
     };
     let done = async {

@@ -359,7 +359,12 @@ async fn list(
             );
             let DocumentRows { documents, next, notes } =
                 client.get(&path).await?.good().await?.json().await?;
-            all_notes.extend(notes.iter().map(|note| format!("no match in {collection}: {note}")));
+            let start = if documents.is_empty() { "no match in" } else { "note on" };
+            for note in notes.iter().map(|note| format!("{start} {collection}: {note}")) {
+                if !all_notes.contains(&note) {
+                    all_notes.push(note);
+                }
+            }
             left = left.saturating_sub(documents.len() as u64);
             for DocumentRow { id, version, document } in documents {
                 table.row([json!(format!("{collection}/{id}")), json!(version), document.into()]);

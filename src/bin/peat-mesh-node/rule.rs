@@ -49,7 +49,7 @@ enum RuleCommand {
         /// Who can write a document, such as 'new.driver == auth.name'; '' removes the condition [as before]
         #[arg(long, value_name = "EXPRESSION")]
         write: Option<String>,
-        /// Set a rule with a macro or matches although nodes before version 0.5 then deny everything in its collection
+        /// Set the rule although older nodes cannot read it, and then deny everything in its collection
         #[arg(long)]
         force: bool,
     },
@@ -107,8 +107,9 @@ pub(crate) async fn run(
     client::run(node, strings, async |client| or_stopped(work(client), stop).await).await
 }
 
-/// Warns of a rule that the node reports as null.
-fn warn_if_unknown(found: &Value) {
+/// Warns of a rule that the node reports as null, or that older nodes read differently.
+fn warn(found: &Value) {
+    crate::schema::warn(found);
     if found["rule"].is_null() {
         say!(
             "warning: this node does not understand the rule of {}, so only admins have access; upgrade the node",
@@ -121,7 +122,7 @@ async fn list(client: &Client, output: Format) -> Result<(), ClientError> {
     let found: Value = client.get("/rules").await?.good().await?.json().await?;
     let mut table = PrintedTable::new(["collection", "read", "write"], output);
     for found in found["rules"].as_array().into_iter().flatten() {
-        warn_if_unknown(found);
+        warn(found);
         let [read, write] = CONDITIONS.map(|name| found["rule"][name].clone());
         table.row([found["collection"].clone(), read, write]);
     }
@@ -130,18 +131,23 @@ async fn list(client: &Client, output: Format) -> Result<(), ClientError> {
 
 async fn show(client: &Client, collection: &str, output: Format) -> Result<(), ClientError> {
     let found: Value = client.get(&format!("/rules/{collection}")).await?.good().await?.json().await?;
-    warn_if_unknown(&found);
+    warn(&found);
     client::print(output.text(&found, || format!("{:#}\n", found["rule"])).as_bytes())
 }
 
-/// Returns whether nodes before version 0.5 do not know a function of a rule.
-pub(crate) fn needs_version_0_5(rule: &Value) -> bool {
-    Rule::new(rule).is_ok_and(|rule| rule.needs_version_0_5())
+/// Returns whether some released nodes cannot read a rule.
+pub(crate) fn needs_new_nodes(rule: &Value) -> bool {
+    Rule::new(rule).is_ok_and(|rule| rule.usage().needed.is_some())
+}
+
+/// Returns whether some released nodes may read a rule differently.
+pub(crate) fn may_differ(rule: &Value) -> bool {
+    Rule::new(rule).is_ok_and(|rule| !rule.usage().differences.is_empty())
 }
 
 /// Returns the query of a request that sets a rule. It is empty where possible, because older nodes refuse the parameter.
 fn force_query(rule: &Value, force: bool) -> &'static str {
-    if force && needs_version_0_5(rule) { "?force=true" } else { "" }
+    if force && needs_new_nodes(rule) { "?force=true" } else { "" }
 }
 
 /// Keeps a condition that is not given. To drop it would give clients access that the user has not asked for.
@@ -175,10 +181,12 @@ async fn set(
     let described = described.join("; ");
     if is_same {
         unchanged!("{collection} has this rule already: {described}");
+        warn(&stored);
     } else {
         let rule = rule.into();
-        client.send_json(Method::PUT, &(path + force_query(&rule, force)), &rule).await?;
+        let response = client.send_json(Method::PUT, &(path + force_query(&rule, force)), &rule).await?;
         changed!("set the rule of {collection}: {described}");
+        warn(&response.json().await?);
     }
     Ok(())
 }

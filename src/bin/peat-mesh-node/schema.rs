@@ -135,8 +135,8 @@ async fn set(client: &Client, collection: &str, schema: &Value, force: bool) -> 
     Ok(())
 }
 
-/// Prints the warnings of the node about a schema.
-fn warn(found: &Value) {
+/// Prints the warnings of the node about a schema or a rule.
+pub(crate) fn warn(found: &Value) {
     let warnings = found["warnings"].as_array().into_iter().flatten().filter_map(Value::as_str);
     warnings.for_each(|warning| say!("warning: {warning}"));
 }

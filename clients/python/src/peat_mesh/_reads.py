@@ -32,9 +32,10 @@ def _joined(names: str | Sequence[str] | None) -> str | None:
 
 
 def _log_notes(collection: str, answer: dict[str, Any]) -> None:
-    """Tells why the node has found nothing. The result is an iterator or a list, which has no place for that."""
+    """Tells of likely mistakes in a query. The result is an iterator or a list, which has no place for that."""
+    is_empty = not answer.get("documents") and all(group.get("count") == 0 for group in answer.get("groups", ()))
     for note in answer.get("notes", ()):
-        log.warning("no match in %s: %s", collection, note)
+        log.warning("no match in %s: %s" if is_empty else "note on %s: %s", collection, note)
 
 
 def get(nodes: Nodes, collection: str, id: str) -> Steps[Document | None]:

@@ -7,7 +7,7 @@ use serde_json::{Map, Value, json};
 use super::{Denial, Guard, Principal, Rights, TokenCutoff};
 use crate::document::parse_object;
 use crate::id::{DocId, NameError, check_collection};
-use crate::query::{ExpressionError, Filter, Variables, WriteCondition, needs_version_0_5};
+use crate::query::{ExpressionError, Filter, LanguageUsage, Variables, WriteCondition};
 use crate::settings::SettingKind;
 use crate::store::{Store, StoreError, StoredDocument};
 
@@ -91,16 +91,16 @@ impl Rule {
         Ok(rule)
     }
 
-    /// Returns whether the rule has a function that nodes before version 0.5 do not know. They deny everything under it.
+    /// Returns what older nodes make of the rule.
     #[must_use]
-    pub fn needs_version_0_5(&self) -> bool {
-        let anyone = Principal::anonymous(Rights::default());
-        let is_needed = |text: &Option<String>, is_for_writes, names| {
-            text.as_ref()
-                .is_some_and(|text| needs_version_0_5(text, is_for_writes, Variables { names, now_ms: 0 }))
-        };
-        let write_scope = anyone.write_scope();
-        is_needed(&self.read, false, &anyone.scope) || is_needed(&self.write, true, &write_scope)
+    pub fn usage(&self) -> LanguageUsage {
+        let (anyone, mut usage) = (Principal::anonymous(Rights::default()), LanguageUsage::default());
+        for (text, is_for_writes, names) in
+            [(&self.read, false, &anyone.scope), (&self.write, true, &anyone.write_scope())]
+        {
+            text.iter().for_each(|text| usage.add(text, is_for_writes, Variables { names, now_ms: 0 }));
+        }
+        usage
     }
 
     /// Returns the rule as a client writes it.

@@ -2,15 +2,17 @@
 
 use std::cmp::Ordering;
 
-use serde_json::{Map, Value};
+use serde_json::{Map, Value, json};
 
-use crate::document::parse_moment;
+use crate::document::{parse_moment, print_moment};
 
 /// A value that an expression reads or computes.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Datum<'a> {
     /// The document lacks the field, or the operation has no result.
     Missing,
+    /// The result of a whole expression in which an operation has failed, such as `!` of a text. It is neither true nor false.
+    Error,
     Null,
     Bool(bool),
     Number(Number),
@@ -21,7 +23,7 @@ pub(crate) enum Datum<'a> {
     Duration(i64),
     List(&'a [Value]),
     Object(&'a Map<String, Value>),
-    /// A list that `filter` or `map` has computed, by its number. Only its evaluation has the elements.
+    /// A list that the expression has computed, by its number. Only its evaluation has the elements.
     Computed(usize),
 }
 
@@ -60,6 +62,44 @@ impl<'a> Datum<'a> {
     /// Returns whether a condition with this result holds.
     pub(super) fn is_true(self) -> bool {
         matches!(self, Self::Bool(true))
+    }
+
+    /// Returns what `!` takes the value for; `None` if that is an error, or only the evaluation knows it.
+    pub(super) fn truth(self) -> Option<bool> {
+        let is_empty = match self {
+            Self::Bool(truth) => return Some(truth),
+            Self::Missing | Self::Null => true,
+            Self::Number(number) => number.compare(Number::Int(0)).is_eq(),
+            Self::Duration(ms) => ms == 0,
+            Self::Text(text) => text.is_empty(),
+            Self::List(items) => items.is_empty(),
+            Self::Object(members) => members.is_empty(),
+            Self::Time(_) | Self::Computed(_) | Self::Error => false,
+        };
+        is_empty.then_some(false)
+    }
+
+    /// Returns a duration as its number of seconds, because neither JSON nor a key has durations. Other values stay.
+    pub(super) fn without_duration(self) -> Self {
+        match self {
+            Self::Duration(ms) if ms % 1_000 == 0 => Self::Number(Number::Int((ms / 1_000).into())),
+            Self::Duration(ms) => Self::Number(Number::Float(ms as f64 / 1e3)),
+            other => other,
+        }
+    }
+
+    /// Returns the value as JSON; null if it has none.
+    pub(super) fn to_json(self) -> Value {
+        match self {
+            Self::Missing | Self::Error | Self::Null | Self::Computed(_) => Value::Null,
+            Self::Bool(truth) => truth.into(),
+            Self::Number(number) => number.to_json(),
+            Self::Text(text) => text.into(),
+            Self::Time(ms) => json!({ "$timestamp": print_moment(ms) }),
+            Self::Duration(_) => self.without_duration().to_json(),
+            Self::List(items) => items.into(),
+            Self::Object(members) => members.clone().into(),
+        }
     }
 
     /// Compares two values of one type; `None` if the types differ or have no order.
@@ -175,8 +215,6 @@ impl Number {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
-
     use super::*;
 
     #[test]

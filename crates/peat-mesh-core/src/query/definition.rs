@@ -32,7 +32,7 @@ const MEMBER: &str = "definition";
 /// Most keys that one document has because several of its fields are lists.
 const COMBINATIONS_COUNT_MAX: usize = 64;
 /// Changes whenever a document has other words, so that stored text indexes are built again, also by an older version.
-const TEXT_VERSION: u32 = 2;
+const TEXT_VERSION: u32 = 3;
 
 /// The definition of an index.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -187,13 +187,12 @@ impl Definition {
 
     /// Returns the keys of one field: of its value, and of the elements of a list or the keys of an object. Returns nothing if
     /// there are too many.
-    fn field_keys(document: &Value, path: &FieldPath) -> Vec<Vec<u8>> {
+    fn field_keys(datum: Datum<'_>) -> Vec<Vec<u8>> {
         let encode = |datum: Datum<'_>| {
             let mut bytes = Vec::new();
             key::put(datum, INDEX_TEXT_BYTES_MAX, &mut bytes);
             bytes
         };
-        let datum = path.find(document);
         let mut keys = vec![encode(datum)];
         // So that `'x' in doc.tags` finds the document.
         match datum {
@@ -239,7 +238,7 @@ impl Index for Definition {
             IndexKind::Fields(paths) => {
                 let mut combined = vec![Vec::new()];
                 for path in paths {
-                    let parts = Self::field_keys(value, path);
+                    let parts = path.with_value(value, Self::field_keys);
                     if parts.is_empty() || combined.len() * parts.len() > COMBINATIONS_COUNT_MAX {
                         return keys.add(&[key::ANY]);
                     }
@@ -251,29 +250,19 @@ impl Index for Definition {
                 combined.iter().for_each(|bytes| keys.add(bytes));
             }
             IndexKind::Geo(path) => {
-                if let Some(point) = Point::read(path.find(value)) {
+                if let Some(point) = path.with_value(value, Point::read) {
                     keys.add(point.cell().as_bytes());
                 }
             }
             IndexKind::Text(paths) => {
-                let mut texts = Vec::new();
-                for path in paths {
-                    path.for_each(value, &mut |found, _| {
-                        if let Datum::Text(text) = found {
-                            texts.push(text);
-                        }
-                    });
-                }
                 let mut all = BTreeSet::new();
-                for word in texts.into_iter().flat_map(words::words) {
-                    all.insert(word);
-                    if all.len() == INDEX_KEYS_COUNT_MAX {
-                        return keys.add(&[key::ANY]);
-                    }
+                for path in paths {
+                    path.for_each(value, &mut |found, _| words::add_keys(found, &mut all));
                 }
-                for word in all {
-                    keys.add(&word.as_bytes()[..word.len().min(INDEX_TEXT_BYTES_MAX)]);
+                if all.len() == INDEX_KEYS_COUNT_MAX {
+                    return keys.add(&[key::ANY]);
                 }
+                all.iter().for_each(|word| keys.add(word));
             }
         }
     }

@@ -1,12 +1,15 @@
 //! Computes the result of an expression for a document.
 
+mod computed;
+
 use std::ptr;
 
 use serde_json::Value;
 
+use super::conversion::Conversion;
 use super::datum::{Datum, Number, weight_bytes};
 use super::everywhere::has_words;
-use super::expression::{Comparison, Expression, TextTest, calculate};
+use super::expression::{Comparison, Expression, TextTest};
 use super::geo::Point;
 use super::limit::{Limit, STEP_BYTES};
 use super::macros::{Macro, MacroKind};
@@ -15,39 +18,86 @@ use super::path::{FieldPath, PathStep};
 use super::pattern::{Pattern, PatternStates};
 use super::words::{MissingWords, Search};
 
-/// The price of each list that `filter` or `map` computes, and of each element, in steps. So the budget also limits the memory.
+/// The price of each computed list, and of each element, in steps. So the budget also limits the memory.
 const KEPT_STEPS: usize = 4;
 
+/// An operation that has no result for a value, such as `!` for a text. Only `|| true` and `&& false` absorb it, as in CEL.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct FailedOperation<'a> {
+    pub(super) operation: &'a Expression,
+    pub(super) operand: &'a Expression,
+    pub(super) value: Datum<'a>,
+}
+
 /// The state while expressions are evaluated for one document.
-pub(super) struct Evaluation<'a, 'l> {
+pub(super) struct Evaluation<'a> {
     id: &'a str,
     document: &'a Value,
-    limit: &'l Limit<'l>,
+    limit: &'a Limit<'a>,
     /// The present elements of the macros around an expression, the innermost last.
     variables: Vec<Datum<'a>>,
     /// The elements of each [`Datum::Computed`].
     lists: Vec<Vec<Datum<'a>>>,
     /// Not kept for the next document, so that the cost of a document does not depend on others.
     patterns: Vec<(&'a Pattern, PatternStates)>,
+    /// While this is set, values mean nothing. So a failure passes through each operation that does not absorb it.
+    failure: Option<FailedOperation<'a>>,
     /// Whether to look for a likely mistake in the expression. Turns false with the first one.
     pub(super) wants_note: bool,
     pub(super) note: Option<String>,
 }
 
-impl<'a, 'l> Evaluation<'a, 'l> {
-    pub(super) fn new(id: &'a str, document: &'a Value, limit: &'l Limit<'l>) -> Self {
+impl<'a> Evaluation<'a> {
+    pub(super) fn new(id: &'a str, document: &'a Value, limit: &'a Limit<'a>) -> Self {
         let (variables, lists, patterns) = Default::default();
-        Self { id, document, limit, variables, lists, patterns, wants_note: false, note: None }
+        Self { id, document, limit, variables, lists, patterns, failure: None, wants_note: false, note: None }
     }
 
-    /// Returns whether a condition holds. It never does once the limit has ended the evaluation, whatever `!` makes of the parts.
-    pub(super) fn holds(&mut self, condition: &'a Expression) -> bool {
-        self.value(condition).is_true()
+    /// Returns the result of an expression. It is missing if the limit has ended the evaluation, whatever `!` makes of the parts.
+    pub(super) fn outcome(&mut self, expression: &'a Expression) -> Result<Datum<'a>, FailedOperation<'a>> {
+        let outer = self.failure.take();
+        let value = self.value(expression);
+        std::mem::replace(&mut self.failure, outer).map_or(Ok(value), Err)
+    }
+
+    /// Works like [`Evaluation::outcome`] for the place of a condition, where other values than true count as false.
+    pub(super) fn test(&mut self, condition: &'a Expression) -> Result<Datum<'a>, FailedOperation<'a>> {
+        let value = self.outcome(condition)?;
+        if !matches!(value, Datum::Bool(_)) {
+            self.add_note(|_| notes::unexpected(condition, value, "true or false"));
+        }
+        Ok(value)
+    }
+
+    fn fail(&mut self, failure: FailedOperation<'a>) -> Datum<'a> {
+        self.failure.get_or_insert(failure);
+        Datum::Missing
+    }
+
+    /// Evaluates `||` or `&&`. `decisive` is the result of a part that decides the whole condition.
+    fn joined(&mut self, conditions: &'a [Expression], decisive: bool) -> Datum<'a> {
+        let mut failure = None;
+        for condition in conditions {
+            match self.test(condition) {
+                Ok(value) if value.is_true() == decisive => return Datum::Bool(decisive),
+                outcome => failure = failure.or(outcome.err()),
+            }
+        }
+        failure.map_or(Datum::Bool(!decisive), |failure| self.fail(failure))
+    }
+
+    fn negation(&mut self, operation: &'a Expression, operand: &'a Expression) -> Datum<'a> {
+        let value = self.value(operand);
+        match value.truth() {
+            Some(truth) => Datum::Bool(!truth),
+            None if self.length(value) == Some(0) => Datum::Bool(true),
+            None => self.fail(FailedOperation { operation, operand, value }),
+        }
     }
 
     /// Returns the result of an expression, and counts the work of the operation that uses it. The result is missing if the
     /// limit has ended the evaluation.
-    pub(super) fn value(&mut self, expression: &'a Expression) -> Datum<'a> {
+    fn value(&mut self, expression: &'a Expression) -> Datum<'a> {
         let value = if self.limit.spend(1) { self.compute(expression) } else { Datum::Missing };
         if self.limit.spend_on(value) { value } else { Datum::Missing }
     }
@@ -70,9 +120,10 @@ impl<'a, 'l> Evaluation<'a, 'l> {
                     .unwrap_or(Datum::Missing),
                 _ => Datum::Missing,
             },
-            Expression::Not(condition) => Datum::Bool(!self.holds(condition)),
-            Expression::All(conditions) => Datum::Bool(conditions.iter().all(|part| self.holds(part))),
-            Expression::Any(conditions) => Datum::Bool(conditions.iter().any(|part| self.holds(part))),
+            Expression::List(items) => self.list(items),
+            Expression::Not(operand) => self.negation(expression, operand),
+            Expression::All(conditions) => self.joined(conditions, false),
+            Expression::Any(conditions) => self.joined(conditions, true),
             Expression::Compare(one, comparison, other) => Datum::Bool(self.compare(one, *comparison, other)),
             Expression::In(element, whole) => Datum::Bool(self.is_in(element, whole)),
             Expression::Has(path) => {
@@ -85,15 +136,10 @@ impl<'a, 'l> Evaluation<'a, 'l> {
             Expression::IsPresent(value) => Datum::Bool(!matches!(self.value(value), Datum::Missing)),
             Expression::If(parts) => {
                 let [condition, yes, no] = &**parts;
-                if self.holds(condition) { self.value(yes) } else { self.value(no) }
+                if self.value(condition).is_true() { self.value(yes) } else { self.value(no) }
             }
             Expression::Calculate(one, operator, other) => {
-                let (left, right) = (self.value(one), self.value(other));
-                let result = calculate(left, *operator, right);
-                if matches!(result, Datum::Missing) {
-                    self.add_note(|_| notes::mismatch((one, left), (other, right)));
-                }
-                result
+                self.calculation(expression, one, *operator, other)
             }
             Expression::Size(value) => {
                 let size = match self.value(value) {
@@ -115,13 +161,14 @@ impl<'a, 'l> Evaluation<'a, 'l> {
                 .text(text)
                 .and_then(|text| self.matches(text, pattern))
                 .map_or(Datum::Missing, Datum::Bool),
-            Expression::Time(text) => self.value(text).to_time(),
-            Expression::Distance(position, from) => Point::read(self.value(position))
+            Expression::Convert(operand, conversion) => self.conversion(expression, operand, conversion),
+            Expression::Distance(position, from) => self
+                .position(position)
                 .filter(|_| self.limit.spend(8))
                 .and_then(|position| Number::float(position.distance_m(*from)))
                 .map_or(Datum::Missing, Datum::Number),
             Expression::Within(position, area) => {
-                Datum::Bool(Point::read(self.value(position)).is_some_and(|position| area.contains(position)))
+                Datum::Bool(self.position(position).is_some_and(|position| area.contains(position)))
             }
             Expression::SearchEverywhere(search) => {
                 Datum::Bool(has_words(search, self.id, self.document, self.limit))
@@ -141,8 +188,12 @@ impl<'a, 'l> Evaluation<'a, 'l> {
     fn path(&mut self, path: &FieldPath) -> Datum<'a> {
         let stored = path.value(self.document).map_or(Datum::Missing, Datum::read);
         self.limit.spend(path.0.len());
-        let value = if path.is_time() && self.limit.spend_on(stored) { stored.to_time() } else { stored };
-        if matches!(value, Datum::Missing) {
+        let value = match path.0.last() {
+            Some(PathStep::Time) if self.limit.spend_on(stored) => stored.to_time(),
+            Some(PathStep::Fold) => Conversion::Fold.apply(stored, self.limit),
+            _ => stored,
+        };
+        if matches!(value, Datum::Missing) && !self.limit.is_exhausted() {
             self.add_note(|this| notes::missing(path, this.document));
         }
         value
@@ -159,7 +210,8 @@ impl<'a, 'l> Evaluation<'a, 'l> {
                 }
                 PathStep::Key(key) => member(value, key),
                 PathStep::Index(index) => self.item(value, *index).unwrap_or(Datum::Missing),
-                PathStep::Time => value.to_time(),
+                // Only the paths of the document have these steps.
+                PathStep::Time | PathStep::Fold => Datum::Missing,
             };
         }
         value
@@ -195,6 +247,15 @@ impl<'a, 'l> Evaluation<'a, 'l> {
                 None
             }
         }
+    }
+
+    fn position(&mut self, expression: &'a Expression) -> Option<Point> {
+        let value = self.value(expression);
+        let position = Point::read(value);
+        if position.is_none() {
+            self.add_note(|_| notes::no_position(expression, value));
+        }
+        position
     }
 
     fn compare(&mut self, one: &'a Expression, comparison: Comparison, other: &'a Expression) -> bool {
@@ -286,17 +347,16 @@ impl<'a, 'l> Evaluation<'a, 'l> {
         for field in fields {
             let mut steps = 0;
             match field {
-                Expression::Path(path) if search.looks_into_lists => {
+                Expression::Path(path) if search.is_wide => {
                     steps = path.for_each(self.document, &mut |value, _| {
-                        is_found |= matches!(value, Datum::Text(text) if missing.read(text, limit));
+                        is_found |= missing.read_value(value, limit);
                     });
                 }
                 _ => match self.value(field) {
-                    Datum::Text(text) => is_found = missing.read(text, limit),
-                    list if search.looks_into_lists => {
+                    list @ (Datum::List(_) | Datum::Computed(_)) if search.is_wide => {
                         is_found = limit.metered(|| self.search_in(list, &mut missing))
                     }
-                    _ => {}
+                    value => is_found = missing.read_value(value, limit),
                 },
             }
             if !limit.spend(steps) || is_found {
@@ -308,13 +368,12 @@ impl<'a, 'l> Evaluation<'a, 'l> {
 
     /// Returns whether the texts in a list have all missing words.
     fn search_in(&self, list: Datum<'a>, missing: &mut MissingWords<'_>) -> bool {
-        self.items(list).take_while(|_| self.limit.spend(1)).any(|item| match item {
-            Datum::Text(text) => missing.read(text, self.limit),
-            other => self.search_in(other, missing),
-        })
+        self.items(list)
+            .take_while(|_| self.limit.spend(1))
+            .any(|item| missing.read_value(item, self.limit) || self.search_in(item, missing))
     }
 
-    /// Runs a macro over the elements of a list, or the keys of an object.
+    /// Runs a macro over the elements of a list, or the keys of an object. `exists` absorbs a failure like `||`, and `all` like `&&`.
     fn run(&mut self, call: &'a Macro) -> Datum<'a> {
         let range = self.value(&call.range);
         let mut keys = match range {
@@ -325,7 +384,7 @@ impl<'a, 'l> Evaluation<'a, 'l> {
                 return Datum::Missing;
             }
         };
-        let (mut count, mut kept) = (0, Vec::new());
+        let (mut count, mut kept, mut failure) = (0, Vec::new(), None);
         for index in 0.. {
             let item = match &mut keys {
                 Some(keys) => keys.next().map(|key| Datum::Text(key)),
@@ -333,27 +392,28 @@ impl<'a, 'l> Evaluation<'a, 'l> {
             };
             let Some(item) = item.filter(|_| self.limit.spend(1)) else { break };
             self.variables.push(item);
-            let holds = self.holds(&call.condition);
-            if let (MacroKind::Map(result), true) = (&call.kind, holds) {
+            let outcome = self.test(&call.condition);
+            failure = failure.or(outcome.err());
+            let holds = outcome.ok().map(Datum::is_true);
+            if let (MacroKind::Map(result), Some(true)) = (&call.kind, holds) {
                 kept.push(self.value(result));
                 self.limit.spend(KEPT_STEPS);
             }
             self.variables.pop();
-            count += usize::from(holds);
+            count += usize::from(holds == Some(true));
             match (&call.kind, holds) {
-                (MacroKind::All, false) | (MacroKind::Exists, true) => return Datum::Bool(holds),
-                (MacroKind::ExistsOne, true) if count > 1 => break,
+                (MacroKind::All, Some(holds @ false)) | (MacroKind::Exists, Some(holds @ true)) => {
+                    return Datum::Bool(holds);
+                }
+                (MacroKind::ExistsOne, _) if count > 1 && !call.can_fail => break,
                 _ => {}
             }
         }
-        match call.kind {
-            MacroKind::All => Datum::Bool(true),
-            MacroKind::Exists | MacroKind::ExistsOne => Datum::Bool(count == 1),
-            MacroKind::Map(_) => {
-                self.limit.spend(KEPT_STEPS);
-                self.lists.push(kept);
-                Datum::Computed(self.lists.len() - 1)
-            }
+        match (failure, &call.kind) {
+            (Some(failure), _) => self.fail(failure),
+            (_, MacroKind::All) => Datum::Bool(true),
+            (_, MacroKind::Exists | MacroKind::ExistsOne) => Datum::Bool(count == 1),
+            (_, MacroKind::Map(_)) => self.keep(kept),
         }
     }
 }

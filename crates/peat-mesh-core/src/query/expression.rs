@@ -4,6 +4,7 @@ use std::cmp::Ordering;
 
 use serde_json::Value;
 
+use super::conversion::Conversion;
 use super::datum::{Datum, Number};
 use super::evaluation::Evaluation;
 use super::geo::{Area, Point};
@@ -18,6 +19,10 @@ use super::words::Search;
 pub(super) enum Purpose {
     /// It selects documents for a client, who has passed all values.
     Filter,
+    /// It is a part of `aggregate` or `group`.
+    Report,
+    /// It is a part of `order`, whose values must be the same for each page.
+    Order,
     /// It decides who can read a document. A value that the caller does not have is missing, like a field of a document.
     ReadRule,
     /// It decides who can write a document. `doc` is the document before the write, and `new` the one after.
@@ -38,6 +43,9 @@ pub(super) enum Expression {
     Field(Box<Self>, FieldPath),
     /// A member or an element whose key or position is computed, as in `doc.stock[part]`.
     Element(Box<Self>, Box<Self>),
+    /// A list in brackets that has more than constants.
+    List(Vec<Self>),
+    /// Fails for a value that is neither true, false nor empty.
     Not(Box<Self>),
     All(Vec<Self>),
     Any(Vec<Self>),
@@ -53,8 +61,8 @@ pub(super) enum Expression {
     Text(Box<Self>, TextTest, Box<Self>),
     Matches(Box<Self>, Pattern),
     Macro(Box<Macro>),
-    /// Converts a text to a time. For a field of the document, a step of its path does that.
-    Time(Box<Self>),
+    /// For `timestamp` and `fold` of a field of the document, a step of its path does this.
+    Convert(Box<Self>, Conversion),
     /// The distance to a point, in meters.
     Distance(Box<Self>, Point),
     Within(Box<Self>, Area),
@@ -211,7 +219,7 @@ impl Expression {
             _ => {
                 let mut needs = Needs::default();
                 self.add_needs(&mut needs);
-                let holds = needs.is_empty().then(|| self.result(id, &Value::Null, limit).is_true());
+                let holds = needs.is_empty().then(|| self.result(id, &Value::Null, limit).truth())?;
                 holds.filter(|_| !limit.is_exhausted())
             }
         }
@@ -220,6 +228,15 @@ impl Expression {
     /// Returns the result, which does not depend on the document, as a constant.
     pub(super) fn evaluated(&self) -> Self {
         Self::constant(self.result("", &Value::Null, &Limit::new(&|| true)).is_true())
+    }
+
+    /// Returns `!self`.
+    pub(super) fn negated(self) -> Self {
+        match &self {
+            Self::Constant(constant) => constant.datum().truth().map(|truth| Self::constant(!truth)),
+            _ => None,
+        }
+        .unwrap_or_else(|| Self::Not(self.into()))
     }
 
     /// Returns `condition ? yes : no`.
@@ -259,8 +276,8 @@ impl Expression {
     }
 
     /// Computes the result for a document. It is missing if `limit` has ended the evaluation.
-    pub(super) fn result<'a>(&'a self, id: &'a str, document: &'a Value, limit: &Limit<'_>) -> Datum<'a> {
-        Evaluation::new(id, document, limit).value(self)
+    pub(super) fn result<'a>(&'a self, id: &'a str, document: &'a Value, limit: &'a Limit<'_>) -> Datum<'a> {
+        Evaluation::new(id, document, limit).outcome(self).unwrap_or(Datum::Error)
     }
 
     /// Returns whether a test holds for all operands.
@@ -268,12 +285,14 @@ impl Expression {
         match self {
             Self::Constant(_) | Self::Id | Self::Prefix | Self::Variable(..) => true,
             Self::Path(_) | Self::Has(_) | Self::SearchEverywhere(_) => true,
-            Self::Not(part) | Self::Size(part) | Self::Time(part) | Self::IsPresent(part) => test(part),
+            Self::Not(part) | Self::Size(part) | Self::Convert(part, _) | Self::IsPresent(part) => test(part),
             Self::Distance(part, _)
             | Self::Within(part, _)
             | Self::Field(part, _)
             | Self::Matches(part, _) => test(part),
-            Self::All(parts) | Self::Any(parts) | Self::Search(parts, _) => parts.iter().all(test),
+            Self::All(parts) | Self::Any(parts) | Self::List(parts) | Self::Search(parts, _) => {
+                parts.iter().all(test)
+            }
             Self::Compare(one, _, other)
             | Self::In(one, other)
             | Self::Element(one, other)
@@ -293,12 +312,47 @@ impl Expression {
             && self.all_parts(&mut Self::ignores_document)
     }
 
+    /// Returns whether the expression can have no other value than true and false.
+    pub(super) fn is_condition(&self) -> bool {
+        match self {
+            Self::Constant(constant) => matches!(constant.datum(), Datum::Bool(_)),
+            Self::Not(_) | Self::All(_) | Self::Any(_) | Self::Compare(..) | Self::In(..) => true,
+            Self::Has(_) | Self::IsPresent(_) | Self::Text(..) | Self::Matches(..) => true,
+            Self::Within(..) | Self::Search(..) | Self::SearchEverywhere(_) => true,
+            Self::If(parts) => parts[1..].iter().all(Self::is_condition),
+            Self::Macro(call) => !matches!(call.kind, MacroKind::Map(_)),
+            _ => false,
+        }
+    }
+
+    /// Returns whether the expression can only be a number, a time or a duration, so that `+` with it joins nothing.
+    pub(super) fn is_quantity(&self) -> bool {
+        match self {
+            Self::Constant(constant) => {
+                matches!(constant.datum(), Datum::Number(_) | Datum::Time(_) | Datum::Duration(_))
+            }
+            Self::Calculate(one, Operator::Add, other) => one.is_quantity() || other.is_quantity(),
+            Self::Calculate(..) | Self::Size(_) | Self::Distance(..) => true,
+            _ => false,
+        }
+    }
+
+    /// Returns whether the result can be an [error](Datum::Error).
+    pub(super) fn can_fail(&self) -> bool {
+        match self {
+            Self::Not(part) if !part.is_condition() => true,
+            Self::Calculate(_, Operator::Add, _) => true,
+            Self::Convert(_, conversion) if conversion.can_fail() => true,
+            _ => !self.all_parts(&mut |part| !part.can_fail()),
+        }
+    }
+
     /// Adds the parts of a document that the expression reads.
     pub(super) fn add_needs(&self, needs: &mut Needs) {
         match self {
             Self::SearchEverywhere(_) => needs.add(&FieldPath::default()),
             Self::Path(path) | Self::Has(path) => needs.add(path),
-            Self::Search(fields, search) if search.looks_into_lists => {
+            Self::Search(fields, search) if search.is_wide => {
                 for field in fields {
                     match field {
                         Self::Path(path) => needs.add_through_lists(path),
@@ -319,7 +373,9 @@ impl Expression {
 /// Returns whether a comparison of two values has the same result for all documents.
 pub(super) fn is_known(one: &Expression, other: &Expression) -> bool {
     let is_missing = |value: &Expression| matches!(value, Expression::Constant(Constant::Missing));
-    one.known().and(other.known()).is_some() || is_missing(one) || is_missing(other)
+    one.known().and(other.known()).is_some()
+        || (is_missing(one) && !other.can_fail())
+        || (is_missing(other) && !one.can_fail())
 }
 
 /// Returns [`Datum::Missing`] for wrong types, an overflow, or a division by zero.

@@ -5,6 +5,7 @@
 
 mod by_id;
 mod count;
+mod nearest;
 mod ranking;
 mod reader;
 mod walk;
@@ -49,7 +50,7 @@ pub enum QueryError {
         index: Option<Value>,
     },
     /// The position does not belong to this order.
-    #[error("the cursor belongs to another order; use the value of `next` with the same `order`")]
+    #[error("the cursor belongs to another order; use the value of `next` with the same `order` and `args`")]
     Cursor,
     /// An aggregation has too many groups.
     #[error("more than {GROUPS_COUNT_MAX} groups; group by fields with fewer different values")]
@@ -182,6 +183,17 @@ impl Query {
         if self.order.is_by_id() { self.by_id(&reader) } else { self.ordered(&reader) }
     }
 
+    /// Returns whether an index can serve the order. That depends on no document.
+    pub(super) fn has_index_for_order(&self, store: &dyn Store) -> Result<bool, QueryError> {
+        if self.order.is_by_id() {
+            return Ok(false);
+        }
+        let mut always = |_| true;
+        let reader = QueryReader::new(&self.selection, &self.order, Needs::default(), store, &mut always)?;
+        Ok(reader.indexed_distance().is_some()
+            || reader.demands.sorted_route(&reader.indexes, &self.order).is_some())
+    }
+
     fn by_id(&self, reader: &QueryReader<'_>) -> Result<Found, QueryError> {
         let mut page = Found::default();
         let (mut json_bytes, mut claimed) = (0, Ok(()));
@@ -206,12 +218,15 @@ impl Query {
             Some(cursor) => Some(self.order.key_of(cursor).ok_or(QueryError::Cursor)?),
             None => None,
         };
+        if let Some(page) = self.nearest(reader, after.as_deref())? {
+            return Ok(page);
+        }
         let mut ranking = Ranking::new(after.as_deref(), self.limit);
         if reader.walk(&mut ranking)? {
             return ranking.into_page(reader);
         }
         let mut ranking = Ranking::new(after.as_deref(), self.limit);
-        let by_id = self.order.fields().first().filter(|field| field.path.is_none());
+        let by_id = self.order.fields().first().filter(|field| field.is_id());
         let pass = by_id.map_or_else(Pass::whole, |field| {
             let last = after.as_deref().and_then(|after| field.id_in(after));
             page_after(last.as_deref(), field.direction(), ranking.wanted_count())

@@ -1,13 +1,17 @@
 //! The methods and functions of expressions.
 
+use jiff::tz::TimeZoneDatabase;
+
 use super::Variables;
+use super::conversion::Conversion;
 use super::datum::Datum;
-use super::expression::{Constant, Expression, TextTest};
+use super::expression::{Constant, Expression, Purpose, TextTest};
 use super::geo::{Area, Point};
 use super::parse::{ParsedExpression, Parser};
+use super::path::PathStep;
 use super::pattern::Pattern;
+use super::versions::{VERSION_0_5, VERSION_0_6};
 use super::words::Search;
-use crate::document::parse_moment;
 
 impl Parser<'_> {
     /// Parses the arguments of a method, after the opening parenthesis.
@@ -43,7 +47,8 @@ impl Parser<'_> {
     }
 
     fn matches(&mut self, value: Expression, pattern: &Expression, at: usize) -> ParsedExpression {
-        self.needs_version_0_5 = true;
+        self.usage.needs(VERSION_0_5);
+        self.usage.differences.insert("can give up on matches for an ordinary text, and then deny");
         let pattern = match text(pattern) {
             Some(text) => Pattern::new(text, &mut self.patterns).map_err(|reason| self.error(at, reason))?,
             // The caller of the rule lacks the value.
@@ -62,21 +67,31 @@ impl Parser<'_> {
     pub(super) fn call(&mut self, name: &str, at: usize) -> ParsedExpression {
         self.expect("(")?;
         self.count_calculation(at)?;
-        let mut arguments = Vec::new();
-        while !self.accept(")") {
-            arguments.push(self.condition()?);
-            if !self.accept(",") {
-                self.expect(")")?;
-                break;
-            }
+        let mut arguments = self.until(")")?;
+        if let Some(conversion) = Conversion::named(name) {
+            return self.conversion(name, conversion, arguments, at);
         }
-        if let ("matches", [value, pattern]) = (name, arguments.as_slice()) {
-            return self.matches(value.clone(), pattern, at);
+        let missing = Expression::Constant(Constant::Missing);
+        let constants = match (name, arguments.as_slice()) {
+            ("matches", [value, pattern]) => return self.matches(value.clone(), pattern, at),
+            ("now", []) => return self.now(at),
+            ("duration", all @ [_]) => all,
+            ("distance", all @ [_, _, _]) | ("within", all @ [_, _, _, _, _]) => &all[1..],
+            ("search", [_, .., words]) => std::slice::from_ref(words),
+            _ => &[],
+        };
+        // The caller of the rule lacks the value.
+        if self.is_rule()
+            && constants.contains(&missing)
+            && constants.iter().all(|value| value.known().is_some())
+        {
+            self.usage.needs(VERSION_0_6);
+            return Ok(missing);
         }
         let wrong = |usage: &str| Err(self.error(at, format!("expected {usage}")));
         let search = |words: &Expression| Search::new(text(words)?, !self.is_rule());
         match (name, arguments.as_mut_slice()) {
-            ("has", [Expression::Path(path)]) if !path.0.is_empty() && !path.is_time() => {
+            ("has", [Expression::Path(path)]) if !path.0.is_empty() && !path.is_converted() => {
                 Ok(Expression::Has(std::mem::take(path)))
             }
             ("has", [Expression::Field(..) | Expression::Element(..)]) => {
@@ -90,21 +105,12 @@ impl Parser<'_> {
             ("size", [_]) => Ok(Expression::Size(arguments.remove(0).into_text().into())),
             ("size", _) => wrong("one value, as in size(doc.tags)"),
             ("matches", _) => wrong("a text and a pattern, as in matches(doc.code, '^A')"),
-            ("now", []) if self.scope.now_ms == Variables::ANY_TIME_MS => Ok(Expression::Time(Expression::unknown().into())),
-            ("now", []) => Ok(Expression::Constant(Constant::Time(self.scope.now_ms))),
             ("now", _) => wrong("no value, as in now()"),
             ("duration", [value]) => match text(value).and_then(duration_ms) {
                 Some(ms) => Ok(Expression::Constant(Constant::Duration(ms))),
                 None => wrong("a duration such as '90s' or '1h30m'"),
             },
             ("duration", _) => wrong("a duration, as in duration('1h30m')"),
-            ("timestamp", [value @ Expression::Constant(_)]) => match text(value).and_then(parse_moment) {
-                Some(ms) => Ok(Expression::Constant(Constant::Time(ms))),
-                None => wrong("an RFC 3339 time with its zone, as in timestamp('2026-12-31T12:00:00Z')"),
-            },
-            ("timestamp", [Expression::Path(path)]) => Ok(Expression::Path(std::mem::take(path).into_time())),
-            ("timestamp", [_]) => Ok(Expression::Time(arguments.remove(0).into())),
-            ("timestamp", _) => wrong("one value, as in timestamp(doc.created)"),
             ("distance", [_, lat, lon]) => match number(lat).zip(number(lon)).and_then(|(lat, lon)| Point::new(lat, lon)) {
                 Some(point) => Ok(Expression::Distance(arguments.remove(0).into(), point)),
                 None => wrong("a latitude and a longitude, as in distance(doc.position, 50.03, 8.57)"),
@@ -132,8 +138,97 @@ impl Parser<'_> {
             },
             ("search", _) => wrong("fields and words, as in search(doc.name, doc.city, 'main airport')"),
             _ => Err(self.error(at, format!(
-                "unknown function {name}; there are has, size, matches, now, timestamp, duration, distance, within and search"
+                "unknown function {name}; there are has, size, matches, now, timestamp, duration, distance, within, search, \
+                 double, int, string, fold, hour, day, week and month"
             ))),
+        }
+    }
+
+    fn now(&mut self, at: usize) -> ParsedExpression {
+        match self.purpose {
+            Purpose::Order => {
+                return Err(self.error(
+                    at,
+                    "an order cannot have now(), which changes between pages; pass the time in args",
+                ));
+            }
+            Purpose::ReadRule => {
+                _ = self.usage.differences.insert("keep now() at the start of an open stream")
+            }
+            _ => {}
+        }
+        Ok(match self.scope.now_ms {
+            Variables::ANY_TIME_MS => Expression::Convert(Expression::unknown().into(), Conversion::Time),
+            now_ms => Expression::Constant(Constant::Time(now_ms)),
+        })
+    }
+
+    fn conversion(
+        &mut self,
+        name: &str,
+        mut conversion: Conversion,
+        mut arguments: Vec<Expression>,
+        at: usize,
+    ) -> ParsedExpression {
+        if let (Conversion::Period(_, zone), [_, name]) = (&mut conversion, arguments.as_slice()) {
+            let name = text(name).unwrap_or_default();
+            let found = TimeZoneDatabase::bundled().get(name).ok().filter(|zone| !zone.is_unknown());
+            let reason =
+                || format!("unknown time zone {name:?}; use a name such as 'Europe/Berlin' or 'UTC'");
+            *zone = found.ok_or_else(|| self.error(at, reason()))?;
+            arguments.pop();
+        }
+        let Ok([mut value]) = <[_; 1]>::try_from(arguments) else {
+            return Err(self.error(at, format!("expected one value, as in {name}(doc.x)")));
+        };
+        if conversion != Conversion::Time || (value.known().is_some() && text(&value).is_none()) {
+            self.usage.needs(VERSION_0_6);
+        }
+        if let Conversion::Period(..) = conversion {
+            value = self.converted(value, Conversion::Time, name, at)?;
+        }
+        self.converted(value, conversion, name, at)
+    }
+
+    fn converted(
+        &mut self,
+        value: Expression,
+        conversion: Conversion,
+        name: &str,
+        at: usize,
+    ) -> ParsedExpression {
+        let step = match conversion {
+            Conversion::Time => Some(PathStep::Time),
+            Conversion::Fold => Some(PathStep::Fold),
+            _ => None,
+        };
+        match (value, step) {
+            (Expression::Path(path), Some(step)) if path.0.last() == Some(&step) => {
+                Ok(Expression::Path(path))
+            }
+            (Expression::Path(mut path), Some(step)) if !path.is_converted() => {
+                path.0.push(step);
+                Ok(Expression::Path(path))
+            }
+            (missing @ Expression::Constant(Constant::Missing), _) => Ok(missing),
+            (value @ Expression::Constant(_), _) => {
+                let reason = match conversion {
+                    Conversion::Time => format!(
+                        "expected an RFC 3339 time with its zone, as in {name}('2026-12-31T12:00:00Z')"
+                    ),
+                    _ => format!("{name}() cannot convert this value"),
+                };
+                match self.precomputed(
+                    Expression::Convert(value.into_text().into(), conversion),
+                    at,
+                    &reason,
+                )? {
+                    // Also in a rule, which a typo would make true under `!`.
+                    Expression::Constant(Constant::Missing) => Err(self.error(at, reason)),
+                    converted => Ok(converted),
+                }
+            }
+            (value, _) => Ok(Expression::Convert(value.into(), conversion)),
         }
     }
 }

@@ -111,7 +111,7 @@ pub(crate) fn put_text_start(start: &str, text_bytes_max: usize, key: &mut Vec<u
 /// Returns the first byte of the keys of all values with the same type.
 pub(crate) fn kind(datum: Datum<'_>) -> u8 {
     match datum {
-        Datum::Missing => MISSING,
+        Datum::Missing | Datum::Error => MISSING,
         Datum::Null => NULL,
         Datum::Bool(_) => BOOL,
         Datum::Number(_) => NUMBER,

@@ -1,10 +1,12 @@
 //! Ends the evaluation of an expression that takes too long for one document.
 //!
-//! There are two limits. The caller can stop any evaluation, usually by the time. Macros and patterns also have a budget of steps,
-//! which is the same on all nodes, and also holds on the writer thread. Other expressions have no budget, because they read each
-//! value only once.
+//! There are two limits. The caller can stop any evaluation, usually by the time. Macros, patterns, and computed texts and lists
+//! also have a budget of steps, which is the same on all nodes, and also holds on the writer thread. Other expressions have no
+//! budget, because they read each value only once.
 
 use std::cell::Cell;
+
+use bumpalo::Bump;
 
 use super::datum::Datum;
 
@@ -16,6 +18,8 @@ pub(super) const BUDGET_STEPS_MAX: usize = 1_000_000;
 const SHORTCUT_STEPS_MAX: usize = 20_000;
 /// Bytes that one step of the budget compares.
 pub(super) const STEP_BYTES: usize = 16;
+/// Bytes of a computed text that one step of the budget pays for. So the budget also limits the memory.
+const KEPT_STEP_BYTES: usize = 4;
 
 /// Counts the work of an evaluation. Once it has ended the evaluation, every result is missing.
 pub(super) struct Limit<'a> {
@@ -27,6 +31,8 @@ pub(super) struct Limit<'a> {
     /// Whether the present work counts against the budget.
     is_metered: Cell<bool>,
     end: Cell<Option<LimitEnd>>,
+    /// The computed texts.
+    texts: Bump,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -43,12 +49,27 @@ impl<'a> Limit<'a> {
             budget: Cell::new(BUDGET_STEPS_MAX),
             is_metered: Cell::new(false),
             end: Cell::new(None),
+            texts: Bump::new(),
         }
     }
 
     /// Returns a small limit for work without a document, which no caller can stop.
     pub(super) fn for_shortcut() -> Self {
         Self { budget: Cell::new(SHORTCUT_STEPS_MAX), ..Self::new(&|| true) }
+    }
+
+    /// Returns a limit with a whole budget, which the same caller can stop.
+    pub(super) fn renewed(&self) -> Self {
+        Self::new(self.may_continue)
+    }
+
+    /// Joins parts to a text that lasts as long as the limit. It is missing if the budget does not pay for it.
+    pub(super) fn text(&self, parts: &[&str]) -> Datum<'_> {
+        let bytes: usize = parts.iter().map(|part| part.len()).sum();
+        match self.metered(|| self.spend(1 + bytes / KEPT_STEP_BYTES)) {
+            true => Datum::Text(self.texts.alloc_str(&parts.concat())),
+            false => Datum::Missing,
+        }
     }
 
     /// Returns whether the caller has stopped the evaluation.

@@ -129,7 +129,7 @@ impl QueryGroup {
                 continue;
             }
             let key = |moment: Moment<'_>| match moment {
-                Moment::Content(value) => Some(value_key(path.find(value))),
+                Moment::Content(value) => Some(path.with_value(value, value_key)),
                 _ => None,
             };
             let (old, new) = (key(before), key(after));

@@ -3,6 +3,7 @@
 use super::expression::Expression;
 use super::parse::{ParsedExpression, Parser};
 use super::token::Lexeme;
+use super::versions::VERSION_0_5;
 
 /// Words of CEL that cannot name a variable.
 const KEYWORDS: [&str; 4] = ["true", "false", "null", "in"];
@@ -14,6 +15,8 @@ pub(super) struct Macro {
     pub(super) range: Expression,
     pub(super) condition: Expression,
     pub(super) kind: MacroKind,
+    /// Whether the condition can be an error for an element.
+    pub(super) can_fail: bool,
 }
 
 #[derive(Debug, Clone, PartialEq)]
@@ -28,7 +31,7 @@ pub(super) enum MacroKind {
 impl Parser<'_> {
     /// Parses the arguments of a macro, after the opening parenthesis.
     pub(super) fn macro_call(&mut self, range: Expression, name: &str) -> ParsedExpression {
-        self.needs_version_0_5 = true;
+        self.usage.needs(VERSION_0_5);
         let at = self.at();
         let variable = match self.take() {
             Lexeme::Name(variable) if !KEYWORDS.contains(&variable.as_str()) && self.accept(",") => variable,
@@ -51,6 +54,8 @@ impl Parser<'_> {
         };
         self.variables.pop();
         self.expect(")")?;
-        Ok(self.folded(Expression::Macro(Box::new(Macro { range, condition, kind }))))
+        let condition = self.tested(condition);
+        let can_fail = condition.can_fail();
+        Ok(self.folded(Expression::Macro(Box::new(Macro { range, condition, kind, can_fail }))))
     }
 }

@@ -1,148 +1,25 @@
-//! Notes that tell why a query has found nothing, such as a text that is compared with a time.
+//! The wording of notes, which tell why an answer may not be what its client has meant.
 //!
-//! A note names parts of the filter and types, and never a value. It comes only from the caller's own filter, which is evaluated
-//! only for documents that the rule shows. So a note says nothing that further queries could not find out.
+//! A note names parts of the query and types, and never a value. So it says nothing that further queries could not find out.
 
-use std::cell::RefCell;
 use std::mem::discriminant;
-use std::ops::ControlFlow;
-use std::sync::{Arc, OnceLock};
 
 use serde_json::Value;
 
+use super::conversion::Conversion;
 use super::datum::Datum;
-use super::evaluation::Evaluation;
+use super::evaluation::FailedOperation;
 use super::expression::Expression;
-use super::limit::{BUDGET_STEPS_MAX, Limit};
-use super::path::{FieldPath, Needs, PathStep, spelled};
-use super::{Explanation, Filter, MayContinue, Selection, plan};
-use crate::store::Store;
-
-/// Readable documents that are examined after an index has found nothing.
-const SAMPLE_DOCUMENTS_COUNT: usize = 16;
-/// Most documents that are read to find these, for a caller without a rule.
-const SAMPLE_READS_COUNT_MAX: u64 = 100;
-
-/// Keeps the first note of a filter. The filter is evaluated anyway, so a scan pays next to nothing for it.
-#[derive(Debug, Clone, PartialEq)]
-pub(super) struct Observer {
-    /// Whether the expression is `visible && wanted`, and not only `wanted`.
-    has_visible: bool,
-    note: Arc<OnceLock<String>>,
-}
-
-impl Observer {
-    /// Returns the condition for the documents that the caller can read, and the caller's own.
-    fn split<'a>(&self, expression: &'a Expression) -> (Option<&'a Expression>, &'a Expression) {
-        match expression {
-            Expression::All(parts) if self.has_visible && parts.len() == 2 => (Some(&parts[0]), &parts[1]),
-            wanted => (None, wanted),
-        }
-    }
-
-    /// Returns whether a document matches.
-    pub(super) fn matches(
-        &self,
-        expression: &Expression,
-        id: &str,
-        document: &Value,
-        limit: &Limit<'_>,
-    ) -> bool {
-        let (visible, wanted) = self.split(expression);
-        visible.is_none_or(|visible| visible.result(id, document, limit).is_true())
-            && self.observe(wanted, id, document, limit)
-    }
-
-    fn observe(&self, wanted: &Expression, id: &str, document: &Value, limit: &Limit<'_>) -> bool {
-        let mut evaluation = Evaluation::new(id, document, limit);
-        evaluation.wants_note = self.note.get().is_none();
-        let holds = evaluation.holds(wanted);
-        if limit.is_exhausted() {
-            self.note.get_or_init(|| {
-                format!(
-                    "the macros and patterns need more than {BUDGET_STEPS_MAX} steps for a document, which then does not \
-                     match; avoid a macro within another one"
-                )
-            });
-        } else if let Some(note) = evaluation.note {
-            self.note.get_or_init(|| note);
-        }
-        holds
-    }
-}
-
-impl Filter {
-    /// Returns a filter for the documents that match `visible` and this one, and that collects [notes](Selection::notes) about
-    /// this one. Use it for one query.
-    #[must_use]
-    pub fn observed_within(self, visible: Option<Self>) -> Self {
-        match visible {
-            Some(visible) if visible.known().or(self.known()).is_some() => visible.and(self),
-            visible => {
-                let observer = Observer { has_visible: visible.is_some(), note: Arc::default() };
-                let parts = visible.into_iter().chain([self]).map(|filter| filter.0);
-                Self(Expression::all(parts.collect()), Some(observer))
-            }
-        }
-    }
-}
-
-impl Selection {
-    /// Returns the likely mistakes of a filter of [`Filter::observed_within`], after its query has found nothing.
-    #[must_use]
-    pub fn notes(
-        &self,
-        store: &dyn Store,
-        answered: &Explanation,
-        may_continue: MayContinue<'_>,
-    ) -> Vec<String> {
-        let Some(Filter(expression, Some(observer))) = &self.filter else { return Vec::new() };
-        let (visible, wanted) = observer.split(expression);
-        let mut needs = Needs::default();
-        wanted.add_needs(&mut needs);
-        let sample = Self { collection: self.collection.clone(), filter: visible.cloned().map(Filter::from) };
-        // An index leaves out just those documents whose values have another type.
-        let (note, reads_count_max) = match visible {
-            _ if needs.is_empty() => (observer.note.get(), 0),
-            None if answered.index.is_some() => (observer.note.get(), SAMPLE_READS_COUNT_MAX),
-            None => (observer.note.get(), 0),
-            Some(_) if matches!(self.sources(store), Ok((false, _))) => (observer.note.get(), 0),
-            // Hidden documents decide which index a query uses, and how far a limited sample gets. So a note from either would
-            // reveal their values and ids. A sample without a limit is cheap only if the rule itself has a source.
-            Some(_) => (None, if matches!(sample.sources(store), Ok((_, true))) { u64::MAX } else { 0 }),
-        };
-        if note.is_some() || reads_count_max == 0 {
-            return Vec::from_iter(note.cloned());
-        }
-        let (observer, mut conditions) = (Observer { has_visible: false, note: Arc::default() }, Vec::new());
-        plan::add_conditions(wanted, &mut conditions);
-        let may_continue = RefCell::new(may_continue);
-        let has_time = || may_continue.borrow_mut()(answered.documents_read);
-        let mut may_read = |read| read < reads_count_max && has_time();
-        let mut left = SAMPLE_DOCUMENTS_COUNT;
-        // The answer is right without a note, so a sample that fails or is stopped is no error.
-        _ = sample.visit(store, None, needs, &mut may_read, &mut |stored, document| {
-            let limit = Limit::new(&has_time);
-            // Each condition alone, because few documents meet the ones before it.
-            for condition in &conditions {
-                observer.observe(condition, stored.doc.key(), document, &limit);
-            }
-            left -= 1;
-            let is_done = left == 0 || observer.note.get().is_some();
-            if is_done { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
-        });
-        Vec::from_iter(observer.note.get().cloned())
-    }
-}
+use super::path::{FieldPath, PathStep, spelled};
 
 /// A part of an expression, and its value for a document.
-type Operand<'a> = (&'a Expression, Datum<'a>);
+pub(super) type Operand<'a> = (&'a Expression, Datum<'a>);
 
 /// Returns the type of a value; `None` if it is missing or null, as optional fields are.
 #[inline]
-fn type_name(value: Datum<'_>) -> Option<&'static str> {
+pub(super) fn type_name(value: Datum<'_>) -> Option<&'static str> {
     Some(match value {
-        Datum::Missing | Datum::Null => return None,
+        Datum::Missing | Datum::Error | Datum::Null => return None,
         Datum::Bool(_) => "true or false",
         Datum::Number(_) => "a number",
         Datum::Text(_) => "a text",
@@ -163,6 +40,132 @@ fn name(expression: &Expression) -> Option<String> {
         Expression::Field(whole, path) => Some(spelled(&name(whole)?, &path.0)),
         _ => None,
     }
+}
+
+/// Returns how a note refers to a part of an expression.
+pub(super) fn label(expression: &Expression) -> String {
+    name(expression).unwrap_or_else(|| "a value".to_owned())
+}
+
+pub(super) fn failure(FailedOperation { operation, operand, value }: FailedOperation<'_>) -> String {
+    let (field, found) = (label(operand), type_name(value).unwrap_or("missing or null"));
+    let example = name(operand).unwrap_or_else(|| "doc.x".to_owned());
+    match operation {
+        Expression::Convert(_, conversion) => unconverted(conversion, &field, value).unwrap_or_default(),
+        Expression::Not(_) => {
+            format!(
+                "! needs true or false, but {field} is {found} in a document; write !has({example}), or compare it with =="
+            )
+        }
+        _ => format!(
+            "+ joins two texts or two lists, but {field} is {found} in a document; write string({example}) for a text, or \
+             (has({example}) ? {example} : []) for an optional list"
+        ),
+    }
+}
+
+/// Returns the note for a value that a function cannot convert.
+pub(super) fn unconverted(conversion: &Conversion, field: &str, value: Datum<'_>) -> Option<String> {
+    let (function, remedy) = match conversion {
+        Conversion::Time | Conversion::Period(..) => (
+            "timestamp",
+            "store times with their zone, as in 2026-12-31T12:00:00Z, or append it to a date, as in doc.day + 'T00:00:00Z'",
+        ),
+        Conversion::Fold => ("fold", "it takes a text"),
+        Conversion::Double => ("double", "it takes a number, or a text such as '90.50'"),
+        Conversion::Int => ("int", "it takes a number that fits 64 bits, or a text such as '90'"),
+        Conversion::Text => ("string", "it takes a number, a time, or true or false"),
+    };
+    Some(format!("{function}() cannot read {field}, which is {} in a document; {remedy}", type_name(value)?))
+}
+
+/// Returns the note for a stored value that the last step of a path cannot convert.
+pub(super) fn unconverted_field(path: &FieldPath, stored: &Value) -> Option<String> {
+    let conversion = match path.0.last().filter(|_| !stored.is_null())? {
+        PathStep::Time => Conversion::Time,
+        PathStep::Fold => Conversion::Fold,
+        PathStep::Key(_) | PathStep::Index(_) => return None,
+    };
+    unconverted(&conversion, &path.unconverted().to_string(), Datum::read(stored))
+}
+
+/// Returns the note for a calculation without a result.
+pub(super) fn calculation(one: Operand<'_>, other: Operand<'_>) -> Option<String> {
+    let (own_type, other_type) = type_name(one.1).zip(type_name(other.1))?;
+    let text = [(one, other.1), (other, one.1)].into_iter().find_map(|((expression, own), other)| {
+        let function = match (own, other) {
+            (Datum::Text(_), Datum::Time(_) | Datum::Duration(_)) => "timestamp",
+            (Datum::Text(_), _) if matches!(own.to_time(), Datum::Time(_)) => "timestamp",
+            (Datum::Text(_), _) => "double",
+            _ => return None,
+        };
+        Some((name(expression)?, function))
+    });
+    Some(match (text, one.1, other.1) {
+        (Some((field, function)), ..) => {
+            format!(
+                "{field} is a text in a document, so a calculation with it has no value; write {function}({field})"
+            )
+        }
+        (_, Datum::Number(_), Datum::Number(_)) => {
+            "a calculation divides by zero or overflows in a document, and so has no value".to_owned()
+        }
+        _ => format!(
+            "{} is {own_type} and {} is {other_type} in a document, so the calculation with them has no value",
+            label(one.0),
+            label(other.0)
+        ),
+    })
+}
+
+pub(super) fn no_position(expression: &Expression, value: Datum<'_>) -> Option<String> {
+    let (found, field) = (type_name(value)?, label(expression));
+    Some(format!(
+        "{field} is {found} in a document, but no position; store numbers, as in {{\"lat\": 50.03, \"lon\": 8.57}}"
+    ))
+}
+
+/// Returns the note for a value that a function such as `sum` leaves out.
+pub(super) fn left_out(function: &str, field: &str, value: Datum<'_>) -> Option<String> {
+    let found = type_name(value)?;
+    let remedy = match value {
+        Datum::Text(_) => {
+            "convert it, as in double(doc.price) or doc.lines.map(x, double(x.price))".to_owned()
+        }
+        Datum::Object(_) => "name one of its fields".to_owned(),
+        Datum::Bool(_) => format!("write {field} ? 1 : 0"),
+        _ => "subtract two times to get seconds".to_owned(),
+    };
+    Some(format!("{field} is {found} in a document, which {function} leaves out; {remedy}"))
+}
+
+/// Returns the note for a value whose type differs from that of the first document.
+pub(super) fn mixed(field: &str, first: &str, value: Datum<'_>) -> Option<String> {
+    let found = type_name(value).filter(|found| *found != first)?;
+    // In an order that does not tell which document was read first.
+    let (one, other) = (first.min(found), first.max(found));
+    Some(format!(
+        "{field} is {one} in one document and {other} in another, and different types are ordered and grouped apart; convert it \
+         with double(), timestamp() or string()"
+    ))
+}
+
+/// Returns the note for a list or an object in an order.
+pub(super) fn unordered(field: &str, value: Datum<'_>) -> Option<String> {
+    let found = type_name(value).filter(|_| matches!(value, Datum::List(_) | Datum::Object(_)))?;
+    Some(format!("{field} is {found} in a document, which has no order; name one of its elements or fields"))
+}
+
+/// Returns the note for fields that no document has had, if there are any.
+pub(super) fn absent<'a>(paths: impl Iterator<Item = &'a FieldPath>) -> Option<String> {
+    let names = Vec::from_iter(paths.map(FieldPath::to_string)).join(" or ");
+    (!names.is_empty()).then(|| format!("no examined document has {names}; check the spelling"))
+}
+
+/// Returns the note for a part of `fields` that meets a list after `taken` steps.
+pub(super) fn uncopied(path: &FieldPath, taken: usize) -> String {
+    let list = spelled("doc", &path.0[..taken]);
+    format!("{list} is a list in a document, so {path} is missing; ask for {list} in fields")
 }
 
 /// Returns the note for an operation on two values, if their types differ.
@@ -187,7 +190,8 @@ fn differs(field: &str, own: Datum<'_>, own_type: &str, other: Datum<'_>, other_
     let remedy = match (own, other) {
         (Datum::Text(_), Datum::Time(_) | Datum::Duration(_)) => format!("write timestamp({field})"),
         (Datum::Time(_), Datum::Text(_)) => "write the time as timestamp('2026-12-31T12:00:00Z')".to_owned(),
-        (Datum::Text(_), Datum::Number(_) | Datum::Bool(_)) => "put the value in quotes".to_owned(),
+        (Datum::Text(_), Datum::Number(_)) => format!("put the value in quotes, or write double({field})"),
+        (Datum::Text(_), Datum::Bool(_)) => "put the value in quotes".to_owned(),
         (Datum::Number(_) | Datum::Bool(_), Datum::Text(_)) => "write the value without quotes".to_owned(),
         (Datum::List(_), _) => format!("test its elements, as in {field}.exists(x, x == …)"),
         (Datum::Object(_), _) => format!("name one of its fields, as in {field}.id"),
@@ -230,29 +234,15 @@ pub(super) fn unexpected(expression: &Expression, value: Datum<'_>, wanted: &str
     Some(format!("{field} is {found} in a document, but the filter needs {wanted} there; {remedy}"))
 }
 
-/// Returns the note for a path without a value, if it has run into a list, or has found no time.
+/// Returns the note for a path without a value, if it has run into a list, or its last step has converted nothing.
 pub(super) fn missing(path: &FieldPath, document: &Value) -> Option<String> {
     if path.0.len() < 2 {
         return None;
     }
-    let mut value = document;
-    for (taken, step) in path.0.iter().enumerate() {
-        value = match step {
-            PathStep::Key(_) | PathStep::Time if value.is_array() => {
-                return Some(list_note(&spelled("doc", &path.0[..taken]), &path.0[taken..]));
-            }
-            PathStep::Key(key) => value.get(&**key)?,
-            PathStep::Index(index) => value.get(index)?,
-            PathStep::Time => {
-                let (field, found) = (spelled("doc", &path.0[..taken]), type_name(Datum::read(value))?);
-                return Some(format!(
-                    "timestamp() cannot read {field}, which is {found} in a document; store times with their zone, as in \
-                     2026-12-31T12:00:00Z, or compare {field} itself"
-                ));
-            }
-        };
+    match path.steps_to_list(document) {
+        Some(taken) => Some(list_note(&spelled("doc", &path.0[..taken]), &path.0[taken..])),
+        None => unconverted_field(path, path.value(document)?),
     }
-    None
 }
 
 /// Returns the note for the fields of a value, which is a list after `taken` steps.
@@ -261,9 +251,9 @@ pub(super) fn through_list(whole: &Expression, path: &FieldPath, taken: usize) -
 }
 
 fn list_note(list: &str, rest: &[PathStep]) -> String {
+    let (field, part) = (spelled(list, rest), spelled("x", rest));
     format!(
-        "{list} is a list in a document, so {} is missing; test its elements, as in {list}.exists(x, {} == …)",
-        spelled(list, rest),
-        spelled("x", rest)
+        "{list} is a list in a document, so {field} is missing; test its elements, as in {list}.exists(x, {part} == …), or take \
+         their values, as in {list}.map(x, {part})"
     )
 }

@@ -1,12 +1,18 @@
 //! The order of a list of documents, and positions in it that stay valid while documents change.
 
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
 use data_encoding::BASE64URL_NOPAD;
-use serde_json::Value;
+use serde_json::{Map, Value};
 
 use super::datum::Datum;
+use super::expression::{Expression, Purpose};
+use super::findings::QueryFindings;
+use super::formula::Formula;
 use super::key::KeyPart;
+use super::parse::Parser;
 use super::path::{FieldPath, Needs};
-use super::{ExpressionError, key, parse_key};
+use super::{ExpressionError, Variables, key, notes};
 use crate::limits::{INDEX_TEXT_BYTES_MAX, ORDER_FIELDS_COUNT_MAX, ORDER_TEXT_BYTES_MAX};
 use crate::store::Direction;
 
@@ -21,17 +27,23 @@ const _: () = assert!(INDEX_TEXT_BYTES_MAX <= ORDER_TEXT_BYTES_MAX);
 #[derive(Debug, Clone, Default)]
 pub struct Order {
     parts: Vec<OrderField>,
-    text: String,
+    /// Tells the positions of this order from those of others.
+    digest: [u8; DIGEST_BYTES],
+    /// For each part, if the order is [observed](Order::observed).
+    findings: Option<Arc<Mutex<Vec<QueryFindings>>>>,
 }
 
 #[derive(Debug, Clone)]
 pub(super) struct OrderField {
-    /// The field; `None` for the id.
-    pub(super) path: Option<FieldPath>,
+    pub(super) formula: Formula,
     is_descending: bool,
 }
 
 impl OrderField {
+    pub(super) fn is_id(&self) -> bool {
+        matches!(self.formula.expression, Expression::Id)
+    }
+
     pub(super) fn direction(&self) -> Direction {
         if self.is_descending { Direction::Backward } else { Direction::Forward }
     }
@@ -75,33 +87,55 @@ impl OrderField {
 }
 
 impl Order {
-    /// Parses fields with commas between them. A minus sign reverses the order of its field.
+    /// Parses an order without passed values.
     ///
     /// # Errors
-    /// When a part is neither a field nor `id`.
+    /// See [`Order::parse_with`].
     pub fn parse(text: &str) -> Result<Self, ExpressionError> {
-        let mut order = Self { parts: Vec::new(), text: text.to_owned() };
-        let mut at = 0;
-        for part in text.split(',') {
-            let failed = |reason: String| ExpressionError::at(text, at, reason);
-            if order.parts.len() == ORDER_FIELDS_COUNT_MAX {
-                return Err(failed(format!("more than {ORDER_FIELDS_COUNT_MAX} fields")));
-            }
-            let name = part.trim();
-            let (is_descending, name) = name.strip_prefix('-').map_or((false, name), |name| (true, name));
-            let path = match name {
-                "id" => None,
-                name => Some(parse_key(name).map_err(|_| {
-                    failed(format!("expected fields, as in order=-doc.position.h,id, found {name:?}"))
-                })?),
-            };
-            order.parts.push(OrderField { path, is_descending });
-            at += part.len() + 1;
+        Self::parse_with(text, &Map::new())
+    }
+
+    /// Parses expressions with commas between them. A minus sign reverses the order of its part. `names` are those of [`Variables`].
+    ///
+    /// # Errors
+    /// When a part is not valid, or reads nothing of the document.
+    pub fn parse_with(text: &str, names: &Map<String, Value>) -> Result<Self, ExpressionError> {
+        let scope = Variables { names, now_ms: 0 };
+        let mut parser = Parser::new(text, Purpose::Order, &scope)?;
+        let parts = parser.parts(ORDER_FIELDS_COUNT_MAX, |parser| {
+            let is_descending = parser.accept("-");
+            Ok(OrderField { formula: parser.sorted_formula(is_descending)?, is_descending })
+        })?;
+        if parts[0].is_id() && !parts[0].is_descending {
+            return Ok(Self::default());
         }
-        if let [OrderField { path: None, is_descending: false }, ..] = order.parts.as_slice() {
-            order = Self::default();
+        let mut hasher = blake3::Hasher::new();
+        hasher.update(text.as_bytes());
+        if parser.values_bytes > 0 {
+            names.values().for_each(|value| _ = hasher.update(value.to_string().as_bytes()));
         }
-        Ok(order)
+        let mut digest = [0; DIGEST_BYTES];
+        hasher.finalize_xof().fill(&mut digest);
+        Ok(Self { parts, digest, findings: None })
+    }
+
+    /// Returns an order that collects [notes](super::Query::notes). Use it for one query.
+    #[must_use]
+    pub fn observed(self) -> Self {
+        let findings = self.parts.iter().map(|part| QueryFindings::new(&part.formula.expression, false));
+        Self { findings: Some(Arc::new(Mutex::new(findings.collect()))), ..self }
+    }
+
+    fn findings(&self) -> Option<MutexGuard<'_, Vec<QueryFindings>>> {
+        Some(self.findings.as_ref()?.lock().unwrap_or_else(PoisonError::into_inner))
+    }
+
+    pub(super) fn notes(&self) -> Vec<String> {
+        let Some(all) = self.findings() else { return Vec::new() };
+        all.iter()
+            .zip(&self.parts)
+            .flat_map(|(findings, part)| findings.about(&part.formula, "comes last"))
+            .collect()
     }
 
     /// Returns whether this is the order of the ids.
@@ -114,23 +148,27 @@ impl Order {
         &self.parts
     }
 
-    /// Returns the fields that come before the id, and so can decide.
+    /// Returns the fields with which the order begins. An index can have only these.
     pub(super) fn paths(&self) -> impl Iterator<Item = &FieldPath> {
-        self.parts.iter().map_while(|part| part.path.as_ref())
+        self.parts.iter().map_while(|part| part.formula.path())
     }
 
     pub(super) fn add_needs(&self, needs: &mut Needs) {
-        self.parts.iter().filter_map(|part| part.path.as_ref()).for_each(|path| needs.add(path));
+        self.parts.iter().for_each(|part| part.formula.expression.add_needs(needs));
     }
 
     /// Returns bytes that are ordered like the documents, and different for each document.
     pub(super) fn key(&self, id: &str, document: &Value) -> Vec<u8> {
-        let mut all = Vec::new();
-        for part in &self.parts {
-            let datum = part.path.as_ref().map_or(Datum::Text(id), |path| path.find(document));
-            let start = all.len();
-            // An id counts completely, or two documents could have the same key.
-            key::put(datum, part.path.as_ref().map_or(usize::MAX, |_| ORDER_TEXT_BYTES_MAX), &mut all);
+        let (mut all, mut observed, mut ignored) = (Vec::new(), self.findings(), QueryFindings::default());
+        for (number, part) in self.parts.iter().enumerate() {
+            let (start, findings) =
+                (all.len(), observed.as_mut().map_or(&mut ignored, |each| &mut each[number]));
+            part.formula.with_value(id, document, findings, |value, findings| {
+                findings.add_hint(|| notes::unordered(&part.formula.text, value.datum));
+                findings.add_compared(&part.formula, value.datum);
+                // An id counts completely, or two documents could have the same key.
+                key::put(value.datum, if part.is_id() { usize::MAX } else { ORDER_TEXT_BYTES_MAX }, &mut all);
+            });
             part.turn(&mut all[start..]);
         }
         all.extend(id.as_bytes());
@@ -139,19 +177,13 @@ impl Order {
 
     /// Returns the text for the position after the document with this key.
     pub(super) fn cursor(&self, key: &[u8]) -> String {
-        BASE64URL_NOPAD.encode(&[&self.digest()[..], key].concat())
+        BASE64URL_NOPAD.encode(&[&self.digest[..], key].concat())
     }
 
     /// Returns the key of the last document before a position; `None` if the position is from another order.
     pub(super) fn key_of(&self, cursor: &str) -> Option<Vec<u8>> {
         let bytes = BASE64URL_NOPAD.decode(cursor.as_bytes()).ok()?;
         let (digest, key) = bytes.split_first_chunk::<DIGEST_BYTES>()?;
-        (*digest == self.digest()).then(|| key.to_vec())
-    }
-
-    fn digest(&self) -> [u8; DIGEST_BYTES] {
-        let mut digest = [0; DIGEST_BYTES];
-        digest.copy_from_slice(&blake3::hash(self.text.as_bytes()).as_bytes()[..DIGEST_BYTES]);
-        digest
+        (*digest == self.digest).then(|| key.to_vec())
     }
 }

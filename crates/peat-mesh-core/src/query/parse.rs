@@ -1,18 +1,23 @@
 //! Turns the text of an expression into a tree.
 //!
-//! The grammar is that of CEL, the Common Expression Language, without the parts that create objects or texts. Only macros
-//! compute lists. Recursion and the number of calculations have limits.
+//! The grammar is that of CEL, the Common Expression Language, without the parts that create objects. Recursion and the number of
+//! calculations have limits.
 
-use serde_json::{Map, Value};
+mod operators;
+mod parts;
+
+use serde_json::Value;
 
 use super::datum::{Datum, spelled, weight_bytes};
-use super::expression::{Comparison, Constant, Expression, Operator, Purpose, calculate, is_known};
+use super::evaluation::Evaluation;
+use super::expression::{Constant, Expression, Purpose};
 use super::instant;
+use super::limit::{BUDGET_STEPS_MAX, Limit};
 use super::path::{FieldPath, PathStep};
 use super::pattern::PatternUsage;
 use super::token::{self, Lexeme, Placed};
-use super::{ExpressionError, Variables, limit::Limit};
-use crate::document::print_moment;
+use super::versions::{LanguageUsage, VERSION_0_5, VERSION_0_6};
+use super::{ExpressionError, Variables};
 use crate::limits::{
     DOCUMENT_DEPTH_LEVELS_MAX, EXPRESSION_CALCULATIONS_COUNT_MAX, EXPRESSION_LEVELS_MAX,
     EXPRESSION_VALUES_BYTES_MAX,
@@ -24,64 +29,76 @@ pub(super) fn expression(
     purpose: Purpose,
     scope: &Variables<'_>,
 ) -> Result<Expression, ExpressionError> {
-    whole(text, purpose, scope).map(|(expression, _)| expression)
-}
-
-/// Parses a whole text. Also returns whether nodes before version 0.5 would refuse it.
-pub(super) fn whole(
-    text: &str,
-    purpose: Purpose,
-    scope: &Variables<'_>,
-) -> Result<(Expression, bool), ExpressionError> {
-    let mut parser = Parser {
-        text,
-        purpose,
-        tokens: token::split(text)?,
-        next: 0,
-        levels: 0,
-        calculations: 0,
-        values_bytes: 0,
-        scope,
-        variables: Vec::new(),
-        patterns: PatternUsage::default(),
-        folding: Limit::for_shortcut(),
-        needs_version_0_5: false,
-    };
-    let expression = parser.condition()?;
-    match parser.peek() {
-        Lexeme::End => Ok((expression, parser.needs_version_0_5)),
-        _ => Err(parser.unexpected("&&, || or the end")),
-    }
+    Parser::new(text, purpose, scope)?.whole()
 }
 
 pub(super) struct Parser<'a> {
     text: &'a str,
-    purpose: Purpose,
+    pub(super) purpose: Purpose,
     tokens: Vec<Placed>,
     next: usize,
     levels: usize,
     calculations: usize,
-    /// Memory of the passed values in the expression.
-    values_bytes: usize,
+    /// Memory of the passed and the computed values in the expression.
+    pub(super) values_bytes: usize,
     pub(super) scope: &'a Variables<'a>,
     /// The names of the elements in the macros around the next token, the innermost last.
     pub(super) variables: Vec<String>,
     pub(super) patterns: PatternUsage,
     /// The limit for all calls of [`Parser::folded`].
     folding: Limit<'static>,
-    /// Whether the text has a macro, a pattern or a computed key, even in a part that the tree leaves out.
-    pub(super) needs_version_0_5: bool,
+    /// Whether the next token is within a `!`.
+    is_negated: bool,
+    /// Whether `+` joins constants. Without that, a rule has the constants that nodes before version 0.6 see in it.
+    pub(super) joins_constants: bool,
+    pub(super) usage: LanguageUsage,
 }
 
 pub(super) type ParsedExpression = Result<Expression, ExpressionError>;
 
-impl Parser<'_> {
-    fn peek(&self) -> &Lexeme {
+impl<'a> Parser<'a> {
+    pub(super) fn new(
+        text: &'a str,
+        purpose: Purpose,
+        scope: &'a Variables<'a>,
+    ) -> Result<Self, ExpressionError> {
+        let is_space = match purpose {
+            Purpose::Report | Purpose::Order => char::is_whitespace,
+            _ => |character: char| character.is_ascii_whitespace(),
+        };
+        Ok(Self {
+            text,
+            purpose,
+            tokens: token::split(text, is_space)?,
+            next: 0,
+            levels: 0,
+            calculations: 0,
+            values_bytes: 0,
+            scope,
+            variables: Vec::new(),
+            patterns: PatternUsage::default(),
+            folding: Limit::for_shortcut(),
+            is_negated: false,
+            joins_constants: true,
+            usage: LanguageUsage::default(),
+        })
+    }
+
+    /// Parses the whole text as one expression.
+    pub(super) fn whole(&mut self) -> ParsedExpression {
+        let expression = self.condition()?;
+        match self.peek() {
+            Lexeme::End => Ok(expression),
+            _ => Err(self.unexpected("&&, || or the end")),
+        }
+    }
+
+    pub(super) fn peek(&self) -> &Lexeme {
         &self.tokens[self.next].1
     }
 
     pub(super) fn is_rule(&self) -> bool {
-        self.purpose != Purpose::Filter
+        matches!(self.purpose, Purpose::ReadRule | Purpose::WriteRule)
     }
 
     pub(super) fn at(&self) -> usize {
@@ -111,7 +128,7 @@ impl Parser<'_> {
         ExpressionError::at(self.text, at, reason.into())
     }
 
-    fn unexpected(&self, wanted: &str) -> ExpressionError {
+    pub(super) fn unexpected(&self, wanted: &str) -> ExpressionError {
         let found = match self.peek() {
             Lexeme::End => "the end".to_owned(),
             Lexeme::Name(name) => name.clone(),
@@ -132,89 +149,6 @@ impl Parser<'_> {
         let parsed = parse(self);
         self.levels -= 1;
         parsed
-    }
-
-    pub(super) fn condition(&mut self) -> ParsedExpression {
-        self.nested(|parser| {
-            let condition = parser.any()?;
-            if !parser.accept("?") {
-                return Ok(condition);
-            }
-            let yes = parser.condition()?;
-            parser.expect(":")?;
-            Ok(Expression::choice(condition, yes, parser.condition()?))
-        })
-    }
-
-    fn any(&mut self) -> ParsedExpression {
-        let mut parts = vec![self.all()?];
-        while self.accept("||") {
-            parts.push(self.all()?);
-        }
-        Ok(Expression::any(parts))
-    }
-
-    fn all(&mut self) -> ParsedExpression {
-        let mut parts = vec![self.comparison()?];
-        while self.accept("&&") {
-            parts.push(self.comparison()?);
-        }
-        Ok(Expression::all(parts))
-    }
-
-    fn comparison(&mut self) -> ParsedExpression {
-        let one = self.sum()?;
-        let comparison = match self.peek() {
-            Lexeme::Symbol("==") => Comparison::Equal,
-            Lexeme::Symbol("!=") => Comparison::Unequal,
-            Lexeme::Symbol("<") => Comparison::Less,
-            Lexeme::Symbol("<=") => Comparison::LessOrEqual,
-            Lexeme::Symbol(">") => Comparison::Greater,
-            Lexeme::Symbol(">=") => Comparison::GreaterOrEqual,
-            Lexeme::Name(name) if name == "in" => {
-                self.take();
-                let mut whole = self.sum()?;
-                if let Expression::Constant(Constant::Instants { passed, .. }) = &whole
-                    && let Some(items) = passed.as_array()
-                {
-                    whole = Expression::constant(instant::alternatives(items));
-                }
-                let is_known = is_known(&one, &whole);
-                let found = Expression::In(one.into(), whole.into());
-                return Ok(if is_known { found.evaluated() } else { found });
-            }
-            _ => return Ok(one),
-        };
-        self.take();
-        let other = self.sum()?;
-        let is_known = is_known(&one, &other);
-        let compared = Expression::Compare(one.into(), comparison, other.into());
-        Ok(if is_known { compared.evaluated() } else { compared })
-    }
-
-    fn sum(&mut self) -> ParsedExpression {
-        let mut one = self.product()?;
-        loop {
-            let operator = match self.peek() {
-                Lexeme::Symbol("+") => Operator::Add,
-                Lexeme::Symbol("-") => Operator::Subtract,
-                _ => return Ok(one),
-            };
-            one = self.calculation(one, operator, Self::product)?;
-        }
-    }
-
-    fn product(&mut self) -> ParsedExpression {
-        let mut one = self.single()?;
-        loop {
-            let operator = match self.peek() {
-                Lexeme::Symbol("*") => Operator::Multiply,
-                Lexeme::Symbol("/") => Operator::Divide,
-                Lexeme::Symbol("%") => Operator::Remainder,
-                _ => return Ok(one),
-            };
-            one = self.calculation(one, operator, Self::single)?;
-        }
     }
 
     /// Counts a calculation or a function call. Each one can make the tree a level deeper, and read a whole document.
@@ -240,58 +174,41 @@ impl Parser<'_> {
         }
     }
 
-    /// Parses the second operand. A calculation with constants is done at once, so that an index can be used for the result.
-    fn calculation(
-        &mut self,
-        one: Expression,
-        operator: Operator,
-        parse: fn(&mut Self) -> ParsedExpression,
-    ) -> ParsedExpression {
-        let at = self.at();
-        self.take();
-        self.count_calculation(at)?;
-        let other = parse(self)?;
-        let (Expression::Constant(left), Expression::Constant(right)) = (&one, &other) else {
-            return Ok(Expression::Calculate(one.into(), operator, other.into()));
+    /// Returns the result of an operation on constants, so that an index can be used for it. If it has none, a filter is refused
+    /// with `reason`. A rule is not, because its values come from the caller.
+    pub(super) fn precomputed(&mut self, operation: Expression, at: usize, reason: &str) -> ParsedExpression {
+        let limit = Limit::new(&|| true);
+        let mut evaluation = Evaluation::new("", &Value::Null, &limit);
+        let constant = match evaluation.outcome(&operation) {
+            Ok(Datum::Time(ms)) => Some(Constant::Time(ms)),
+            Ok(Datum::Duration(ms)) => Some(Constant::Duration(ms)),
+            Ok(Datum::Missing) => self.is_rule().then_some(Constant::Missing),
+            Ok(value) => evaluation.to_json(value).map(Constant::Value),
+            Err(_) => None,
         };
-        match calculate(left.datum(), operator, right.datum()) {
-            Datum::Number(number) => Ok(Expression::constant(number.to_json())),
-            Datum::Time(ms) => Ok(Expression::Constant(Constant::Time(ms))),
-            Datum::Duration(ms) => Ok(Expression::Constant(Constant::Duration(ms))),
-            _ if self.is_rule() => Ok(Expression::Constant(Constant::Missing)),
-            _ => Err(self
-                .error(at, "this calculation has no result; only numbers, times and durations can be added")),
+        drop(evaluation);
+        if let Some(Constant::Value(value)) = &constant {
+            self.count_value(value, at)?;
+        }
+        match constant {
+            _ if limit.is_exhausted() => {
+                Err(self.error(at, format!("this value needs more than {BUDGET_STEPS_MAX} steps")))
+            }
+            Some(constant) => Ok(Expression::Constant(constant)),
+            None if self.is_rule() => Ok(operation),
+            None => Err(self.error(at, reason)),
         }
     }
 
-    fn single(&mut self) -> ParsedExpression {
-        if self.accept("!") {
-            let condition = self.nested(Self::single)?;
-            return Ok(match condition.known() {
-                Some(holds) => Expression::constant(!holds),
-                None => Expression::Not(condition.into()),
-            });
+    fn count_value(&mut self, value: &Value, at: usize) -> Result<(), ExpressionError> {
+        self.values_bytes += weight_bytes(value);
+        if self.values_bytes <= EXPRESSION_VALUES_BYTES_MAX {
+            return Ok(());
         }
-        let at = self.at();
-        if self.accept("-") {
-            let zero = Expression::constant(0);
-            return match self.nested(Self::single)? {
-                Expression::Constant(constant) => {
-                    match calculate(
-                        zero.result("", &Value::Null, &Limit::new(&|| true)),
-                        Operator::Subtract,
-                        constant.datum(),
-                    ) {
-                        Datum::Number(number) => Ok(Expression::constant(number.to_json())),
-                        _ if self.is_rule() => Ok(Expression::Constant(Constant::Missing)),
-                        _ => Err(self.error(at, "only a number can have a minus sign")),
-                    }
-                }
-                other => Ok(Expression::Calculate(zero.into(), Operator::Subtract, other.into())),
-            };
-        }
-        let value = self.value()?;
-        self.members(value)
+        let reason = format!(
+            "the values in this expression need more than {EXPRESSION_VALUES_BYTES_MAX} bytes of memory"
+        );
+        Err(self.error(at, reason))
     }
 
     fn value(&mut self) -> ParsedExpression {
@@ -310,7 +227,7 @@ impl Parser<'_> {
                 self.expect(")")?;
                 Ok(inner)
             }
-            Lexeme::Symbol("[") => self.list(at),
+            Lexeme::Symbol("[") => self.list(),
             // A variable hides all other names, also `id`.
             Lexeme::Name(name) if self.variables.contains(&name) && *self.peek() != Lexeme::Symbol("(") => {
                 let outward = self.variables.iter().rev().take_while(|inner| **inner != name).count();
@@ -347,13 +264,7 @@ impl Parser<'_> {
             value = found;
             self.next += 2;
         }
-        self.values_bytes += weight_bytes(value);
-        if self.values_bytes > EXPRESSION_VALUES_BYTES_MAX {
-            let reason = format!(
-                "the values in this expression need more than {EXPRESSION_VALUES_BYTES_MAX} bytes of memory"
-            );
-            return Err(self.error(at, reason));
-        }
+        self.count_value(value, at)?;
         Ok(self.bound(value))
     }
 
@@ -374,35 +285,44 @@ impl Parser<'_> {
         }
     }
 
-    /// Parses the rest of a list of constants.
-    fn list(&mut self, at: usize) -> ParsedExpression {
-        let mut items = Vec::new();
-        while !self.accept("]") {
-            match self.condition()? {
+    /// Parses the rest of a list.
+    fn list(&mut self) -> ParsedExpression {
+        let items = self.until("]")?;
+        if items
+            .iter()
+            .any(|item| matches!(item, Expression::Constant(Constant::Duration(_))) || item.known().is_none())
+        {
+            self.usage.needs(VERSION_0_6);
+            return Ok(Expression::List(items));
+        }
+        let mut values = Vec::new();
+        for item in items {
+            match item {
                 Expression::Constant(Constant::Value(value) | Constant::Instants { texts: value, .. }) => {
-                    items.push(value)
+                    values.push(value)
                 }
                 Expression::Constant(Constant::Input(value, text)) => {
-                    items.extend([value, text.into_string().into()])
+                    values.extend([value, text.into_string().into()])
                 }
-                Expression::Constant(Constant::Time(ms)) => {
-                    let text = print_moment(ms);
-                    items.push(Value::Object(Map::from_iter([("$timestamp".to_owned(), text.into())])));
-                }
+                Expression::Constant(Constant::Time(ms)) => values.push(Datum::Time(ms).to_json()),
                 // Nothing is equal to a missing value.
-                Expression::Constant(Constant::Missing) => {}
-                _ => {
-                    return Err(
-                        self.error(at, "a list can only have constants, as in doc.country in ['DE', 'FR']")
-                    );
-                }
+                _ => {}
             }
+        }
+        Ok(Expression::constant(values))
+    }
+
+    /// Parses expressions with commas between them, and the symbol at their end.
+    pub(super) fn until(&mut self, end: &str) -> Result<Vec<Expression>, ExpressionError> {
+        let mut all = Vec::new();
+        while !self.accept(end) {
+            all.push(self.condition()?);
             if !self.accept(",") {
-                self.expect("]")?;
+                self.expect(end)?;
                 break;
             }
         }
-        Ok(Expression::constant(items))
+        Ok(all)
     }
 
     /// Parses fields, elements and methods after a value.
@@ -429,7 +349,7 @@ impl Parser<'_> {
                     ) if number.is_u64() => PathStep::Index(
                         number.as_u64().and_then(|index| usize::try_from(index).ok()).unwrap_or(usize::MAX),
                     ),
-                    Expression::Constant(_) => {
+                    Expression::Constant(key) if key != Constant::Missing => {
                         return Err(
                             self.error(at, "expected a key or a position, as in doc['a key'] or doc.tags[0]")
                         );
@@ -437,8 +357,13 @@ impl Parser<'_> {
                     key => {
                         self.expect("]")?;
                         self.count_calculation(at)?;
-                        self.needs_version_0_5 = true;
-                        value = Expression::Element(value.into(), key.into());
+                        // The caller of a rule can lack the key, as in `doc.members[auth.name]` without a token.
+                        let is_missing = key == Expression::Constant(Constant::Missing);
+                        self.usage.needs(if is_missing { VERSION_0_6 } else { VERSION_0_5 });
+                        value = match value {
+                            Expression::Path(_) | Expression::Constant(_) if is_missing => key,
+                            whole => Expression::Element(whole.into(), key.into()),
+                        };
                         continue;
                     }
                 };
@@ -450,7 +375,7 @@ impl Parser<'_> {
         }
     }
 
-    fn step(&self, value: Expression, step: PathStep, at: usize) -> ParsedExpression {
+    fn step(&mut self, value: Expression, step: PathStep, at: usize) -> ParsedExpression {
         match value {
             Expression::Path(path) | Expression::Field(_, path)
                 if path.0.len() == DOCUMENT_DEPTH_LEVELS_MAX =>
@@ -458,7 +383,7 @@ impl Parser<'_> {
                 let reason = format!("documents have at most {DOCUMENT_DEPTH_LEVELS_MAX} levels");
                 Err(self.error(at, reason))
             }
-            Expression::Path(mut path) if !path.is_time() => {
+            Expression::Path(mut path) if !path.is_converted() => {
                 path.0.push(step);
                 Ok(Expression::Path(path))
             }
@@ -467,6 +392,10 @@ impl Parser<'_> {
                 Ok(Expression::Field(whole, path))
             }
             Expression::Variable(..) | Expression::Element(..) | Expression::Macro(_) => {
+                Ok(Expression::Field(value.into(), FieldPath(vec![step])))
+            }
+            Expression::List(_) | Expression::Calculate(..) | Expression::If(_) => {
+                self.usage.needs(VERSION_0_6);
                 Ok(Expression::Field(value.into(), FieldPath(vec![step])))
             }
             Expression::Constant(Constant::Instants { passed, .. }) => {
@@ -480,7 +409,7 @@ impl Parser<'_> {
                     let name = match step {
                         PathStep::Key(key) => key.into_string(),
                         PathStep::Index(index) => index.to_string(),
-                        PathStep::Time => "a time".to_owned(),
+                        PathStep::Time | PathStep::Fold => "this function".to_owned(),
                     };
                     Err(self.error(at, format!("no value was passed for {name}")))
                 }

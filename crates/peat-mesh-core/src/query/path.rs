@@ -8,6 +8,8 @@ use serde_json::value::RawValue;
 use serde_json::{Map, Value};
 
 use super::datum::Datum;
+use super::limit::BUDGET_STEPS_MAX;
+use super::words::fold;
 use crate::document::text_work_bytes;
 use crate::limits::{LARGE_WORK_BYTES_MIN, SMALL_READ_BYTES_MAX};
 use crate::memory::with_memory;
@@ -20,6 +22,8 @@ pub(super) enum PathStep {
     /// Reads the value as a time: `timestamp(doc.at)`. It is always the last step. As a part of the path, it is the same field for
     /// filters, orders, groups and indexes.
     Time,
+    /// Reads a text without its case and accents: `fold(doc.name)`. It is always the last step, too.
+    Fold,
 }
 
 /// The place of a value in a document. Without steps, it is the whole document.
@@ -27,23 +31,32 @@ pub(super) enum PathStep {
 pub struct FieldPath(pub(super) Vec<PathStep>);
 
 impl FieldPath {
-    /// Returns the value in a document.
-    pub(crate) fn find<'a>(&self, document: &'a Value) -> Datum<'a> {
-        let stored = self.value(document).map_or(Datum::Missing, Datum::read);
-        if self.is_time() { stored.to_time() } else { stored }
+    /// Passes the value in a document to `work`.
+    pub(super) fn with_value<T>(&self, document: &Value, work: impl FnOnce(Datum<'_>) -> T) -> T {
+        with_converted(self.0.last(), self.value(document).map_or(Datum::Missing, Datum::read), work)
     }
 
-    /// Returns whether this is `timestamp(…)` of a field.
-    pub(super) fn is_time(&self) -> bool {
-        self.0.last() == Some(&PathStep::Time)
+    /// Returns whether this is `timestamp(…)` or `fold(…)` of a field.
+    pub(super) fn is_converted(&self) -> bool {
+        matches!(self.0.last(), Some(PathStep::Time | PathStep::Fold))
     }
 
-    /// Returns `timestamp(…)` of this field.
-    pub(super) fn into_time(mut self) -> Self {
-        if !self.is_time() {
-            self.0.push(PathStep::Time);
+    /// Returns the field without `timestamp(…)` or `fold(…)`.
+    pub(super) fn unconverted(&self) -> Self {
+        Self(self.0[..self.0.len() - usize::from(self.is_converted())].to_vec())
+    }
+
+    /// Returns the number of steps after which the path meets a list, in which only [`FieldPath::for_each`] continues.
+    pub(super) fn steps_to_list(&self, mut value: &Value) -> Option<usize> {
+        for (taken, step) in self.0.iter().enumerate() {
+            value = match step {
+                PathStep::Index(index) => value.get(index)?,
+                _ if value.is_array() => return Some(taken),
+                PathStep::Key(key) => value.get(&**key)?,
+                PathStep::Time | PathStep::Fold => break,
+            };
         }
-        self
+        None
     }
 
     /// Calls `visit` with each value and its stored form. In a list, the path continues in each element, so `doc.lines.qty` has
@@ -51,7 +64,7 @@ impl FieldPath {
     pub(super) fn for_each<'a>(
         &self,
         document: &'a Value,
-        visit: &mut dyn FnMut(Datum<'a>, &'a Value),
+        visit: &mut dyn FnMut(Datum<'_>, &'a Value),
     ) -> usize {
         visit_values(&self.0, document, visit)
     }
@@ -67,7 +80,7 @@ impl FieldPath {
         self.0.iter().try_fold(document, |value, step| match step {
             PathStep::Key(key) => value.get(&**key),
             PathStep::Index(index) => value.get(index),
-            PathStep::Time => Some(value),
+            PathStep::Time | PathStep::Fold => Some(value),
         })
     }
 
@@ -99,21 +112,30 @@ impl FieldPath {
 fn visit_values<'a>(
     steps: &[PathStep],
     value: &'a Value,
-    visit: &mut dyn FnMut(Datum<'a>, &'a Value),
+    visit: &mut dyn FnMut(Datum<'_>, &'a Value),
 ) -> usize {
     let mut follow = |rest, next: Option<&'a Value>| next.map_or(0, |next| visit_values(rest, next, visit));
     1 + match (steps, value) {
         ([PathStep::Index(index), rest @ ..], _) => follow(rest, value.get(index)),
         (_, Value::Array(items)) => items.iter().map(|item| follow(steps, Some(item))).sum(),
         ([PathStep::Key(key), rest @ ..], _) => follow(rest, value.get(&**key)),
-        ([PathStep::Time, ..], _) => {
-            visit(Datum::read(value).to_time(), value);
+        ([PathStep::Time | PathStep::Fold, ..] | [], _) => {
+            with_converted(steps.first(), Datum::read(value), |datum| visit(datum, value));
             0
         }
-        ([], _) => {
-            visit(Datum::read(value), value);
-            0
+    }
+}
+
+/// Passes what the last step of a path makes of a stored value to `work`.
+fn with_converted<T>(last: Option<&PathStep>, stored: Datum<'_>, work: impl FnOnce(Datum<'_>) -> T) -> T {
+    match (last, stored) {
+        (Some(PathStep::Time), _) => work(stored.to_time()),
+        // A filter folds no longer text, and keys need only its beginning.
+        (Some(PathStep::Fold), Datum::Text(text)) => {
+            work(Datum::Text(&fold(&text[..text.floor_char_boundary(BUDGET_STEPS_MAX)])))
         }
+        (Some(PathStep::Fold), _) => work(Datum::Missing),
+        _ => work(stored),
     }
 }
 
@@ -130,6 +152,7 @@ pub(super) fn spelled(start: &str, steps: &[PathStep]) -> String {
         PathStep::Key(key) => format!("{text}[{}]", Value::from(&**key)),
         PathStep::Index(index) => format!("{text}[{index}]"),
         PathStep::Time => format!("timestamp({text})"),
+        PathStep::Fold => format!("fold({text})"),
     })
 }
 

@@ -3,6 +3,7 @@
 use serde_json::Value;
 
 use super::WriteCondition;
+use super::datum::Datum;
 use super::expression::Expression;
 use super::limit::Limit;
 use super::path::{FieldPath, PathStep};
@@ -13,7 +14,7 @@ impl WriteCondition {
     #[must_use]
     pub fn may_allow(&self, id: Option<&str>, before: Option<Value>) -> bool {
         let stored = Value::Object(before.into_iter().map(|before| ("doc".to_owned(), before)).collect());
-        Prospect { id, stored }.decide(&self.0) != Some(false)
+        Prospect { id, stored }.results(&self.0).can_hold
     }
 }
 
@@ -24,28 +25,46 @@ struct Prospect<'a> {
     stored: Value,
 }
 
-impl Prospect<'_> {
-    /// Returns whether a condition holds; `None` if that can depend on the write.
-    fn decide(&self, condition: &Expression) -> Option<bool> {
-        match condition {
-            Expression::Not(part) => self.decide(part).map(|holds| !holds),
-            Expression::All(parts) => self.decide_joined(parts, false),
-            Expression::Any(parts) => self.decide_joined(parts, true),
-            Expression::If(parts) => self.decide(if self.decide(&parts[0])? { &parts[1] } else { &parts[2] }),
-            Expression::Has(path) if is_below(path, "new") && path.0.len() == 1 => Some(true),
-            _ => self.knows(condition).then(|| {
-                condition.result(self.id.unwrap_or_default(), &self.stored, &Limit::new(&|| true)).is_true()
-            }),
-        }
-    }
+/// Whether some write can make a condition true, and false. A certain error is neither.
+struct PossibleResults {
+    can_hold: bool,
+    can_miss: bool,
+}
 
-    /// `decisive` is the result of a part that decides the whole condition.
-    fn decide_joined(&self, parts: &[Expression], decisive: bool) -> Option<bool> {
-        let results: Vec<_> = parts.iter().map(|part| self.decide(part)).collect();
-        if results.contains(&Some(decisive)) {
-            return Some(decisive);
-        }
-        (!results.contains(&None)).then_some(!decisive)
+impl Prospect<'_> {
+    fn results(&self, condition: &Expression) -> PossibleResults {
+        let (can_hold, can_miss) = match condition {
+            _ if self.knows(condition) => {
+                match condition.result(self.id.unwrap_or_default(), &self.stored, &Limit::new(&|| true)) {
+                    Datum::Error => (false, false),
+                    result => (result.is_true(), !result.is_true()),
+                }
+            }
+            Expression::Not(part) => {
+                let part = self.results(part);
+                (part.can_miss, part.can_hold)
+            }
+            Expression::All(parts) => {
+                let parts = parts.iter().map(|part| self.results(part));
+                parts.fold((true, false), |(holds, misses), part| {
+                    (holds && part.can_hold, misses || part.can_miss)
+                })
+            }
+            Expression::Any(parts) => {
+                let parts = parts.iter().map(|part| self.results(part));
+                parts.fold((false, true), |(holds, misses), part| {
+                    (holds || part.can_hold, misses && part.can_miss)
+                })
+            }
+            Expression::If(parts) => {
+                let [test, yes, no] = parts.each_ref().map(|part| self.results(part));
+                let either = |yes, no| (test.can_hold && yes) || (test.can_miss && no);
+                (either(yes.can_hold, no.can_hold), either(yes.can_miss, no.can_miss))
+            }
+            Expression::Has(path) if is_below(path, "new") && path.0.len() == 1 => (true, false),
+            _ => (true, true),
+        };
+        PossibleResults { can_hold, can_miss }
     }
 
     /// Returns whether a value is certain to be the same for every write.

@@ -2,9 +2,11 @@ mod costs;
 mod groups;
 mod instants;
 mod lists;
+mod meanings;
 mod notes;
 mod plans;
 mod properties;
+mod reports;
 
 use std::ops::ControlFlow;
 
@@ -28,6 +30,14 @@ fn parsed(text: &str, args: &Value) -> Result<Filter, ExpressionError> {
 
 fn filter(text: &str) -> Filter {
     parsed(text, &Value::Null).unwrap_or_else(|error| panic!("{text}: {error}"))
+}
+
+fn aggregation(
+    functions: &str,
+    groups: Option<&str>,
+    order: Option<&str>,
+) -> Result<Aggregation, ExpressionError> {
+    Aggregation::parse(functions, groups, order, Variables { names: &Map::new(), now_ms: NOW_MS })
 }
 
 fn airport() -> Value {
@@ -135,7 +145,7 @@ fn errors_name_the_place_and_an_example() {
         ("doc.a.matches('(')", "the pattern is not valid: unclosed group"),
         ("doc.a == args.c", "no value was passed for c"),
         ("distance(doc.p, 91, 0) < 5", "a latitude and a longitude"),
-        ("doc.a in [doc.b]", "a list can only have constants"),
+        ("doc.a == 'a' + 1", "joins two texts or two lists"),
         ("doc.a > duration('x')", "a duration such as"),
         ("doc.a == 99999999999999999999", "does not fit 64 bits"),
         ("", "expected a value"),
@@ -364,7 +374,7 @@ fn aggregations_compute_each_group() {
     rig.put("e", &json!({"n": 1}));
     let run = |functions: &str, groups: Option<&str>| {
         let selection = Selection { collection: "c".to_owned(), filter: None };
-        Aggregation::parse(functions, groups)
+        aggregation(functions, groups, None)
             .unwrap()
             .run(&rig.store, &selection, &mut |_| true)
             .unwrap()
@@ -383,7 +393,7 @@ fn aggregations_compute_each_group() {
         ]
     );
     assert!(
-        Aggregation::parse("count,median(doc.n)", None).unwrap_err().to_string().contains("at character 7")
+        aggregation("count,median(doc.n)", None, None).unwrap_err().to_string().contains("at character 7")
     );
 }
 

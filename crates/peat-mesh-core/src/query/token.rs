@@ -24,7 +24,7 @@ const SYMBOLS: [&str; 24] = [
 ];
 
 /// Returns the tokens; the last one is [`Lexeme::End`].
-pub(super) fn split(text: &str) -> Result<Vec<Placed>, ExpressionError> {
+pub(super) fn split(text: &str, is_space: fn(char) -> bool) -> Result<Vec<Placed>, ExpressionError> {
     if text.len() > EXPRESSION_BYTES_MAX {
         return Err(ExpressionError::TooLong { bytes: text.len(), bytes_max: EXPRESSION_BYTES_MAX });
     }
@@ -32,8 +32,8 @@ pub(super) fn split(text: &str) -> Result<Vec<Placed>, ExpressionError> {
     let mut at = 0;
     while let Some(first) = text[at..].chars().next() {
         let rest = &text[at..];
-        if first.is_ascii_whitespace() {
-            at += 1;
+        if is_space(first) {
+            at += first.len_utf8();
             continue;
         }
         let (bytes, token) = if first.is_ascii_digit() {

@@ -1,22 +1,54 @@
 //! Text search: words without case and accents.
 
 use std::borrow::Cow;
+use std::collections::BTreeSet;
 
 use unicode_normalization::UnicodeNormalization;
 use unicode_normalization::char::is_combining_mark;
 use unicode_segmentation::UnicodeSegmentation;
 
-use super::limit::Limit;
+use super::datum::{Datum, Number};
+use super::limit::{Limit, STEP_BYTES};
+use crate::limits::{INDEX_KEYS_COUNT_MAX, INDEX_TEXT_BYTES_MAX};
 
 /// Most words of a search that are looked up in an index.
 const LONGEST_COUNT: usize = 8;
 
 /// Returns the words of a text, without case and accents.
-pub(crate) fn words(text: &str) -> impl Iterator<Item = String> {
+fn words(text: &str) -> impl Iterator<Item = String> {
     text.unicode_words().map(fold)
 }
 
-fn fold(word: &str) -> String {
+/// Returns the rest of a word after each sign in it, such as `station_7` and `7` of `pump_station_7`. Unicode keeps such a word
+/// whole, but people search for its parts.
+fn inner_starts(word: &str) -> impl Iterator<Item = &str> {
+    let signs = word.match_indices(|character: char| !character.is_alphanumeric());
+    signs.map(|(at, sign)| &word[at + sign.len()..]).filter(|rest| rest.starts_with(char::is_alphanumeric))
+}
+
+/// Returns what a search reads of a value: a text, or the digits of an integer.
+fn searched_text(value: Datum<'_>) -> Option<Cow<'_, str>> {
+    match value {
+        Datum::Text(text) => Some(text.into()),
+        Datum::Number(Number::Int(number)) => Some(number.to_string().into()),
+        _ => None,
+    }
+}
+
+/// Adds the keys of a value in a text index, until there are [`INDEX_KEYS_COUNT_MAX`].
+pub(super) fn add_keys(value: Datum<'_>, keys: &mut BTreeSet<Vec<u8>>) {
+    for word in words(&searched_text(value).unwrap_or_default()) {
+        for start in [word.as_str()].into_iter().chain(inner_starts(&word)) {
+            if keys.len() == INDEX_KEYS_COUNT_MAX {
+                return;
+            }
+            keys.insert(start.as_bytes()[..start.len().min(INDEX_TEXT_BYTES_MAX)].to_vec());
+        }
+    }
+}
+
+/// Returns a text without case and accents. Indexes store the result.
+pub(super) fn fold(word: &str) -> String {
     if word.is_ascii() {
         return word.to_ascii_lowercase();
     }
@@ -65,15 +97,16 @@ fn typed_as(letter: char) -> Option<&'static str> {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Search {
     words: Vec<String>,
-    /// Whether the texts in lists count. They do not in rules, where stored rules would disclose more than their authors meant.
-    pub(super) looks_into_lists: bool,
+    /// Whether lists, integers and the parts of words count. They do not in rules, where stored rules would disclose more than
+    /// their authors meant.
+    pub(super) is_wide: bool,
 }
 
 impl Search {
     /// Returns `None` if the text has no words.
-    pub(super) fn new(text: &str, looks_into_lists: bool) -> Option<Self> {
+    pub(super) fn new(text: &str, is_wide: bool) -> Option<Self> {
         let words: Vec<_> = words(text).collect();
-        (!words.is_empty()).then_some(Self { words, looks_into_lists })
+        (!words.is_empty()).then_some(Self { words, is_wide })
     }
 
     /// Returns whether the texts together have all words.
@@ -85,7 +118,7 @@ impl Search {
     /// Begins a search in texts that arrive one by one.
     pub(super) fn missing(&self, limit: &Limit<'_>) -> MissingWords<'_> {
         limit.spend(self.words.len());
-        MissingWords(self.words.iter().map(String::as_str).collect())
+        MissingWords { words: self.words.iter().map(String::as_str).collect(), is_wide: self.is_wide }
     }
 
     /// Returns up to [`LONGEST_COUNT`] words, the longest first. Few documents have a long word.
@@ -98,30 +131,48 @@ impl Search {
 }
 
 /// The words of a search that no text has had yet.
-pub(super) struct MissingWords<'a>(Vec<&'a str>);
+pub(super) struct MissingWords<'a> {
+    words: Vec<&'a str>,
+    is_wide: bool,
+}
 
 impl MissingWords<'_> {
-    /// Looks for the words in a further text. Returns whether all of them are found.
-    pub(super) fn read(&mut self, text: &str, limit: &Limit<'_>) -> bool {
+    /// Looks for the words in a further value, which is no list. Returns whether all of them are found.
+    pub(super) fn read_value(&mut self, value: Datum<'_>, limit: &Limit<'_>) -> bool {
+        (self.is_wide || matches!(value, Datum::Text(_)))
+            && searched_text(value).is_some_and(|text| self.read(&text, limit))
+    }
+
+    fn read(&mut self, text: &str, limit: &Limit<'_>) -> bool {
         // Also a text without words is read.
-        if self.0.is_empty() || !limit.spend(text.len() / 4) {
-            return self.0.is_empty();
+        if self.words.is_empty() || !limit.spend(text.len() / 4) {
+            return self.words.is_empty();
         }
         for word in text.unicode_words() {
             // Most words need no copy.
             let word = if word.is_ascii() { Cow::Borrowed(word) } else { fold(word).into() };
-            let begins_with =
-                |start: &str| word.get(..start.len()).is_some_and(|own| own.eq_ignore_ascii_case(start));
             // Each word is compared with all that are missing.
-            if !limit.spend(word.len() + self.0.len()) {
+            if !limit.spend(word.len() + self.words.len()) {
                 return false;
             }
-            self.0.retain(|wanted| !begins_with(wanted));
-            if self.0.is_empty() {
+            self.remove_starts_of(&word);
+            for rest in inner_starts(if self.is_wide { &word } else { "" }) {
+                let bytes: usize = self.words.iter().map(|wanted| wanted.len().min(rest.len())).sum();
+                if !limit.spend(bytes / STEP_BYTES) {
+                    return false;
+                }
+                self.remove_starts_of(rest);
+            }
+            if self.words.is_empty() {
                 return true;
             }
         }
         false
+    }
+
+    fn remove_starts_of(&mut self, word: &str) {
+        self.words
+            .retain(|wanted| !word.get(..wanted.len()).is_some_and(|own| own.eq_ignore_ascii_case(wanted)));
     }
 }
 

@@ -63,7 +63,8 @@ function Rules() {
     again();
   };
   return html`<section><h2>Rules</h2><${Problem} error=${error} />
-    ${found?.rules.map(({ collection, rule }) => html`<div class="rule" key=${collection}><h3>${collection}</h3><dl>${Object.entries(rule ?? {}).filter(([, text]) => text).map(([kind, text]) => html`<dt>${kind}</dt><dd><code>${text}</code></dd>`)}</dl>
+    ${found?.rules.map(({ collection, rule, warnings }) => html`<div class="rule" key=${collection}><h3>${collection}</h3><dl>${Object.entries(rule ?? {}).filter(([, text]) => text).map(([kind, text]) => html`<dt>${kind}</dt><dd><code>${text}</code></dd>`)}</dl>
+      ${warnings?.map(warning => html`<p class="notice" role="alert">${warning}</p>`)}
       <button onClick=${() => setDraft({ collection, read: rule?.read ?? "", write: rule?.write ?? "" })}>Edit</button>
       <${Action} ask=${`Delete the rule of ${collection}? Then rights alone decide.`} run=${async () => { await call("DELETE", `/rules/${encodeURIComponent(collection)}`); again(); }}>Delete<//></div>`)}
     ${found?.rules.length === 0 && html`<p class="faint">No collection has a rule. So a token can use all documents of the collections that its rights name.</p>`}

@@ -80,7 +80,7 @@ function Matches({ collection, filter, examples }) {
   return html`<${Problem} error=${error} />
     <p role="status" class="caption">${total !== undefined && (filter ? `${total.toLocaleString()} ${total === 1 ? "match" : "matches"}` : count(total, "document"))}
       ${expired > 0 && html`<span class="faint">, ${expired.toLocaleString()} just expired</span>`}</p>
-    ${rows.length === 0 && page?.notes?.map(note => html`<p class="notice" key=${note}>${note}</p>`)}
+    ${page?.notes?.map(note => html`<p class="notice" key=${note}>${note}</p>`)}
     ${fields.length > 0 && html`<${Located} key=${turn} collection=${collection} filter=${filter} fields=${fields} listener=${mapListener} />`}
     ${unseen > 0 && html`<p>${count(unseen, "change")} of documents that are not in the table. <button onClick=${reload}>Show the newest</button></p>`}
     ${rows.length > 0 && html`<${Rows} collection=${collection} rows=${rows} order=${order} sort=${sort} />`}

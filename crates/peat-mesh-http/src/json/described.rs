@@ -52,7 +52,7 @@ pub(crate) struct Page {
     /// Only with `explain`.
     #[schema(nullable = false)]
     explain: Option<Explanation>,
-    /// If no document matches: likely mistakes in the filter, with their remedies. Missing if there are none.
+    /// Likely mistakes in `filter`, `order` and `fields`, with their remedies. Missing if there are none.
     #[schema(required = false)]
     notes: Vec<String>,
     documents: Vec<PageItem>,

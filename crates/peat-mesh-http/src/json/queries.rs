@@ -28,7 +28,7 @@ pub(crate) struct Aggregated<'a> {
     /// Only with `explain`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) explain: Option<Explanation>,
-    /// If no document matches: likely mistakes in the filter, with their remedies. Missing if there are none.
+    /// Values that were left out, and other likely mistakes, with their remedies. Missing if there are none.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(crate) notes: Vec<String>,
 }
@@ -45,7 +45,7 @@ pub(crate) struct Deleted<'a> {
     /// The first 100 of them.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) ids: Option<Vec<&'a str>>,
-    /// If no document matches: likely mistakes in the filter, with their remedies. Missing if there are none.
+    /// Likely mistakes in the filter, with their remedies. Missing if there are none.
     #[serde(skip_serializing_if = "<[_]>::is_empty")]
     pub(crate) notes: &'a [String],
     #[serde(flatten)]

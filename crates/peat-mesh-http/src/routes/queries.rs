@@ -29,6 +29,8 @@ const PAGE_DOCUMENTS_DEFAULT: u64 = 100;
 pub(crate) const PAGE_DOCUMENTS_MAX: u64 = 1000;
 /// Most ids that the dry run of a delete returns.
 const DRY_RUN_IDS_COUNT_MAX: usize = 100;
+/// Most notes that a delete collects from its pages.
+const DELETE_NOTES_COUNT_MAX: usize = 8;
 /// How often a delete by a filter reads the documents again that have changed in the meantime.
 const DELETE_TRIES_MAX: usize = 10;
 
@@ -49,13 +51,14 @@ struct QueryRequest {
     filter: Option<String>,
     /// Only the ids that are this text, or begin with it and a colon.
     prefix: Option<String>,
-    /// Values for the filter.
+    /// Values for the filter, and for `order`, `aggregate` and `group`.
     #[serde(default)]
     #[param(ignore)]
     #[schema(value_type = Object)]
     args: Map<String, Value>,
-    /// Fields to sort by, such as `-doc.runways,id`. A minus sign reverses the order. The default is `id`. A field can be
-    /// `timestamp(doc.at)`. With `aggregate`, the parts of `aggregate` and `group` to sort the groups by, such as `-count`.
+    /// Fields to sort by, such as `-doc.runways,id`. A minus sign reverses the order. The default is `id`. A part can be
+    /// any expression, such as `fold(doc.name)` or `distance(doc.position, 50, 8)`.
+    /// With `aggregate`, the parts of `aggregate` and `group` to sort the groups by, such as `-count`.
     #[param(example = "-doc.runways,id")]
     order: Option<String>,
     /// Maximum number of documents. The default is 100. With `aggregate`, that of groups, and the default is all.
@@ -68,10 +71,9 @@ struct QueryRequest {
     #[param(example = "doc.name")]
     fields: Option<String>,
     /// Functions to calculate instead of returning documents: `count,sum(doc.x),avg(doc.x),min(doc.x),max(doc.x)`. They look into
-    /// lists, as in `sum(doc.lines.qty)`.
+    /// lists, as in `sum(doc.lines.qty)`, and take expressions, as in `sum(doc.qty * double(doc.price))`.
     aggregate: Option<String>,
-    /// What to group by: fields, `prefix`, `timestamp(doc.at)`, or the `hour`, `day`, `week` or `month` of a time, as in
-    /// `day(doc.at, 'Europe/Berlin')`. Only with `aggregate`.
+    /// What to group by: fields or expressions, such as `prefix` or `day(doc.at, 'Europe/Berlin')`. Only with `aggregate`.
     group: Option<String>,
     /// Whether to return the used index, and how many documents were read.
     #[serde(default)]
@@ -93,6 +95,16 @@ pub(crate) fn filter(text: Option<String>, args: Map<String, Value>) -> Result<O
         None if args.is_empty() => Ok(None),
         None => Err(ApiError::Malformed("args are values for a filter, which is missing".to_owned())),
     }
+}
+
+/// Works like [`filter`] for a query whose `other_parts`, such as its order, can use the values, too.
+pub(crate) fn filter_beside(
+    other_parts: &[Option<&str>],
+    text: Option<String>,
+    args: Map<String, Value>,
+) -> Result<Option<Filter>, ApiError> {
+    let are_used = other_parts.iter().flatten().any(|part| part.contains("args"));
+    filter(text.or_else(|| are_used.then(|| "true".to_owned())), args)
 }
 
 /// Checks the parameter `prefix`.
@@ -191,7 +203,8 @@ pub(crate) async fn query(
 
 async fn run(node: &Node, query: QueryRequest) -> Result<Response, ApiError> {
     let QueryRequest { collection, args, order, limit, after, fields, aggregate, group, explain, .. } = query;
-    let filter = with_prefix(filter(query.filter, args)?, query.prefix)?;
+    let other_parts = [&order, &aggregate, &group].map(Option::as_deref);
+    let filter = with_prefix(filter_beside(&other_parts, query.filter, args)?, query.prefix)?;
     let documents = node.collection::<Value>(&collection)?;
     if let Some(functions) = aggregate {
         if after.is_some() || fields.is_some() || query.total {
@@ -232,6 +245,7 @@ async fn run(node: &Node, query: QueryRequest) -> Result<Response, ApiError> {
         id.map_err(|error| ApiError::Malformed(format!("after must be a document id: {error}")))?;
     }
     let limit = usize::try_from(limit.unwrap_or(PAGE_DOCUMENTS_DEFAULT)).unwrap_or(usize::MAX);
+    let is_first = after.is_none();
     let mut list = documents.list_json().after(after).limit(limit);
     if let Some(filter) = filter {
         list = list.filter(filter);
@@ -239,7 +253,7 @@ async fn run(node: &Node, query: QueryRequest) -> Result<Response, ApiError> {
     if let Some(order) = order {
         list = list.order(order);
     }
-    let page = if query.total { list.total() } else { list }.await?;
+    let mut page = if query.total { list.total() } else { list }.await?;
     let explain = explanation(explain, page.explanation)?;
     let mut flags = Vec::new();
     if query.conflicts {
@@ -250,6 +264,9 @@ async fn run(node: &Node, query: QueryRequest) -> Result<Response, ApiError> {
     let takes_long =
         fields.is_some() && page.documents.iter().any(|json| json.len() > limits::SMALL_READ_BYTES_MAX);
     let text = move || {
+        if let Some(fields) = fields.as_ref().filter(|_| is_first) {
+            page.notes.extend(fields.notes(page.documents.iter().map(|json| json.as_str())));
+        }
         let (count, total, next) = (page.count, page.total, page.next.as_deref());
         let head =
             json::PageHead { collection: &collection, count, total, next, explain, notes: &page.notes };
@@ -334,10 +351,16 @@ pub(crate) async fn delete(
         deleted: 0,
         is_complete: false,
     };
-    let (mut after, mut tries, mut late) = (None, 0, None);
+    let (mut after, mut tries, mut late, mut notes) = (None, 0, None, Vec::new());
     loop {
         let limit = usize::try_from(PAGE_DOCUMENTS_MAX).unwrap_or(usize::MAX);
         let page = documents.list_json().filter(filter.clone()).after(after.clone()).limit(limit).await?;
+        for note in page.notes {
+            // A page that is read again lacks the deleted documents, so its notes can mislead.
+            if tries == 0 && notes.len() < DELETE_NOTES_COUNT_MAX && !notes.contains(&note) {
+                notes.push(note);
+            }
+        }
         // A document that changes in the meantime may no longer match, and is read again.
         let delete = |document: peat_mesh_runtime::Document<String>| {
             with_key(documents.delete(document.id()).if_version(document.version().clone()), &headers)
@@ -373,9 +396,13 @@ pub(crate) async fn delete(
                     key.remember(request.as_bytes(), deleted);
                 }
                 let status = if late.is_some() { StatusCode::GATEWAY_TIMEOUT } else { StatusCode::OK };
-                let notes = if deleted == 0 { &page.notes[..] } else { &[] };
-                let body =
-                    json::Deleted { collection: &collection, deleted, late, notes, ..Default::default() };
+                let body = json::Deleted {
+                    collection: &collection,
+                    deleted,
+                    late,
+                    notes: &notes,
+                    ..Default::default()
+                };
                 return Ok((status, Json(body)).into_response());
             }
         }

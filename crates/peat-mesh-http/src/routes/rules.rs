@@ -4,7 +4,7 @@ use axum::Json;
 use axum::body::Body;
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
-use peat_mesh_runtime::{Principal, Rights};
+use peat_mesh_runtime::{Node, Principal, Rights};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 use utoipa::ToSchema;
@@ -32,6 +32,19 @@ struct CollectionRule<'a> {
     /// Null if this version does not understand the rule. Then only admins have access.
     #[schema(value_type = Option<RuleBody>)]
     rule: Value,
+    /// The older nodes that may read the rule differently. Missing if there are none.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    warnings: Vec<String>,
+}
+
+impl<'a> CollectionRule<'a> {
+    fn new(node: &Node, collection: &'a str, rule: Value) -> Self {
+        let warning = node
+            .collection::<Value>(collection)
+            .ok()
+            .and_then(|documents| documents.rule_warning(&rule).ok()?);
+        Self { collection, rule, warnings: Vec::from_iter(warning) }
+    }
 }
 
 #[derive(Serialize, ToSchema)]
@@ -102,7 +115,7 @@ pub(crate) async fn list(Caller(node): Caller, params: Params) -> Result<Respons
     let [] = params.only([])?;
     let rules = node.rules()?;
     let rules =
-        rules.iter().map(|(collection, rule)| CollectionRule { collection, rule: rule.clone() }).collect();
+        rules.iter().map(|(collection, rule)| CollectionRule::new(&node, collection, rule.clone())).collect();
     Ok(Json(RuleList { rules }).into_response())
 }
 
@@ -119,7 +132,7 @@ pub(crate) async fn read(
     let [] = params.only([])?;
     let rule = node.collection::<Value>(&collection)?.rule()?;
     let rule = rule.ok_or_else(|| ApiError::NoRule(collection.clone()))?;
-    Ok(Json(CollectionRule { collection: &collection, rule }).into_response())
+    Ok(Json(CollectionRule::new(&node, &collection, rule)).into_response())
 }
 
 /// Sets the rule of a collection on all nodes.
@@ -127,8 +140,8 @@ pub(crate) async fn read(
     put, path = "/api/v1/rules/{collection}", tag = "Access", operation_id = "put_rule",
     params(
         CollectionInPath,
-        ("force" = Option<bool>, Query, description = "Set a rule with a macro or `matches` although nodes before version 0.5 \
-            are known. Until their upgrade, they deny everything in the collection to all but admins"),
+        ("force" = Option<bool>, Query, description = "Set the rule although known nodes are too old to \
+            read it. Until their upgrade, they deny everything in the collection to all but admins"),
         ("dry_run" = Option<bool>, Query, description = "Check the request, and change nothing"),
     ),
     request_body = RuleBody,
@@ -155,7 +168,7 @@ pub(crate) async fn write(
     if !is_dry_run {
         documents.set_rule_by_force(&rule).await?;
     }
-    Ok(Json(CollectionRule { collection: &collection, rule }).into_response())
+    Ok(Json(CollectionRule::new(&app.node, &collection, rule)).into_response())
 }
 
 /// Deletes the rule of a collection. Rights alone decide then.

@@ -187,3 +187,31 @@ async fn mistakes_in_a_query_are_explained() {
     let value: Value = rig.put_json("/api/v1/documents/_indexes/x", "{}").await.json();
     assert_eq!(value["status"], 403);
 }
+
+#[tokio::test]
+async fn order_and_functions_take_values_without_a_filter() {
+    let rig = rig().await;
+    let nearest = rig.get(&format!("{AIRPORTS}?order=distance(doc.position,49,args.lon)&args.lon=2")).await;
+    assert_eq!(ids(&nearest), ["LFPG", "EDDF", "EDDM", "LSZH"]);
+    let least = rig.get(&format!("{AIRPORTS}?aggregate=min(doc.elevation_ft*args.n)&args.n=2")).await.json();
+    assert_eq!(least, json!({"collection": "airports", "groups": [{"min(doc.elevation_ft*args.n)": 728}]}));
+    assert_eq!(rig.get(&format!("{AIRPORTS}?order=doc.name&args.n=2")).await.status, StatusCode::BAD_REQUEST);
+}
+
+#[tokio::test]
+async fn answers_with_results_have_notes_about_what_is_left_out() {
+    let rig = rig().await;
+    for query in
+        ["order=doc.nme", "fields=doc.nme", "aggregate=sum(doc.nme)", "aggregate=count&group=doc.nme"]
+    {
+        let answer = rig.get(&format!("{AIRPORTS}?{query}")).await.json();
+        assert_eq!(
+            answer["notes"],
+            json!(["no examined document has doc.nme; check the spelling"]),
+            "{query}"
+        );
+    }
+    let answer = rig.send(Request::delete(format!("{AIRPORTS}?filter=!doc.position")), "").await.json();
+    assert!(answer["deleted"] == 1 && answer["notes"].to_string().contains("!has(doc.position)"), "{answer}");
+    assert_eq!(ids(&rig.get(AIRPORTS).await), ["EDDF", "EDDM", "LFPG"]);
+}

@@ -42,7 +42,7 @@ impl Filter {
         Self { prefix: Some(prefix.into()), ..self }
     }
 
-    /// Binds a value, which the text can use as `args.name`.
+    /// Binds a value, which the text can use as `args.name`. So can the order, the groups and the functions of the same query.
     #[must_use]
     pub fn arg(mut self, name: impl Into<String>, value: impl Into<Value>) -> Self {
         self.args.insert(name.into(), value.into());
@@ -66,6 +66,16 @@ impl<T: Into<String>> From<T> for Filter {
     }
 }
 
+/// Returns the values that the other parts of a query get from its filter.
+fn passed_names(filter: Option<&Filter>) -> Map<String, Value> {
+    Map::from_iter([("args".to_owned(), filter.map(|filter| filter.args.clone()).unwrap_or_default().into())])
+}
+
+/// Parses the order of a query, which can use the values of its filter.
+pub(crate) fn parse_order(text: Option<&str>, filter: Option<&Filter>) -> Result<Order, ReadError> {
+    Ok(text.map(|text| Order::parse_with(text, &passed_names(filter))).transpose()?.unwrap_or_default())
+}
+
 /// Returns the filter for documents that a caller can read and has asked for.
 pub(crate) fn both(readable: Readable, wanted: Option<query::Filter>) -> Option<query::Filter> {
     match (readable, wanted) {
@@ -74,7 +84,7 @@ pub(crate) fn both(readable: Readable, wanted: Option<query::Filter>) -> Option<
     }
 }
 
-/// Returns the documents of a query, with a filter that collects notes for an empty answer.
+/// Returns the documents of a query, with a filter that collects notes.
 fn observed_selection(
     node: &Node,
     collection: &str,
@@ -171,7 +181,8 @@ impl<T> List<T> {
         self
     }
 
-    /// Sorts by fields, such as `-doc.position.h,id` or `timestamp(doc.at)`. A minus sign reverses the order. The default is by id.
+    /// Sorts by fields or expressions, such as `-doc.position.h,id`, `fold(doc.name)` or `distance(doc.position, 50, 8)`.
+    /// A minus sign reverses the order. The default is by id.
     pub fn order(mut self, fields: impl Into<String>) -> Self {
         self.order = Some(fields.into());
         self
@@ -200,8 +211,8 @@ impl<T> List<T> {
         let settings = node.shared().changes.current_settings();
         let readable = node.readable(&collection)?;
         let is_restricted = readable.is_some();
+        let order = parse_order(order.as_deref(), filter.as_ref())?.observed();
         let selection = observed_selection(&node, &collection, readable, filter)?;
-        let order = order.as_deref().map(Order::parse).transpose()?.unwrap_or_default();
         let part = Selection { collection: collection.clone(), filter: node.within_part(&collection, None) };
         let query = Query { selection, order, after, limit };
         let read = move |store: &dyn peat_mesh_core::store::Store, may_continue: MayContinue<'_>| {
@@ -216,9 +227,8 @@ impl<T> List<T> {
                 true if query.selection.filter.is_none() => count,
                 true => Some(query.selection.count(store, may_continue)?.0),
             };
-            let is_empty = found.documents.is_empty() && query.after.is_none() && limit > 0;
-            let notes = is_empty.then(|| query.selection.notes(store, &found.explanation, may_continue));
-            Ok((found, count, total, notes.unwrap_or_default()))
+            let notes = query.notes(store, &found, is_restricted, may_continue);
+            Ok((found, count, total, notes))
         };
         let (found, count, total, notes) =
             in_time(&node, read).await.map_err(|error| hide(is_restricted, error))?;
@@ -253,7 +263,7 @@ pub struct Page<T = Value> {
     pub total: Option<u64>,
     /// Which index was used, and how many documents were read. `None` like `count`.
     pub explanation: Option<Explanation>,
-    /// If no document matches: likely mistakes in the filter with their remedies, such as a text that is compared with a time.
+    /// Likely mistakes in the filter and the order with their remedies, such as a text that is compared with a time.
     /// They are for people, and their wording can change.
     pub notes: Vec<String>,
 }
@@ -292,8 +302,7 @@ impl Aggregate {
 
     /// Returns an object for each combination of values of these fields, such as `doc.country,doc.type`.
     ///
-    /// A part can also be `prefix`, `timestamp(doc.at)`, or the `hour`, `day`, `week` or `month` of a time, as in
-    /// `day(doc.at, 'Europe/Berlin')`.
+    /// A part can be any expression, such as `prefix` or `day(doc.at, 'Europe/Berlin')`.
     pub fn group(mut self, fields: impl Into<String>) -> Self {
         self.groups = Some(fields.into());
         self
@@ -313,21 +322,18 @@ impl Aggregate {
     }
 
     async fn run(self) -> Result<Aggregated, ReadError> {
-        let mut aggregation = Aggregation::parse(&self.functions, self.groups.as_deref())?;
-        if let Some(order) = &self.order {
-            aggregation = aggregation.ordered(order)?;
-        }
+        let scope = Variables { names: &passed_names(self.filter.as_ref()), now_ms: self.node.now_ms() };
+        let aggregation =
+            Aggregation::parse(&self.functions, self.groups.as_deref(), self.order.as_deref(), scope)?;
         let settings = self.node.shared().changes.current_settings();
         let readable = self.node.readable(&self.collection)?;
         let is_restricted = readable.is_some();
         let selection = observed_selection(&self.node, &self.collection, readable, self.filter)?;
         let read = move |store: &dyn peat_mesh_core::store::Store, may_continue: MayContinue<'_>| {
-            let found = aggregation.run(store, &selection, may_continue)?;
-            let notes = found.is_empty.then(|| selection.notes(store, &found.explanation, may_continue));
-            Ok((found, notes.unwrap_or_default()))
+            aggregation.run(store, &selection, may_continue)
         };
         let read = in_time(&self.node, read).await;
-        let (Aggregates { mut groups, explanation, .. }, notes) =
+        let Aggregates { mut groups, explanation, notes } =
             read.map_err(|error| hide(is_restricted, error))?;
         self.node.check_rule_since(&settings, &self.collection)?;
         groups.truncate(self.limit);
@@ -352,6 +358,6 @@ pub struct Aggregated {
     pub groups: Vec<Value>,
     /// Which index was used, and how many documents were read. `None` if a rule can hide some of them from the caller.
     pub explanation: Option<Explanation>,
-    /// If no document matches: likely mistakes in the filter, as in [`Page::notes`].
+    /// Values that were left out, and other likely mistakes, as in [`Page::notes`].
     pub notes: Vec<String>,
 }

@@ -1,12 +1,14 @@
 //! The access rule of a collection.
 
+use peat_mesh_core::NodeName;
 use peat_mesh_core::access::{Principal, Rule};
+use peat_mesh_core::query::LanguageUsage;
 use peat_mesh_core::required::RequiredSetting;
 use peat_mesh_core::write::{WriteOp, WriteRequest};
 use serde_json::Value;
 
 use super::Collection;
-use crate::error::{ReadError, WriteError};
+use crate::error::{ReadError, WriteError, first_names};
 
 /// Whether a principal can read or write a document, and what decided.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -25,8 +27,8 @@ impl<T> Collection<T> {
     /// a [`Node`](crate::Node) without a principal, are not restricted. Returns whether the rule is new or has changed.
     ///
     /// # Errors
-    /// When the rule is not valid, or cannot be written. [`WriteError::RuleTooNew`] if it has a macro such as `exists`, or
-    /// `matches`, while a node before version 0.5 is known.
+    /// When the rule is not valid, or cannot be written. [`WriteError::RuleTooNew`] if a known node is too old to
+    /// read it.
     pub async fn set_rule(&self, rule: &Value) -> Result<bool, WriteError> {
         self.check_rule(rule)?;
         self.set_rule_by_force(rule).await
@@ -39,17 +41,48 @@ impl<T> Collection<T> {
         Rule::address(&self.name)?;
         let settings = self.node.shared().changes.current_settings();
         let present = settings.rules().get(&self.name).and_then(Option::as_ref);
-        // Under such a rule, older nodes deny everything already.
-        if !Rule::new(rule)?.needs_version_0_5() || present.is_some_and(Rule::needs_version_0_5) {
-            return Ok(());
-        }
-        match self.node.nodes_before_0_5(&self.name) {
-            nodes if nodes.is_empty() => Ok(()),
-            nodes => Err(WriteError::RuleTooNew { collection: self.name.clone(), nodes }),
+        let mut nodes = self.denying_nodes(&Rule::new(rule)?.usage());
+        // These deny everything already.
+        let denying = present.map(|rule| self.denying_nodes(&rule.usage())).unwrap_or_default();
+        nodes.retain(|node| denying.binary_search(node).is_err());
+        if nodes.is_empty() {
+            Ok(())
+        } else {
+            Err(WriteError::RuleTooNew { collection: self.name.clone(), nodes })
         }
     }
 
-    /// Works like [`set_rule`](Self::set_rule), even if older nodes do not know a function of the rule. Until their upgrade, they
+    /// Returns the sorted names of the known nodes that cannot parse a rule.
+    fn denying_nodes(&self, usage: &LanguageUsage) -> Vec<NodeName> {
+        usage.needed.map(|first| self.node.nodes_before(first, &self.name)).unwrap_or_default()
+    }
+
+    /// Returns a warning that names the known nodes which may read a rule differently, because they run an older version.
+    /// It is for people, and its wording can change. `None` if there is no such node, or the rule is not valid.
+    ///
+    /// # Errors
+    /// When the caller is no admin.
+    pub fn rule_warning(&self, rule: &Value) -> Result<Option<String>, ReadError> {
+        self.node.check_admin()?;
+        let usage = Rule::new(rule).map(|rule| rule.usage()).unwrap_or_default();
+        if usage.differences.is_empty() {
+            return Ok(None);
+        }
+        let (mut nodes, denying) =
+            (self.node.nodes_before(LanguageUsage::CORRECTED, &self.name), self.denying_nodes(&usage));
+        nodes.retain(|node| denying.binary_search(node).is_err());
+        let ([major, minor], differences) =
+            (LanguageUsage::CORRECTED, Vec::from_iter(usage.differences).join(", and "));
+        Ok((!nodes.is_empty()).then(|| {
+            format!(
+                "nodes before version {major}.{minor} may read the rule of {} differently, because they {differences}; upgrade {}",
+                self.name,
+                first_names(&nodes)
+            )
+        }))
+    }
+
+    /// Works like [`set_rule`](Self::set_rule), even if older nodes cannot read the rule. Until their upgrade, they
     /// deny everything in this collection to all but admins.
     ///
     /// # Errors

@@ -94,7 +94,7 @@ impl<T> Collection<T> {
         });
         let (review, is_ignored_already) = reviewed.await.map_err(|_| WriteError::Stopped)??;
         if review.needs_version_0_5 && !is_ignored_already && !choices.is_forced {
-            let nodes = self.node.nodes_before_0_5(&self.name);
+            let nodes = self.node.nodes_before([0, 5], &self.name);
             if !nodes.is_empty() {
                 return Err(WriteError::SchemaTooNew { collection: self.name.clone(), nodes });
             }

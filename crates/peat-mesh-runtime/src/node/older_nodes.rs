@@ -55,12 +55,12 @@ impl Node {
         self.known_nodes(|key, version, _| is_before(version, [0, 5]) && list.invitation(key).is_none())
     }
 
-    /// Returns the known nodes and leaves that may have documents of a collection, and know neither macros nor patterns.
-    pub(crate) fn nodes_before_0_5(&self, collection: &str) -> Vec<NodeName> {
+    /// Returns the known nodes and leaves that may have documents of a collection, and run a version before `first`.
+    pub(crate) fn nodes_before(&self, first: [u32; 2], collection: &str) -> Vec<NodeName> {
         let list = self.member_list();
         // By the number, because the label of the version has hardly room for another word.
         self.known_nodes(|key, version, _| {
-            is_before(version, [0, 5])
+            is_before(version, first)
                 && list.invitation(key).is_none_or(|record| may_have(record.rights(), collection))
         })
     }

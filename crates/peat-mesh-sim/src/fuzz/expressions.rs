@@ -49,9 +49,9 @@ pub fn parse_expressions(data: &[u8]) {
     check_error(text, filter(text).err());
     check_error(text, Order::parse(text).err());
     check_error(text, Projection::parse(text).err());
-    check_error(text, Aggregation::parse(text, None).err());
-    check_error(text, Aggregation::parse("count", Some(text)).err());
-    check_error(text, Aggregation::parse("count", Some("doc.a")).and_then(|all| all.ordered(text)).err());
+    check_error(text, aggregation(text, None, None).err());
+    check_error(text, aggregation("count", Some(text), None).err());
+    check_error(text, aggregation("count", Some("doc.a"), Some(text)).err());
     match parse_key(text) {
         Ok(path) => {
             let printed = path.to_string();
@@ -68,6 +68,14 @@ fn check_error(text: &str, error: Option<ExpressionError>) {
         let end = text.chars().count() + 1;
         assert!((1..=end).contains(&position), "{error} is outside of {text:?}");
     }
+}
+
+fn aggregation(
+    functions: &str,
+    groups: Option<&str>,
+    order: Option<&str>,
+) -> Result<Aggregation, ExpressionError> {
+    Aggregation::parse(functions, groups, order, Variables { names: &Map::new(), now_ms: NOW_MS })
 }
 
 fn filter(text: &str) -> Result<Filter, ExpressionError> {
@@ -128,7 +136,7 @@ pub fn expressions(data: &[u8]) {
 }
 
 /// Orders that the ids, one of the indexes, or only the documents serve.
-const ORDERS: [&str; 9] = [
+const ORDERS: [&str; 12] = [
     "id",
     "-timestamp(doc.a)",
     "-id",
@@ -138,15 +146,19 @@ const ORDERS: [&str; 9] = [
     "-doc.a",
     "doc.a,-doc.text",
     "doc.b.x,doc.a",
+    "fold(doc.text)",
+    "distance(doc.place, 0, 0)",
+    "doc.a,-size(doc.text + id)",
 ];
 
 /// Each index, with two definitions.
-const DEFINITIONS: [(&str, [&str; 2]); 5] = [
+const DEFINITIONS: [(&str, [&str; 2]); 6] = [
     ("a", [r#"{"fields":["doc.a"]}"#, r#"{"fields":["doc.a","doc.text"]}"#]),
     ("ba", [r#"{"fields":["doc.b","doc.a"]}"#, r#"{"fields":["doc.b.x"]}"#]),
     ("place", [r#"{"geo":"doc.place"}"#, r#"{"text":["doc.a"]}"#]),
     ("text", [r#"{"text":["doc.text","doc.a"]}"#, r#"{"fields":["doc.text"]}"#]),
     ("time", [r#"{"fields":["timestamp(doc.a)"]}"#, r#"{"text":["doc.b.x","doc.b"]}"#]),
+    ("fold", [r#"{"fields":["fold(doc.text)"]}"#, r#"{"fields":["doc.a","fold(doc.text)"]}"#]),
 ];
 
 /// A store and its writer.
@@ -213,8 +225,7 @@ fn check(store: &dyn Store, text: &str, order: &str, limit: usize) {
     });
     let explanation = explanation.expect("nothing stops the query");
     assert_eq!(found, wanted, "{text:?} with {explanation:?}");
-    let counted =
-        Aggregation::parse("count", None).expect("a function").run(store, &selection, &mut |_| true);
+    let counted = aggregation("count", None, None).expect("a function").run(store, &selection, &mut |_| true);
     assert_eq!(
         counted.expect("nothing stops the query").groups,
         [json!({"count": wanted.len()})],

@@ -101,6 +101,10 @@ impl ApplyTarget for LocalTarget<'_> {
         Ok(checked.err().map(|error| format!("{error} with `peat-mesh-node apply --force`")))
     }
 
+    async fn rule_warnings(&self, name: &str, rule: &Value) -> Result<Vec<String>, LocalError> {
+        Ok(Vec::from_iter(self.node.collection::<Value>(name)?.rule_warning(rule)?))
+    }
+
     async fn group_difference(
         &self,
         name: &str,

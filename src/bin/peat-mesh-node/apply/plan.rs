@@ -9,7 +9,7 @@ use super::file::{Declared, DeclaredFile, DeclaredHistory};
 use super::state::{self, ApplyTarget, Leeway};
 use crate::collection::describe;
 use crate::collection::retention::NEVER;
-use crate::rule::needs_version_0_5;
+use crate::rule::{may_differ, needs_new_nodes};
 
 /// The flags of `apply` that change its plan.
 #[derive(Clone, Copy, Default)]
@@ -62,9 +62,9 @@ pub(super) enum ChangedSetting {
 
 impl ChangedSetting {
     /// Returns whether this body is a rule under which older nodes deny everything, or a schema that they ignore.
-    fn needs_version_0_5(&self, body: &Value) -> bool {
+    fn needs_new_nodes(&self, body: &Value) -> bool {
         match self {
-            Self::Rule(_) => needs_version_0_5(body),
+            Self::Rule(_) => needs_new_nodes(body),
             Self::Schema(_) => SchemaReview::new(body).needs_version_0_5,
             _ => false,
         }
@@ -102,8 +102,8 @@ enum ApplyStage {
 
 impl ApplyPlan {
     /// Returns whether a step sets a group, or a rule or a schema that older nodes do not know.
-    pub(super) fn needs_version_0_5(&self) -> bool {
-        self.steps.iter().any(|step| step.stage == ApplyStage::Group || step.needs_version_0_5())
+    pub(super) fn needs_new_nodes(&self) -> bool {
+        self.steps.iter().any(|step| step.stage == ApplyStage::Group || step.needs_new_nodes())
     }
 
     /// Returns whether a collection would stay without any rule, although the file names one.
@@ -119,8 +119,8 @@ impl ApplyStep {
     }
 
     /// Returns whether the step sets a rule or a schema that older nodes do not know.
-    pub(super) fn needs_version_0_5(&self) -> bool {
-        self.body.as_ref().is_some_and(|body| self.setting.needs_version_0_5(body))
+    pub(super) fn needs_new_nodes(&self) -> bool {
+        self.body.as_ref().is_some_and(|body| self.setting.needs_new_nodes(body))
     }
 
     /// Returns a verb whose past tense adds a "d".
@@ -152,13 +152,16 @@ pub(super) async fn make<T: ApplyTarget>(
             [(rule, &old.rule, &new.rule), (schema, &old.schema, &new.schema)]
         {
             let subject = format!("the {noun} of {name}");
-            if let Some(body) = new.as_ref().filter(|body| new != old && setting.needs_version_0_5(body))
+            if let Some(body) = new.as_ref().filter(|body| new != old && setting.needs_new_nodes(body))
                 && let Some(cause) = node.version_refusal(&setting, body, force).await?
             {
                 planner.plan.blocked.insert(setting.clone());
                 planner.plan.refusals.push(format!("{subject} cannot change: {cause}"));
             }
             planner.compare(stages, subject, setting, old.as_ref(), new.as_ref());
+        }
+        if let Some(rule) = new.rule.as_ref().filter(|rule| may_differ(rule)) {
+            planner.plan.warnings.extend(node.rule_warnings(name, rule).await?);
         }
         // It stays so, because the chart runs `apply` in each upgrade, which must not make a node refuse more.
         let unchanged = new.schema.as_ref().filter(|_| new.schema == old.schema && !old.has_strict_schema);

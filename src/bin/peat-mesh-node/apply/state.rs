@@ -62,6 +62,9 @@ pub(super) trait ApplyTarget {
         force: bool,
     ) -> Result<Option<String>, Self::Error>;
 
+    /// Returns the warnings about older nodes that may read a rule differently.
+    async fn rule_warnings(&self, name: &str, rule: &Value) -> Result<Vec<String>, Self::Error>;
+
     /// Returns what a body would change in a group, or why the node would refuse it.
     async fn group_difference(
         &self,
@@ -136,6 +139,21 @@ impl ApplyTarget for Client {
             Err(error) if error.is_refusal() => Ok(Some(error.to_string())),
             answer => answer.map(|_| None),
         }
+    }
+
+    async fn rule_warnings(&self, name: &str, rule: &Value) -> Result<Vec<String>, ClientError> {
+        let mut answer: Value = match self
+            .send_json(Method::PUT, &format!("/rules/{name}?dry_run=true&force=true"), rule)
+            .await
+        {
+            // An older node does not know the parameters.
+            Err(error) if error.is_refusal() => return Ok(Vec::new()),
+            answer => answer?.json().await?,
+        };
+        Ok(answer
+            .get_mut("warnings")
+            .and_then(|all| serde_json::from_value(all.take()).ok())
+            .unwrap_or_default())
     }
 
     async fn version_refusal(

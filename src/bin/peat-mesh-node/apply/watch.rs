@@ -197,7 +197,7 @@ impl FileApplier<'_> {
                 differences = plan.steps.len(),
                 "The formation has applied {file} before, so later changes stay"
             );
-        } else if is_first && plan.needs_version_0_5() && !knows_peer_versions(node) && !self.has_waited() {
+        } else if is_first && plan.needs_new_nodes() && !knows_peer_versions(node) && !self.has_waited() {
             return Ok(ApplyAttempt::Starting);
         } else if plan.leaves_unprotected() {
             // Like an invalid file, so that a starting node lets no client in.

@@ -59,7 +59,9 @@ impl<'a> QueryReader<'a> {
         let record = store.record(&DocId::from_checked(SETTINGS, &selection.collection))?;
         let has_rows = record.is_some_and(|record| !record.deleted);
         let mut indexes = Vec::new();
-        if !demands.ids.is_list() && (!demands.is_only_ids() || order.paths().next().is_some()) {
+        if !demands.ids.is_list()
+            && (!demands.is_only_ids() || order.fields().first().is_some_and(|field| !field.is_id()))
+        {
             indexes = Definition::list(store, Some(&selection.collection))?;
         }
         if !indexes.is_empty() {
@@ -83,6 +85,20 @@ impl<'a> QueryReader<'a> {
             used: RefCell::default(),
             claimed_bytes: Cell::new(0),
         })
+    }
+
+    /// Runs a query for a part of the selection, whose time and reads count for this one.
+    pub(super) fn visit_part(&self, part: &Selection, visit: Visit<'_>) -> Result<(), QueryError> {
+        let mut may_continue = |_| self.may_continue();
+        let inner = QueryReader::new(part, self.order, Needs::default(), self.store, &mut may_continue)?;
+        inner.claimed_bytes.set(self.claimed_bytes.get());
+        inner.documents_read.set(self.documents_read.get());
+        inner.visit_by_id(super::by_id::Pass::whole(), visit)?;
+        self.claimed_bytes.set(inner.claimed_bytes.get());
+        self.documents_read.set(inner.documents_read.get());
+        let own = |index: usize| self.indexes.iter().position(|own| *own == inner.indexes[index]);
+        self.note_used(inner.used.take().into_iter().filter_map(own).collect());
+        Ok(())
     }
 
     /// Checks a candidate against the whole filter, and calls `visit` if it matches.

@@ -166,8 +166,8 @@ impl IndexWalk<'_, '_, '_> {
             IndexKind::Geo(_) | IndexKind::Text(_) => None,
         };
         let next = self.reader.order.fields().get(group.level);
-        match (indexed, next.and_then(|next| next.path.as_ref())) {
-            (None, None) if value.is_whole => self.by_id(&group, next),
+        match (indexed, next.and_then(|next| next.formula.path())) {
+            (None, None) if value.is_whole && next.is_none_or(OrderField::is_id) => self.by_id(&group, next),
             (Some(one), Some(other)) if value.is_whole && one == other && key::has_room(&group.start) => {
                 self.by_field(&group, None)
             }

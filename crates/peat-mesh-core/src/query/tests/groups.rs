@@ -4,10 +4,7 @@ use super::*;
 
 /// Returns the values of these columns for each group.
 fn table(rig: &Rig, functions: &str, groups: Option<&str>, order: Option<&str>, columns: &[&str]) -> Value {
-    let mut aggregation = Aggregation::parse(functions, groups).unwrap();
-    if let Some(order) = order {
-        aggregation = aggregation.ordered(order).unwrap();
-    }
+    let aggregation = aggregation(functions, groups, order).unwrap();
     let selection = Selection { collection: "c".to_owned(), filter: None };
     let groups = aggregation.run(&rig.store, &selection, &mut |_| true).unwrap().groups;
     groups.iter().map(|group| Value::from_iter(columns.iter().map(|name| group[*name].clone()))).collect()
@@ -93,7 +90,7 @@ fn groups_follow_their_order_with_null_last() {
     for group in
         ["day(doc.at, 'Berlin')", "day(doc.at, 'Etc/Unknown')", "day(doc.at, 1)", "day()", "year(doc.at)"]
     {
-        assert!(Aggregation::parse("count", Some(group)).is_err(), "{group}");
+        assert!(aggregation("count", Some(group), None).is_err(), "{group}");
     }
 }
 

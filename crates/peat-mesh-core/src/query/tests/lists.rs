@@ -214,7 +214,7 @@ fn rule_needs_the_new_version_also_for_a_part_that_decides_nothing() {
         (json!({"read": "doc.open[prefix]"}), true),
         (json!({"read": "true", "write": "new.code.matches(auth.claims.pattern)"}), true),
     ] {
-        assert_eq!(Rule::new(&rule).unwrap().needs_version_0_5(), wanted, "{rule}");
+        assert_eq!(Rule::new(&rule).unwrap().usage().needed.is_some(), wanted, "{rule}");
     }
 }
 

@@ -1,17 +1,25 @@
-//! The notes of empty answers.
+//! The notes about filters.
 
 use super::*;
 
 /// Returns the notes of a query that finds nothing, and the index that it has used.
 fn notes(rig: &Rig, rule: Option<&str>, text: &str) -> (String, Option<String>) {
-    let rule =
+    let (found, notes) = noted(rig, rule, text, "id", 1);
+    assert!(found.documents.is_empty(), "{text}");
+    (notes, found.explanation.index)
+}
+
+/// Returns the first page of a query, and its notes after a count of all matches.
+pub(super) fn noted(rig: &Rig, rule: Option<&str>, text: &str, order: &str, limit: usize) -> (Found, String) {
+    let visible =
         rule.map(|rule| Filter::parse_rule(rule, Variables { names: &Map::new(), now_ms: 0 }).unwrap());
     let selection =
-        Selection { collection: "c".to_owned(), filter: Some(filter(text).observed_within(rule)) };
-    let query = Query { selection, order: Order::default(), after: None, limit: 1 };
+        Selection { collection: "c".to_owned(), filter: Some(filter(text).observed_within(visible)) };
+    let query = Query { selection, order: Order::parse(order).unwrap().observed(), after: None, limit };
     let found = query.run(&rig.store, &mut |_| true).unwrap();
-    assert!(found.documents.is_empty(), "{text}");
-    (query.selection.notes(&rig.store, &found.explanation, &mut |_| true).concat(), found.explanation.index)
+    query.selection.count(&rig.store, &mut |_| true).unwrap();
+    let notes = query.notes(&rig.store, &found, rule.is_some(), &mut |_| true).join("\n");
+    (found, notes)
 }
 
 #[test]
@@ -47,15 +55,21 @@ fn note_names_the_field_and_the_remedy() {
         ("'valve' in doc.lines", "an element of doc.lines is an object"),
         ("doc.lines.exists(line, line.qty == '2')", "line.qty is a number"),
         ("doc.lines.exists(line, line.taxes.rate == 7)", "line.taxes.exists(x, x.rate"),
+        ("doc.other.x == 1", "no examined document has doc.other.x"),
+        (
+            "doc.n > 9 && search(doc.lines.prt, doc.lines.part, 'x')",
+            "no examined document has doc.lines.prt;",
+        ),
+        ("doc.at", "needs true or false"),
+        ("doc.at * 2 > 1", "write double(doc.at)"),
+        ("distance(doc.tags, 1, 1) < 5", "no position"),
         ("doc.at.exists(x, true)", "needs a list"),
         ("doc.many.exists(a, doc.many.exists(b, a + b < 0))", "more than 1000000 steps"),
     ] {
         let (note, _) = notes(&rig, None, text);
         assert!(note.contains(wanted), "{text}: {note}");
     }
-    for text in
-        ["doc.n > 7.5", "doc.n == null", "doc.other.x == 1", "'b' in doc.tags", "doc.n in ['x', 8]", "false"]
-    {
+    for text in ["doc.n > 7.5", "doc.n == null", "'b' in doc.tags", "doc.n in ['x', 8]", "false"] {
         assert_eq!(notes(&rig, None, text).0, "", "{text}");
     }
 }
@@ -69,8 +83,12 @@ fn note_comes_neither_from_hidden_documents_nor_from_the_rule() {
     for has_index in [false, true] {
         for text in ["doc.at > now()", "doc.at == 1 && doc.lines.part == 'x'"] {
             let (note, index) = notes(&rig, rule, text);
-            assert_eq!((note.as_str(), index.is_some()), ("", has_index), "{text}");
-            assert_ne!(notes(&rig, None, text).0, "", "{text}");
+            assert!(
+                note.lines().all(|line| line.starts_with("no examined document has doc.at")),
+                "{text}: {note}"
+            );
+            assert_eq!(index.is_some(), has_index, "{text}");
+            assert!(notes(&rig, None, text).0.starts_with("doc.at is a text"), "{text}");
         }
         assert!(notes(&rig, rule, "doc.n == '1'").0.starts_with("doc.n is a number"));
         rig.define("at", &json!({"fields": ["doc.at"]}));
@@ -92,7 +110,9 @@ fn empty_answer_of_an_index_reads_only_a_sample() {
     for (rule, allowed) in [(None, 1..=18), (Some(filter("has(doc.shared)")), 0..=0)] {
         let observed = filter("doc.status == 'open'").observed_within(rule);
         let selection = Selection { collection: "c".to_owned(), filter: Some(observed) };
-        let (answered, mut questions) = (Explanation { index: index.clone(), documents_read: 0 }, 0);
+        let (explanation, mut questions) = (&Explanation { index: index.clone(), documents_read: 0 }, 0);
+        let answered =
+            observer::ObservedAnswer { explanation, is_first: true, is_empty: true, may_have_walked: false };
         let notes = selection.notes(&rig.store, &answered, &mut |_| {
             questions += 1;
             true
@@ -117,5 +137,42 @@ fn number_of_hidden_documents_does_not_decide_whether_there_is_a_note() {
         };
         assert_eq!(notes_after(0), notes_after(150));
         assert_eq!(notes_after(0).is_empty(), !is_rule_indexed);
+    }
+}
+
+#[test]
+fn undecided_documents_get_a_note_beside_the_matches() {
+    let mut rig = Rig::new();
+    rig.put("draft", &json!({"owner": "anna", "open": true, "many": [1]}));
+    for (id, owner) in [("a", "anna"), ("b", "anna"), ("c", "ben")] {
+        rig.put(
+            id,
+            &json!({"owner": owner, "open": true, "customer": "Dairy", "many": Vec::from_iter(0..600)}),
+        );
+    }
+    for _ in ["without indexes", "with them"] {
+        for (rule, count) in [(None, 3), (Some("doc.owner == 'anna'"), 2)] {
+            for (text, wanted) in [
+                (
+                    "!doc.customer",
+                    "doc.customer is a text in a document; write !has(doc.customer)".to_owned(),
+                ),
+                (
+                    "doc.open == true && doc.many.all(a, doc.many.all(b, a + b >= 0))",
+                    format!("steps for {count} of the examined"),
+                ),
+            ] {
+                let (found, notes) = noted(&rig, rule, text, "id", 10);
+                assert!(
+                    found.documents.len() == 1 && notes.contains(&wanted),
+                    "{text} under {rule:?}: {notes}"
+                );
+            }
+            assert_eq!(noted(&rig, rule, "!doc.customer || doc.open", "id", 10).1, "");
+        }
+        for name in ["owner", "open", "customer"] {
+            rig.define(name, &json!({"fields": [format!("doc.{name}")]}));
+        }
+        rig.build();
     }
 }
