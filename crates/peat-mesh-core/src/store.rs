@@ -452,6 +452,25 @@ pub trait Store: Send + Sync + std::fmt::Debug {
     fn sync_checkpoints(&self) -> Result<Vec<(String, Vec<u8>)>, StoreError>;
     /// Replaces the sync checkpoints of a keyspace durably, or removes them if there are no bytes.
     fn remember(&self, keyspace: &str, checkpoints: &[u8]) -> Result<(), StoreError>;
+    /// Calls `visit` with the key and the `collection/id` of each row of an index in a range, until it returns false. Commits can
+    /// wait meanwhile, and `visit` must not use the store.
+    ///
+    /// The default reads pages. A store overrides it to save the copies, which cost more than finding the rows.
+    fn for_each_index_row(
+        &self,
+        index: &str,
+        range: &IndexRange,
+        visit: &mut dyn FnMut(&[u8], &str) -> bool,
+    ) -> Result<(), StoreError> {
+        const PAGE_ROWS_COUNT: usize = 32;
+        let mut left = range.clone();
+        loop {
+            let rows = self.index_rows(index, &left, PAGE_ROWS_COUNT)?;
+            let wants_more = rows.iter().all(|row| visit(&row.key, row.doc.as_str()));
+            let Some(last) = rows.get(PAGE_ROWS_COUNT - 1).filter(|_| wants_more) else { return Ok(()) };
+            left = left.after(last);
+        }
+    }
     /// Returns up to `limit` rows of an index in a range, in their order.
     fn index_rows(&self, index: &str, range: &IndexRange, limit: usize) -> Result<Vec<IndexRow>, StoreError>;
     /// Returns up to `limit` rows from the end of a range, the last one first.

@@ -162,6 +162,7 @@ impl Store for MeteredStore<'_> {
         fn for_each_due(is_live: bool, visit: &mut dyn FnMut(u64, DocId) -> bool) -> ();
         fn sync_checkpoints() -> Vec<(String, Vec<u8>)>;
         fn remember(keyspace: &str, checkpoints: &[u8]) -> ();
+        fn for_each_index_row(index: &str, range: &IndexRange, visit: &mut dyn FnMut(&[u8], &str) -> bool) -> ();
         fn index_rows(index: &str, range: &IndexRange, limit: usize) -> Vec<IndexRow>;
         fn index_rows_backward(index: &str, range: &IndexRange, limit: usize) -> Vec<IndexRow>;
         fn ids_in(collection: &str, range: &IdRange, direction: Direction, limit: usize) -> Vec<DocId>;

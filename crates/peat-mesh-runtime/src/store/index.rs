@@ -23,8 +23,43 @@ pub(super) fn rows(
     limit: usize,
 ) -> Result<Vec<IndexRow>, Fault> {
     let mut rows = Vec::new();
-    if range.is_empty() || limit == 0 {
-        return Ok(rows);
+    if limit > 0 {
+        visit_rows(opened, index, range, direction, |key, doc| {
+            rows.push(IndexRow { key: key.into(), doc: tables::parse_doc(&INDEX_ROWS, doc)? });
+            Ok(rows.len() < limit)
+        })?;
+    }
+    Ok(rows)
+}
+
+/// Calls `visit` with the rows of a range until it returns false, and removes them from the range. So a second attempt after a
+/// fault visits no row twice.
+pub(super) fn consume_rows(
+    opened: &Opened,
+    index: &str,
+    left: &mut IndexRange,
+    visit: &mut dyn FnMut(&[u8], &str) -> bool,
+) -> Result<(), Fault> {
+    visit_rows(opened, index, &left.clone(), Direction::Forward, |key, doc| {
+        left.key.clear();
+        left.key.extend_from_slice(key);
+        left.doc.clear();
+        left.doc.push_str(doc);
+        left.doc.push('\0');
+        Ok(visit(key, doc))
+    })
+}
+
+/// Calls `visit` with the key and the document of each row until it returns false.
+fn visit_rows(
+    opened: &Opened,
+    index: &str,
+    range: &IndexRange,
+    direction: Direction,
+    mut visit: impl FnMut(&[u8], &str) -> Result<bool, Fault>,
+) -> Result<(), Fault> {
+    if range.is_empty() {
+        return Ok(());
     }
     let first = (index, range.key.as_slice(), range.doc.as_str());
     // No name lies between a name and the same name with a zero byte at its end.
@@ -33,31 +68,34 @@ pub(super) fn rows(
         Some(end) => (index, end.as_slice(), range.end_doc.as_str()),
         None => (next_index.as_str(), &[][..], ""),
     };
-    let mut add = |key: &[u8], doc: &str| -> Result<bool, Fault> {
-        rows.push(IndexRow { key: key.into(), doc: tables::parse_doc(&INDEX_ROWS, doc)? });
-        Ok(rows.len() == limit)
-    };
     opened.update_index(index)?;
     // Rows can move from memory to the table, so memory comes first.
     let recent = opened.recent();
     let mut changed = recent.range(index, range, direction).peekable();
     let view = opened.query_tables()?;
-    let mut stored = view.index_rows.range(first..end)?;
+    // With a far end, redb would decode that end and each row once more to compare them.
+    let mut stored = match direction {
+        Direction::Forward => view.index_rows.range(first..)?,
+        Direction::Backward => view.index_rows.range(..end)?,
+    };
     let earlier = if direction == Direction::Forward { Ordering::Less } else { Ordering::Greater };
     loop {
         let entry = direction.next(&mut stored).transpose()?;
-        let row = entry.as_ref().map(|(row, _)| row.value()).map(|(_, key, doc)| (key, doc));
+        let row = entry.as_ref().map(|(row, _)| row.value());
+        let row = row
+            .filter(|row| if direction == Direction::Forward { *row < end } else { *row >= first })
+            .map(|(_, key, doc)| (key, doc));
         while let Some((change, is_added)) =
             changed.next_if(|(change, _)| row.is_none_or(|row| change.cmp(&row) == earlier))
         {
-            if is_added && add(change.0, change.1)? {
-                return Ok(rows);
+            if is_added && !visit(change.0, change.1)? {
+                return Ok(());
             }
         }
-        let Some(row) = row else { return Ok(rows) };
+        let Some(row) = row else { return Ok(()) };
         let is_removed = changed.next_if(|(change, _)| *change == row).is_some_and(|(_, is_added)| !is_added);
-        if !is_removed && add(row.0, row.1)? {
-            return Ok(rows);
+        if !is_removed && !visit(row.0, row.1)? {
+            return Ok(());
         }
     }
 }

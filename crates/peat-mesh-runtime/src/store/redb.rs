@@ -20,6 +20,7 @@ mod shrink;
 mod space_tests;
 mod unverified;
 
+use std::cell::RefCell;
 use std::collections::BTreeSet;
 use std::ops::Bound;
 use std::panic::{self, AssertUnwindSafe};
@@ -412,6 +413,19 @@ impl Store for RedbStore {
         let purpose = if checkpoints.is_empty() { CommitPurpose::Relief } else { CommitPurpose::Content };
         self.write_logged(&|| "write a meeting".to_owned(), (purpose, 1), |opened, may_log| {
             opened.remember(keyspace, checkpoints, may_log)
+        })
+    }
+
+    fn for_each_index_row(
+        &self,
+        index: &str,
+        range: &IndexRange,
+        visit: &mut dyn FnMut(&[u8], &str) -> bool,
+    ) -> Result<(), StoreError> {
+        let state = RefCell::new((range.clone(), visit));
+        self.read(&|| format!("read index {index:?}"), |opened| {
+            let (left, visit) = &mut *state.borrow_mut();
+            index::consume_rows(opened, index, left, *visit)
         })
     }
 

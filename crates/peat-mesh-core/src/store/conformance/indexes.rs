@@ -27,7 +27,17 @@ fn adds(write: DocWrite, added: &[(&str, &[u8])]) -> DocWrite {
 }
 
 fn rows(store: &dyn Store, index: &str, range: &IndexRange) -> Vec<IndexRow> {
-    store.index_rows(index, range, usize::MAX).expect("an index is read")
+    let rows = store.index_rows(index, range, usize::MAX).expect("an index is read");
+    for limit in [1, usize::MAX] {
+        let mut visited = Vec::new();
+        let mut visit = |key: &[u8], doc: &str| {
+            visited.push(row(key, doc));
+            visited.len() < limit
+        };
+        store.for_each_index_row(index, range, &mut visit).expect("an index is read");
+        assert_eq!(visited, rows[..limit.min(rows.len())]);
+    }
+    rows
 }
 
 fn all(store: &dyn Store, index: &str) -> Vec<IndexRow> {

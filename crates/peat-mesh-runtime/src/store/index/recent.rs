@@ -10,6 +10,7 @@
 //! The journal drops changes when the table has them. It does no harm to move a change again after a crash, because the
 //! journal also has all later changes.
 
+use std::cmp::Ordering;
 use std::sync::Arc;
 
 use ::redb::{Database, ReadableDatabase, ReadableTable, WriteTransaction};
@@ -260,17 +261,18 @@ impl RecentRows {
         let mut lists: Vec<_> =
             lists.map(|list| list[part(list)].iter()).filter(|list| list.len() > 0).collect();
         std::iter::from_fn(move || {
-            // Of several equal rows, `min_by` returns the first one.
-            let heads = lists.iter().filter_map(|list| direction.next(&mut list.clone()));
-            let next = heads.min_by(|one, other| match direction {
-                Direction::Forward => one.0.cmp(&other.0),
-                Direction::Backward => other.0.cmp(&one.0),
-            })?;
-            for list in &mut lists {
-                if direction.next(&mut list.clone()).is_some_and(|(row, _)| *row == next.0) {
-                    direction.next(list);
+            let mut best: Option<(usize, &RowChange)> = None;
+            for (number, list) in lists.iter_mut().enumerate() {
+                let Some(head) = direction.next(&mut list.clone()) else { continue };
+                match (best.map(|(_, best)| head.0.cmp(&best.0)), direction) {
+                    // A newer list has the same row.
+                    (Some(Ordering::Equal), _) => _ = direction.next(list),
+                    (Some(Ordering::Greater), Direction::Forward)
+                    | (Some(Ordering::Less), Direction::Backward) => {}
+                    _ => best = Some((number, head)),
                 }
             }
+            let next = direction.next(&mut lists[best?.0])?;
             Some(((&*next.0.key, &*next.0.doc), next.1))
         })
     }
