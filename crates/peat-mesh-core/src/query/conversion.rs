@@ -5,6 +5,7 @@ use jiff::{Timestamp, ToSpan};
 
 use super::datum::{Datum, Number};
 use super::limit::Limit;
+use super::path::PathStep;
 use super::words::fold;
 use crate::document::print_moment;
 
@@ -46,6 +47,15 @@ impl Conversion {
             "month" => Self::Period(CalendarPeriod::Month, TimeZone::UTC),
             _ => return None,
         })
+    }
+
+    /// Returns the step with which a path does the same, so that an index can have the result.
+    pub(super) fn step(&self) -> Option<PathStep> {
+        match self {
+            Self::Time => Some(PathStep::Time),
+            Self::Fold => Some(PathStep::Fold),
+            _ => None,
+        }
     }
 
     /// Returns whether a value that cannot be converted is an error, as in CEL. Otherwise, it is missing, as it is in an index.

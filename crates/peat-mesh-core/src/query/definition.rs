@@ -4,9 +4,12 @@
 //! node builds the index from its own documents. The definition is one text, so two concurrent ones never mix.
 //!
 //! - `{"fields":["doc.country","doc.elevation_ft"]}`: for comparisons of these fields, the first ones by equality. A field
-//!   can be `timestamp(doc.at)`. Nodes before version 0.5 cannot read such a definition, and skip it.
+//!   can be `timestamp(doc.at)`. Nodes before version 0.5 cannot read such a definition, and skip it. A path can lead through
+//!   lists: `doc.lines.sku` serves `doc.lines.exists(l, l.sku == 'x')`.
 //! - `{"geo":"doc.position"}`: for `distance` and `within`.
 //! - `{"text":["doc.name","doc.city"]}`: for `search`.
+
+mod warning;
 
 use std::collections::BTreeSet;
 
@@ -14,6 +17,7 @@ use serde_json::{Map, Value, json};
 
 use super::datum::Datum;
 use super::geo::Point;
+use super::path::PathStep;
 use super::{FieldPath, key, parse_key, parse_path, words};
 use crate::document::parse_object;
 use crate::id::{DocId, NameError};
@@ -29,6 +33,9 @@ use crate::store::{Store, StoreError, StoredDocument};
 pub const DEFINITIONS: &str = SettingKind::Index.collection();
 /// The member of such a document that has the definition as text.
 const MEMBER: &str = "definition";
+/// Changes whenever a path through a list has other keys, so that the indexes that can have such a path are built again, also by an
+/// older version.
+const NESTED_VERSION: u32 = 1;
 /// Most keys that one document has because several of its fields are lists.
 const COMBINATIONS_COUNT_MAX: usize = 64;
 /// Changes whenever a document has other words, so that stored text indexes are built again, also by an older version.
@@ -116,7 +123,22 @@ impl Definition {
         if matches!(definition.kind, IndexKind::Text(_)) {
             definition.version ^= TEXT_VERSION;
         }
+        if definition
+            .fields()
+            .iter()
+            .any(|path| path.0.iter().skip(1).any(|step| matches!(step, PathStep::Key(_))))
+        {
+            definition.version ^= NESTED_VERSION;
+        }
         Ok(definition)
+    }
+
+    /// Returns the fields of an index for comparisons, and none for other kinds.
+    pub(super) fn fields(&self) -> &[FieldPath] {
+        match &self.kind {
+            IndexKind::Fields(paths) => paths,
+            IndexKind::Geo(_) | IndexKind::Text(_) => &[],
+        }
     }
 
     /// Returns the definition as a client writes it.
@@ -185,26 +207,56 @@ impl Definition {
         Ok(store.list(DEFINITIONS, None, INDEXES_COUNT_MAX)?.next)
     }
 
-    /// Returns the keys of one field: of its value, and of the elements of a list or the keys of an object. Returns nothing if
-    /// there are too many.
-    fn field_keys(datum: Datum<'_>) -> Vec<Vec<u8>> {
-        let encode = |datum: Datum<'_>| {
-            let mut bytes = Vec::new();
-            key::put(datum, INDEX_TEXT_BYTES_MAX, &mut bytes);
-            bytes
-        };
-        let mut keys = vec![encode(datum)];
+    /// Returns the keys of one field: of its value, of the elements of a list or the keys of an object, and of the values in a list
+    /// on its path. Returns nothing if there are too many.
+    fn field_keys(document: &Value, path: &FieldPath) -> Vec<Vec<u8>> {
+        path.with_value(document, |datum| Self::value_keys(datum, document, path))
+    }
+
+    fn value_keys(datum: Datum<'_>, document: &Value, path: &FieldPath) -> Vec<Vec<u8>> {
+        let mut keys = vec![key::indexed(datum)];
         // So that `'x' in doc.tags` finds the document.
         match datum {
             Datum::List(items) if items.len() > COMBINATIONS_COUNT_MAX => return Vec::new(),
             Datum::Object(members) if members.len() > COMBINATIONS_COUNT_MAX => return Vec::new(),
-            Datum::List(items) => keys.extend(items.iter().map(|item| encode(Datum::read(item)))),
-            Datum::Object(members) => keys.extend(members.keys().map(|key| encode(Datum::Text(key)))),
+            Datum::List(items) => keys.extend(items.iter().map(|item| key::indexed(Datum::read(item)))),
+            Datum::Object(members) => keys.extend(members.keys().map(|name| key::indexed(Datum::Text(name)))),
+            Datum::Missing => match Self::nested_keys(document, path) {
+                Some(nested) => keys.extend(nested),
+                None => return Vec::new(),
+            },
             _ => {}
         }
         keys.sort_unstable();
         keys.dedup();
         keys
+    }
+
+    /// Returns the keys that the rest of a path has in the elements of a list on that path; `None` if there are too many.
+    fn nested_keys(mut value: &Value, path: &FieldPath) -> Option<BTreeSet<Vec<u8>>> {
+        let mut all = BTreeSet::new();
+        for (taken, step) in path.0.iter().enumerate() {
+            value = match (step, value) {
+                (PathStep::Key(_), Value::Array(items)) => {
+                    let rest = FieldPath(path.0[taken..].to_vec());
+                    for item in items {
+                        let keys = Self::field_keys(item, &rest);
+                        let present = keys.iter().filter(|key| **key != [key::MISSING]);
+                        all.extend(
+                            present.map(|key| key::nested(key.strip_prefix(&[key::NESTED]).unwrap_or(key))),
+                        );
+                        if keys.is_empty() || all.len() > COMBINATIONS_COUNT_MAX {
+                            return None;
+                        }
+                    }
+                    break;
+                }
+                (PathStep::Key(name), _) => &value[&**name],
+                (PathStep::Index(index), _) => &value[index],
+                _ => break,
+            };
+        }
+        Some(all)
     }
 }
 
@@ -238,7 +290,7 @@ impl Index for Definition {
             IndexKind::Fields(paths) => {
                 let mut combined = vec![Vec::new()];
                 for path in paths {
-                    let parts = path.with_value(value, Self::field_keys);
+                    let parts = Self::field_keys(value, path);
                     if parts.is_empty() || combined.len() * parts.len() > COMBINATIONS_COUNT_MAX {
                         return keys.add(&[key::ANY]);
                     }

@@ -5,9 +5,11 @@
 
 mod by_id;
 mod count;
+mod extreme;
 mod nearest;
 mod ranking;
 mod reader;
+mod tally;
 mod walk;
 
 use std::ops::ControlFlow;
@@ -191,7 +193,7 @@ impl Query {
         let mut always = |_| true;
         let reader = QueryReader::new(&self.selection, &self.order, Needs::default(), store, &mut always)?;
         Ok(reader.indexed_distance().is_some()
-            || reader.demands.sorted_route(&reader.indexes, &self.order).is_some())
+            || reader.demands.sorted_route(&reader.indexes, &Vec::from_iter(self.order.paths())).is_some())
     }
 
     fn by_id(&self, reader: &QueryReader<'_>) -> Result<Found, QueryError> {

@@ -8,7 +8,6 @@ use super::datum::Datum;
 use super::expression::{Constant, Expression, Purpose, TextTest};
 use super::geo::{Area, Point};
 use super::parse::{ParsedExpression, Parser};
-use super::path::PathStep;
 use super::pattern::Pattern;
 use super::versions::{VERSION_0_5, VERSION_0_6};
 use super::words::Search;
@@ -197,12 +196,7 @@ impl Parser<'_> {
         name: &str,
         at: usize,
     ) -> ParsedExpression {
-        let step = match conversion {
-            Conversion::Time => Some(PathStep::Time),
-            Conversion::Fold => Some(PathStep::Fold),
-            _ => None,
-        };
-        match (value, step) {
+        match (value, conversion.step()) {
             (Expression::Path(path), Some(step)) if path.0.last() == Some(&step) => {
                 Ok(Expression::Path(path))
             }

@@ -5,20 +5,28 @@
 
 use std::ops::Range;
 
+use serde_json::Value;
+
 use super::datum::{Datum, Number};
-use crate::limits::{INDEX_KEY_BYTES_MAX, INDEX_TEXT_BYTES_MAX};
+use super::path::FieldPath;
+use crate::limits::{INDEX_FIELDS_COUNT_MAX, INDEX_KEY_BYTES_MAX, INDEX_TEXT_BYTES_MAX};
 use crate::store::IndexRange;
 
 /// Stands for all values. Smaller than the key of any value.
 pub(crate) const ANY: u8 = 0;
-const NULL: u8 = 2;
+pub(super) const NULL: u8 = 2;
 const BOOL: u8 = 3;
 const NUMBER: u8 = 4;
 const TIME: u8 = 5;
 const TEXT: u8 = 6;
 /// The whole key of each list and each object.
 pub(super) const OTHER: u8 = 7;
+/// Comes before the key of a value whose path leads through a list, such as `doc.lines.sku`. For comparisons and orders, that field
+/// is missing, so they must not meet these keys.
+pub(super) const NESTED: u8 = 8;
 pub(super) const MISSING: u8 = u8::MAX;
+/// Greater than all keys, even if each field of an index is missing.
+const END: [u8; INDEX_FIELDS_COUNT_MAX + 1] = [MISSING; INDEX_FIELDS_COUNT_MAX + 1];
 const TEXT_END: [u8; 2] = [0, 0];
 /// The longest key of a value in an index, in bytes: that of a text of zeros, each of which takes two bytes.
 const VALUE_BYTES_MAX: usize = 1 + 2 * INDEX_TEXT_BYTES_MAX + TEXT_END.len();
@@ -45,30 +53,82 @@ impl KeyPart {
 
 /// Returns the first of several keys, as [`put`] writes it with this limit; `None` if the bytes begin with no key.
 pub(super) fn first(keys: &[u8], text_bytes_max: usize) -> Option<KeyPart> {
-    let bytes = match *keys.first()? {
+    match *keys.first()? {
+        TEXT => {
+            let (end, is_whole) = text_end(keys, text_bytes_max)?;
+            Some(KeyPart { key: [&keys[..end], &TEXT_END].concat(), is_whole })
+        }
+        NESTED => None,
+        _ => Some(KeyPart { key: split(keys)?.0.to_vec(), is_whole: true }),
+    }
+}
+
+/// Returns the first of several keys, and the rest; `None` if the bytes begin with no complete key.
+pub(super) fn split(keys: &[u8]) -> Option<(&[u8], &[u8])> {
+    let plain = keys.strip_prefix(&[NESTED]).unwrap_or(keys);
+    let bytes = match *plain.first()? {
         NULL | OTHER | MISSING => 1,
         BOOL => 2,
         NUMBER => 11,
         TIME => 9,
-        TEXT => {
-            let (mut end, mut text_bytes) = (1, 0);
-            while text_bytes < text_bytes_max {
-                end += match keys.get(end..)? {
-                    [0, 0, ..] => break,
-                    [0, u8::MAX, ..] => 2,
-                    [1..=u8::MAX, ..] => 1,
-                    _ => return None,
-                };
-                text_bytes += 1;
-            }
-            return Some(KeyPart {
-                key: [&keys[..end], &TEXT_END].concat(),
-                is_whole: text_bytes < text_bytes_max,
-            });
-        }
+        TEXT => text_end(plain, usize::MAX)?.0 + TEXT_END.len(),
         _ => return None,
     };
-    Some(KeyPart { key: keys.get(..bytes)?.to_vec(), is_whole: true })
+    keys.split_at_checked(keys.len() - plain.len() + bytes)
+}
+
+/// Returns the position after the text with which some keys begin, and whether that text is shorter than the limit.
+fn text_end(keys: &[u8], text_bytes_max: usize) -> Option<(usize, bool)> {
+    let mut end = 1;
+    for _ in 0..text_bytes_max {
+        end += match keys.get(end..)? {
+            [1..=u8::MAX, ..] => 1,
+            [0, 0, ..] => return Some((end, true)),
+            [0, u8::MAX, ..] => 2,
+            _ => return None,
+        };
+    }
+    Some((end, false))
+}
+
+/// Returns the key of a value in an index.
+pub(super) fn indexed(value: Datum<'_>) -> Vec<u8> {
+    let mut bytes = Vec::new();
+    put(value, INDEX_TEXT_BYTES_MAX, &mut bytes);
+    bytes
+}
+
+/// Returns the key that an index has for the value of a field itself, as opposed to its elements.
+pub(super) fn own(path: &FieldPath, document: &Value) -> Vec<u8> {
+    path.with_value(document, indexed)
+}
+
+/// Returns the key that a value has on a path through a list.
+pub(super) fn nested(key: &[u8]) -> Vec<u8> {
+    [&[NESTED], key].concat()
+}
+
+/// Returns the ranges of all [own] keys. A type with few keys has a range for each.
+pub(super) fn own_ranges() -> [Range<Vec<u8>>; 6] {
+    let only = |key: &[u8]| starting_with(key.to_vec());
+    [
+        only(&[NULL]),
+        only(&[BOOL, 0]),
+        only(&[BOOL, 1]),
+        vec![NUMBER]..vec![OTHER],
+        only(&[OTHER]),
+        only(&[MISSING]),
+    ]
+}
+
+/// Returns the range of the keys of all values, including a missing one.
+pub(super) fn all() -> Range<Vec<u8>> {
+    vec![NULL]..END.to_vec()
+}
+
+/// Returns the range of the keys of all values that can be less than another one.
+pub(super) fn ordered() -> Range<Vec<u8>> {
+    vec![BOOL]..vec![OTHER]
 }
 
 /// Returns the range of the keys of all values that are not missing.
@@ -76,9 +136,9 @@ pub(super) fn present() -> Range<Vec<u8>> {
     vec![NULL]..vec![OTHER + 1]
 }
 
-/// Returns the range of the keys that begin with these bytes, which are not those of a missing value.
+/// Returns the range of the keys that begin with these bytes.
 pub(super) fn starting_with(start: Vec<u8>) -> Range<Vec<u8>> {
-    let end = IndexRange::prefix(&start).end.unwrap_or_default();
+    let end = IndexRange::prefix(&start).end.unwrap_or_else(|| END.to_vec());
     start..end
 }
 

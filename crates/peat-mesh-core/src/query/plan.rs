@@ -6,8 +6,10 @@
 //! The expression is the filter and the rule together, with the values of the caller as constants.
 
 mod advice;
+mod conditions;
 mod fields;
 mod ids;
+mod key_set;
 
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -36,8 +38,23 @@ const ALTERNATIVES_STEPS_COUNT_MAX: usize = 256 * 1024;
 const RANK_OF_VALUES: usize = 16;
 /// What a field with bounds adds to it.
 const RANK_OF_BOUNDS: usize = 8;
+/// What a field adds that can also be missing, a list or an object, as with `!=` and `!`.
+const RANK_OF_EXCLUSION: usize = 4;
+/// What an object adds of which only the name of a member is known.
+const RANK_OF_MEMBER: usize = 2;
 /// The rank of a route to a place or a word.
 const RANK_OF_SEARCH: usize = 12;
+
+/// How well keys stand for the conditions from which they come.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Precision {
+    /// They ignore a part of a condition, so another index can serve the same condition better.
+    Loose,
+    /// Most documents with such a key meet the conditions.
+    Close,
+    /// All of them do, unless the field is a list or an object.
+    Exact,
+}
 
 /// Parts that together have all matching documents.
 #[derive(Debug)]
@@ -46,6 +63,10 @@ pub(super) struct Route<T> {
     /// Ranges of the index of this route. While they are empty, each document of the parts matches if its id does. `None` if only
     /// the documents can tell.
     pub(super) doubts: Option<Vec<IndexRange>>,
+    /// Whether the route comes from a kind of condition that often holds for nearly all documents: `!=`, `!`, `has`, a flag or a
+    /// macro. A reader tries such a route only while most documents fail the filter.
+    pub(super) is_broad: bool,
+    precision: Precision,
     /// Higher for a route that probably has fewer documents.
     rank: usize,
     /// The positions of the conditions that narrow the route.
@@ -68,10 +89,12 @@ pub(super) struct SortedStretch {
     pub(super) index: usize,
     /// The position of that field in the index.
     pub(super) position: usize,
-    /// The keys of the fields before it.
+    /// The keys of the fields before it, apart from a skipped one.
     pub(super) start: Vec<u8>,
-    /// The keys that the field can have; `None` for all, also that of a missing value.
-    pub(super) keys: Option<Range<Vec<u8>>>,
+    /// The range of the field right before it, if its values are unknown. The rows are then ordered for each of these values.
+    pub(super) skipped: Option<Range<Vec<u8>>>,
+    /// The keys that the field can have.
+    pub(super) keys: Range<Vec<u8>>,
 }
 
 impl Stretch {
@@ -85,7 +108,7 @@ impl Stretch {
 
 impl<T> Route<T> {
     fn new(rank: usize, used: BTreeSet<usize>, parts: Vec<T>) -> Self {
-        Self { parts, doubts: None, rank, used }
+        Self { parts, doubts: None, is_broad: false, precision: Precision::Close, rank, used }
     }
 }
 
@@ -174,20 +197,43 @@ impl<'a> Demands<'a> {
             let indexes = route.indexes();
             route.parts.extend(indexes.into_iter().map(|index| Stretch::Key(index, vec![key::ANY])));
         }
-        // A route that uses no further condition cannot beat one that is ordered by id.
-        if let Some(best) = routes.iter().position(Route::is_by_id) {
+        // A route that uses no further condition cannot beat one that is ordered by id, except while a broad one waits.
+        if let Some(best) =
+            routes.iter().position(|route| route.is_by_id() && route.precision > Precision::Loose)
+        {
             let (used, later) = (routes[best].used.clone(), routes.split_off(best + 1));
-            routes.extend(later.into_iter().filter(|route| !route.used.is_subset(&used)));
+            let is_broad = routes[best].is_broad;
+            routes.extend(
+                later.into_iter().filter(|route| !route.used.is_subset(&used) || is_broad && !route.is_broad),
+            );
         }
         routes
     }
 
+    /// Returns the routes with [doubts](Route::doubts), each with its index, the shortest index first. Their parts do not overlap.
+    pub(super) fn exact_routes(
+        &self,
+        indexes: &[Definition],
+    ) -> impl Iterator<Item = (usize, Route<Stretch>)> {
+        let mut all = Vec::from_iter(
+            indexes.iter().map(Definition::fields).enumerate().filter(|(_, paths)| !paths.is_empty()),
+        );
+        all.sort_by_key(|(_, paths)| paths.len());
+        let routes =
+            all.into_iter().map(|(index, paths)| (index, fields::route(index, paths, &self.conditions)));
+        routes.filter(|(_, route)| route.doubts.is_some())
+    }
+
     /// Returns the best route whose parts have the documents in an order.
-    pub(super) fn sorted_route(&self, indexes: &[Definition], order: &Order) -> Option<Route<SortedStretch>> {
+    pub(super) fn sorted_route(
+        &self,
+        indexes: &[Definition],
+        order: &[&FieldPath],
+    ) -> Option<Route<SortedStretch>> {
         let mut planner = Planner {
             indexes,
             through_index: &|number, index, conditions| {
-                Vec::from_iter(sorted_route_through(number, index, conditions, order))
+                Vec::from_iter(fields::sorted_route(number, index.fields(), conditions, order))
             },
             through_ids: |_| None,
             steps_left: ALTERNATIVES_STEPS_COUNT_MAX,
@@ -227,7 +273,7 @@ impl<T> Planner<'_, T> {
                 routes.extend(joined.map(|route| Route { used: BTreeSet::from([number]), ..route }));
             }
         }
-        routes.sort_by_key(|route| std::cmp::Reverse(route.rank));
+        routes.sort_by_key(|route| (std::cmp::Reverse(route.rank), route.is_broad));
         routes
     }
 
@@ -256,6 +302,8 @@ impl<T> Planner<'_, T> {
                 }
             };
             all.rank = all.rank.min(route.rank);
+            all.precision = all.precision.min(route.precision);
+            all.is_broad |= route.is_broad;
             all.parts.extend(route.parts);
             if all.parts.len() > RANGES_COUNT_MAX {
                 return None;
@@ -272,13 +320,18 @@ impl<T> Planner<'_, T> {
 
 /// Returns the work of comparing a condition with an index.
 fn steps_of(condition: &Expression) -> usize {
-    match condition {
-        Expression::In(_, list) => match constant(list) {
-            Some(Datum::List(items)) => 1 + items.len().min(RANGES_COUNT_MAX),
-            _ => 1,
-        },
-        _ => 1,
-    }
+    let items_count = |list| match constant(list) {
+        Some(Datum::List(items)) => items.len().min(RANGES_COUNT_MAX),
+        _ => 0,
+    };
+    let steps = match condition {
+        Expression::In(_, list) => items_count(list),
+        Expression::Not(part) => steps_of(part),
+        Expression::All(parts) | Expression::Any(parts) => parts.iter().map(steps_of).sum(),
+        Expression::Macro(call) => items_count(&call.range).max(1) * steps_of(&call.condition),
+        _ => 0,
+    };
+    1 + steps.min(conditions::FIELD_STEPS_COUNT_MAX)
 }
 
 fn routes_through(number: usize, index: &Definition, conditions: &[&Expression]) -> Vec<Route<Stretch>> {
@@ -288,7 +341,9 @@ fn routes_through(number: usize, index: &Definition, conditions: &[&Expression])
     };
     let mut numbered = conditions.iter().enumerate();
     match &index.kind {
-        IndexKind::Fields(paths) => Vec::from_iter(route_through_fields(number, paths, conditions)),
+        IndexKind::Fields(paths) => Vec::from_iter(
+            Some(fields::route(number, paths, conditions)).filter(|route| !route.used.is_empty()),
+        ),
         IndexKind::Geo(path) => Vec::from_iter(numbered.find_map(|(position, condition)| {
             let cells = area(path, condition)?.cells();
             Some(search(position, &Vec::from_iter(cells.iter().map(|cell| cell.as_bytes()))))
@@ -302,79 +357,6 @@ fn routes_through(number: usize, index: &Definition, conditions: &[&Expression])
             words.longest().into_iter().map(route).collect()
         }
     }
-}
-
-fn route_through_fields(
-    index: usize,
-    paths: &[FieldPath],
-    conditions: &[&Expression],
-) -> Option<Route<Stretch>> {
-    let fields::Narrowed { keys: mut levels, mut used, mut is_exact } = fields::beginnings(paths, conditions);
-    let known_count = levels.len() - 1;
-    let bounds = paths.get(known_count).and_then(|path| fields::bounds(path, conditions));
-    let starts = &levels[known_count];
-    is_exact &= starts.iter().all(|start| key::has_room(start));
-    let (rank, parts): (_, Vec<_>) = match bounds {
-        Some(bounds) => {
-            used.extend(bounds.used);
-            is_exact &= bounds.is_exact;
-            let ranges =
-                starts.iter().flat_map(|start| bounds.keys.iter().map(move |keys| rows(start, keys)));
-            (RANK_OF_BOUNDS, ranges.map(|range| Stretch::Rows(index, range)).collect())
-        }
-        None if known_count == 0 => return None,
-        None => {
-            let cut = starts.iter().map(|start| &start[..start.len().min(INDEX_KEY_BYTES_MAX)]);
-            let parts = match known_count == paths.len() {
-                true => (1, cut.map(|key| Stretch::Key(index, key.to_vec())).collect()),
-                false => (0, cut.map(|start| Stretch::Rows(index, IndexRange::prefix(start))).collect()),
-            };
-            levels.pop();
-            parts
-        }
-    };
-    // A list has the keys of its elements, but does not equal them. It also has a key of its own, which gives it away.
-    let lists =
-        levels.iter().flatten().map(|start| IndexRange::prefix(&[&start[..], &[key::OTHER]].concat()));
-    let doubts = (is_exact && used.len() == conditions.len() && !parts.is_empty())
-        .then(|| lists.chain([IndexRange::exact(&[key::ANY])]).collect());
-    Some(Route { parts, doubts, rank: RANK_OF_VALUES * known_count + rank, used })
-}
-
-fn sorted_route_through(
-    index: usize,
-    definition: &Definition,
-    conditions: &[&Expression],
-    order: &Order,
-) -> Option<Route<SortedStretch>> {
-    let IndexKind::Fields(paths) = &definition.kind else { return None };
-    let first = order.paths().next()?;
-    let position = paths.iter().position(|path| path == first)?;
-    let fields::Narrowed { keys: levels, mut used, .. } = fields::beginnings(&paths[..position], conditions);
-    let starts = levels.get(position).filter(|starts| starts.iter().all(|start| key::has_room(start)))?;
-    // Not the elements of a list: they say nothing about the place of the list in the order.
-    let values = fields::own_values(first, conditions);
-    let (rank, ranges) = match values.filter(|values| starts.len() * values.keys.len() <= RANGES_COUNT_MAX) {
-        Some(values) => {
-            used.extend(values.used);
-            (RANK_OF_VALUES, values.keys.into_iter().map(|key| Some(key::starting_with(key))).collect())
-        }
-        None => match fields::bounds(first, conditions) {
-            Some(bounds) => {
-                used.extend(bounds.used);
-                (RANK_OF_BOUNDS, bounds.keys.into_iter().map(Some).collect())
-            }
-            None => (0, vec![None]),
-        },
-    };
-    let parts = starts.iter().flat_map(|start| {
-        ranges.iter().map(|keys| SortedStretch { index, position, start: start.clone(), keys: keys.clone() })
-    });
-    // Documents with equal fields are in the right order only if the index ends with the fields of the order.
-    let fitting_count =
-        paths[position..].iter().zip(order.paths()).take_while(|(one, other)| one == other).count();
-    let fit = fitting_count + usize::from(position + fitting_count == paths.len());
-    Some(Route::new(RANK_OF_VALUES * position + rank + fit, used, parts.collect()))
 }
 
 /// Returns the rows whose keys begin with `start`, and continue within a range.

@@ -357,7 +357,7 @@ fn a_stopped_query_names_an_index_that_would_help() {
     assert!(stopped("doc.x.y > 3 && doc.z == 1").contains(r#"{"fields":["doc.x.y"]}"#));
     assert!(stopped("distance(doc.p, 1, 1) < 3").contains(r#"{"geo":"doc.p"}"#));
     assert!(stopped("search(doc.a, doc.b, 'x')").contains(r#"{"text":["doc.a","doc.b"]}"#));
-    assert!(stopped("doc.x != 3").ends_with("after 0 documents"));
+    assert!(stopped("doc.x != doc.y").ends_with("after 0 documents"));
 }
 
 #[test]

@@ -3,7 +3,10 @@
 //! A store has no statistics, so the reader works in rounds of growing size. In each round, it tries every route with a limited
 //! number of rows, and takes the candidates of the route that gets farthest. If none gets anywhere, it scans documents until those
 //! that do not match have cost as much as the next try. So a query costs a small multiple of its cheapest plan.
+//!
+//! [Broad](Route::is_broad) routes wait until most documents fail the filter. So they cost nothing if nearly all documents match.
 
+use std::cell::Cell;
 use std::collections::BTreeSet;
 use std::ops::ControlFlow;
 
@@ -28,6 +31,39 @@ const CANDIDATES_PART: u64 = 4;
 const CANDIDATES_COUNT_FIRST: usize = if cfg!(test) { 8 } else { 256 };
 /// A document costs one more row for each this many bytes.
 const ROW_COST_BYTES: usize = 1_024;
+/// Broad routes are tried after this many more misses than the matches have made up for.
+const MISSES_COUNT_MAX: u16 = if cfg!(test) { 4 } else { 8 };
+/// Most later misses that a run of matches makes up for.
+const CREDIT_MISSES_COUNT_MAX: i64 = 32;
+
+/// Tells whether so few of the last documents have matched that it is cheaper to read the matches one by one.
+#[derive(Default)]
+pub(super) struct MissBalance(Cell<i64>);
+
+impl MissBalance {
+    pub(super) fn add(&self, is_miss: bool) {
+        let change = if is_miss { 1 } else { 1 - CANDIDATES_PART as i64 };
+        self.0.set((self.0.get() + change).clamp(-CREDIT_MISSES_COUNT_MAX, 2 * i64::from(MISSES_COUNT_MAX)));
+    }
+
+    fn is_high(&self) -> bool {
+        self.0.get() >= MISSES_COUNT_MAX.into()
+    }
+
+    /// Forgets the matches of a broad route, which say nothing about the documents between them.
+    fn drop_credit(&self) {
+        self.0.set(self.0.get().max(0));
+    }
+}
+
+/// When a scan gives way to the routes.
+#[derive(Clone, Copy)]
+enum ScanPause {
+    /// When the documents that do not match have cost as much as this many rows.
+    AfterWaste(usize),
+    /// When the [`MissBalance`] is high.
+    AtManyMisses,
+}
 
 /// What a caller wants to read.
 pub(super) struct Pass<'a> {
@@ -66,23 +102,38 @@ impl QueryReader<'_> {
         let Pass { range: mut left, direction, wanted_count, mut proven_count } = pass;
         let mut routes = self.demands.routes(&self.indexes);
         let proving = if proven_count.is_some() { self.proving_route(&routes)? } else { None };
-        let mut count_max = CANDIDATES_COUNT_MAX;
+        let (mut count_max, mut may_wait) = (CANDIDATES_COUNT_MAX, false);
         if let Some(proving) = proving {
             routes = vec![routes.swap_remove(proving)];
         } else if !routes.is_empty() {
             let part = usize::try_from(self.collection_count()? / CANDIDATES_PART).unwrap_or(usize::MAX);
+            // In a small collection, any plan is cheap, and `explain` should show the index to someone who tries it out.
+            may_wait = part > CANDIDATES_COUNT_FIRST;
             count_max = part.clamp(CANDIDATES_COUNT_FIRST, CANDIDATES_COUNT_MAX);
         }
-        // Without an index, all documents would have to be read. So a scan cannot end sooner than a route.
-        let scans_last = wanted_count.is_none() && self.demands.ids.is_all();
+        // Without an index, all documents would have to be read. So a scan cannot end sooner than a route that is likely to succeed.
+        let scans_last = wanted_count.is_none()
+            && self.demands.ids.is_all()
+            && !(may_wait && routes.iter().all(|route| route.is_broad));
         let batch_count = wanted_count.unwrap_or(CANDIDATES_COUNT_FIRST).clamp(1, BATCH_ROWS_COUNT_MAX);
         let (mut round, mut read_count) =
             (SearchRound { batch_count, rows_count: CANDIDATES_COUNT_FIRST }, 0);
         while let Some(rest) = self.demands.ids.trim(&left) {
             left = rest;
             let is_last_try = round.rows_count >= count_max;
-            let best = self.farthest(&routes, &left, direction, round)?;
+            let is_dense = may_wait && !self.misses.is_high();
+            let waits = |route: &Route<Stretch>| is_dense && route.is_broad;
+            let best = self.farthest(routes.iter().filter(|route| !waits(route)), &left, direction, round)?;
             let has_candidates = best.is_some();
+            if !has_candidates && routes.iter().any(waits) {
+                if self
+                    .scan(&mut left, direction, round.batch_count, ScanPause::AtManyMisses, visit)?
+                    .is_break()
+                {
+                    return Ok(());
+                }
+                continue;
+            }
             if let Some((route, Candidates { range, docs })) = best {
                 if !self.are_complete(&route.indexes())? {
                     routes.clear();
@@ -101,13 +152,19 @@ impl QueryReader<'_> {
                         }
                     }
                 }
+                if route.is_broad {
+                    self.misses.drop_credit();
+                }
                 left.pass(range, direction);
             }
-            routes.retain(|route| read_count <= count_max && (route.is_by_id() || !is_last_try));
+            routes.retain(|route| {
+                read_count <= count_max && (route.is_by_id() || !is_last_try || waits(route))
+            });
             round.rows_count = (round.rows_count * GROWTH).min(count_max);
             if !has_candidates && (routes.is_empty() || !scans_last) {
-                let waste_rows_max = if routes.is_empty() { usize::MAX } else { round.rows_count };
-                if self.scan(&mut left, direction, round.batch_count, waste_rows_max, visit)?.is_break() {
+                let pause =
+                    ScanPause::AfterWaste(if routes.is_empty() { usize::MAX } else { round.rows_count });
+                if self.scan(&mut left, direction, round.batch_count, pause, visit)?.is_break() {
                     return Ok(());
                 }
             }
@@ -126,7 +183,7 @@ impl QueryReader<'_> {
         Ok(None)
     }
 
-    fn proves(&self, route: &Route<Stretch>) -> Result<bool, QueryError> {
+    pub(super) fn proves(&self, route: &Route<Stretch>) -> Result<bool, QueryError> {
         let (Some(doubts), Some(index)) = (&route.doubts, route.parts.first().and_then(Stretch::index))
         else {
             return Ok(false);
@@ -142,7 +199,7 @@ impl QueryReader<'_> {
     /// Returns the route whose candidates cover most of a range.
     fn farthest<'r>(
         &self,
-        routes: &'r [Route<Stretch>],
+        routes: impl Iterator<Item = &'r Route<Stretch>>,
         range: &IdRange,
         direction: Direction,
         round: SearchRound,
@@ -231,34 +288,47 @@ impl QueryReader<'_> {
         })
     }
 
-    /// Checks documents and removes them from `left`, until those that do not match have cost as much as this many rows. Breaks if
-    /// nothing is left to do.
+    /// Checks documents and removes them from `left`, until the pause. Breaks if nothing is left to do.
     fn scan(
         &self,
         left: &mut IdRange,
         direction: Direction,
         batch_count: usize,
-        waste_rows_max: usize,
+        pause: ScanPause,
         visit: Visit<'_>,
     ) -> Result<ControlFlow<()>, QueryError> {
         let (mut count_max, mut waste_rows) = (batch_count.min(BATCH_DOCUMENTS_COUNT_MAX), 0);
+        // Such a scan often ends at once, so it splits its first batch.
+        let mut probe_count = Some(usize::from(MISSES_COUNT_MAX) + 1)
+            .filter(|count| matches!(pause, ScanPause::AtManyMisses) && *count < count_max);
+        let mut probed_count = 0;
         while let Some(mut range) = self.demands.ids.first_in(left, direction) {
             let documents = if range.is_single() {
                 let doc = format!("{}/{}", self.keyspace, range.start).parse::<DocId>().ok();
                 Vec::from_iter(doc.map(|doc| self.store.document(&doc)).transpose()?.flatten())
             } else {
-                let size = BatchSize { count_max, bytes_target: PAGE_JSON_BYTES_TARGET };
+                let size = BatchSize {
+                    count_max: probe_count.unwrap_or(count_max - probed_count),
+                    bytes_target: PAGE_JSON_BYTES_TARGET,
+                };
                 let batch = self.store.documents_in(&self.keyspace, &range, direction, size)?;
                 if let Some(last) = batch.documents.last().filter(|_| batch.has_more) {
                     range.stop_at(last.doc.key(), direction);
-                    count_max = (count_max * GROWTH).min(BATCH_DOCUMENTS_COUNT_MAX);
+                    probed_count = probe_count.take().unwrap_or(0);
+                    if probed_count == 0 {
+                        count_max = (count_max * GROWTH).min(BATCH_DOCUMENTS_COUNT_MAX);
+                    }
                 }
                 batch.documents
             };
             self.check_time()?;
             for stored in documents {
                 let cost_rows = DOCUMENT_COST_ROWS + stored.json.len() / ROW_COST_BYTES;
-                if waste_rows >= waste_rows_max {
+                let is_due = match pause {
+                    ScanPause::AfterWaste(rows_max) => waste_rows >= rows_max,
+                    ScanPause::AtManyMisses => self.misses.is_high(),
+                };
+                if is_due {
                     // The next round begins with this document.
                     left.stop_at(stored.doc.key(), direction.reversed());
                     return Ok(ControlFlow::Continue(()));

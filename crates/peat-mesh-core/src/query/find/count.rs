@@ -23,6 +23,9 @@ impl QueryReader<'_> {
         if self.demands.is_only_ids() {
             return self.count_ids();
         }
+        if let Some(groups) = self.tally(&[])? {
+            return Ok(groups.values().map(|group| group.count).sum());
+        }
         let (mut proven_count, mut read_count) = (0, 0);
         self.visit_by_id(Pass { proven_count: Some(&mut proven_count), ..Pass::whole() }, &mut |_, _| {
             read_count += 1;

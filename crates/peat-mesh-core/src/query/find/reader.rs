@@ -8,13 +8,17 @@ use serde_json::Value;
 
 use super::super::definition::Definition;
 use super::super::order::Order;
-use super::super::path::Needs;
+use super::super::path::{FieldPath, Needs};
 use super::super::plan::Demands;
+use super::by_id::{BATCH_ROWS_COUNT_MAX, MissBalance};
 use super::{Explanation, MayContinue, QueryError, Selection, Visit};
 use crate::id::{DocId, row_keyspace};
 use crate::index::Index;
 use crate::latest::SETTINGS;
-use crate::store::{BuildProgress, IndexState, MemoryClaim, Store, StoreError, StoredDocument};
+use crate::store::{BuildProgress, IndexRange, IndexState, MemoryClaim, Store, StoreError, StoredDocument};
+
+/// Most rows that one call of the store visits.
+const VISITED_ROWS_COUNT_MAX: usize = if cfg!(test) { 16 } else { BATCH_ROWS_COUNT_MAX };
 
 /// What the check of a candidate has found.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -33,6 +37,7 @@ pub(super) struct QueryReader<'a> {
     pub(super) order: &'a Order,
     /// The complete indexes, if the query can use any.
     pub(super) indexes: Vec<Definition>,
+    pub(super) misses: MissBalance,
     selection: &'a Selection,
     needs: Needs,
     may_continue: RefCell<MayContinue<'a>>,
@@ -62,11 +67,7 @@ impl<'a> QueryReader<'a> {
         if !demands.ids.is_list()
             && (!demands.is_only_ids() || order.fields().first().is_some_and(|field| !field.is_id()))
         {
-            indexes = Definition::list(store, Some(&selection.collection))?;
-        }
-        if !indexes.is_empty() {
-            let states = store.index_states()?;
-            indexes.retain(|index| is_complete(index, &states));
+            indexes = complete_indexes(store, &selection.collection)?;
         }
         Ok(Self {
             store,
@@ -78,6 +79,7 @@ impl<'a> QueryReader<'a> {
             demands,
             order,
             indexes,
+            misses: MissBalance::default(),
             selection,
             needs,
             may_continue: RefCell::new(may_continue),
@@ -85,6 +87,23 @@ impl<'a> QueryReader<'a> {
             used: RefCell::default(),
             claimed_bytes: Cell::new(0),
         })
+    }
+
+    /// Returns a reader that takes the values of these fields from indexes, and so needs indexes even without a filter.
+    pub(super) fn for_fields(
+        selection: &'a Selection,
+        order: &'a Order,
+        paths: &[&FieldPath],
+        store: &'a dyn Store,
+        may_continue: MayContinue<'a>,
+    ) -> Result<Self, StoreError> {
+        let mut needs = Needs::default();
+        paths.iter().for_each(|path| needs.add(path));
+        let mut reader = Self::new(selection, order, needs, store, may_continue)?;
+        if reader.demands.is_only_ids() && !reader.demands.ids.is_list() {
+            reader.indexes = complete_indexes(store, &selection.collection)?;
+        }
+        Ok(reader)
     }
 
     /// Runs a query for a part of the selection, whose time and reads count for this one.
@@ -126,6 +145,7 @@ impl<'a> QueryReader<'a> {
         let checked =
             if self.needs.is_empty() { check(json, &Value::Null) } else { self.needs.with(json, check) };
         self.documents_read.set(self.documents_read.get() + 1);
+        self.misses.add(matches!(checked, Ok(CheckedCandidate::Miss)));
         checked
     }
 
@@ -134,6 +154,47 @@ impl<'a> QueryReader<'a> {
         match self.store.document(doc)? {
             Some(stored) => self.check(stored, visit),
             None => self.check_time().map(|()| CheckedCandidate::Miss),
+        }
+    }
+
+    /// Returns what `take` makes of the needed parts of a document; `None` if the document does not match.
+    pub(super) fn read_id<T>(
+        &self,
+        id: &str,
+        take: &mut dyn FnMut(&Value) -> Option<T>,
+    ) -> Result<Option<T>, QueryError> {
+        let Ok(doc) = format!("{}/{id}", self.keyspace).parse() else { return Ok(None) };
+        let mut taken = None;
+        self.read(&doc, &mut |_, document| {
+            taken = take(document);
+            ControlFlow::Continue(())
+        })?;
+        Ok(taken)
+    }
+
+    /// Calls `visit` with the key and the id of each row of this keyspace, while it returns true. Returns whether it always has.
+    pub(super) fn for_each_row(
+        &self,
+        index: usize,
+        mut left: IndexRange,
+        mut visit: impl FnMut(&[u8], &str) -> bool,
+    ) -> Result<bool, QueryError> {
+        let (name, keyspace) = (self.indexes[index].name(), format!("{}/", self.keyspace));
+        loop {
+            self.check_time()?;
+            let (mut count, mut next, mut wants_more) = (0, None, true);
+            // In batches, because commits wait meanwhile.
+            self.store.for_each_index_row(name, &left, &mut |key, doc| {
+                if count == VISITED_ROWS_COUNT_MAX {
+                    next = Some((key.to_vec(), doc.to_owned()));
+                    return false;
+                }
+                count += 1;
+                wants_more = doc.strip_prefix(keyspace.as_str()).is_none_or(|id| visit(key, id));
+                wants_more
+            })?;
+            let Some(next) = next else { return Ok(wants_more) };
+            (left.key, left.doc) = next;
         }
     }
 
@@ -196,6 +257,15 @@ impl<'a> QueryReader<'a> {
             documents_read: self.documents_read.get(),
         }
     }
+}
+
+fn complete_indexes(store: &dyn Store, collection: &str) -> Result<Vec<Definition>, StoreError> {
+    let mut indexes = Definition::list(store, Some(collection))?;
+    if !indexes.is_empty() {
+        let states = store.index_states()?;
+        indexes.retain(|index| is_complete(index, &states));
+    }
+    Ok(indexes)
 }
 
 /// Returns whether an index has the rows of all documents. Its state changes before the first commit that leaves one out.

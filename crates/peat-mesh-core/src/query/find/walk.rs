@@ -6,10 +6,10 @@
 //!
 //! Many rows can have the same value. The walk then descends into this *group*, and orders it by the next field or by id.
 
+use std::cmp::Reverse;
 use std::collections::BTreeSet;
 use std::ops::{ControlFlow, Range};
 
-use super::super::definition::IndexKind;
 use super::super::key::{self, KeyPart};
 use super::super::order::OrderField;
 use super::super::plan::{self, Route, SortedStretch, Stretch};
@@ -26,6 +26,8 @@ const COLLECTION_PART: u64 = 16;
 /// It always gets this many documents, and this many times those of the page.
 const DOCUMENTS_COUNT_MIN: usize = 256;
 const PAGES_COUNT_MIN: usize = 4;
+/// Most values of skipped fields for one page. Each of them can cost as much as the page.
+const SKIPPED_VALUES_COUNT_MAX: usize = 32;
 
 /// Why a walk through one part of a route ends early.
 enum Halt {
@@ -63,12 +65,20 @@ struct IndexWalk<'a, 'r, 'p> {
     spent_rows: usize,
     next_try_rows: usize,
     spent_rows_max: usize,
+    skipped_count: usize,
 }
 
 impl QueryReader<'_> {
     /// Returns whether an index has filled the ranking. Otherwise, the caller has to read all matches.
     pub(super) fn walk(&self, ranking: &mut Ranking<'_>) -> Result<bool, QueryError> {
-        let Some(route) = self.demands.sorted_route(&self.indexes, self.order) else { return Ok(false) };
+        let paths = Vec::from_iter(self.order.paths());
+        let Some(mut route) = self.demands.sorted_route(&self.indexes, &paths) else { return Ok(false) };
+        // Once the first ranges have filled the page, the later ones read no documents.
+        if self.order.fields().first().is_some_and(|field| field.direction() == Direction::Backward) {
+            route.parts.sort_by_cached_key(|part| {
+                (part.keys.start == [key::MISSING], Reverse(part.keys.start.clone()))
+            });
+        }
         let mut others = self.demands.routes(&self.indexes);
         if !self.demands.ids.is_all() {
             others.push(Route::of_ids(&self.demands.ids));
@@ -79,8 +89,15 @@ impl QueryReader<'_> {
         let spent_rows_max = count_max.saturating_mul(DOCUMENT_COST_ROWS);
         // The page itself costs this much on any route.
         let next_try_rows = ranking.wanted_count().saturating_mul(2 * DOCUMENT_COST_ROWS);
-        let mut walk =
-            IndexWalk { reader: self, ranking, others, spent_rows: 0, next_try_rows, spent_rows_max };
+        let mut walk = IndexWalk {
+            reader: self,
+            ranking,
+            others,
+            spent_rows: 0,
+            next_try_rows,
+            spent_rows_max,
+            skipped_count: 0,
+        };
         let indexes = BTreeSet::from_iter(route.parts.iter().map(|part| part.index));
         // These documents have too many keys, and can be anywhere in the order.
         let unsorted = indexes.iter().map(|index| (*index, None));
@@ -105,16 +122,32 @@ impl QueryReader<'_> {
 
 impl IndexWalk<'_, '_, '_> {
     fn stretch(&mut self, stretch: &SortedStretch) -> Result<(), Halt> {
-        let SortedStretch { index, position, ref start, ref keys } = *stretch;
-        let group = RowGroup { index, start: start.clone(), position, floor: Vec::new(), level: 0 };
-        self.by_field(&group, keys.clone())
+        let SortedStretch { index, position, ref start, ref skipped, ref keys } = *stretch;
+        let group = |start| RowGroup { index, start, position, floor: Vec::new(), level: 0 };
+        let Some(mut left) = skipped.clone() else {
+            return self.by_field(&group(start.clone()), keys.clone());
+        };
+        // A skip scan: one seek finds the next value, whose rows are in order.
+        while let Some(row) = self.batch(index, &plan::rows(start, &left), Direction::Forward, 1)?.pop() {
+            let (value, _) = row.key.get(start.len()..).and_then(key::split).ok_or(Halt::Costly)?;
+            let group = group([start, value].concat());
+            self.skipped_count += 1;
+            if self.skipped_count > SKIPPED_VALUES_COUNT_MAX || !key::has_room(&group.start) {
+                return Err(Halt::Costly);
+            }
+            match self.by_field(&group, keys.clone()) {
+                Ok(()) | Err(Halt::Enough) => left.start = key::starting_with(value.to_vec()).end,
+                halt => return halt,
+            }
+        }
+        Ok(())
     }
 
     /// Walks a group in the order of its next field, which is also the next field of the order.
-    fn by_field(&mut self, group: &RowGroup, keys: Option<Range<Vec<u8>>>) -> Result<(), Halt> {
+    fn by_field(&mut self, group: &RowGroup, keys: Range<Vec<u8>>) -> Result<(), Halt> {
         let field = &self.reader.order.fields()[group.level];
-        let (direction, has_missing) = (field.direction(), keys.is_none());
-        let mut left = keys.unwrap_or_else(key::present);
+        let (direction, has_missing) = (field.direction(), keys.contains(&vec![key::MISSING]));
+        let mut left = keys.start..keys.end.min(key::present().end);
         if let Some(KeyPart { key: value, .. }) = self.cursor_in(group).and_then(|rest| field.value_in(rest))
         {
             match direction {
@@ -161,15 +194,12 @@ impl IndexWalk<'_, '_, '_> {
         if self.ranking.excludes(&group.floor) {
             return Err(Halt::Enough);
         }
-        let indexed = match &self.reader.indexes[group.index].kind {
-            IndexKind::Fields(paths) => paths.get(group.position),
-            IndexKind::Geo(_) | IndexKind::Text(_) => None,
-        };
+        let indexed = self.reader.indexes[group.index].fields().get(group.position);
         let next = self.reader.order.fields().get(group.level);
         match (indexed, next.and_then(|next| next.formula.path())) {
             (None, None) if value.is_whole && next.is_none_or(OrderField::is_id) => self.by_id(&group, next),
             (Some(one), Some(other)) if value.is_whole && one == other && key::has_room(&group.start) => {
-                self.by_field(&group, None)
+                self.by_field(&group, key::all())
             }
             // Only the documents know their order.
             _ => self.rows(group.index, IndexRange::prefix(&group.start), Direction::Forward, &|_| {

@@ -1,133 +1,140 @@
-//! The keys of an index over fields that documents must have to meet some conditions.
+//! The routes through an index over fields: single values for its first fields, and then ranges for one more.
 
 use std::collections::BTreeSet;
 use std::ops::Range;
 
-use super::super::datum::Datum;
-use super::super::expression::{Comparison, Expression, TextTest};
+use super::super::expression::Expression;
 use super::super::key;
 use super::super::path::FieldPath;
-use super::{RANGES_COUNT_MAX, compared, constant, equal_to, is_field};
-use crate::limits::INDEX_TEXT_BYTES_MAX;
+use super::conditions::{self, Narrowed};
+use super::{Precision, RANGES_COUNT_MAX, Route, SortedStretch, Stretch, rows};
+use crate::limits::INDEX_KEY_BYTES_MAX;
+use crate::store::IndexRange;
 
-/// What conditions say about keys.
-#[derive(Debug)]
-pub(super) struct Narrowed<T> {
-    pub(super) keys: T,
-    /// The positions of the conditions that were used.
-    pub(super) used: BTreeSet<usize>,
-    /// Whether each document with such a key meets these conditions, unless the key comes from a list or an object.
-    pub(super) is_exact: bool,
+/// The ways in which the key of a matching document can begin.
+struct Beginnings<T> {
+    /// The keys of the fields whose values are known.
+    starts: Vec<Vec<u8>>,
+    known_count: usize,
+    /// The ranges of the field after these, if the conditions limit it.
+    next: Option<Vec<Range<Vec<u8>>>>,
+    /// See [`Route::doubts`].
+    doubts: Vec<IndexRange>,
+    /// The route, still without its parts.
+    route: Route<T>,
 }
 
-/// Returns the ways in which a key can begin: for none of its fields, for the first one, for the first two, and so on, as long as
-/// the conditions name the values of the field.
-pub(super) fn beginnings(paths: &[FieldPath], conditions: &[&Expression]) -> Narrowed<Vec<Vec<Vec<u8>>>> {
-    let mut all = Narrowed { keys: Vec::new(), used: BTreeSet::new(), is_exact: true };
-    let mut starts = vec![Vec::new()];
-    for path in paths {
-        let values = own_values(path, conditions).or_else(|| elements(path, conditions));
-        let Some(values) = values.filter(|values| starts.len() * values.keys.len() <= RANGES_COUNT_MAX)
-        else {
-            break;
+impl<T> Beginnings<T> {
+    fn new(paths: &[FieldPath], conditions: &[&Expression]) -> Self {
+        let mut all = Self {
+            starts: vec![Vec::new()],
+            known_count: 0,
+            next: None,
+            doubts: vec![IndexRange::exact(&[key::ANY])],
+            route: Route { precision: Precision::Exact, ..Route::new(0, BTreeSet::new(), Vec::new()) },
         };
-        let longer =
-            starts.iter().flat_map(|start| values.keys.iter().map(move |key| [&start[..], key].concat()));
-        let longer = longer.collect();
-        all.keys.push(std::mem::replace(&mut starts, longer));
-        all.used.extend(values.used);
-        all.is_exact &= values.is_exact;
+        for path in paths {
+            let Some(field) = conditions::keys(path, conditions).filter(|field| all.has_room_for(field))
+            else {
+                break;
+            };
+            all.add(&field);
+            let ranges = field.keys.ranges();
+            // A list has the keys of its elements, but does not equal them. It also has a key of its own, which gives it away.
+            if ranges.iter().any(|range| range.start != [key::MISSING]) {
+                let lists = all.starts.iter().map(|start| [&start[..], &[key::OTHER]].concat());
+                all.doubts.extend(lists.map(|key| IndexRange::prefix(&key)));
+            }
+            if !field.keys.is_list() {
+                all.next = Some(ranges.to_vec());
+                break;
+            }
+            let longer = all
+                .starts
+                .iter()
+                .flat_map(|start| ranges.iter().map(move |value| [&start[..], &value.start].concat()));
+            all.starts = longer.collect();
+            all.known_count += 1;
+        }
+        all
     }
-    all.keys.push(starts);
-    all
+
+    fn has_room_for(&self, field: &Narrowed) -> bool {
+        // A comparison with an instant has two ranges: one of times, and one of texts.
+        let count_max = if field.keys.is_list() { RANGES_COUNT_MAX } else { 2 * RANGES_COUNT_MAX };
+        self.starts.len() * self.next.as_ref().map_or(1, Vec::len) * field.keys.ranges().len() <= count_max
+    }
+
+    fn add(&mut self, field: &Narrowed) {
+        self.route.rank += field.rank;
+        self.route.used.extend(&field.used);
+        self.route.precision = self.route.precision.min(field.precision);
+        self.route.is_broad |= field.is_broad;
+    }
 }
 
-/// Returns the keys of the values of which the field must have one.
-pub(super) fn own_values(
-    path: &FieldPath,
+/// Returns the route through an index. If it uses no condition, it has all rows.
+pub(super) fn route(index: usize, paths: &[FieldPath], conditions: &[&Expression]) -> Route<Stretch> {
+    let Beginnings { starts, known_count, next, doubts, mut route } = Beginnings::new(paths, conditions);
+    let is_whole_key = known_count == paths.len();
+    route.rank += usize::from(is_whole_key);
+    for start in &starts {
+        let cut = &start[..start.len().min(INDEX_KEY_BYTES_MAX)];
+        match &next {
+            Some(ranges) => {
+                route.parts.extend(ranges.iter().map(|keys| Stretch::Rows(index, rows(start, keys))))
+            }
+            None if is_whole_key => route.parts.push(Stretch::Key(index, cut.to_vec())),
+            None => route.parts.push(Stretch::Rows(index, IndexRange::prefix(cut))),
+        }
+    }
+    let is_exact = route.precision == Precision::Exact && starts.iter().all(|start| key::has_room(start));
+    route.doubts =
+        (is_exact && route.used.len() == conditions.len() && !route.parts.is_empty()).then_some(doubts);
+    route
+}
+
+/// Returns the route through an index whose parts are ordered by the first field of `order`.
+pub(super) fn sorted_route(
+    index: usize,
+    paths: &[FieldPath],
     conditions: &[&Expression],
-) -> Option<Narrowed<BTreeSet<Vec<u8>>>> {
-    let values = |condition| equal_to(condition, is_field(path), RANGES_COUNT_MAX);
-    conditions.iter().enumerate().find_map(|(number, condition)| keys_of(number, &values(condition)?))
-}
-
-/// Returns the keys for `'x' in doc.tags`: of an element of a list, or of a key of an object.
-fn elements(path: &FieldPath, conditions: &[&Expression]) -> Option<Narrowed<BTreeSet<Vec<u8>>>> {
-    conditions.iter().enumerate().find_map(|(number, condition)| {
-        let Expression::In(element, whole) = condition else { return None };
-        let value = constant(element).filter(|_| is_field(path)(whole))?;
-        let values = Vec::from_iter([value].into_iter().chain(element.input_text()));
-        // The field 'x' has the same key as the list ['x'].
-        Some(Narrowed { is_exact: false, ..keys_of(number, &values)? })
-    })
-}
-
-fn keys_of(condition: usize, values: &[Datum<'_>]) -> Option<Narrowed<BTreeSet<Vec<u8>>>> {
-    values.iter().all(|value| key::is_distinct(*value)).then(|| Narrowed {
-        keys: values.iter().map(|value| key_of(*value)).collect(),
-        used: BTreeSet::from([condition]),
-        is_exact: !values.iter().any(|value| is_cut(*value)),
-    })
-}
-
-fn key_of(value: Datum<'_>) -> Vec<u8> {
-    let mut bytes = Vec::new();
-    key::put(value, INDEX_TEXT_BYTES_MAX, &mut bytes);
-    bytes
-}
-
-/// Returns whether longer texts have the same key in an index.
-fn is_cut(value: Datum<'_>) -> bool {
-    matches!(value, Datum::Text(text) if text.len() >= INDEX_TEXT_BYTES_MAX)
-}
-
-/// Returns the ranges of keys to which comparisons limit a field. There is at most one for each type.
-pub(super) fn bounds(path: &FieldPath, conditions: &[&Expression]) -> Option<Narrowed<Vec<Range<Vec<u8>>>>> {
-    let each = conditions.iter().enumerate().filter_map(|(number, condition)| {
-        let (keys, values): (Vec<_>, Vec<_>) = bound(path, condition)?.into_iter().unzip();
-        Some(Narrowed { keys, used: BTreeSet::from([number]), is_exact: !values.into_iter().any(is_cut) })
-    });
-    each.reduce(|mut one, other| {
-        one.used.extend(other.used);
-        let keys = intersection(&one.keys, &other.keys);
-        Narrowed { keys, used: one.used, is_exact: one.is_exact && other.is_exact }
-    })
-}
-
-fn intersection(ones: &[Range<Vec<u8>>], others: &[Range<Vec<u8>>]) -> Vec<Range<Vec<u8>>> {
-    let pairs = ones.iter().flat_map(|one| others.iter().map(move |other| (one, other)));
-    let shared =
-        pairs.map(|(one, other)| (&one.start).max(&other.start).clone()..(&one.end).min(&other.end).clone());
-    shared.filter(|keys| !keys.is_empty()).collect()
-}
-
-/// A range of keys, and the value that limits it.
-type Bound<'a> = (Range<Vec<u8>>, Datum<'a>);
-
-/// Returns the ranges for one condition: two for an instant, and otherwise one.
-fn bound<'a>(path: &FieldPath, condition: &'a Expression) -> Option<Vec<Bound<'a>>> {
-    if let Expression::Text(text, TextTest::StartsWith, start) = condition {
-        let value @ Datum::Text(start) = constant(start).filter(|_| is_field(path)(text))? else {
-            return None;
-        };
-        let mut bytes = Vec::new();
-        key::put_text_start(start, INDEX_TEXT_BYTES_MAX, &mut bytes);
-        return Some(vec![(key::starting_with(bytes), value)]);
+    order: &[&FieldPath],
+) -> Option<Route<SortedStretch>> {
+    let first = *order.first()?;
+    let position = paths.iter().position(|path| path == first)?;
+    let mut before = Beginnings::new(&paths[..position], conditions);
+    if before.known_count + usize::from(before.next.is_some()) < position
+        || !before.starts.iter().all(|start| key::has_room(start))
+    {
+        return None;
     }
-    let (comparison, limit) = compared(condition, is_field(path))?;
-    // Null has a key, but no order.
-    let value = constant(limit).filter(|value| key::is_distinct(*value) && !matches!(value, Datum::Null))?;
-    [value].into_iter().chain(limit.ordered_text()).map(|value| beyond(comparison, value)).collect()
-}
-
-fn beyond(comparison: Comparison, value: Datum<'_>) -> Option<Bound<'_>> {
-    let (kind, own) = (key::starting_with(vec![key::kind(value)]), key::starting_with(key_of(value)));
-    let keys = match comparison {
-        Comparison::Equal | Comparison::Unequal => return None,
-        Comparison::Less if !is_cut(value) => kind.start..own.start,
-        Comparison::Greater if !is_cut(value) => own.end..kind.end,
-        Comparison::Less | Comparison::LessOrEqual => kind.start..own.end,
-        Comparison::Greater | Comparison::GreaterOrEqual => own.start..kind.end,
+    // Not the elements of a list: they say nothing about the place of the list in the order.
+    let ranges = match conditions::own_keys(first, conditions).filter(|field| before.has_room_for(field)) {
+        Some(field) => {
+            before.add(&field);
+            field.keys.ranges().to_vec()
+        }
+        None => vec![key::all()],
     };
-    Some((keys, value))
+    let Beginnings { starts, next, mut route, .. } = before;
+    // Documents with equal fields are in the right order only if the index ends with the fields of the order.
+    let fitting_count = paths[position..].iter().zip(order).take_while(|(one, other)| one == *other).count();
+    route.rank = match next {
+        // A skip scan fails if it meets many values, so any other index with this order is safer.
+        Some(_) => 0,
+        None => route.rank + fitting_count + usize::from(position + fitting_count == paths.len()),
+    };
+    for skipped in next.map_or(vec![None], |ranges| ranges.into_iter().map(Some).collect()) {
+        for start in &starts {
+            route.parts.extend(ranges.iter().map(|keys| SortedStretch {
+                index,
+                position,
+                start: start.clone(),
+                skipped: skipped.clone(),
+                keys: keys.clone(),
+            }));
+        }
+    }
+    Some(route)
 }

@@ -1,5 +1,7 @@
 //! A query reads about as much as it returns.
 
+mod archive;
+
 use super::*;
 
 const ORDERS_COUNT: usize = 600;
@@ -168,6 +170,14 @@ fn a_stopped_query_names_an_index_for_its_order() {
     for (text, order, index) in [
         ("true", "-doc.at", json!({"fields": ["doc.at"]})),
         ("doc.n > 1 && doc.state == 'open'", "-doc.at,id", json!({"fields": ["doc.state", "doc.at"]})),
+        ("doc.state != 'done'", "id", json!({"fields": ["doc.state"]})),
+        ("!has(doc.driver)", "id", json!({"fields": ["doc.driver"]})),
+        ("has(doc.driver) && doc.n == 1", "id", json!({"fields": ["doc.n"]})),
+        ("!doc.done", "doc.at", json!({"fields": ["doc.done", "doc.at"]})),
+        ("doc.teams.exists(t, t in ['a'])", "id", json!({"fields": ["doc.teams"]})),
+        ("['a'].exists(r, r in doc.teams)", "id", json!({"fields": ["doc.teams"]})),
+        ("doc.lines.exists(l, l.sku == 'x')", "id", json!({"fields": ["doc.lines.sku"]})),
+        ("'x' in doc.lines.map(l, l.sku)", "id", json!({"fields": ["doc.lines.sku"]})),
         ("search(doc.name, 'x')", "doc.at", json!({"text": ["doc.name"]})),
         ("doc.owner == 'anna' || 'anna' in doc.shared", "id", json!({"fields": ["doc.shared"]})),
     ] {
