@@ -70,4 +70,6 @@ fn indexes_are_defined_listed_and_deleted() {
         done.failed(1).contains("no index \"none\"") && done.err.contains("deleted index airports/where")
     );
     assert_eq!(listed("index list"), json!([words]));
+    assert!(shell.run("index set notes/all --fields doc").err.contains("warning: an index on doc"));
+    assert!(json(&shell, "index list")[0]["warning"].is_string());
 }

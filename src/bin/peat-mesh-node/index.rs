@@ -110,14 +110,15 @@ async fn list(client: &Client, collection: Option<String>, output: Format) -> Re
         let collection = |found: Value| Some(found["id"].as_str()?.split(':').next()?.to_owned());
         collections.extend(client.documents("_indexes").await?.into_iter().filter_map(collection));
     }
-    let mut table = PrintedTable::new(["index", "definition", "complete", "progress", "error"], output);
+    let mut table =
+        PrintedTable::new(["index", "definition", "complete", "progress", "error", "warning"], output);
     for collection in collections {
         let found: Value = client.get(&format!("/indexes/{collection}")).await?.good().await?.json().await?;
         for index in found["indexes"].as_array().into_iter().flatten() {
             let name = json!(format!("{collection}/{}", index["name"].as_str().unwrap_or_default()));
-            let [definition, complete, progress, error] =
-                ["definition", "complete", "progress", "error"].map(|field| index[field].clone());
-            table.row([name, definition, complete, progress, error]);
+            let [definition, complete, progress, error, warning] =
+                ["definition", "complete", "progress", "error", "warning"].map(|field| index[field].clone());
+            table.row([name, definition, complete, progress, error, warning]);
         }
     }
     table.print()
@@ -131,6 +132,9 @@ async fn set(client: &Client, index: &DocId, definition: Value) -> Result<(), Cl
         None => changed!("created index {index}: {new}"),
         Some(old) if old == new => unchanged!("index {index} has this definition already"),
         Some(old) => changed!("replaced index {index}: {new} instead of {old}"),
+    }
+    if let Some(warning) = after["warning"].as_str() {
+        say!("warning: {warning}");
     }
     if let Some(error) = after["error"].as_str() {
         say!("warning: this node does not build the index: {error}");

@@ -71,6 +71,9 @@ pub(crate) struct Index {
     /// Why this node does not build the index. Missing if it does.
     #[serde(skip_serializing_if = "Option::is_none")]
     error: Option<String>,
+    /// Why the index serves fewer queries than its definition suggests, with the remedy. Missing if the node has seen no reason.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    warning: Option<String>,
 }
 
 impl From<IndexInfo> for Index {
@@ -81,6 +84,7 @@ impl From<IndexInfo> for Index {
             complete: index.is_complete,
             progress: index.progress,
             error: index.problem,
+            warning: index.warning,
         }
     }
 }

@@ -25,13 +25,16 @@ pub struct IndexInfo {
     pub progress: f64,
     /// Why this node does not build the index; `None` if it does.
     pub problem: Option<String>,
+    /// Why the index serves fewer queries than its definition suggests, with the remedy. The node examines only some documents.
+    pub warning: Option<String>,
 }
 
 impl<T> Collection<T> {
     /// Defines an index, which makes some [filters](crate::Filter) fast. All nodes get the definition, and each one builds its
     /// own index in the background. Returns whether the definition is new or has changed.
     ///
-    /// - `{"fields":["doc.country","doc.elevation_ft"]}` is for comparisons. A field can be `timestamp(doc.at)`.
+    /// - `{"fields":["doc.country","doc.elevation_ft"]}` is for comparisons. A field can be `timestamp(doc.at)`,
+    ///   or lead through a list: `doc.lines.sku` serves `doc.lines.exists(l, l.sku == 'x')`.
     /// - `{"geo":"doc.position"}` is for `distance` and `within`.
     /// - `{"text":["doc.name","doc.city"]}` is for `search`.
     ///
@@ -83,15 +86,16 @@ impl<T> Collection<T> {
                         }
                         _ => 0.0,
                     };
-                    IndexInfo {
+                    Ok(IndexInfo {
                         name: definition.names().1.to_owned(),
                         definition: definition.to_json(),
                         is_complete: progress == Some(&BuildProgress::Complete),
                         progress: done,
                         problem: is_beyond.then(beyond_limit),
-                    }
+                        warning: definition.warning(store)?,
+                    })
                 };
-                Ok(Definition::list(store, Some(&collection))?.into_iter().map(info).collect())
+                Definition::list(store, Some(&collection))?.into_iter().map(info).collect()
             })
             .await
     }
