@@ -152,9 +152,10 @@ class Node:
     def find(self, **parameters: str | int) -> Any:
         return self.call("GET", f"/documents/orders?{urlencode(parameters)}")
 
-    def index(self, name: str) -> None:
-        """Defines one of INDEXES, and waits until it is complete."""
-        self.call("PUT", f"/indexes/orders/{name}", compact({"fields": [f"doc.{field}" for field in INDEXES[name]]}))
+    def index(self, name: str, *fields: str) -> None:
+        """Defines an index over these fields, or one of INDEXES, and waits until it is complete."""
+        paths = [f"doc.{field}" for field in fields or INDEXES[name]]
+        self.call("PUT", f"/indexes/orders/{name}", compact({"fields": paths}))
         deadline = time.monotonic() + REQUEST_SECONDS_MAX
         while not self.call("GET", f"/indexes/orders/{name}")["complete"]:
             if time.monotonic() > deadline:

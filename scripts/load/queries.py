@@ -28,6 +28,21 @@ WITHOUT_INDEX: dict[str, dict[str, str | int]] = {
     "the newest 20": {"order": "-doc.created", "limit": PAGE_COUNT},
     "count and sum by depot": {"aggregate": "count,sum(doc.total)", "group": "doc.depot"},
 }
+NEARLY_ALL: dict[str, dict[str, str | int]] = {
+    "a page of nearly all orders": {"filter": "doc.status != 'cancelled'", "limit": 1000},
+    "the sum of nearly all orders": {"filter": "doc.status != 'cancelled'", "aggregate": "sum(doc.total)"},
+}
+TEAM_RULE = "doc.teams.exists(t, t in auth.roles)"
+# Each of these selects the active orders of an archive.
+ACTIVE_FILTERS = [
+    "doc.status != 'archived'",
+    "!(doc.status in ['archived', 'cancelled'])",
+    "doc.urgent",
+    "!doc.done",
+    "has(doc.urgent)",
+    "!has(doc.driver)",
+    "doc.lines.exists(l, l.sku == 'new')",
+]
 
 # Returns the CPU time of a node for one piece of work, in milliseconds.
 Sample = Callable[[], float]
@@ -99,6 +114,41 @@ class Depot:
         return samples | {"its return after 11 changes": self.return_ms}
 
 
+class Archive:
+    """A node with 20 active orders, which are spread evenly among archived ones."""
+
+    def __init__(self, node: Node, count: int) -> None:
+        self.node = node
+        for field in "status", "urgent", "done", "driver", "teams", "lines.sku", "created":
+            node.index(field, field)
+        active = {"status": "open", "urgent": True, "teams": ["north"], "lines": [{"sku": "new"}]}
+        archived = {"status": "archived", "done": True, "driver": "bo", "teams": ["south"], "lines": [{"sku": "old"}]}
+        orders = (archived if (number + 1) % (count // PAGE_COUNT) else active for number in range(count))
+        node.load("orders", ((f"o{at:08}", compact({"created": at, **fields})) for at, fields in enumerate(orders)))
+        node.call("PUT", "/rules/orders", compact({"read": TEAM_RULE}))
+        roles = "--role", "north", "--role", "night"
+        self.token = node.command("token", "create", "--name", "anna", *roles, "--read", "orders")
+
+    def active(self, **parameters: str) -> None:
+        if (count := len(self.node.find(**parameters)["documents"])) != PAGE_COUNT:
+            raise LoadError(f"{parameters} has found {count} orders")
+
+    def under_rule(self) -> None:
+        admin, self.node.login = self.node.login, {"authorization": f"Bearer {self.token}"}
+        self.active()
+        self.node.login = admin
+
+    def samples(self) -> dict[str, Sample]:
+        works: dict[str, Callable[[], object]] = {
+            **{f"`{text}`": partial(self.active, filter=text) for text in ACTIVE_FILTERS},
+            f"the rule `{TEAM_RULE}`": self.under_rule,
+            "the first filter, newest first": partial(self.active, filter=ACTIVE_FILTERS[0], order="-doc.created"),
+            "a count with that filter": partial(self.node.find, filter=ACTIVE_FILTERS[0], aggregate="count"),
+            "`min` and `max`": partial(self.node.find, aggregate="min(doc.created),max(doc.created)"),
+        }
+        return {name: partial(self.node.cpu_ms, work) for name, work in works.items()}
+
+
 def medians(one: Sample, other: Sample, count: int) -> tuple[float, float]:
     """Samples in turns, so that a slow moment of the machine hits both."""
     pairs = [(one(), other()) if turn % 2 else (other(), one())[::-1] for turn in range(count)]
@@ -111,15 +161,17 @@ def row(name: str, base: float, value: float, ratio_max: float) -> list[str]:
     return [name] if value > base * ratio_max else []
 
 
-def measure_growth(program: Path, count: int) -> list[str]:
+def measure_growth(program: Path, count: int, kind: type[Depot | Archive]) -> list[str]:
     start = partial(start_node, program, PEAT_HTTP_ACCESS="token")
     with start() as small, start() as large:
-        few, many = Depot(small, count).samples(), Depot(large, count * GROWTH).samples()
+        few, many = kind(small, count).samples(), kind(large, count * GROWTH).samples()
         print(f"| CPU of the node, ms | {count:,} orders | {count * GROWTH:,} orders | ratio |\n|---|--:|--:|--:|")
         costs = {name: medians(few[name], many[name], SAMPLES_COUNT) for name in few}
     missed = [miss for name, cost in costs.items() for miss in row(name, *cost, GROWTH_RATIO_MAX)]
-    ratios = " and ".join(f"{newest / by_id:.2f}" for newest, by_id in zip(costs[NEWEST], costs[BY_ID], strict=True))
-    print(f"\nThe newest 20 cost {ratios} times as much as a page by id.\n")
+    print()
+    if NEWEST in costs:
+        ratios = (f"{newest / by_id:.2f}" for newest, by_id in zip(costs[NEWEST], costs[BY_ID], strict=True))
+        print(f"The newest 20 cost {' and '.join(ratios)} times as much as a page by id.\n")
     return missed
 
 
@@ -164,6 +216,9 @@ def measure_beside(program: Path, other: Path, count: int, rounds: int) -> list[
         for node in old, new:
             for index in INDEXES:
                 node.index(index)
+        for name, parameters in NEARLY_ALL.items():
+            costs = medians(partial(query_ms, old, parameters), partial(query_ms, new, parameters), rounds)
+            missed += row(f"three indexes: {name}", *costs, OTHER_RATIO_MAX)
         clerks = Clerk(old, count), Clerk(new, count)
         for name, write in (("create an order", Clerk.create), ("change a status", Clerk.change)):
             before, after = (partial(clerk.each_ms, partial(write, clerk)) for clerk in clerks)
@@ -181,7 +236,7 @@ def main() -> None:
         sys.exit(f"--orders must be a multiple of {PAGE_COUNT} from {PAGE_COUNT * FAR_PAGE}, and --rounds at least 1")
     program, other, start = find_program(), given.other and find_program(given.other), time.monotonic()
     try:
-        missed = measure_growth(program, given.orders)
+        missed = measure_growth(program, given.orders, Depot) + measure_growth(program, given.orders, Archive)
         if other:
             missed += measure_beside(program, other, given.orders, given.rounds)
     except LoadError as error:
