@@ -9,7 +9,7 @@ mod advice;
 mod conditions;
 mod fields;
 mod ids;
-mod key_set;
+mod key_ranges;
 
 use std::collections::BTreeSet;
 use std::ops::Range;

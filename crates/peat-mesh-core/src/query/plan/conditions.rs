@@ -1,4 +1,4 @@
-//! Turns conditions into the [keys](KeySet) of one field, of which each matching document has at least one.
+//! Turns conditions into the [keys](KeyRanges) of one field, of which each matching document has at least one.
 //!
 //! A field has exactly one *own* key, that of its value. So `&&`, `||` and `!` of conditions on the value are the intersection,
 //! the union and the complement of sets. A list or an object also has *inner* keys, those of its elements. Two conditions can hold
@@ -11,7 +11,7 @@ use super::super::expression::{Comparison, Expression, TextTest};
 use super::super::key;
 use super::super::macros::{Macro, MacroKind};
 use super::super::path::{FieldPath, PathStep};
-use super::key_set::KeySet;
+use super::key_ranges::KeyRanges;
 use super::{
     Precision, RANGES_COUNT_MAX, RANK_OF_BOUNDS, RANK_OF_EXCLUSION, RANK_OF_MEMBER, RANK_OF_VALUES, compared,
     constant,
@@ -24,7 +24,7 @@ pub(super) const FIELD_STEPS_COUNT_MAX: usize = 16 * 1024;
 /// What conditions say about the keys of a field.
 #[derive(Debug)]
 pub(super) struct Narrowed {
-    pub(super) keys: KeySet,
+    pub(super) keys: KeyRanges,
     /// The positions of the conditions that were used.
     pub(super) used: BTreeSet<usize>,
     pub(super) precision: Precision,
@@ -35,7 +35,7 @@ pub(super) struct Narrowed {
 }
 
 impl Narrowed {
-    fn new(keys: KeySet, precision: Precision, is_broad: bool) -> Self {
+    fn new(keys: KeyRanges, precision: Precision, is_broad: bool) -> Self {
         let rank = match keys.has(key::MISSING) || keys.has(key::OTHER) {
             true => RANK_OF_EXCLUSION,
             false if keys.is_list() => RANK_OF_VALUES,
@@ -61,7 +61,7 @@ impl Narrowed {
             precision: parts.iter().map(|part| part.precision).fold(Precision::Exact, Precision::min),
             rank: parts.iter().map(|part| part.rank).fold(RANK_OF_VALUES, usize::min),
             is_broad: parts.iter().any(|part| part.is_broad),
-            keys: KeySet::union(parts.into_iter().map(|part| part.keys)),
+            keys: KeyRanges::union(parts.into_iter().map(|part| part.keys)),
         })
     }
 }
@@ -87,16 +87,17 @@ struct IndexedField<'p> {
 /// The own keys for which a comparison is true. It is false for all others.
 #[derive(Default)]
 struct TrueKeys {
-    always: KeySet,
+    always: KeyRanges,
     /// The keys that stand for several values, of which only some pass: long texts, lists and objects.
-    sometimes: KeySet,
+    sometimes: KeyRanges,
 }
 
 impl TrueKeys {
     fn equal_to<'a>(values: impl IntoIterator<Item = Datum<'a>>) -> Self {
         let (always, sometimes) =
             values.into_iter().partition(|value| key::is_distinct(*value) && !is_cut(*value));
-        let set = |values: Vec<_>| KeySet::new(values.into_iter().map(key::indexed).map(key::starting_with));
+        let set =
+            |values: Vec<_>| KeyRanges::new(values.into_iter().map(key::indexed).map(key::starting_with));
         Self { always: set(always), sometimes: set(sometimes) }
     }
 
@@ -117,7 +118,7 @@ impl TrueKeys {
                 _ => own.end..kind.end,
             }
         });
-        Self { always: KeySet::new(ranges), ..Self::equal_to(limits.iter().copied()) }
+        Self { always: KeyRanges::new(ranges), ..Self::equal_to(limits.iter().copied()) }
     }
 
     fn starting_with(start: &str) -> Self {
@@ -126,11 +127,11 @@ impl TrueKeys {
         }
         let mut bytes = Vec::new();
         key::put_text_start(start, INDEX_TEXT_BYTES_MAX, &mut bytes);
-        Self { always: KeySet::new([key::starting_with(bytes)]), ..Self::default() }
+        Self { always: KeyRanges::new([key::starting_with(bytes)]), ..Self::default() }
     }
 
-    fn possible(self) -> KeySet {
-        KeySet::union([self.always, self.sometimes])
+    fn possible(self) -> KeyRanges {
+        KeyRanges::union([self.always, self.sometimes])
     }
 }
 
@@ -182,7 +183,7 @@ impl<'a> KeyFinder<'a> {
             numbered.filter_map(|(number, part)| Some((number, self.own(field, part, result)?))).unzip();
         let precision = parts.iter().map(|part| part.precision).min()?;
         let is_broad = parts.iter().all(|part| part.is_broad);
-        let keys = KeySet::intersection(parts.into_iter().map(|part| part.keys).collect());
+        let keys = KeyRanges::intersection(parts.into_iter().map(|part| part.keys).collect());
         Some(Narrowed { used, ..Narrowed::new(keys, precision, is_broad) })
     }
 
@@ -231,7 +232,7 @@ impl<'a> KeyFinder<'a> {
     }
 
     fn comparison(&mut self, field: IndexedField<'_>, condition: &'a Expression) -> Option<TrueKeys> {
-        let present = || TrueKeys { always: KeySet::new([key::present()]), ..TrueKeys::default() };
+        let present = || TrueKeys { always: KeyRanges::new([key::present()]), ..TrueKeys::default() };
         match condition {
             Expression::Has(path) => (field.variable.is_none() && path.0 == field.steps).then(present),
             Expression::IsPresent(value) => self.is(field, value).then(present),

@@ -8,9 +8,9 @@ use super::super::key;
 ///
 /// Ranges that only touch stay apart, because the rows of a single value are ordered by the next field, or by id.
 #[derive(Debug, Default)]
-pub(super) struct KeySet(Vec<Range<Vec<u8>>>);
+pub(super) struct KeyRanges(Vec<Range<Vec<u8>>>);
 
-impl KeySet {
+impl KeyRanges {
     /// Returns the keys that are in any of these ranges.
     pub(super) fn new(ranges: impl IntoIterator<Item = Range<Vec<u8>>>) -> Self {
         let mut ranges = Vec::from_iter(ranges.into_iter().filter(|range| !range.is_empty()));
