@@ -1,6 +1,6 @@
 //! A live query with an order and a limit: the first documents of a result.
 //!
-//! The window remembers the ids and versions that its reader has. After a change that can concern them, it reads the page again, and
+//! The window remembers the ids, versions and order keys that its reader has. After a change that can concern them, it reads the page again, and
 //! sends the difference. These reads are queries of the client, with its turns and its time limit. The dispatcher never waits for them.
 
 use std::cell::RefCell;
@@ -29,14 +29,12 @@ const PAUSE_FACTOR: u32 = 4;
 pub(super) struct Window {
     order: Order,
     limit: usize,
-    /// The list of the reader. A document without a version is not in its place, and must be sent again.
-    shown: Vec<(DocId, Option<Version>)>,
+    /// The list of the reader, always ordered by key.
+    shown: Vec<ShownDocument>,
     /// What is left to do until `shown` is the page that was read last.
     steps: VecDeque<WindowStep>,
-    /// The contents for the next steps that place a document; `None` for one that does not match any more.
-    loaded: VecDeque<Option<StoredDocument>>,
-    /// The last document of the page that is in its place in `shown`.
-    anchor: Option<DocId>,
+    /// The contents and keys for the next steps that place a document; `None` for one that does not match any more.
+    loaded: VecDeque<Option<(StoredDocument, Vec<u8>)>>,
     /// The key of the last document of a full page. Documents after it do not concern the window.
     edge: Option<Vec<u8>>,
     /// The page has all changes up to this sequence number.
@@ -50,12 +48,18 @@ pub(super) struct Window {
 }
 
 #[derive(Debug)]
+struct ShownDocument {
+    doc: DocId,
+    version: Version,
+    /// The order key of the content that the reader has.
+    key: Vec<u8>,
+}
+
+#[derive(Debug)]
 enum WindowStep {
     Remove(DocId),
-    /// The reader has this document, behind those of the steps before.
-    Keep(DocId),
-    /// Sends a document, for the place after that of the step before.
-    Place(DocId, Version),
+    /// Sends a document that is new or has changed.
+    Place(DocId),
     /// The reader has the page.
     End,
 }
@@ -68,7 +72,6 @@ impl Window {
             shown: Vec::new(),
             steps: VecDeque::new(),
             loaded: VecDeque::new(),
-            anchor: None,
             edge: None,
             read_seq: 0,
             is_stale: false,
@@ -107,7 +110,7 @@ impl Window {
     }
 
     fn position(&self, doc: &DocId) -> Option<usize> {
-        self.shown.iter().position(|(shown, _)| shown.key() == doc.key())
+        self.shown.iter().position(|shown| shown.doc.key() == doc.key())
     }
 
     /// Notes an event of the whole result. Returns it if the reader gets it as it is.
@@ -186,32 +189,22 @@ impl Window {
     }
 
     fn plan(&mut self, page: Vec<(DocId, Version)>, members: &HashSet<DocId>) {
-        let gone = self.shown.iter().filter(|(doc, _)| !members.contains(doc));
-        self.steps = gone.map(|(doc, _)| WindowStep::Remove(doc.clone())).collect();
-        let shown: HashMap<_, _> =
-            self.shown.iter().zip(0..).map(|((doc, version), at)| (doc, (version, at))).collect();
-        let mut behind_kept = 0_usize;
-        for (doc, version) in page {
-            self.steps.push_back(match shown.get(&doc) {
-                // The same version can need another place, if the document changed while the page before was read.
-                Some((Some(shown), at)) if *shown == version && *at >= behind_kept => {
-                    behind_kept = at + 1;
-                    WindowStep::Keep(doc)
-                }
-                _ => WindowStep::Place(doc, version),
-            });
-        }
+        let gone = self.shown.iter().filter(|shown| !members.contains(&shown.doc));
+        self.steps = gone.map(|shown| WindowStep::Remove(shown.doc.clone())).collect();
+        let shown: HashMap<_, _> = self.shown.iter().map(|shown| (&shown.doc, &shown.version)).collect();
+        let changed = page.into_iter().filter(|(doc, version)| shown.get(doc) != Some(&version));
+        self.steps.extend(changed.map(|(doc, _)| WindowStep::Place(doc)));
         self.steps.push_back(WindowStep::End);
-        self.anchor = None;
     }
 
     /// Reads the contents for the next steps. They wait for the reader without a lease, so these are few. Cancel safe.
     async fn load(&mut self, result: &LiveResult) -> Result<(), ReadError> {
         let placed = self.steps.iter().filter_map(|step| match step {
-            WindowStep::Place(doc, _) => Some(doc.clone()),
+            WindowStep::Place(doc) => Some(doc.clone()),
             _ => None,
         });
         let (docs, selection) = (Vec::from_iter(placed.take(PAGE_CHANGES_COUNT)), result.selection().clone());
+        let order = self.order.clone();
         let read = move |store: &dyn Store, may_continue: MayContinue<'_>| {
             let (mut loaded, mut bytes, may_continue) = (VecDeque::new(), 0, RefCell::new(may_continue));
             for doc in &docs {
@@ -226,7 +219,8 @@ impl Window {
                     let matches = matches.ok_or(QueryError::Stopped { documents_read: None, index: None })?;
                     stored.take_if(|_| !matches);
                 }
-                loaded.push_back(stored);
+                let key = stored.as_ref().map(|stored| order.key_in(doc.key(), &stored.json));
+                loaded.push_back(stored.zip(key));
             }
             store.claim(MemoryClaim::Kept(bytes))?;
             Ok(loaded)
@@ -238,14 +232,10 @@ impl Window {
     fn run(&mut self, step: WindowStep, result: &LiveResult) -> Result<Option<LiveEvent>, ReadError> {
         let event = match step {
             WindowStep::Remove(doc) => {
-                self.shown.retain(|(shown, _)| *shown != doc);
+                self.shown.retain(|shown| shown.doc != doc);
                 Some(LiveEvent::Leave(doc.into_public(), result.cursor()))
             }
-            WindowStep::Keep(doc) => {
-                self.anchor = Some(doc);
-                None
-            }
-            WindowStep::Place(doc, version) => self.place(doc, version, result)?,
+            WindowStep::Place(doc) => self.place(doc, result)?,
             WindowStep::End => {
                 return Ok(std::mem::take(&mut self.owes_ready).then(|| LiveEvent::Ready(result.cursor())));
             }
@@ -254,30 +244,23 @@ impl Window {
         Ok(event)
     }
 
-    /// `planned` is the version of the page. If the content is newer, the next read finds the document changed, and corrects its place.
-    fn place(
-        &mut self,
-        doc: DocId,
-        planned: Version,
-        result: &LiveResult,
-    ) -> Result<Option<LiveEvent>, ReadError> {
+    /// Sends a document at the place of its content, which can be newer than the page.
+    fn place(&mut self, doc: DocId, result: &LiveResult) -> Result<Option<LiveEvent>, ReadError> {
         let before = self.position(&doc);
-        let (version, json) = match self.loaded.pop_front().flatten() {
-            Some(StoredDocument { version, json, .. })
+        let (version, json, key) = match self.loaded.pop_front().flatten() {
+            Some((StoredDocument { version, json, .. }, key))
                 if !result.node().is_erased_since(self.read_seq, &doc.clone().into_public(), &version)? =>
             {
-                (version, json)
+                (version, json, key)
             }
             _ => {
-                before.into_iter().for_each(|index| self.shown[index].1 = None);
                 self.is_stale = true;
                 return Ok(None);
             }
         };
         before.into_iter().for_each(|index| _ = self.shown.remove(index));
-        let index =
-            self.anchor.replace(doc.clone()).and_then(|anchor| self.position(&anchor)).map_or(0, |at| at + 1);
-        self.shown.insert(index, (doc.clone(), Some(planned)));
+        let index = self.shown.partition_point(|shown| shown.key < key);
+        self.shown.insert(index, ShownDocument { doc: doc.clone(), version: version.clone(), key });
         let document = LiveDocument {
             doc: doc.into_public(),
             version,

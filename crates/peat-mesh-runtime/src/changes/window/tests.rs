@@ -95,6 +95,17 @@ async fn documents_push_each_other_out_and_move_up() {
 }
 
 #[tokio::test]
+async fn document_that_changes_after_the_page_was_read_gets_the_place_of_its_content() {
+    let rig = Rig::new();
+    let (_, mut reader) = top_two(&rig).await;
+    rig.put("c/d", 9).await;
+    assert_eq!(reader.next().await, "b leaves");
+    rig.put("c/d", 0).await;
+    assert_eq!(reader.group().await, ["d at 1", "ready"]);
+    assert_eq!(reader.group().await, ["d leaves", "b at 1", "ready"]);
+}
+
+#[tokio::test]
 async fn change_behind_the_window_causes_no_read() {
     let rig = Rig::new();
     let (collection, mut reader) = top_two(&rig).await;
