@@ -80,6 +80,17 @@ test('rules hide documents and undo forbidden edits', async (t) => {
   assert.ok(await anna.read('no id'));
 });
 
+test('rule that shows everything until a time takes the documents away afterwards', async (t) => {
+  await node.put('offers/a', { title: 'old' });
+  const end = new Date(Date.now() + 5000);
+  await node.call('PUT', '/rules/offers', { read: `now() < timestamp('${end.toISOString()}')` });
+  const anna = await app(t, 'anna', 'offers');
+  if (Date.now() < end) assert.equal(await anna.ids(), 'a');
+  await until(() => Date.now() > end);
+  await node.patch('offers/a', { title: 'new' });
+  await becomes(anna.ids, '');
+});
+
 test('collection without history syncs', async (t) => {
   await node.call('PUT', '/collections/states', { history: 'latest' });
   for (const id of 'abcd') await node.put(`states/${id}`, { title: id });

@@ -13,6 +13,7 @@
 //! - Numbers compare by value. `$counter` is a number, `$text` a text, `$timestamp` a time.
 
 mod aggregate;
+mod any_time;
 mod conversion;
 pub(crate) mod datum;
 pub mod definition;

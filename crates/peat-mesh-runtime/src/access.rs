@@ -10,7 +10,7 @@ use peat_mesh_core::access::{AccessSettings, Denial, Guard, Principal, Rule};
 use peat_mesh_core::id::{is_row_keyspace, row_keyspace};
 use peat_mesh_core::index::blob_refs;
 use peat_mesh_core::limits::SMALL_READ_BYTES_MAX;
-use peat_mesh_core::query::{Filter, QueryError};
+use peat_mesh_core::query::{Filter, MayContinue, QueryError};
 use peat_mesh_core::store::{IndexRange, Store, StoredDocument};
 use peat_mesh_core::sync::io::WaitFor;
 use serde_json::Value;
@@ -19,6 +19,7 @@ use crate::collection::CollectionInfo;
 use crate::error::ReadError;
 use crate::node::Node;
 use crate::node::budget::Lease;
+use crate::node::dispatcher::TimedRule;
 use crate::node::reads::in_time;
 use crate::{BlobHash, CheckName, History};
 
@@ -59,6 +60,27 @@ impl KnownRules {
 
 /// The documents of a collection that a caller can read; `None` for all of them.
 pub(crate) type Readable = Option<Filter>;
+
+/// Returns whether a rule shows a document; `None` if that needs a thread that may block.
+fn matches_at_once(rule: &Filter, doc: &DocId, json: &str) -> Option<bool> {
+    // The check of a large document can wait for memory.
+    if json.len() > SMALL_READ_BYTES_MAX {
+        return None;
+    }
+    let until = Instant::now() + Duration::from_millis(RULE_MS_MAX);
+    rule.matches_json_while(doc.key(), json, &|| Instant::now() < until)
+}
+
+fn matches_in_time(
+    rule: &Filter,
+    doc: &DocId,
+    json: &str,
+    may_continue: MayContinue<'_>,
+) -> Result<bool, QueryError> {
+    let may_continue = RefCell::new(may_continue);
+    let matches = rule.matches_json_while(doc.key(), json, &|| may_continue.borrow_mut()(0));
+    matches.ok_or(QueryError::Stopped { documents_read: None, index: None })
+}
 
 impl Node {
     /// Returns this node as a principal can use it. Collections, changes, live queries and [`Node::can_read_blob`] obey the
@@ -247,23 +269,37 @@ impl Node {
             lease = self.lease(bytes).await?;
         };
         let Some(readable) = readable else { return Ok(Some((stored, lease))) };
-        // The check of a large document can wait for memory.
-        if stored.json.len() <= SMALL_READ_BYTES_MAX {
-            let until = Instant::now() + Duration::from_millis(RULE_MS_MAX);
-            let matches = readable.matches_json_while(doc.key(), &stored.json, &|| Instant::now() < until);
-            if let Some(is_visible) = matches {
-                return Ok(is_visible.then_some((stored, lease)));
-            }
+        if let Some(is_visible) = matches_at_once(&readable, doc, &stored.json) {
+            return Ok(is_visible.then_some((stored, lease)));
         }
         let stored = Arc::new(stored);
         let checked = Arc::clone(&stored);
         let is_visible = in_time(self, move |_, may_continue| {
-            let may_continue = RefCell::new(may_continue);
-            let may_continue = || may_continue.borrow_mut()(0);
-            let matches = readable.matches_json_while(checked.doc.key(), &checked.json, &may_continue);
-            matches.ok_or(QueryError::Stopped { documents_read: None, index: None })
+            matches_in_time(&readable, &checked.doc, &checked.json, may_continue)
         });
         Ok(is_visible.await?.then(|| (Arc::unwrap_or_clone(stored), lease)))
+    }
+
+    /// Returns whether the caller can read a document with this content at this moment. Cancel safe.
+    pub(crate) async fn rule_shows(&self, doc: &DocId, json: &str) -> Result<bool, ReadError> {
+        let Some(rule) = self.readable(doc.collection())? else { return Ok(true) };
+        if let Some(is_shown) = matches_at_once(&rule, doc, json) {
+            return Ok(is_shown);
+        }
+        let (node, doc, json) = (self.detached(), doc.clone(), json.to_owned());
+        // Time passes during the wait for a thread, so the rule is read again.
+        let is_shown = in_time(self, move |_, may_continue| match node.readable(doc.collection()) {
+            Ok(Some(rule)) => matches_in_time(&rule, &doc, &json, may_continue),
+            without_rule => Ok(without_rule.is_ok()),
+        });
+        is_shown.await
+    }
+
+    /// Returns whether `now()` in a rule decides which documents of a collection the caller can read.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn has_timed_rule(&self, collection: &str) -> bool {
+        TimedRule::find(self, collection, None).is_some()
     }
 
     /// Returns the collections that the caller can read.

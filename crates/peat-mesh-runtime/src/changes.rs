@@ -12,6 +12,7 @@ mod result;
 mod stream;
 #[cfg(test)]
 mod tests;
+mod timed;
 mod window;
 
 use std::future::IntoFuture;

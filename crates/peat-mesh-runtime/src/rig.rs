@@ -186,12 +186,19 @@ impl Rig {
         Self::with_clock(true, false, Some(ClockReading { running_ms: 0, wall_ms }))
     }
 
+    /// Moves a clock that stands still forward.
+    pub fn set_time(&self, wall_ms: u64) {
+        self.node.shared().clock.stopped_at.as_ref().unwrap().send_modify(|reading| {
+            *reading = ClockReading { running_ms: reading.running_ms + wall_ms - reading.wall_ms, wall_ms };
+        });
+    }
+
     fn with_clock(ready: bool, agrees: bool, stopped_at: Option<ClockReading>) -> Self {
         let store = MemoryStore::new();
         let (events, stopping) = (broadcast::channel(4).0, CancellationToken::new());
         let blobs: Arc<Staged> = Arc::default();
         let mut clock = crate::node::NodeClock::default();
-        clock.stopped_at = stopped_at;
+        clock.stopped_at = stopped_at.map(watch::Sender::new);
         let clock = Arc::new(clock);
         let NodeCore { engine, queue, clock: state, .. } = core(&store, clock.reading());
         clock.state.send_replace(state);

@@ -20,16 +20,18 @@ use super::stream::PAGE_CHANGES_COUNT;
 use crate::access::Readable;
 use crate::error::ReadError;
 use crate::node::Node;
+use crate::node::dispatcher::TimedRule;
 
 /// What a reader can see of a collection.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(super) struct Sight {
     collection: String,
     /// The filter of the reader, within the prefixes of this node.
     wanted: Option<Filter>,
+    /// With `timed`, all that the rule can ever show, until [`Sight::under`] narrows it.
     pub(super) readable: Readable,
-    /// The same rule at an unknown time. If it differs, the rule has `now()`, and may have shown other documents than it would today.
-    readable_ever: Readable,
+    /// A rule with `now()` may have shown other documents than it would today.
+    pub(super) timed: Option<Arc<TimedRule>>,
     earlier: Arc<EarlierFields>,
     /// The sequence number after which `earlier` has the fields that the rule reads; `None` if it reads none.
     pub(super) noted_after: Option<u64>,
@@ -73,19 +75,31 @@ impl SightRead<'_> {
 
 impl Sight {
     pub(super) fn new(node: &Node, collection: &str, wanted: Option<Filter>) -> Result<Self, ReadError> {
-        let (readable, changes) = (node.readable(collection)?, &node.shared().changes);
-        let (mut readable_ever, mut noted_after) = (None, None);
-        if let (Some(rule), Some(caller)) = (&readable, node.principal()) {
-            readable_ever = changes.current_settings().visible_at_any_time(caller, collection);
-            noted_after = changes.earlier.watch(collection, rule, node.shared().store()?.last_seq()?);
-        }
-        Ok(Self {
-            collection: collection.to_owned(),
-            wanted: node.within_part(collection, wanted),
-            readable,
-            readable_ever,
-            earlier: Arc::clone(&changes.earlier),
-            noted_after,
+        let (readable, earlier) = (node.readable(collection)?, Arc::clone(&node.shared().changes.earlier));
+        let wanted = node.within_part(collection, wanted);
+        let timed = TimedRule::find(node, collection, wanted.as_ref()).map(Arc::new);
+        let at_any_time = timed.as_ref().map(|timed| &timed.at_any_time);
+        let noted_after = match at_any_time.or(readable.as_ref()) {
+            Some(rule) if rule.is_unknown() => Some(u64::MAX),
+            Some(rule) => earlier.watch(collection, rule, node.shared().store()?.last_seq()?),
+            None => None,
+        };
+        let readable = at_any_time.map(Filter::without_time).or(readable);
+        Ok(Self { collection: collection.to_owned(), wanted, readable, timed, earlier, noted_after })
+    }
+
+    /// Returns the sight under the timed rule of one moment.
+    pub(super) fn under(&self, rule: Filter) -> Self {
+        Self { readable: Some(rule), ..self.clone() }
+    }
+
+    /// Returns whether the present settings have the same rule for the reader.
+    pub(super) fn is_current(&self, node: &Node) -> Result<bool, ReadError> {
+        let readable = node.readable(&self.collection)?;
+        Ok(match (&self.timed, TimedRule::find(node, &self.collection, None)) {
+            (Some(before), Some(now)) => before.is_same(&now),
+            (None, None) => readable == self.readable,
+            _ => false,
         })
     }
 
@@ -98,7 +112,10 @@ impl Sight {
         {
             return Some(false);
         }
-        known(&self.readable).filter(|is_shown| *is_shown || known(&self.readable_ever) == Some(false))
+        match &self.timed {
+            Some(timed) => timed.at_any_time.known_for_id(doc.key()),
+            None => known(&self.readable),
+        }
     }
 
     /// Checks the changes after `at`. Call this after the documents of a page were read, so that it covers what they show.
@@ -109,7 +126,7 @@ impl Sight {
         progress: &mut DepartureProgress,
         until: Instant,
     ) -> Result<Departures, QueryError> {
-        let is_timeless = self.readable == self.readable_ever;
+        let is_timeless = self.timed.is_none();
         let Some(rule) = self.readable.as_ref().filter(|_| self.noted_after.is_some() || !is_timeless) else {
             return Ok(Departures::None);
         };

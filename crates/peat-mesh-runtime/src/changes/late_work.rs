@@ -3,15 +3,11 @@
 //! That changes the conflicts of the document, but not the document. And the query hardly ever matches an old id. So a second query
 //! watches the moved documents.
 
-use std::cell::RefCell;
-
 use peat_mesh_core::DocId;
 use peat_mesh_core::moves::MOVED_TO;
-use peat_mesh_core::query::{MayContinue, QueryError};
-use peat_mesh_core::store::{MemoryClaim, Store, StoredDocument};
 
+use super::LiveEvent;
 use super::result::LiveResult;
-use super::{LiveDocument, LiveEvent};
 use crate::collection::Collection;
 use crate::error::ReadError;
 use crate::node::Node;
@@ -64,7 +60,9 @@ impl LateWork {
         self.has_repeated = false;
         let event = self.event_or_repeat(result).await?;
         // The delete of a new id ends a fork, or leaves late work at the old id.
-        if let LiveEvent::Leave(doc, _) = &event {
+        if let LiveEvent::Leave(doc, _) = &event
+            && !result.is_hidden(&event)
+        {
             self.changed.push(LinkedChange::Left(doc.clone()));
         }
         Ok(event)
@@ -80,10 +78,10 @@ impl LateWork {
                 return result.next().await;
             }
             if let Some(id) = self.repeated.last() {
-                let found = unless_unreadable(matching(result, id).await)?;
+                let doc = DocId::new(result.collection(), id)?;
+                let found = unless_unreadable(result.settled_document(doc).await)?;
                 self.repeated.pop();
-                let Some(StoredDocument { doc, version, json }) = found else { continue };
-                let document = LiveDocument { doc, version, previous: None, json, origin: None, index: None };
+                let Some(document) = found else { continue };
                 self.has_repeated = true;
                 return Ok(LiveEvent::Update(document, result.cursor()));
             }
@@ -95,6 +93,7 @@ impl LateWork {
             tokio::select! {
                 biased;
                 event = self.moved.next() => match event? {
+                    event if self.moved.is_hidden(&event) => {}
                     LiveEvent::Enter(found, _) | LiveEvent::Update(found, _) => {
                         self.changed.push(LinkedChange::Written(found.doc));
                     }
@@ -126,25 +125,6 @@ async fn concerned(
         }
         LinkedChange::Unlinked(doc) | LinkedChange::Left(doc) => collection.other_ids(doc.key()).await,
     }
-}
-
-/// Returns a document if it is in the result of a query, and the query has sent its last change.
-async fn matching(result: &LiveResult, id: &str) -> Result<Option<StoredDocument>, ReadError> {
-    let (doc, filter) = (DocId::new(&result.selection().collection, id)?, result.selection().filter.clone());
-    let sent_seq = result.cursor().seq();
-    let read = move |store: &dyn Store, may_continue: MayContinue<'_>| {
-        let Some(stored) = store.document(&doc)? else { return Ok(None) };
-        if store.record(&doc)?.is_none_or(|record| record.seq > sent_seq) {
-            return Ok(None);
-        }
-        store.claim(MemoryClaim::Kept(stored.json.len()))?;
-        let may_continue = RefCell::new(may_continue);
-        let matches = filter.as_ref().map_or(Some(true), |filter| {
-            filter.matches_json_while(doc.key(), &stored.json, &|| may_continue.borrow_mut()(0))
-        });
-        Ok(matches.ok_or(QueryError::Stopped { documents_read: None, index: None })?.then_some(stored))
-    };
-    result.query(read).await
 }
 
 /// One history that cannot be read does not end the query.

@@ -8,6 +8,7 @@ use peat_mesh_core::{DocId, Version};
 
 use super::late_work::LateWork;
 use super::result::LiveResult;
+use super::timed::TimedReader;
 use super::window::Window;
 use crate::Origin;
 use crate::collection::{Filter, PAGE_DOCUMENTS_DEFAULT};
@@ -90,6 +91,9 @@ impl LiveRequest {
 
     /// Continues after a saved position, without a snapshot. A document that has changed since then and does not match is
     /// reported as [`LiveEvent::Leave`], whether the reader has it or not, unless its id or a rule shows that the reader cannot have it.
+    ///
+    /// Under a rule with `now()`, the query begins with [`LiveEvent::Reset`] instead. With `now()` in the filter, it does not report
+    /// the documents that have entered or left by time alone: begin without a position to get them.
     pub fn since(mut self, cursor: impl Into<Option<Cursor>>) -> Self {
         self.since = cursor.into().map(Resume::Cursor);
         self
@@ -135,16 +139,17 @@ impl LiveRequest {
         let mut result = LiveResult::open(&node, collection, filter)?;
         if order.is_none() && limit.is_none() {
             result.start(since, has_snapshot)?;
-            let collection = &result.selection().collection;
+            let collection = result.collection();
             let is_watched = has_late_work && !node.shared().changes.has_rows(collection);
             let late_work =
                 is_watched.then(|| LateWork::open(&node, collection, since).map(Box::new)).transpose()?;
-            return Ok(Live { result, window: None, late_work });
+            let timed = TimedReader::of(&result, !result.is_in_snapshot());
+            return Ok(Live { result, window: None, late_work, timed });
         }
         let order = order.as_deref().map(Order::parse).transpose()?.unwrap_or_default();
         result.start_for_window(since.is_some());
         let window = Window::new(order, limit.unwrap_or(PAGE_DOCUMENTS_DEFAULT));
-        Ok(Live { result, window: Some(Box::new(window)), late_work: None })
+        Ok(Live { result, window: Some(Box::new(window)), late_work: None, timed: None })
     }
 }
 
@@ -163,6 +168,7 @@ pub struct Live {
     result: LiveResult,
     pub(super) window: Option<Box<Window>>,
     late_work: Option<Box<LateWork>>,
+    timed: Option<Box<TimedReader>>,
 }
 
 impl Live {
@@ -171,19 +177,30 @@ impl Live {
     /// # Errors
     /// When the store cannot be read.
     pub async fn next(&mut self) -> Result<Option<LiveEvent>, ReadError> {
+        let event = self.next_event().await?;
+        if matches!(event, Some(LiveEvent::Reset)) && self.window.is_none() {
+            // The reader has no documents now, and the rule can be another one.
+            self.timed = TimedReader::of(&self.result, false);
+        }
+        Ok(event)
+    }
+
+    async fn next_event(&mut self) -> Result<Option<LiveEvent>, ReadError> {
         let stopping = self.result.node().stopping();
         if self.window.is_none()
             && self.late_work.is_none()
+            && self.timed.is_none()
             && let Some(event) = self.result.try_next()?
         {
             return Ok(Some(event));
         }
         let next = async {
-            match (&mut self.window, &mut self.late_work) {
+            match (&mut self.window, &mut self.timed, self.late_work.as_deref_mut()) {
                 // In a box, so that the futures of other queries stay small.
-                (Some(window), _) => Box::pin(window.next(&mut self.result)).await,
-                (None, Some(late_work)) => Box::pin(late_work.next(&mut self.result)).await,
-                (None, None) => self.result.next().await,
+                (Some(window), ..) => Box::pin(window.next(&mut self.result)).await,
+                (None, Some(timed), late_work) => Box::pin(timed.next(&mut self.result, late_work)).await,
+                (None, None, Some(late_work)) => Box::pin(late_work.next(&mut self.result)).await,
+                (None, None, None) => self.result.next().await,
             }
         };
         tokio::select! {
@@ -196,7 +213,9 @@ impl Live {
     /// Returns the result, if the last event is one of its changes.
     fn source(&self) -> Option<&LiveResult> {
         let is_repeat = self.late_work.as_ref().is_some_and(|late_work| late_work.has_repeated);
-        (!is_repeat && self.window.as_ref().is_none_or(|window| window.is_passed_on)).then_some(&self.result)
+        let is_passed_on = self.window.as_ref().is_none_or(|window| window.is_passed_on)
+            && self.timed.as_ref().is_none_or(|timed| timed.is_passed_on);
+        (!is_repeat && is_passed_on).then_some(&self.result)
     }
 
     /// Returns who made the change of the last event, as [`Changes::by`](crate::Changes::by) does. `None` in a snapshot.

@@ -34,7 +34,7 @@ pub(super) fn fits_page(bytes: usize, stored: &StoredDocument) -> bool {
 pub(super) struct MatchingChanges {
     pub(super) sight: Arc<Sight>,
     departures: DepartureProgress,
-    /// The documents that are both wanted and readable.
+    /// The documents that are both wanted and readable; under a rule with `now()`, at any time.
     pub(super) selection: Selection,
     registration: Registration,
     /// A signal that waits for the memory for its document.
@@ -43,6 +43,8 @@ pub(super) struct MatchingChanges {
     pub(super) expired: Vec<u64>,
     /// Those of the erasures.
     pub(super) erased: Vec<u64>,
+    /// The sequence number of the last signal, if the rule hides its document by the time.
+    pub(super) hidden_seq: Option<u64>,
 }
 
 impl MatchingChanges {
@@ -54,8 +56,7 @@ impl MatchingChanges {
         let sight = Arc::new(Sight::new(node, &collection, wanted.clone())?);
         let filter = node.within_part(&collection, both(sight.readable.clone(), wanted));
         let selection = Selection { collection, filter };
-        let registration =
-            node.shared().live.register(node, selection.clone(), sight.readable.clone(), sight.noted_after);
+        let registration = register(node, &selection, &sight);
         Ok(Self {
             sight,
             departures: DepartureProgress::default(),
@@ -64,6 +65,7 @@ impl MatchingChanges {
             received: None,
             expired: Vec::new(),
             erased: Vec::new(),
+            hidden_seq: None,
         })
     }
 
@@ -84,13 +86,21 @@ impl MatchingChanges {
     }
 }
 
+fn register(node: &Node, selection: &Selection, sight: &Sight) -> Registration {
+    let Sight { readable, noted_after, timed, .. } = sight;
+    node.shared().live.register(node, selection.clone(), readable.clone(), *noted_after, timed.clone())
+}
+
 impl Subscription for MatchingChanges {
     type Item = (LiveEvent, Option<Author>);
 
     /// Reads for a short time only, so that other queries of the client get their turn.
     async fn past(&mut self, node: &Node, at: u64) -> Result<PastPage<Self::Item>, ReadError> {
-        let (selection, sight, departures) =
-            (self.selection.clone(), Arc::clone(&self.sight), self.departures);
+        let (selection, sight) = match self.sight.timed.as_ref().map(|timed| timed.at(node.now_ms())) {
+            Some((rule, selection)) => (selection, Arc::new(self.sight.under(rule))),
+            None => (self.selection.clone(), Arc::clone(&self.sight)),
+        };
+        let departures = self.departures;
         let rule = Rule::address(&selection.collection).ok().filter(|_| sight.readable.is_some());
         let has_rows = node.shared().changes.has_rows(&selection.collection);
         let publisher = Arc::clone(&node.shared().changes);
@@ -186,15 +196,14 @@ impl Subscription for MatchingChanges {
     async fn present(&mut self, node: &Node) -> Option<(u64, Self::Item)> {
         let shared = node.shared();
         let Some((signal, json)) = self.next_signal(node).await else {
-            let Sight { readable, noted_after, .. } = &*self.sight;
-            self.registration =
-                shared.live.register(node, self.selection.clone(), readable.clone(), *noted_after);
+            self.registration = register(node, &self.selection, &self.sight);
             return None;
         };
         let (action, change, by, previous) = match signal {
-            Signal::Change { action, change, by, previous, is_erasure, .. } => {
+            Signal::Change { action, change, by, previous, is_erasure, is_hidden, .. } => {
                 self.erased = Vec::from_iter(is_erasure.then_some(change.seq));
-                (action, change, by, previous)
+                self.hidden_seq = is_hidden.then_some(change.seq);
+                (action, change, by.filter(|_| !is_hidden), previous)
             }
             Signal::Position(seq) => {
                 return Some((seq, (LiveEvent::Position(shared.lives.cursor_at(seq)), None)));

@@ -1,14 +1,15 @@
 //! The whole result of a live query: its snapshot, its changes, and a new snapshot when the reader cannot continue.
 
+use std::cell::RefCell;
 use std::collections::VecDeque;
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
-use peat_mesh_core::Author;
 use peat_mesh_core::access::AccessSettings;
 use peat_mesh_core::limits::SMALL_READ_BYTES_MAX;
 use peat_mesh_core::query::{self, MayContinue, QueryError, Selection};
 use peat_mesh_core::store::{MemoryClaim, Store, StoredDocument};
+use peat_mesh_core::{Author, DocId};
 use tokio::sync::watch;
 
 use super::matching::{MatchingChanges, fits_page};
@@ -59,7 +60,9 @@ impl LiveResult {
     }
 
     pub(super) fn start(&mut self, since: Option<Resume>, has_snapshot: bool) -> Result<(), ReadError> {
-        match since.map(|since| self.stream.resume(since)).transpose()? {
+        // A position does not tell what a rule with `now()` showed at its time.
+        let resume = |since| if self.is_timed() { Ok(false) } else { self.stream.resume(since) };
+        match since.map(resume).transpose()? {
             Some(true) => self.catch_up(),
             Some(false) => self.ready.push_back(LiveEvent::Reset),
             None if has_snapshot => {}
@@ -79,9 +82,50 @@ impl LiveResult {
         &self.stream.node
     }
 
-    /// Returns the documents that are both wanted and readable.
-    pub(super) fn selection(&self) -> &Selection {
-        &self.stream.subscription.selection
+    pub(super) fn collection(&self) -> &str {
+        &self.stream.subscription.selection.collection
+    }
+
+    /// Returns the documents that are both wanted and readable now.
+    pub(super) fn selection(&self) -> Selection {
+        let MatchingChanges { selection, sight, .. } = &self.stream.subscription;
+        sight.timed.as_ref().map_or_else(|| selection.clone(), |timed| timed.at(self.node().now_ms()).1)
+    }
+
+    /// Returns whether the rule depends on the time. Then an event must pass [`Self::shows_now`] or [`Self::is_hidden`] before
+    /// a reader gets it.
+    pub(super) fn is_timed(&self) -> bool {
+        self.stream.subscription.sight.timed.is_some()
+    }
+
+    /// Returns whether the rule still shows a document that it showed when the document was read. Cancel safe.
+    pub(super) async fn shows_now(&self, doc: &DocId, json: &str) -> Result<bool, ReadError> {
+        if self.is_timed() { self.node().rule_shows(doc, json).await } else { Ok(true) }
+    }
+
+    /// Returns whether the last event has an id that only a reader with the document may learn.
+    pub(super) fn is_hidden(&self, event: &LiveEvent) -> bool {
+        matches!(event, LiveEvent::Leave(_, cursor) if self.stream.subscription.hidden_seq == Some(cursor.seq()))
+    }
+
+    /// Returns a document if it is in the result, and the query has passed its last change. Cancel safe.
+    pub(super) async fn settled_document(&self, doc: DocId) -> Result<Option<LiveDocument>, ReadError> {
+        let (selection, sent_seq) = (self.selection(), self.stream.seq());
+        let read = move |store: &dyn Store, may_continue: MayContinue<'_>| {
+            let Some(stored) = store.document(&doc)? else { return Ok(None) };
+            let seq = match doc.is_row() {
+                true => store.row(&doc)?.map(|row| row.seq),
+                false => store.record(&doc)?.map(|record| record.seq),
+            };
+            if seq.is_none_or(|seq| seq > sent_seq) {
+                return Ok(None);
+            }
+            store.claim(MemoryClaim::Kept(stored.json.len()))?;
+            let may_continue = RefCell::new(may_continue);
+            let matches = selection.matches_while(doc.key(), &stored.json, &|| may_continue.borrow_mut()(0));
+            Ok(matches.ok_or(QueryError::Stopped { documents_read: None, index: None })?.then_some(stored))
+        };
+        Ok(self.query(read).await?.map(without_change))
     }
 
     pub(super) fn cursor(&self) -> Cursor {
@@ -124,7 +168,9 @@ impl LiveResult {
     pub(super) fn try_next(&mut self) -> Result<Option<LiveEvent>, ReadError> {
         if self.settings.has_changed().unwrap_or_default() {
             self.settings.mark_unchanged();
-            self.check_rule()?;
+            if !self.stream.subscription.sight.is_current(self.node())? {
+                self.reset()?;
+            }
         }
         while let Some(event) = self.ready.pop_front() {
             if let LiveEvent::Enter(found, _) | LiveEvent::Update(found, _) = &event
@@ -149,19 +195,9 @@ impl LiveResult {
         matches!(event, LiveEvent::Leave(_, cursor) if self.stream.subscription.erased.contains(&cursor.seq()))
     }
 
-    /// Begins again if the caller can read other documents than before.
-    fn check_rule(&mut self) -> Result<(), ReadError> {
-        let MatchingChanges { selection, sight, .. } = &self.stream.subscription;
-        if self.stream.node.readable(&selection.collection)? == sight.readable {
-            Ok(())
-        } else {
-            self.reset()
-        }
-    }
-
     /// Begins again with a new snapshot.
-    fn reset(&mut self) -> Result<(), ReadError> {
-        let (node, collection) = (&self.stream.node, self.stream.subscription.selection.collection.clone());
+    pub(super) fn reset(&mut self) -> Result<(), ReadError> {
+        let (node, collection) = (&self.stream.node, self.collection().to_owned());
         self.stream = ChangeStream::open(
             node,
             Some(collection.clone()),
@@ -209,7 +245,7 @@ impl LiveResult {
     }
 
     async fn read_snapshot(&mut self, after: Option<String>) -> Result<(), ReadError> {
-        let selection = self.selection().clone();
+        let selection = self.selection();
         let read = move |store: &dyn Store, may_continue: MayContinue<'_>| {
             let (mut documents, mut bytes, mut next) = (Vec::<StoredDocument>::new(), 0, None);
             selection.for_each(store, after.as_deref(), may_continue, &mut |stored| {
@@ -228,20 +264,7 @@ impl LiveResult {
             Ok((documents, next))
         };
         let (documents, next) = self.query(read).await?;
-        let enter = |StoredDocument { doc, version, json }| {
-            LiveEvent::Enter(
-                LiveDocument {
-                    doc: doc.into_public(),
-                    version,
-                    previous: None,
-                    json,
-                    origin: None,
-                    index: None,
-                },
-                None,
-            )
-        };
-        self.ready.extend(documents.into_iter().map(enter));
+        self.ready.extend(documents.into_iter().map(|stored| LiveEvent::Enter(without_change(stored), None)));
         match next {
             Some(next) => self.phase = LivePhase::Snapshot(Some(next)),
             // The change index does not tell which documents the caller could read before. The registration does.
@@ -251,4 +274,8 @@ impl LiveResult {
         }
         Ok(())
     }
+}
+
+fn without_change(StoredDocument { doc, version, json }: StoredDocument) -> LiveDocument {
+    LiveDocument { doc: doc.into_public(), version, previous: None, json, origin: None, index: None }
 }

@@ -16,6 +16,7 @@ use tokio::time::{Instant, sleep_until};
 use super::matching::fits_page;
 use super::result::LiveResult;
 use super::stream::PAGE_CHANGES_COUNT;
+use super::timed::next_review;
 use super::{LiveDocument, LiveEvent};
 use crate::error::ReadError;
 
@@ -41,6 +42,8 @@ pub(super) struct Window {
     read_seq: u64,
     is_stale: bool,
     read_not_before: Instant,
+    /// When the page becomes stale without a change, under a rule with `now()`.
+    review_at: Instant,
     /// Whether the reader has had changes since the last [`LiveEvent::Ready`], or waits for the first one.
     owes_ready: bool,
     /// Whether the last event is one of the result, which also knows its author and its cause.
@@ -76,6 +79,7 @@ impl Window {
             read_seq: 0,
             is_stale: false,
             read_not_before: Instant::now(),
+            review_at: next_review(),
             owes_ready: false,
             is_passed_on: false,
         }
@@ -90,6 +94,11 @@ impl Window {
             } else if matches!(self.steps.front(), Some(WindowStep::Place(..))) && self.loaded.is_empty() {
                 self.load(result).await?;
                 None
+            } else if let Some(Some((next, _))) = self.loaded.front()
+                && !result.shows_now(&next.doc, &next.json).await?
+            {
+                self.loaded[0] = None;
+                None
             } else if let Some(step) = self.steps.pop_front() {
                 self.is_passed_on = false;
                 self.run(step, result)?
@@ -98,6 +107,10 @@ impl Window {
                     biased;
                     () = sleep_until(self.read_not_before), if self.is_stale => {
                         self.read(result).await?;
+                        None
+                    }
+                    () = sleep_until(self.review_at), if !self.is_stale && result.is_timed() => {
+                        self.is_stale = true;
                         None
                     }
                     event = result.next() => self.take(event?, result),
@@ -130,7 +143,7 @@ impl Window {
                         self.shown.remove(index);
                         (self.is_stale, self.owes_ready) = (true, true);
                     }
-                    None if is_erased => {}
+                    None if is_erased && !result.is_hidden(&event) => {}
                     None => return None,
                 }
             }
@@ -162,7 +175,7 @@ impl Window {
         let (mut page, mut seen) = (Vec::new(), HashSet::new());
         let (mut after, mut edge, mut read_seq) = (None, None, u64::MAX);
         loop {
-            let (selection, order) = (result.selection().clone(), self.order.clone());
+            let (selection, order) = (result.selection(), self.order.clone());
             let query = Query { selection, order, after, limit: self.limit - page.len() };
             let read = move |store: &dyn Store, may_continue: MayContinue<'_>| {
                 let last_seq = store.last_seq()?;
@@ -181,7 +194,7 @@ impl Window {
             }
         }
         self.edge = edge.filter(|_| page.len() >= self.limit);
-        (self.read_seq, self.is_stale) = (read_seq, false);
+        (self.read_seq, self.is_stale, self.review_at) = (read_seq, false, next_review());
         let pause = Duration::from_millis(PAUSE_MS_MIN).max(started.elapsed() * PAUSE_FACTOR);
         self.read_not_before = Instant::now() + pause;
         self.plan(page, &seen);
@@ -203,7 +216,7 @@ impl Window {
             WindowStep::Place(doc) => Some(doc.clone()),
             _ => None,
         });
-        let (docs, selection) = (Vec::from_iter(placed.take(PAGE_CHANGES_COUNT)), result.selection().clone());
+        let (docs, selection) = (Vec::from_iter(placed.take(PAGE_CHANGES_COUNT)), result.selection());
         let order = self.order.clone();
         let read = move |store: &dyn Store, may_continue: MayContinue<'_>| {
             let (mut loaded, mut bytes, may_continue) = (VecDeque::new(), 0, RefCell::new(may_continue));

@@ -21,9 +21,9 @@ pub(crate) struct NodeClock {
     pub(crate) state: watch::Sender<ClockState>,
     /// Tells the driver that the wall clock was set.
     pub(crate) stepped: Notify,
-    /// The only reading of a clock that a test has stopped.
+    /// The reading of a clock that a test has stopped.
     #[cfg(any(test, feature = "internals"))]
-    pub(crate) stopped_at: Option<ClockReading>,
+    pub(crate) stopped_at: Option<watch::Sender<ClockReading>>,
 }
 
 /// Returns a clock that also runs while the machine sleeps. [`Instant`] does not, so each sleep would look like a jump.
@@ -52,8 +52,8 @@ impl Default for NodeClock {
 impl NodeClock {
     pub(crate) fn reading(&self) -> ClockReading {
         #[cfg(any(test, feature = "internals"))]
-        if let Some(reading) = self.stopped_at {
-            return reading;
+        if let Some(reading) = &self.stopped_at {
+            return *reading.borrow();
         }
         loop {
             let before = since_boot();

@@ -7,9 +7,10 @@
 mod checker;
 mod contents;
 mod delayed;
+mod timed_rule;
 
 use std::collections::{BTreeMap, HashMap};
-use std::sync::atomic::AtomicBool;
+use std::sync::atomic::{AtomicBool, AtomicUsize};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::Duration;
 
@@ -25,6 +26,7 @@ use tokio_util::sync::CancellationToken;
 use self::checker::Checker;
 pub(crate) use self::contents::SignalJson;
 use self::delayed::{Delayed, Spent};
+pub(crate) use self::timed_rule::TimedRule;
 use crate::access::Readable;
 use crate::node::Node;
 use crate::{DocumentChange, Version};
@@ -84,6 +86,8 @@ pub(crate) enum Signal {
         json: Option<SignalJson>,
         previous: Option<Version>,
         is_erasure: bool,
+        /// Whether the rule hides the document before and after the change, but may have shown it at another time.
+        is_hidden: bool,
     },
     /// No change up to this sequence number concerns the query, apart from those before this signal.
     Position(u64),
@@ -97,7 +101,11 @@ impl Signal {
 
 /// The live queries of a node.
 #[derive(Debug, Default)]
-pub(crate) struct Dispatcher(Mutex<Registry>);
+pub(crate) struct Dispatcher {
+    registry: Mutex<Registry>,
+    /// The memory of the ids that queries under a [`TimedRule`] remember, in bytes.
+    pub(crate) held_bytes: Arc<AtomicUsize>,
+}
 
 /// What the checker has to know before it checks the next change. Its lock is never held during a check.
 #[derive(Debug, Default)]
@@ -128,6 +136,8 @@ struct RegisteredQuery {
     readable: Readable,
     /// The sequence number after which the writer notes the fields that this condition reads; `None` if it reads none.
     noted_after: Option<u64>,
+    /// With such a rule, `selection` and `readable` lack its conditions on the time, and only find the candidates.
+    timed: Option<Arc<TimedRule>>,
     /// `None` after the registration has ended.
     signals: Mutex<Option<mpsc::Sender<Signal>>>,
 }
@@ -174,7 +184,7 @@ impl Drop for Registration {
 
 impl Dispatcher {
     fn registry(&self) -> MutexGuard<'_, Registry> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.registry.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Registers a query. From now on, the stream gets a signal for each commit that concerns the query. `readable` is the
@@ -185,6 +195,7 @@ impl Dispatcher {
         selection: Selection,
         readable: Readable,
         noted_after: Option<u64>,
+        timed: Option<Arc<TimedRule>>,
     ) -> Registration {
         let selection = Arc::new(selection);
         let (sender, signals) = mpsc::channel(EVENTS_COUNT_MAX);
@@ -197,8 +208,14 @@ impl Dispatcher {
         let client = registry.client(node.client.as_ref());
         registry.last_number += 1;
         let number = registry.last_number;
-        let stream =
-            RegisteredQuery { selection, client, readable, noted_after, signals: Mutex::new(Some(sender)) };
+        let stream = RegisteredQuery {
+            selection,
+            client,
+            readable,
+            noted_after,
+            timed,
+            signals: Mutex::new(Some(sender)),
+        };
         registry.added.insert(number, Arc::new(stream));
         Registration { dispatcher: Arc::clone(self), number, signals }
     }

@@ -148,18 +148,6 @@ async fn delete_reaches_a_reader_whose_rule_has_a_costly_pattern_for_the_id() {
 }
 
 #[tokio::test]
-async fn rule_with_the_time_proves_nothing_by_content() {
-    let depot = Depot::new("prefix == auth.name && timestamp(doc.driver) > now()", false).await;
-    // An earlier connection could have seen this order.
-    depot.put("anna:1", "2001-01-01T00:00:00Z", 0, 1).await;
-    let cursor = depot.leave().await;
-    depot.put("ben:1", "", 0, 1).await;
-    assert_eq!(depot.resume(cursor).await, [""; 0]);
-    depot.all.delete("anna:1").await.unwrap();
-    assert_eq!(depot.resume(cursor).await, ["Reset"]);
-}
-
-#[tokio::test]
 async fn query_with_a_prefix_names_no_other_ids() {
     let depot = Depot::new(BY_FIELD, true).await;
     let watch = || depot.all.watch().filter(Filter::prefix("a"));

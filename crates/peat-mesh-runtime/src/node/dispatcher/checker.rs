@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use peat_mesh_core::limits::CONTENT_BYTES_MAX;
 use peat_mesh_core::memory::with_parsed;
-use peat_mesh_core::query::{Filter, LiveAction, LiveQueries, Moment};
+use peat_mesh_core::query::{Filter, LiveAction, LiveQueries, Moment, Selection};
 use peat_mesh_core::write::JsonSnapshot;
 use peat_mesh_core::{Author, Version};
 use serde_json::Value;
@@ -38,6 +38,8 @@ pub(super) struct CheckedChange {
     after: Option<Arc<Arc<str>>>,
     previous: Option<Version>,
     is_erasure: bool,
+    /// The time of the node when the change arrived. A delayed check must not show a version that was replaced before its time.
+    now_ms: i64,
 }
 
 #[derive(Debug)]
@@ -97,7 +99,15 @@ impl CheckedChange {
             JsonSnapshot::Large(_) if content.previous.is_some() => Before::of_large(node, &change),
             JsonSnapshot::Large(_) => Before::Unknown,
         };
-        Self { change: Arc::new(change), by, before, after: after.map(Arc::new), previous, is_erasure }
+        Self {
+            change: Arc::new(change),
+            by,
+            before,
+            after: after.map(Arc::new),
+            previous,
+            is_erasure,
+            now_ms: node.now_ms(),
+        }
     }
 
     /// Returns the memory for the content, in bytes.
@@ -135,7 +145,7 @@ impl CheckedChange {
     }
 
     /// Returns the signal for a stream that the change concerns.
-    fn signal(&self, action: LiveAction) -> Signal {
+    fn signal(&self, action: LiveAction, is_hidden: bool) -> Signal {
         let json = self.after.as_ref().filter(|_| action != LiveAction::Leave).map(SignalJson::new);
         Signal::Change {
             action,
@@ -144,19 +154,39 @@ impl CheckedChange {
             json,
             previous: self.previous.clone(),
             is_erasure: self.is_erasure,
+            is_hidden,
         }
+    }
+
+    /// Returns the signal for a stream; `Some(None)` if it gets none, and `None` if `may_continue` has returned false.
+    fn signal_for(
+        &self,
+        stream: &RegisteredQuery,
+        parsed: &ParsedContent,
+        may_continue: &dyn Fn() -> bool,
+    ) -> Option<Option<Signal>> {
+        let action =
+            self.action(stream, stream.readable.as_ref(), &stream.selection, parsed, may_continue)?;
+        let (Some(_), Some(timed)) = (action, &stream.timed) else {
+            return Some(action.map(|action| self.signal(action, false)));
+        };
+        let (rule, selection) = timed.at(self.now_ms);
+        let action = self.action(stream, Some(&rule), &selection, parsed, may_continue)?;
+        Some(Some(self.signal(action.unwrap_or(LiveAction::Leave), action.is_none())))
     }
 
     /// Returns what the change means for a stream, as `Selection::action` does.
     fn action(
         &self,
         stream: &RegisteredQuery,
+        readable: Option<&Filter>,
+        selection: &Selection,
         parsed: &ParsedContent,
         may_continue: &dyn Fn() -> bool,
     ) -> Option<Option<LiveAction>> {
         let (doc, mut before) = (&self.change.doc, parsed.before());
-        if let (Some(rule), Moment::Unknown) = (&stream.readable, before)
-            && stream.selection.admits_id(doc)
+        if let (Some(rule), Moment::Unknown) = (readable, before)
+            && selection.admits_id(doc)
         {
             let Some(was_readable) = self.was_large_readable(stream, rule, parsed, may_continue)? else {
                 // The stream continues in the change index, and gets `reset` there if the document is hidden.
@@ -168,15 +198,15 @@ impl CheckedChange {
             }
         }
         if !self.is_erasure {
-            return stream.selection.action(doc, before, parsed.after(), may_continue);
+            return selection.action(doc, before, parsed.after(), may_continue);
         }
         // A reader can have kept a document that has left its filter, or was deleted. So only the id and the rule decide.
-        let was_readable = match (&stream.readable, before) {
+        let was_readable = match (readable, before) {
             (None, _) | (_, Moment::Unknown) => true,
             (Some(rule), Moment::Content(before)) => rule.matches_while(doc.key(), before, may_continue)?,
             (Some(rule), Moment::Absent) => rule.known_for_id(doc.key()) == Some(true),
         };
-        Some((was_readable && stream.selection.admits_id(doc)).then_some(LiveAction::Leave))
+        Some((was_readable && selection.admits_id(doc)).then_some(LiveAction::Leave))
     }
 
     /// Returns whether a rule allowed a large document before the change; `Some(None)` if that is unknown, and `None` if
@@ -210,8 +240,8 @@ impl CheckedChange {
         parsed: &ParsedContent,
         may_continue: &dyn Fn() -> bool,
     ) {
-        match self.action(stream, parsed, may_continue) {
-            Some(Some(action)) => stream.send(self.signal(action)),
+        match self.signal_for(stream, parsed, may_continue) {
+            Some(Some(signal)) => stream.send(signal),
             Some(None) => {}
             None => stream.end(),
         }
@@ -322,13 +352,13 @@ impl Checker {
             let spent = times.entry(Arc::as_ptr(client)).or_default();
             let left = Duration::from_millis(CLIENT_MS_MAX).saturating_sub(*spent);
             let started = Instant::now();
-            let action = checked.action(stream, parsed, &|| started.elapsed() < left);
+            let signal = checked.signal_for(stream, parsed, &|| started.elapsed() < left);
             let time = started.elapsed();
             *spent += time;
             client.spent.add(time);
-            match action {
-                Some(action) if *spent < Duration::from_millis(CLIENT_MS_MAX) => {
-                    found.extend(action.map(|action| (Arc::clone(stream), action)));
+            match signal {
+                Some(signal) if *spent < Duration::from_millis(CLIENT_MS_MAX) => {
+                    found.extend(signal.map(|signal| (Arc::clone(stream), signal)));
                 }
                 _ => {
                     client.is_delayed.store(true, Ordering::Relaxed);
@@ -345,8 +375,8 @@ impl Checker {
             });
             found.retain(|(stream, _)| !late.contains_key(&Arc::as_ptr(&stream.client)));
         }
-        for (stream, action) in found {
-            stream.send(checked.signal(action));
+        for (stream, signal) in found {
+            stream.send(signal);
         }
         for streams in late.into_values() {
             self.delayed.add(DelayedCheck::new(checked, streams));
@@ -415,7 +445,7 @@ mod tests {
     use std::sync::{Mutex, mpsc};
 
     use peat_mesh_core::memory::with_memory;
-    use peat_mesh_core::query::{Selection, Variables};
+    use peat_mesh_core::query::Variables;
 
     use super::*;
     use crate::rig::Rig;
@@ -426,7 +456,7 @@ mod tests {
         // The test is the task that checks.
         dispatcher.registry().is_running = true;
         let selection = Selection { collection: "c".to_owned(), filter: None };
-        let register = |_| dispatcher.register(&rig.node(), selection.clone(), None, None);
+        let register = |_| dispatcher.register(&rig.node(), selection.clone(), None, None, None);
         let streams = Vec::from_iter((0..1_000).map(register));
         let mut checker = Checker::new(Arc::clone(&dispatcher), rig.node(), Arc::default());
         checker.seq = 7;
@@ -456,7 +486,14 @@ mod tests {
                 filter.map(|text| Filter::parse(text, Variables { names: &names, now_ms: 0 }).unwrap());
             let selection = Arc::new(Selection { collection: collection.to_owned(), filter });
             let (client, signals) = (Arc::default(), Mutex::default());
-            Arc::new(RegisteredQuery { selection, client, readable: None, noted_after: None, signals })
+            Arc::new(RegisteredQuery {
+                selection,
+                client,
+                readable: None,
+                noted_after: None,
+                timed: None,
+                signals,
+            })
         };
         let others = [stream("c", None), stream("other", Some("has(doc.list)"))];
         checked.with_content(others.iter(), |parsed| assert_eq!(parsed.after, Some(Value::Null)));

@@ -92,6 +92,10 @@ impl RxMaster {
         let is_reset = self.collection.changes().since(cursor).await.map(|changes| changes.is_reset());
         let after = page.checkpoint.after.take();
         match is_reset {
+            // The rule shows everything now, but a cursor would not tell which documents to take away later.
+            Ok(_) if self.node.has_timed_rule(self.collection.name()) => {
+                self.add_differences(&mut page).await?
+            }
             Ok(false) if after.is_some() => self.add_listed(&mut page, cursor, after).await?,
             Ok(is_reset) => self.add_changes(&mut page, cursor.filter(|_| !is_reset)).await?,
             Err(ReadError::OnlyLive(_)) => self.add_differences(&mut page).await?,
