@@ -14,7 +14,7 @@ import { DAY_MS } from './waiting.js';
 
 /** Most changes that the node sends before they are stored here. */
 const WINDOW_COUNT = 500;
-/** Age of a snapshot after which a new connection compares the copy. Filters with `now()` need that. */
+/** Age of a snapshot after which a new connection compares the copy. Filters with `now()` need that at a node of 0.5, which sends no `reset` for them. */
 const SNAPSHOT_MS_MAX = DAY_MS;
 /** How long the row of an absent document stays. */
 const ABSENT_MS_MAX = 30 * DAY_MS;

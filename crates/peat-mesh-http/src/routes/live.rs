@@ -1,9 +1,10 @@
 //! The start of an event stream, and the text of its events.
 
 use peat_mesh_core::id::check_collection;
+use peat_mesh_core::query;
 use peat_mesh_runtime::{Changes, Cursor, DocumentChange, Filter, Live, LiveDocument, LiveEvent, Node};
 use serde::Deserialize;
-use serde_json::Value;
+use serde_json::{Map, Value};
 use utoipa::{IntoParams, ToSchema};
 
 use super::queries::{PAGE_DOCUMENTS_MAX, checked_prefix, filter, with_prefix};
@@ -32,6 +33,14 @@ impl ClientPosition {
             return Ok(Self::Cursor(cursor));
         }
         number(name, text, 0, u64::MAX).map(Self::Seq)
+    }
+
+    /// Returns where a live query continues. With `now()`, its filter selects other documents than at this position. So a client
+    /// that keeps the whole result gets a position that no store knows, and with it `reset`.
+    pub(crate) fn for_filter(self, text: Option<&str>, args: &Map<String, Value>, start: LiveStart) -> Self {
+        let has_result = start != LiveStart::Nothing && !matches!(self, Self::Start | Self::Seq(0));
+        let is_outdated = has_result && text.is_some_and(|text| query::Filter::text_reads_time(text, args));
+        if is_outdated { Self::Seq(u64::MAX) } else { self }
     }
 }
 
@@ -137,12 +146,14 @@ impl EventsQuery {
             "limit",
         ])?;
         let conflicts = crate::request::flag("conflicts", conflicts)?;
-        let (filter, snapshot) =
-            (filter(text, args)?, snapshot.as_deref().map(LiveStart::parse).transpose()?);
+        let snapshot = snapshot.as_deref().map(LiveStart::parse).transpose()?;
         let mut changes = ChangesQuery::from(collection, prefix, since.as_deref(), include.as_deref())?;
         changes.since = last_event.or(changes.since);
         let window = WantedWindow::new(order, limit.as_deref(), snapshot)?;
         let snapshot = snapshot.or(window.as_ref().map(|_| LiveStart::Documents));
+        let start = snapshot.unwrap_or(LiveStart::Nothing);
+        let since = changes.since.map(|since| since.for_filter(text.as_deref(), &args, start));
+        let filter = filter(text, args)?;
         if filter.is_none() && snapshot.is_none() {
             let error = "conflicts is only for live queries; add a filter or snapshot";
             return if conflicts {
@@ -160,9 +171,9 @@ impl EventsQuery {
         Ok(Self::Live {
             collection,
             filter: with_prefix(filter, changes.prefix)?,
-            start: snapshot.unwrap_or(LiveStart::Nothing),
+            start,
             window,
-            since: changes.since,
+            since,
             conflicts,
         })
     }

@@ -65,6 +65,30 @@ async fn query_that_never_wants_a_snapshot_is_live_right_after_a_reset() {
 }
 
 #[tokio::test]
+async fn reader_with_a_copy_begins_again_if_its_filter_has_the_time() {
+    let rig = Rig::new();
+    let (address, _server) = start(&rig, LONG).await;
+    rig.put("c/old", 1).await;
+    let since = rig.node().changes().await.unwrap().cursor().to_string();
+    for (filter, snapshot, first) in [
+        ("doc.due==now()", "never", "reset"),
+        ("doc.due==now()", "true", "reset"),
+        ("doc.due==now()", "false", "live"),
+        ("doc.due=='now()'", "never", "live"),
+    ] {
+        let subscribe = json!({
+            "type": "subscribe", "query": "q", "collection": "c", "filter": filter, "snapshot": snapshot, "since": since,
+        });
+        assert_eq!(ask(&mut open(address, "?changes=false").await, subscribe).await["action"], first);
+        let query = format!("?collection=c&filter={filter}&snapshot={snapshot}");
+        let mut client = super::events::open(address, &query, &format!("last-event-id: {since}\r\n")).await;
+        client.read_to("event: ").await;
+        assert_eq!(client.read_to("\n").await.trim(), first);
+    }
+    rig.stopping.cancel();
+}
+
+#[tokio::test]
 async fn query_with_a_limit_has_indexes_and_refuses_to_go_without_a_snapshot() {
     let rig = Rig::new();
     let (address, _server) = start(&rig, LONG).await;

@@ -158,6 +158,7 @@ impl Queries {
                         Some(SnapshotChoice::Wanted(false)) => LiveStart::Nothing,
                         Some(SnapshotChoice::Named(name)) => LiveStart::parse(&name)?,
                     };
+                    let since = since.map(|since| since.for_filter(text.as_deref(), &args, start));
                     let filter = with_prefix(filter(text, args)?, prefix)?;
                     let first = WantedWindow::new(
                         order,
