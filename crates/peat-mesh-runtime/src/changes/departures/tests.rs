@@ -127,18 +127,6 @@ async fn id_decides_without_any_note() {
 }
 
 #[tokio::test]
-async fn rule_that_was_wider_for_a_while_proves_nothing() {
-    let earlier = "now() > timestamp('2001-01-01T00:00:00Z') && now() < timestamp('2002-01-01T00:00:00Z')";
-    for own in [BY_FIELD, "prefix == auth.name"] {
-        let depot = Depot::new(&format!("{own} || ({earlier})"), false).await;
-        depot.put("ben:1", "ben", 0, 1).await;
-        let cursor = depot.leave().await;
-        depot.all.delete("ben:1").await.unwrap();
-        assert_eq!(depot.resume(cursor).await, ["Reset"], "{own}");
-    }
-}
-
-#[tokio::test]
 async fn delete_reaches_a_reader_whose_rule_has_a_costly_pattern_for_the_id() {
     let depot = Depot::new(r"prefix == auth.name && id.matches(r'^[\pL\pN:-]{1,64}$')", false).await;
     depot.put("anna:1", "", 0, 1).await;

@@ -236,3 +236,17 @@ async fn result_with_too_many_ids_gets_its_changes_and_then_a_new_snapshot() {
     pass_15_minutes().await;
     reader.gets(&["reset", "+last", "live"]).await;
 }
+
+#[tokio::test]
+async fn reader_that_overflows_its_queue_gets_the_present_result_and_no_hidden_id() {
+    let trips = Trips::new(RULE).await;
+    trips.put("ends", 0..1).await;
+    let mut reader = TripReader::open(trips.own.watch(), &["+ends", "live"]).await;
+    trips.set_hour(1);
+    for number in 0..300 {
+        trips.put(&format!("never-{number}"), 8..9).await;
+    }
+    trips.all.delete("ends").await.unwrap();
+    trips.put("begins", 1..9).await;
+    reader.gets(&["reset", "+begins", "live"]).await;
+}
