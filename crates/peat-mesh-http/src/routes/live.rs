@@ -1,8 +1,9 @@
 //! The start of an event stream, and the text of its events.
 
 use peat_mesh_core::id::check_collection;
-use peat_mesh_core::query;
-use peat_mesh_runtime::{Changes, Cursor, DocumentChange, Filter, Live, LiveDocument, LiveEvent, Node};
+use peat_mesh_runtime::{
+    Changes, Cursor, DocumentChange, Filter, Live, LiveDocument, LiveEvent, LiveRequest, Node,
+};
 use serde::Deserialize;
 use serde_json::{Map, Value};
 use utoipa::{IntoParams, ToSchema};
@@ -39,7 +40,7 @@ impl ClientPosition {
     /// that keeps the whole result gets a position that no store knows, and with it `reset`.
     pub(crate) fn for_filter(self, text: Option<&str>, args: &Map<String, Value>, start: LiveStart) -> Self {
         let has_result = start != LiveStart::Nothing && !matches!(self, Self::Start | Self::Seq(0));
-        let is_outdated = has_result && text.is_some_and(|text| query::Filter::text_reads_time(text, args));
+        let is_outdated = has_result && text.is_some_and(|text| LiveRequest::filter_reads_time(text, args));
         if is_outdated { Self::Seq(u64::MAX) } else { self }
     }
 }

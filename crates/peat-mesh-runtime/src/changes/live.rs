@@ -3,8 +3,9 @@
 use std::future::IntoFuture;
 
 use futures_util::future::BoxFuture;
-use peat_mesh_core::query::Order;
+use peat_mesh_core::query::{self, Order};
 use peat_mesh_core::{DocId, Version};
+use serde_json::{Map, Value};
 
 use super::late_work::LateWork;
 use super::result::LiveResult;
@@ -132,6 +133,13 @@ impl LiveRequest {
     #[doc(hidden)]
     pub fn with_late_work(self, has_late_work: bool) -> Self {
         Self { has_late_work, ..self }
+    }
+
+    /// Returns whether the result of a filter can depend on `now()`.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn filter_reads_time(text: &str, args: &Map<String, Value>) -> bool {
+        query::Filter::text_reads_time(text, args)
     }
 
     fn open(self) -> Result<Live, ReadError> {
