@@ -328,6 +328,14 @@ impl LiveFeed {
             }
             _ => Vec::new(),
         };
+        // These reads can have waited beyond the end of the client's access.
+        if let Some(event) = &self.held
+            && (self.source.wants_conflicts || self.source.start.is_for_copy())
+            && !self.live.confirm(event).await?
+        {
+            (self.held, self.flag, self.markers) = Default::default();
+            self.held = self.live.next().await?;
+        }
         let event = self.held.take();
         match event {
             Some(LiveEvent::Ready(_)) => self.is_ready = true,

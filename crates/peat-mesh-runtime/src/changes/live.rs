@@ -218,6 +218,21 @@ impl Live {
         }
     }
 
+    /// Checks a rule with `now()` again, for a caller that has waited since it got the last event. After `false`, the caller must drop
+    /// the event, and [`LiveEvent::Reset`] follows. Cancel safe.
+    #[doc(hidden)]
+    pub async fn confirm(&mut self, event: &LiveEvent) -> Result<bool, ReadError> {
+        if let LiveEvent::Enter(found, _) | LiveEvent::Update(found, _) = event
+            && self.result.is_timed()
+            && !Box::pin(self.result.shows_now(&found.doc, &found.json)).await?
+        {
+            self.result.reset()?;
+            self.timed = TimedReader::of(&self.result, false).filter(|_| self.window.is_none());
+            return Ok(false);
+        }
+        Ok(true)
+    }
+
     /// Returns the result, if the last event is one of its changes.
     fn source(&self) -> Option<&LiveResult> {
         let is_repeat = self.late_work.as_ref().is_some_and(|late_work| late_work.has_repeated);

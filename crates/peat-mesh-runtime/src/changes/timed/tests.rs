@@ -250,3 +250,19 @@ async fn reader_that_overflows_its_queue_gets_the_present_result_and_no_hidden_i
     trips.put("begins", 1..9).await;
     reader.gets(&["reset", "+begins", "live"]).await;
 }
+
+#[tokio::test]
+async fn event_that_its_caller_holds_beyond_the_end_of_access_becomes_a_reset() {
+    for has_limit in [false, true] {
+        let trips = Trips::new(RULE).await;
+        trips.put("a", 0..1).await;
+        trips.put("b", 0..9).await;
+        let watch = trips.own.watch();
+        let mut reader = TripReader::open(if has_limit { watch.limit(5) } else { watch }, &[]).await;
+        let event = reader.live.next().await.unwrap().unwrap();
+        assert!(reader.live.confirm(&event).await.unwrap());
+        trips.set_hour(1);
+        assert!(!reader.live.confirm(&event).await.unwrap());
+        reader.gets(&["reset", "+b", "live"]).await;
+    }
+}
