@@ -29,6 +29,12 @@ pub(super) enum Purpose {
     WriteRule,
 }
 
+impl Purpose {
+    pub(super) fn is_rule(self) -> bool {
+        matches!(self, Self::ReadRule | Self::WriteRule)
+    }
+}
+
 #[derive(Debug, Clone, PartialEq)]
 pub(super) enum Expression {
     Constant(Constant),

@@ -76,7 +76,7 @@ impl<'a> Parser<'a> {
             values_bytes: 0,
             scope,
             variables: Vec::new(),
-            patterns: PatternUsage::default(),
+            patterns: PatternUsage::new(purpose.is_rule()),
             folding: Limit::for_shortcut(),
             is_negated: false,
             joins_constants: true,
@@ -98,7 +98,7 @@ impl<'a> Parser<'a> {
     }
 
     pub(super) fn is_rule(&self) -> bool {
-        matches!(self.purpose, Purpose::ReadRule | Purpose::WriteRule)
+        self.purpose.is_rule()
     }
 
     pub(super) fn at(&self) -> usize {
