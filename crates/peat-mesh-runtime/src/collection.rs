@@ -16,6 +16,7 @@ mod list;
 mod lookup;
 mod moves;
 mod past;
+mod prepared;
 mod retention;
 mod rows;
 mod rules;
@@ -29,7 +30,6 @@ use std::ops::Deref;
 use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
-use peat_mesh_core::access::Guard;
 use peat_mesh_core::document::parse_object;
 use peat_mesh_core::id::{NameError, check_collection};
 use peat_mesh_core::latest::History;
@@ -201,9 +201,7 @@ impl<T> Collection<T> {
 
     /// Changes some fields of a document, which must exist. The write is on disk when `.await` returns `Ok`.
     pub fn patch(&self, id: &str, patch: Patch) -> Write {
-        // The errors of steps show what the document has.
-        let readable = if patch.0.is_merge() { Ok(()) } else { self.node.readable(&self.name).map(drop) };
-        self.write(id, readable.map(|()| WriteOp::Patch(patch.0)).map_err(WriteError::from))
+        self.write(id, Ok(WriteOp::Patch(patch.0)))
     }
 
     /// Deletes a document. The write is on disk when `.await` returns `Ok`.
@@ -212,23 +210,7 @@ impl<T> Collection<T> {
     }
 
     fn write(&self, id: &str, op: Result<WriteOp, WriteError>) -> Write {
-        let request = || {
-            let doc = DocId::new(&self.name, id)?;
-            let guard = self.check_write(&doc)?;
-            Ok((doc, op?, guard))
-        };
-        Write::new(self.node.clone(), request())
-    }
-
-    /// Checks the rights for a write. Returns what the writer must check.
-    fn check_write(&self, doc: &DocId) -> Result<Option<Guard>, WriteError> {
-        // Nodes read the settings that they share from these collections.
-        if self.name.starts_with('_') {
-            return Err(WriteError::ReadOnly(doc.clone()));
-        }
-        let guard = self.node.writable(&self.name)?;
-        self.node.check_writable_id(doc)?;
-        Ok(guard)
+        Write::new(self.node.clone(), DocId::new(&self.name, id).map_err(WriteError::from), op)
     }
 
     fn untyped(&self) -> Collection {

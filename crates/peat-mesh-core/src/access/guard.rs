@@ -1,23 +1,26 @@
 //! What the writer checks before a client changes a document.
 
+use std::sync::Arc;
+
 use serde_json::Value;
 
 use crate::query::{Filter, WriteCondition};
 
 /// The conditions of a rule for one client. The writer checks them, because only the writer knows the document before and
-/// after the write.
+/// after the write. Clones share the conditions, because each write of a batch has one.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Guard {
     /// The documents that the client can read; `None` for all of them.
-    visible: Option<Filter>,
+    visible: Option<Arc<Filter>>,
     /// The condition for the write; `None` if all writes are allowed.
-    condition: Option<WriteCondition>,
+    condition: Option<Arc<WriteCondition>>,
 }
 
 impl Guard {
     /// Returns a guard, or `None` if there is nothing to check.
     pub(super) fn new(visible: Option<Filter>, condition: Option<WriteCondition>) -> Option<Self> {
-        (visible.is_some() || condition.is_some()).then_some(Self { visible, condition })
+        (visible.is_some() || condition.is_some())
+            .then(|| Self { visible: visible.map(Arc::new), condition: condition.map(Arc::new) })
     }
 
     /// Returns whether a condition applies to writes, and not only to what the client can read.

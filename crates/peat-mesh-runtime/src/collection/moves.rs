@@ -8,6 +8,7 @@ use peat_mesh_core::document::IdempotencyKey;
 use peat_mesh_core::moves::{MOVED_TO, MoveDecision, MovePlan};
 use peat_mesh_core::{DocId, Version, read};
 
+use super::prepared::PreparedRules;
 use super::write::{REPLICAS_MS_DEFAULT, joined, key_of, unchanged};
 use super::{Collection, Patch, Receipt, in_time};
 use crate::error::{MoveError, ReadError, WriteError};
@@ -127,9 +128,9 @@ impl Move {
         let [doc, to] = [&self.id, &self.to].map(|id| DocId::new(name, id).map_err(WriteError::from));
         let (doc, to) = (doc?, to?);
         // First, so that a caller without the rights learns nothing about the ids.
-        self.collection.check_write(&doc)?;
-        self.collection.check_write(&to)?;
-        node.readable(name).map_err(WriteError::from)?;
+        let mut rules = PreparedRules::default();
+        rules.check_write(node, &doc)?;
+        rules.check_write(node, &to)?.read.map_err(WriteError::from)?;
         if self.collection.has_rows() {
             return Err(MoveError::NoHistory(name.clone()));
         }

@@ -6,13 +6,14 @@ use std::time::{Duration, Instant, SystemTime};
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
-use peat_mesh_core::access::{Denial, Guard};
+use peat_mesh_core::access::Denial;
 use peat_mesh_core::document::{self, IdempotencyKey, MoveNote};
 use peat_mesh_core::latest::{History, Lifetime, RowExpiry};
 use peat_mesh_core::store::Action;
 use peat_mesh_core::write::{Committed, Condition, EditBase, WriteOp, WriteOptions, WriteRequest};
 use peat_mesh_core::{Author, DocId, Heads, NodeName, Version};
 
+use super::prepared::PreparedRules;
 use super::settings::moment;
 use crate::blobs::api::MissingBlob;
 use crate::error::WriteError;
@@ -49,7 +50,8 @@ impl Patch {
 #[must_use = "nothing is written until this is awaited"]
 pub struct Write {
     node: Node,
-    request: Result<(DocId, WriteOp, Option<Guard>), WriteError>,
+    doc: Result<DocId, WriteError>,
+    op: Result<WriteOp, WriteError>,
     condition: Option<Condition>,
     base: Option<EditBase>,
     base_markers: Vec<String>,
@@ -74,11 +76,12 @@ pub struct Write {
 }
 
 impl Write {
-    pub(super) fn new(node: Node, request: Result<(DocId, WriteOp, Option<Guard>), WriteError>) -> Self {
+    pub(super) fn new(node: Node, doc: Result<DocId, WriteError>, op: Result<WriteOp, WriteError>) -> Self {
         let timeout = Duration::from_millis(REPLICAS_MS_DEFAULT);
         Self {
             node,
-            request,
+            doc,
+            op,
             condition: None,
             base: None,
             base_markers: Vec::new(),
@@ -205,29 +208,36 @@ impl Write {
         Self { preceding, ..self }
     }
 
-    /// Refuses a write whose result shows values to a caller without the right to read. `written` has the documents that the batch
-    /// has written before: a condition would show whether such a write was equal to the document.
-    fn check_blind(&self, written: &mut HashSet<DocId>) -> Result<(), Denial> {
-        let (Some(_), Ok((doc, ..))) = (self.node.principal(), &self.request) else { return Ok(()) };
-        let Err(denial) = self.node.readable(doc.collection()) else { return Ok(()) };
-        let tests_write = !written.insert(doc.clone()) && (self.condition.is_some() || self.base.is_some());
-        if tests_write || matches!(self.base, Some(EditBase::Json(_))) { Err(denial) } else { Ok(()) }
-    }
-
-    async fn into_request(self, written: &mut HashSet<DocId>) -> Result<WriteRequest, WriteError> {
-        self.check_blind(written)?;
+    /// `written` has the documents that the batch has written before without the right to read them.
+    async fn into_request(
+        self,
+        rules: &mut PreparedRules,
+        written: &mut HashSet<DocId>,
+    ) -> Result<WriteRequest, WriteError> {
         if self.replicas > 2 && self.node.shared().members.rights.is_leaf() {
             return Err(WriteError::BeyondHub { required: self.replicas });
         }
-        let (doc, op, mut guard) = self.request?;
+        let doc = self.doc?;
+        let mut access = rules.check_write(&self.node, &doc)?;
+        let op = self.op?;
+        let is_blind = self.node.principal().is_some() && access.read.is_err();
+        // A condition would show whether an earlier write was equal to the document.
+        let tests_write =
+            is_blind && !written.insert(doc.clone()) && (self.condition.is_some() || self.base.is_some());
+        let shows_values = is_blind && matches!(self.base, Some(EditBase::Json(_)));
+        // The errors of steps show what the document has.
+        let has_steps = matches!(&op, WriteOp::Patch(patch) if !patch.is_merge());
+        if tests_write || shows_values || has_steps {
+            access.read?;
+        }
         let schema = match self.ignores_schema {
             true => self.node.check_admin().map(|()| None)?,
-            false => self.node.schema_guard(doc.collection()).await?,
+            false => self.node.schema_guard(doc.collection(), !is_blind).await?,
         };
         if self.node.principal().is_some() {
             self.node.until_rule_is_known(doc.collection()).await?;
             // The rule may have come while this waited.
-            guard = self.node.writable(doc.collection())?;
+            access = rules.access(&self.node, doc.collection())?;
         }
         let settings = self.node.shared().changes.collection(doc.collection());
         let doc = if settings.history == History::Latest { doc.into_row() } else { doc };
@@ -241,7 +251,7 @@ impl Write {
             replaces: None,
             gives_up: None,
             author: caller,
-            guard,
+            guard: access.guard,
             schema,
             condition: self.condition,
             base: self.base,
@@ -289,7 +299,7 @@ impl Write {
         let (replicas, until) = (self.replicas, Instant::now() + self.timeout);
         let (node, memory) = (self.node.clone(), self.memory.take());
         let is_done_if_present = self.is_done_if_present;
-        let request = self.into_request(&mut HashSet::new()).await?;
+        let request = self.into_request(&mut PreparedRules::default(), &mut HashSet::new()).await?;
         let doc = request.doc.clone();
         let committed = match node.write(request).await {
             Err(WriteError::Unexpected { current: Some(_), .. } | WriteError::Taken(_))
@@ -513,12 +523,12 @@ impl Batch {
         let Self { node, writes, is_atomic, replicas, timeout } = self;
         let until = Instant::now() + timeout;
         let (mut requests, mut unknown) = (Vec::with_capacity(writes.len()), None);
-        let mut written = HashSet::new();
+        let (mut rules, mut written) = (PreparedRules::default(), HashSet::new());
         for write in writes {
             let request = match &unknown {
                 // Peers do not answer, so the next write would wait in vain, too.
                 Some(denial) => Err(WriteError::Denied(Denial::clone(denial))),
-                None => write.replicas(replicas).into_request(&mut written).await,
+                None => write.replicas(replicas).into_request(&mut rules, &mut written).await,
             };
             if let Err(WriteError::Denied(denial @ Denial::UnknownRule { .. })) = &request {
                 unknown.get_or_insert_with(|| denial.clone());

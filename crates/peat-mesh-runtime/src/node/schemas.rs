@@ -134,11 +134,14 @@ impl Node {
     }
 
     /// Returns the schema that the writer must check for a write of the caller.
-    pub(crate) async fn schema_guard(&self, collection: &str) -> Result<Option<SchemaGuard>, WriteError> {
+    pub(crate) async fn schema_guard(
+        &self,
+        collection: &str,
+        may_read: bool,
+    ) -> Result<Option<SchemaGuard>, WriteError> {
         let Some(stored) = self.shared().changes.schemas.get(collection) else { return Ok(None) };
         // Boxed, so that the futures of all other writes stay small.
         let check = Box::pin(stored.compiled(collection)).await.map_err(|_| WriteError::Stopped)?;
-        let may_read = self.principal().is_none() || self.readable(collection).is_ok();
         Ok(check.map(|check| SchemaGuard { check, may_read }))
     }
 }
