@@ -8,7 +8,7 @@ use serde_json::json;
 
 use crate::api::send;
 use crate::devices::command;
-use crate::files::{BEFORE_FOURTH, FOURTH, THIRD, node};
+use crate::files::{BEFORE_FOURTH, FIFTH, FOURTH, THIRD, node};
 use crate::formation::{Formation, put};
 
 fn set_schema(node: &Process, collection: &str) {
@@ -116,13 +116,23 @@ fn schemas_and_the_file_of_the_fourth_release_keep_their_meaning() {
 #[test]
 #[ignore = "extended: needs released programs"]
 fn schema_with_a_lookahead_needs_force_while_the_fourth_release_is_known() {
-    let Some(released) = released_program(FOURTH) else { return };
+    assert_pattern_needs_force(FOURTH, "^(?!x)");
+}
+
+#[test]
+#[ignore = "extended: needs released programs"]
+fn schema_with_a_loose_pattern_needs_force_while_the_fifth_release_is_known() {
+    assert_pattern_needs_force(FIFTH, r"[\w-.]");
+}
+
+fn assert_pattern_needs_force(release: &str, pattern: &str) {
+    let Some(released) = released_program(release) else { return };
     let formation = Formation::new(&[None, Some(&released)]);
     let setup = &formation.nodes[0];
     let (alice, bob) = (setup.serve(), formation.nodes[1].serve());
     alice.until_answer("/api/v1/topology", |all| all["nodes"].as_array().is_some_and(|it| it.len() == 2));
     let folder = tempfile::tempdir().unwrap();
-    let schema = json!({"required": ["to"], "properties": {"to": {"pattern": "^(?!x)"}}});
+    let schema = json!({"required": ["to"], "properties": {"to": {"pattern": pattern}}});
     let declared = json!({"collections": {"b": {"schema": schema}}});
     for (name, start, content) in [("a", "schema set a", &schema), ("b", "apply", &declared)] {
         let file = folder.path().join(name);

@@ -229,8 +229,8 @@ pub enum WriteError {
     },
     /// The schema has a pattern that these nodes do not know. Nothing was written.
     #[error(
-        "nodes before version 0.5 do not know patterns with a lookaround, and would ignore the whole schema of collection \
-         {collection:?}: {}; upgrade them, or use force",
+        "a pattern needs version 0.5 for a lookaround, and 0.6 for a loose spelling such as [\\w-.] instead of [\\w\\-.], so these \
+         nodes would ignore the whole schema of collection {collection:?}: {}; upgrade them, or use force",
         first_names(nodes)
     )]
     SchemaTooNew {

@@ -2,8 +2,8 @@
 //!
 //! The library `jsonschema` decides what fits, but has no such limits. So `shape` refuses a schema that could do much work without
 //! reading the document, and `meter` counts each read. `findings` turns the errors of the library into wrong fields.
-//! `patterns` and `lookaround` count the work of regular expressions. `mistakes`, `review` and `keys` tell an admin what is wrong with a
-//! schema, and `fields` lists what it names.
+//! `patterns` and `lookaround` count the work of regular expressions, and `spelling` rewrites loose ones. `mistakes`, `review` and `keys`
+//! tell an admin what is wrong with a schema, and `fields` lists what it names.
 //!
 //! This is a crate of its own, so that the library's generic code is not compiled again with each change of the node.
 
@@ -16,6 +16,7 @@ mod mistakes;
 mod patterns;
 mod review;
 mod shape;
+mod spelling;
 #[cfg(test)]
 mod tests;
 
@@ -92,7 +93,7 @@ impl CompiledSchema {
             options = options
                 .with_format(name, move |text: &str| newest.is_valid(MeteredValue::root(&Value::from(text))));
         }
-        let validator = options.build(schema).map_err(describe)?;
+        let validator = options.build(&outline.loose.replaced(schema)).map_err(describe)?;
         Ok(Self { validator, prices: outline.prices, is_lenient, fields: fields::list(schema) })
     }
 

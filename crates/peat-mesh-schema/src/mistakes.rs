@@ -21,8 +21,12 @@ pub(crate) fn describe(root: &Value, error: &ValidationError<'_>) -> String {
     let mut steps = path.rsplit('/');
     let keyword = steps.next().filter(|_| steps.next() != Some("properties"));
     let cause = match (error.kind(), keyword, root.pointer(path)) {
-        // Its syntax was checked before.
-        (Kind::Format { format }, ..) if format == "regex" => patterns::TOO_LARGE.to_owned(),
+        (Kind::Format { format }, ..) if format == "regex" => match error.instance().as_str() {
+            Some(pattern) if !jsonschema_regex::is_valid_ecma_regex(pattern) => {
+                patterns::NOT_STRICT.to_owned()
+            }
+            _ => patterns::TOO_LARGE.to_owned(),
+        },
         (_, Some("items"), Some(Value::Array(_))) => {
             format!(
                 "a list of schemas is for older drafts; call it prefixItems, or add {DRAFT_7} to the root"

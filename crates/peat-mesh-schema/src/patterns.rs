@@ -5,9 +5,11 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use jsonschema::json::Node as _;
 use jsonschema::{Keyword, PatternOptions, ValidationError, ValidationOptions, Validator};
+use regex_syntax::ast::ErrorKind;
 use regex_syntax::hir::{Hir, HirKind};
 use serde_json::{Value, json};
 
+use crate::findings::shortened;
 use crate::lookaround::{self, LookaroundMatcher};
 use crate::meter::{self, MeteredJson, MeteredValue};
 
@@ -18,6 +20,7 @@ const PATTERNS_BYTES_MAX: usize = 32 * 1024 * 1024;
 /// Most memory for the cache of one pattern, in bytes.
 const CACHE_BYTES_MAX: usize = 1024 * 1024;
 pub(crate) const TOO_LARGE: &str = "the pattern is too large; use maxLength instead of repetitions";
+pub(crate) const NOT_STRICT: &str = r"the pattern is not in the strict syntax of JavaScript, which has no (?i), \A, \a, \pL or [\w-.]; write it as for the flag u";
 
 /// A regular expression within the limits.
 pub(crate) struct ParsedPattern {
@@ -28,19 +31,44 @@ pub(crate) struct ParsedPattern {
 }
 
 impl ParsedPattern {
-    pub(crate) fn new(pattern: &str) -> Result<Self, &'static str> {
+    pub(crate) fn new(pattern: &str) -> Result<Self, String> {
         let marked = lookaround::marked(pattern);
-        let translated = jsonschema_regex::to_standard_regex(&marked).ok();
-        let tree = translated.and_then(|text| regex_syntax::parse(&text).ok()).ok_or(
-            "the pattern is no regular expression of JavaScript, or has a backreference; correct it, or leave that check to your program",
-        )?;
+        // The translator names no cause, so the parser must find it.
+        let translated = jsonschema_regex::to_standard_regex(&marked).map_err(|()| {
+            regex_syntax::parse(&marked).map_or_else(|error| describe(&error), |_| NOT_STRICT.to_owned())
+        })?;
+        let tree = regex_syntax::parse(&translated).map_err(|error| {
+            // The translation of a backreference no longer looks like one.
+            describe(&regex_syntax::parse(&marked).err().filter(is_backreference).unwrap_or(error))
+        })?;
         match states_count(&tree) {
             states_count @ ..=STATES_COUNT_MAX => {
                 Ok(Self { tree, states_count, has_lookaround: marked != pattern })
             }
-            _ => Err(TOO_LARGE),
+            _ => Err(TOO_LARGE.to_owned()),
         }
     }
+}
+
+fn is_backreference(error: &regex_syntax::Error) -> bool {
+    let regex_syntax::Error::Parse(error) = error else { return false };
+    *error.kind() == ErrorKind::UnsupportedBackreference
+        || error.pattern().get(error.span().start.offset..).is_some_and(|rest| rest.starts_with(r"\k<"))
+}
+
+/// Says why the parser has refused a pattern.
+fn describe(error: &regex_syntax::Error) -> String {
+    let (cause, pattern, span) = match error {
+        _ if is_backreference(error) => {
+            return r"the pattern has a backreference or an octal escape; leave that check to your program, or write the character as in \x1f".to_owned();
+        }
+        regex_syntax::Error::Parse(error) => (error.kind().to_string(), error.pattern(), error.span()),
+        regex_syntax::Error::Translate(error) => (error.kind().to_string(), error.pattern(), error.span()),
+        _ => return NOT_STRICT.to_owned(),
+    };
+    let place = pattern.get(span.start.offset..span.end.offset).filter(|place| !place.is_empty());
+    let place = place.map(|place| format!(" at {}", shortened(place))).unwrap_or_default();
+    format!("the pattern cannot be read{place}: {cause}; correct it, or leave that check to your program")
 }
 
 /// Returns the size of a pattern with its repetitions written out. A match can be in all these states at once.
@@ -97,7 +125,7 @@ struct PatternKeyword {
 }
 
 impl PatternKeyword {
-    fn new(pattern: &str, mut schema: Value, patterns_count: usize) -> Result<Self, &'static str> {
+    fn new(pattern: &str, mut schema: Value, patterns_count: usize) -> Result<Self, String> {
         let ParsedPattern { tree, states_count, has_lookaround } = ParsedPattern::new(pattern)?;
         let engine = if has_lookaround {
             PatternEngine::Lookaround(LookaroundMatcher::new(&tree).ok_or(

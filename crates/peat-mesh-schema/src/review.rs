@@ -54,6 +54,8 @@ pub struct SchemaReview {
     pub warnings: Vec<String>,
     /// Whether version 0.4 ignores the whole schema.
     pub needs_version_0_5: bool,
+    /// Whether version 0.5 ignores the whole schema.
+    pub needs_version_0_6: bool,
     /// Whether the schema refuses more than in version 0.4, unless it is [lenient](crate::CompiledSchema::lenient).
     pub has_become_stricter: bool,
 }
@@ -62,6 +64,11 @@ impl SchemaReview {
     /// Says what a lenient schema does not check.
     pub const LENIENT: &str = "the schema has its meaning from version 0.4, which ignores newer formats such as uuid under an old draft, \
         and checks nothing in an old document that fails a oneOf or anyOf; set it again with `peat-mesh-node schema set` to check these";
+
+    /// Returns the major and minor version before which nodes ignore the schema; `None` if all that know schemas use it.
+    pub fn needed_version(&self) -> Option<[u32; 2]> {
+        self.needs_version_0_6.then_some([0, 6]).or(self.needs_version_0_5.then_some([0, 5]))
+    }
 
     /// Reviews a schema.
     pub fn new(root: &Value) -> Self {
@@ -107,6 +114,7 @@ impl SchemaReview {
         Self {
             warnings: warnings.into_iter().filter_map(warning).collect(),
             needs_version_0_5: outline.has_lookaround,
+            needs_version_0_6: !outline.loose.is_empty(),
             has_become_stricter: newer_formats(root, &outline.schemas).next().is_some()
                 || outline.schemas.iter().copied().any(has_union_with_parts),
         }

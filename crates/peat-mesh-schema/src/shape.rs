@@ -6,12 +6,15 @@
 use std::collections::{BTreeSet, HashMap};
 use std::ptr;
 
+use jsonschema::Draft;
+use jsonschema_regex::is_valid_ecma_regex;
 use percent_encoding::percent_decode_str;
 use serde_json::Value;
 
 use crate::findings::{pointer_step, shortened};
 use crate::meter::ReadPrices;
 use crate::patterns::ParsedPattern;
+use crate::spelling::{self, LoosePatterns};
 
 /// Largest schema as compact JSON, in bytes.
 const SCHEMA_BYTES_MAX: usize = 64 * 1024;
@@ -55,6 +58,7 @@ pub(crate) struct SchemaOutline<'a> {
     pub(crate) prices: ReadPrices,
     pub(crate) patterns_count: usize,
     pub(crate) has_lookaround: bool,
+    pub(crate) loose: LoosePatterns,
     /// The root, and all that it can apply to a part of a document.
     pub(crate) schemas: Vec<&'a Value>,
 }
@@ -81,6 +85,7 @@ pub(crate) fn survey(root: &Value) -> Result<SchemaOutline<'_>, String> {
         patterns: BTreeSet::new(),
         prices: ReadPrices::default(),
         has_lookaround: false,
+        loose: LoosePatterns::default(),
         schemas: Vec::new(),
     };
     survey.scan(root, 0, 0)?;
@@ -88,8 +93,8 @@ pub(crate) fn survey(root: &Value) -> Result<SchemaOutline<'_>, String> {
         let steps = survey.expand(schema, 0)?.conditions_count / CONDITIONS_PER_STEP;
         survey.prices.value_steps = survey.prices.value_steps.max(steps);
     }
-    let SchemaSurvey { prices, patterns, has_lookaround, schemas, .. } = survey;
-    Ok(SchemaOutline { prices, patterns_count: patterns.len(), has_lookaround, schemas })
+    let SchemaSurvey { prices, patterns, has_lookaround, loose, schemas, .. } = survey;
+    Ok(SchemaOutline { prices, patterns_count: patterns.len(), has_lookaround, loose, schemas })
 }
 
 /// What a schema applies to one value.
@@ -109,6 +114,7 @@ struct SchemaSurvey<'a> {
     patterns: BTreeSet<&'a str>,
     prices: ReadPrices,
     has_lookaround: bool,
+    loose: LoosePatterns,
     schemas: Vec<&'a Value>,
 }
 
@@ -218,11 +224,11 @@ impl<'a> SchemaSurvey<'a> {
 
     fn note_patterns(&mut self, schema: &'a Value) -> Result<(), String> {
         if let Some(pattern) = schema["pattern"].as_str() {
-            self.has_lookaround |= self.parse(pattern, &schema["pattern"])?.has_lookaround;
+            self.has_lookaround |= self.parse(pattern, &schema["pattern"], false)?.has_lookaround;
         }
         let mut passes = 0_usize;
         for (pattern, part) in schema["patternProperties"].as_object().into_iter().flatten() {
-            let parsed = self.parse(pattern, part)?;
+            let parsed = self.parse(pattern, part, true)?;
             // The library matches these itself.
             if parsed.has_lookaround {
                 return self.refuse(
@@ -236,8 +242,8 @@ impl<'a> SchemaSurvey<'a> {
         Ok(())
     }
 
-    /// `part` is the place for a message.
-    fn parse(&mut self, pattern: &'a str, part: &Value) -> Result<ParsedPattern, String> {
+    /// `part` is the value of `pattern`, or the member of `patternProperties` whose name is the pattern.
+    fn parse(&mut self, pattern: &'a str, part: &Value, is_name: bool) -> Result<ParsedPattern, String> {
         self.patterns.insert(pattern);
         if self.patterns.len() > PATTERNS_COUNT_MAX {
             let cause = format!(
@@ -245,7 +251,23 @@ impl<'a> SchemaSurvey<'a> {
             );
             return self.refuse(part, &cause);
         }
-        ParsedPattern::new(pattern).or_else(|cause| self.refuse(part, cause))
+        let must_be_strict = match Draft::default().detect(self.root) {
+            Draft::Draft4 => !is_name,
+            draft => draft <= Draft::Draft7,
+        };
+        // What the library takes stays as it is, so that it means the same on older nodes.
+        if (!must_be_strict || is_valid_ecma_regex(pattern))
+            && let Ok(parsed) = ParsedPattern::new(pattern)
+        {
+            return Ok(parsed);
+        }
+        let strict = spelling::strict(pattern);
+        let parsed = ParsedPattern::new(&strict).or_else(|cause| self.refuse(part, &cause))?;
+        if strict != pattern {
+            let places = if is_name { &mut self.loose.names } else { &mut self.loose.values };
+            places.insert(ptr::from_ref(part), strict);
+        }
+        Ok(parsed)
     }
 }
 

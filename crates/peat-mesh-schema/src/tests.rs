@@ -1,4 +1,5 @@
 mod generated;
+mod spelling;
 
 use serde_json::{Map, Value, json};
 

@@ -44,7 +44,7 @@ enum SchemaCommand {
         collection: String,
         /// JSON or YAML file with the schema; `-` is standard input
         file: PathBuf,
-        /// Set a schema with a lookaround in a pattern although nodes before version 0.5 then ignore the whole schema
+        /// Set a schema with a pattern that older nodes do not know, although they then ignore the whole schema
         #[arg(long)]
         force: bool,
     },
@@ -126,7 +126,8 @@ async fn set(client: &Client, collection: &str, schema: &Value, force: bool) -> 
         return Ok(());
     }
     // Only where it is needed, because older nodes refuse the parameter.
-    let query = if force && SchemaReview::new(schema).needs_version_0_5 { "?force=true" } else { "" };
+    let query =
+        if force && SchemaReview::new(schema).needed_version().is_some() { "?force=true" } else { "" };
     let response = client.send_json(Method::PUT, &(path + query), schema).await?;
     changed!(
         "set the schema of {collection}; `peat-mesh-node schema check {collection}` checks stored documents"

@@ -137,8 +137,8 @@ pub(crate) async fn read(
     put, path = "/api/v1/schemas/{collection}", tag = "Schemas", operation_id = "put_schema",
     params(
         CollectionInPath,
-        ("force" = Option<bool>, Query, description = "Set a schema with a lookaround in a pattern although nodes before version 0.5 \
-            are known. Until their upgrade, they ignore the whole schema"),
+        ("force" = Option<bool>, Query, description = "Set a schema although older nodes do not know one of its \
+            patterns. Until their upgrade, they ignore the whole schema"),
         ("lenient" = Option<bool>, Query, description = "Give the schema its meaning from version 0.4, as for a restore"),
         ("dry_run" = Option<bool>, Query, description = "Check the request, and change nothing"),
     ),

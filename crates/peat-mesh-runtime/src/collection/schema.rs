@@ -60,7 +60,7 @@ impl<T> Collection<T> {
     ///
     /// # Errors
     /// When the caller is no admin, or the schema is not valid or cannot be written. [`WriteError::SchemaTooNew`] if a pattern has a
-    /// lookahead or lookbehind while a node before version 0.5 is known.
+    /// lookahead or lookbehind while a node before version 0.5 is known, or a loose spelling such as `[\w-.]` while one before 0.6 is.
     pub async fn set_schema(&self, schema: &Value) -> Result<bool, WriteError> {
         Ok(self.set_schema_with(schema, SchemaChoices::default()).await?.0)
     }
@@ -88,13 +88,17 @@ impl<T> Collection<T> {
         let (copy, present) = (schema.clone(), self.node.shared().changes.schemas.get(&self.name));
         let reviewed = spawn_blocking(move || {
             CompiledSchema::new(&copy)?;
-            let is_ignored =
-                present.is_some_and(|present| SchemaReview::new(&present.to_json()).needs_version_0_5);
-            Ok::<_, WriteError>((SchemaReview::new(&copy), is_ignored))
+            let needed_before =
+                present.and_then(|present| SchemaReview::new(&present.to_json()).needed_version());
+            Ok::<_, WriteError>((SchemaReview::new(&copy), needed_before))
         });
-        let (review, is_ignored_already) = reviewed.await.map_err(|_| WriteError::Stopped)??;
-        if review.needs_version_0_5 && !is_ignored_already && !choices.is_forced {
-            let nodes = self.node.nodes_before([0, 5], &self.name);
+        let (review, needed_before) = reviewed.await.map_err(|_| WriteError::Stopped)??;
+        // Nodes that ignore the present schema lose nothing.
+        if let Some(needed) = review.needed_version()
+            && Some(needed) > needed_before
+            && !choices.is_forced
+        {
+            let nodes = self.node.nodes_before(needed, &self.name);
             if !nodes.is_empty() {
                 return Err(WriteError::SchemaTooNew { collection: self.name.clone(), nodes });
             }

@@ -65,7 +65,7 @@ impl ChangedSetting {
     fn needs_new_nodes(&self, body: &Value) -> bool {
         match self {
             Self::Rule(_) => needs_new_nodes(body),
-            Self::Schema(_) => SchemaReview::new(body).needs_version_0_5,
+            Self::Schema(_) => SchemaReview::new(body).needed_version().is_some(),
             _ => false,
         }
     }
