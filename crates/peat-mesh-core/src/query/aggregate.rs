@@ -1,6 +1,7 @@
 //! Counts, sums, averages and extremes, for all documents or for groups of them.
 
 mod function;
+mod indexed;
 mod tally;
 
 use std::cmp::Ordering;
@@ -83,8 +84,10 @@ impl Aggregation {
         selection: &Selection,
         may_continue: MayContinue<'_>,
     ) -> Result<Aggregates, QueryError> {
-        let mut tally = GroupTally::new(self, store);
-        let explanation = self.fill(&mut tally, store, selection, may_continue)?;
+        let (tally, explanation) = match self.indexed(store, selection, may_continue)? {
+            Some(found) => found,
+            None => self.read_all(store, selection, may_continue)?,
+        };
         let answer = ObservedAnswer {
             explanation: &explanation,
             is_first: true,
@@ -119,29 +122,19 @@ impl Aggregation {
         needs
     }
 
-    fn fill(
-        &self,
-        tally: &mut GroupTally<'_>,
-        store: &dyn Store,
+    fn read_all<'a>(
+        &'a self,
+        store: &'a dyn Store,
         selection: &Selection,
         may_continue: MayContinue<'_>,
-    ) -> Result<Explanation, QueryError> {
-        if self.groups.is_empty()
-            && self.values.iter().all(|(_, function)| matches!(function, Function::Count))
-        {
-            let (count, explanation) = selection.count(store, may_continue)?;
-            if count > 0 {
-                tally.add("", &Value::Null, count)?;
-            }
-            return Ok(explanation);
-        }
-        let mut added = Ok(());
+    ) -> Result<(GroupTally<'a>, Explanation), QueryError> {
+        let (mut tally, mut added) = (GroupTally::new(self, store), Ok(()));
         let explanation =
             selection.visit(store, None, self.needs(), may_continue, &mut |stored, document| {
-                added = tally.add(stored.doc.key(), document, 1);
+                added = tally.add(stored.doc.key(), document, None).map(drop);
                 if added.is_ok() { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
             })?;
-        added.map(|()| explanation)
+        added.map(|()| (tally, explanation))
     }
 
     fn to_json(&self, row: Vec<Value>) -> Value {

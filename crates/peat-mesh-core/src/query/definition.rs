@@ -4,7 +4,7 @@
 //! node builds the index from its own documents. The definition is one text, so two concurrent ones never mix.
 //!
 //! - `{"fields":["doc.country","doc.elevation_ft"]}`: for comparisons of these fields, the first ones by equality. A field
-//!   can be `timestamp(doc.at)`. Nodes before version 0.5 cannot read such a definition, and skip it. A path can lead through
+//!   can be `timestamp(doc.at)` or `fold(doc.name)`. A node that is too old for a definition skips it. A path can lead through
 //!   lists: `doc.lines.sku` serves `doc.lines.exists(l, l.sku == 'x')`.
 //! - `{"geo":"doc.position"}`: for `distance` and `within`.
 //! - `{"text":["doc.name","doc.city"]}`: for `search`.
@@ -22,10 +22,7 @@ use super::{FieldPath, key, parse_key, parse_path, words};
 use crate::document::parse_object;
 use crate::id::{DocId, NameError};
 use crate::index::{Index, IndexedDocument, Indexes, Keys};
-use crate::limits::{
-    COLLECTION_BYTES_MAX, INDEX_FIELDS_COUNT_MAX, INDEX_KEYS_COUNT_MAX, INDEX_TEXT_BYTES_MAX,
-    INDEXES_COUNT_MAX,
-};
+use crate::limits::{COLLECTION_BYTES_MAX, INDEX_FIELDS_COUNT_MAX, INDEX_KEYS_COUNT_MAX, INDEXES_COUNT_MAX};
 use crate::settings::SettingKind;
 use crate::store::{Store, StoreError, StoredDocument};
 

@@ -144,6 +144,17 @@ impl Order {
         self.parts.is_empty()
     }
 
+    /// Returns whether a key takes about as long as reading its fields. Other expressions can use their whole budget.
+    #[must_use]
+    pub fn is_cheap(&self) -> bool {
+        let is_plain =
+            |value: &Expression| matches!(value, Expression::Path(_) | Expression::Id | Expression::Prefix);
+        self.parts.iter().all(|part| match &part.formula.expression {
+            Expression::Distance(value, _) | Expression::Convert(value, _) => is_plain(value),
+            value => is_plain(value),
+        })
+    }
+
     pub(super) fn fields(&self) -> &[OrderField] {
         &self.parts
     }

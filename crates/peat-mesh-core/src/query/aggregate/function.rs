@@ -20,7 +20,7 @@ pub(super) enum Function {
 
 #[derive(Debug)]
 pub(super) struct Total {
-    count: u64,
+    pub(super) count: u64,
     sum: Number,
     /// The key and the value of the least or greatest value.
     extreme: Option<(Vec<u8>, Value)>,
@@ -59,13 +59,13 @@ impl Function {
     pub(super) fn add(
         &self,
         name: &str,
-        (id, document): (&str, &Value),
-        weight: u64,
+        id: &str,
+        document: &Value,
         total: &mut Total,
         findings: &mut QueryFindings,
     ) {
         let Some(formula) = self.formula() else {
-            total.count += weight;
+            total.count += 1;
             return;
         };
         formula.for_each(id, document, findings, &mut |value, findings| match self.add_value(value, total) {

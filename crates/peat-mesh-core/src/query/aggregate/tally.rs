@@ -68,8 +68,13 @@ impl<'a> GroupTally<'a> {
         self.groups.is_empty()
     }
 
-    /// Adds a document. For `count`, it stands for `weight` documents.
-    pub(super) fn add(&mut self, id: &str, document: &Value, weight: u64) -> Result<(), QueryError> {
+    /// Adds a document to all functions, or `only` to the one at a position. Returns the key of its group.
+    pub(super) fn add(
+        &mut self,
+        id: &str,
+        document: &Value,
+        only: Option<usize>,
+    ) -> Result<Vec<u8>, QueryError> {
         let (aggregation, mut key) = (self.aggregation, Vec::new());
         for (group, findings) in aggregation.groups.iter().zip(&mut self.group_findings) {
             group.put_key(id, document, findings, &mut key);
@@ -79,12 +84,14 @@ impl<'a> GroupTally<'a> {
         if (is_new && self.groups.len() == GROUPS_COUNT_MAX) || self.bytes > GROUPS_BYTES_MAX {
             return Err(QueryError::TooManyGroups);
         }
-        let group = self.groups.entry(key).or_insert_with(|| AggregateGroup::new(aggregation, id, document));
-        for (((name, function), total), findings) in
-            aggregation.values.iter().zip(&mut group.totals).zip(&mut self.value_findings)
-        {
+        let group = match self.groups.get_mut(&key) {
+            Some(group) => group,
+            None => self.groups.entry(key.clone()).or_insert(AggregateGroup::new(aggregation, id, document)),
+        };
+        for at in only.map_or(0..aggregation.values.len(), |at| at..at + 1) {
+            let ((name, function), total) = (&aggregation.values[at], &mut group.totals[at]);
             let before = total.weight_bytes();
-            function.add(name, (id, document), weight, total, findings);
+            function.add(name, id, document, total, &mut self.value_findings[at]);
             self.bytes = self.bytes + total.weight_bytes() - before;
         }
         let needed_bytes = self.bytes + self.groups.len() * GROUP_BYTES;
@@ -92,7 +99,16 @@ impl<'a> GroupTally<'a> {
             self.store.claim(MemoryClaim::Kept(needed_bytes - self.claimed_bytes))?;
             self.claimed_bytes = needed_bytes;
         }
-        Ok(())
+        Ok(key)
+    }
+
+    /// Sets the result of `count` for a group, in an aggregation without `avg`.
+    pub(super) fn set_count(&mut self, key: &[u8], count: u64) {
+        self.groups
+            .get_mut(key)
+            .into_iter()
+            .flat_map(|group| &mut group.totals)
+            .for_each(|total| total.count = count);
     }
 
     pub(super) fn notes(&self) -> impl Iterator<Item = String> {

@@ -31,7 +31,7 @@ impl Definition {
         if let IndexKind::Geo(path) = &self.kind {
             return self.sample(store, path, &|document| {
                 let is_point = |value: Datum<'_>| Point::read(value).is_some();
-                match path.find(document) {
+                match path.value(document).map_or(Datum::Missing, Datum::read) {
                     value if is_point(value) => None,
                     _ if has_value(path, document, is_point) => Some(format!(
                         "{path} has positions in a list, which a geo index leaves out; store each position in a document of its own"
@@ -44,12 +44,12 @@ impl Definition {
                 }
             });
         }
-        for path in self.fields().iter().filter(|path| path.is_time()) {
+        for path in self.fields().iter().filter(|path| path.is_converted()) {
             let warning = self.sample(store, path, &|document| {
                 let is_left_out = Self::field_keys(document, path) == [[key::MISSING]]
-                    && has_value(path, document, |value| matches!(value, Datum::Time(_)));
+                    && has_value(path, document, |value| !matches!(value, Datum::Missing));
                 is_left_out.then(|| {
-                    format!("{path} ends at a list, whose times the index leaves out; store them as $timestamp, and index the list itself")
+                    format!("{path} ends at a list, whose elements the index leaves out; store them converted, and index the list itself")
                 })
             })?;
             if warning.is_some() {

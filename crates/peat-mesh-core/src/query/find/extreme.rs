@@ -25,7 +25,7 @@ impl Selection {
     ///
     /// # Errors
     /// When the store fails, or `may_continue` stops the query.
-    pub fn extreme<T>(
+    pub(in crate::query) fn extreme<T>(
         &self,
         store: &dyn Store,
         path: &FieldPath,

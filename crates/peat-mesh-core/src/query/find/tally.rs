@@ -12,6 +12,11 @@ use super::{Explanation, MayContinue, QueryError, Selection};
 use crate::limits::{INDEX_FIELDS_COUNT_MAX, INDEX_TEXT_BYTES_MAX};
 use crate::store::{IndexRange, Store};
 
+/// How often the rows are counted while documents change. Then the query reads by id, which meets no document twice.
+const ATTEMPTS_COUNT_MAX: usize = 2;
+/// Most changes of the store that are examined after a count.
+const CHANGES_COUNT_MAX: usize = 1_024;
+
 /// A description of each group with its number of documents, and how the query was answered.
 type GroupCounts<T> = (Vec<(T, u64)>, Explanation);
 
@@ -24,7 +29,7 @@ impl Selection {
     ///
     /// # Errors
     /// When the store fails, or `may_continue` stops the query.
-    pub fn count_by<T>(
+    pub(in crate::query) fn count_by<T>(
         &self,
         store: &dyn Store,
         paths: &[&FieldPath],
@@ -54,7 +59,7 @@ fn grouped(value: &[u8]) -> &[u8] {
 }
 
 /// The rows with the same values.
-#[derive(Default)]
+#[derive(Default, Clone)]
 pub(super) struct TalliedRows {
     pub(super) count: u64,
     first_id: String,
@@ -64,7 +69,7 @@ pub(super) struct TalliedRows {
 type TalliedGroups = BTreeMap<Vec<u8>, TalliedRows>;
 
 /// Adds rows to their groups. Neighbors usually share a key or a group, so a row costs neither a lookup nor an allocation.
-#[derive(Default)]
+#[derive(Default, Clone)]
 struct RowCounter {
     fields_count: usize,
     /// The positions of the grouped fields in the index.
@@ -134,7 +139,32 @@ impl QueryReader<'_> {
                 && self.proves(&route)?
             {
                 let counter = RowCounter { fields_count: fields.len(), positions, ..RowCounter::default() };
-                return self.tally_route(index, &route, counter);
+                return self.tally_unchanged(index, &route, &counter);
+            }
+        }
+        Ok(None)
+    }
+
+    /// A document that changes during a count can move to a row that is already counted, or to one that is still ahead.
+    fn tally_unchanged(
+        &self,
+        index: usize,
+        route: &Route<Stretch>,
+        empty: &RowCounter,
+    ) -> Result<Option<TalliedGroups>, QueryError> {
+        for _ in 0..ATTEMPTS_COUNT_MAX {
+            let seq = self.store.last_seq()?;
+            let groups = self.tally_route(index, route, empty.clone())?;
+            // The rows of one key are ordered by id.
+            if groups.is_none() || matches!(route.parts[..], [Stretch::Key(..)]) {
+                return Ok(groups);
+            }
+            let (changes, collection) =
+                (self.store.changes_since(seq, CHANGES_COUNT_MAX)?, self.indexes[index].names().0);
+            if changes.len() < CHANGES_COUNT_MAX
+                && changes.iter().all(|change| change.doc.collection() != collection)
+            {
+                return Ok(groups);
             }
         }
         Ok(None)

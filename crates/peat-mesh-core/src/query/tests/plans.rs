@@ -11,9 +11,9 @@ use crate::query::datum::Datum;
 use crate::store::Direction;
 
 /// Repeats fields, so that several conditions often concern the same one.
-const FIELDS: [&str; 8] =
-    ["doc.a", "doc.a", "doc.a", "doc.b", "doc.b", "doc.c", "doc.a.a", "timestamp(doc.a.a)"];
-const INDEXES: [&[&str]; 9] = [
+const FIELDS: [&str; 9] =
+    ["doc.a", "doc.a", "doc.a", "doc.b", "doc.b", "doc.c", "doc.a.a", "timestamp(doc.a.a)", "fold(doc.c)"];
+const INDEXES: [&[&str]; 11] = [
     &["doc.a"],
     &["doc.b"],
     &["doc.a", "doc.b"],
@@ -23,6 +23,8 @@ const INDEXES: [&[&str]; 9] = [
     &["doc.a.a", "doc.b"],
     &["doc.b", "doc.a.a"],
     &["timestamp(doc.a.a)"],
+    &["fold(doc.c)"],
+    &["fold(doc.a.a)"],
 ];
 
 /// Has few different values, so that conditions match and orders have ties.
@@ -31,7 +33,7 @@ fn scalar() -> impl Strategy<Value = Value> + Clone {
     let long = (select(vec!["x", "\0"]), select(vec![59, 60, 127, 128]), "[ab]{0,2}");
     prop_oneof![
         8 => (0..3_i64).prop_map(Value::from),
-        2 => "[ab\0]{0,2}".prop_map(Value::from),
+        2 => "[abÄ\0]{0,2}".prop_map(Value::from),
         2 => long.prop_map(|(letter, count, end)| (letter.repeat(count) + &end).into()),
         2 => select(vec![Value::Null, json!(true), json!(true), json!(false), json!(1.0), json!(-0.5), json!(u64::MAX)]),
         1 => (0..2_i64).prop_map(|ms| json!({"$timestamp": print_moment(ms)})),
@@ -87,6 +89,10 @@ fn condition(fields: &'static [&'static str]) -> BoxedStrategy<String> {
     let forms = vec![
         "@",
         "!@",
+        "!(@ || doc.b)",
+        "1 in [@, doc.b]",
+        "@ == 'a' + 'b'",
+        "@ + 'b' == 'ab'",
         "has(@)",
         "!has(@)",
         "@.exists(e, e == 1)",
@@ -110,7 +116,7 @@ fn condition(fields: &'static [&'static str]) -> BoxedStrategy<String> {
 
 fn expression() -> impl Strategy<Value = String> {
     let (part, is, constant) = (select(vec!["id", "prefix"]), comparison(), constant());
-    let body = joined(condition(&["l", "l", "l.a", "l.a", "l.a", "timestamp(l.a)", "doc.b"]));
+    let body = joined(condition(&["l", "l", "l.a", "l.a", "l.a", "timestamp(l.a)", "fold(l.a)", "doc.b"]));
     let calls = select(vec![
         "doc.a.exists(l, @)",
         "doc.a.exists_one(l, @)",
@@ -217,7 +223,7 @@ fn check_aggregates(store: &MemoryStore, query: &Query) -> Result<(), TestCaseEr
         let (id, document) = (stored.doc.key().to_owned(), serde_json::from_str(&stored.json).unwrap());
         first.for_each(&document, &mut |value, _| _ = values.entry(key_of(value)).or_insert(id.clone()));
         groups
-            .entry(Vec::from_iter(paths.iter().map(|path| key_of(path.find(&document)))))
+            .entry(Vec::from_iter(paths.iter().map(|path| path.with_value(&document, key_of))))
             .or_insert((id, 0))
             .1 += 1;
     }
@@ -243,7 +249,7 @@ proptest! {
 
     #[test]
     #[ignore = "extended: many cases"]
-    fn pages_and_counts_equal_those_of_a_scan(documents in documents(), indexes in 0..512_u16, queries in vec(query(), 60)) {
+    fn pages_and_counts_equal_those_of_a_scan(documents in documents(), indexes in 0..2048_u16, queries in vec(query(), 60)) {
         let rig = filled(&documents, indexes);
         for words in queries {
             let query = parse(&words);

@@ -155,3 +155,56 @@ fn fields_say_why_they_are_missing() {
         assert_note(&Projection::parse(fields).unwrap().notes(page).concat(), note);
     }
 }
+
+#[test]
+fn indexes_answer_counts_and_extremes_like_a_scan() {
+    let mut rig = Rig::new();
+    for n in 0..60 {
+        let at = if n == 59 { json!("2026-03-10") } else { Value::Null };
+        rig.put(
+            &n.to_string(),
+            &json!({"state": json!(["open", 4.0, 4])[n % 3], "n": {"$counter": n}, "at": at}),
+        );
+    }
+    let run = |rig: &Rig, (functions, group)| {
+        let selection = Selection { collection: "c".to_owned(), filter: None };
+        let found =
+            aggregation(functions, group, None).unwrap().run(&rig.store, &selection, &mut |_| true).unwrap();
+        ((found.groups, found.notes), found.explanation.documents_read)
+    };
+    let cases = [
+        ("count", Some("doc.state")),
+        ("max(doc.n),count,min(doc.n)", None),
+        ("max(doc.n),avg(doc.n)", None),
+        ("max(doc.state)", None),
+        ("count", Some("timestamp(doc.at)")),
+    ];
+    let scanned = cases.map(|case| run(&rig, case).0);
+    for (name, field) in [("state", "doc.state"), ("n", "doc.n"), ("at", "timestamp(doc.at)")] {
+        rig.define(name, &json!({ "fields": [field] }));
+    }
+    rig.build();
+    assert_eq!(cases.map(|case| run(&rig, case).0), scanned);
+    assert_eq!(cases.map(|case| run(&rig, case).1), [2, 2, 60, 60, 60]);
+}
+
+#[test]
+fn count_by_an_index_has_a_document_once_that_changes_meanwhile() {
+    for moment in 0..12 {
+        let mut rig = Rig::new();
+        rig.define("state", &json!({"fields": ["doc.state"]}));
+        (10..70).for_each(|n| rig.put(&n.to_string(), &json!({"state": n % 2})));
+        rig.build();
+        let (selection, mut calls) = (Selection { collection: "c".to_owned(), filter: None }, 0..);
+        let found =
+            aggregation("count", Some("doc.state"), None).unwrap().run(&rig.store, &selection, &mut |_| {
+                if calls.next() == Some(moment) {
+                    let put = WriteOp::Put(Map::from_iter([("state".to_owned(), 0.into())]));
+                    rig.writer.run(&rig.store, [WriteRequest::of_client("c/69".parse().unwrap(), put)], 0);
+                }
+                true
+            });
+        let count: u64 = found.unwrap().groups.iter().map(|group| group["count"].as_u64().unwrap()).sum();
+        assert_eq!(count, 60, "{moment}");
+    }
+}
