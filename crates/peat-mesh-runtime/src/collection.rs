@@ -48,7 +48,7 @@ pub use self::complete::CollectionGap;
 pub use self::conflicts::{ConflictKind, FieldConflict};
 pub use self::indexes::IndexInfo;
 pub use self::list::{Aggregate, Aggregated, Filter, List, Page};
-pub(crate) use self::list::{PAGE_DOCUMENTS_DEFAULT, both, hide};
+pub(crate) use self::list::{PAGE_DOCUMENTS_DEFAULT, both, hide, parse_order};
 pub use self::lookup::{DocumentDetails, ErasureTrace, LookedUp};
 pub use self::moves::Move;
 pub use self::past::HistoryEntry;

@@ -8,7 +8,7 @@ use serde::Deserialize;
 use serde_json::{Map, Value};
 use utoipa::{IntoParams, ToSchema};
 
-use super::queries::{PAGE_DOCUMENTS_MAX, checked_prefix, filter, with_prefix};
+use super::queries::{PAGE_DOCUMENTS_MAX, checked_prefix, filter_beside, with_prefix};
 use crate::error::ApiError;
 use crate::json;
 use crate::request::{Params, number};
@@ -37,9 +37,9 @@ impl ClientPosition {
     }
 
     /// Returns where a live query continues. With `now()`, its filter selects other documents than at this position. So a client
-    /// that keeps the whole result gets a position that no store knows, and with it `reset`.
+    /// with a copy gets a position that no store knows, and with it `reset`. Others, such as `follow`, would repeat all documents.
     pub(crate) fn for_filter(self, text: Option<&str>, args: &Map<String, Value>, start: LiveStart) -> Self {
-        let has_result = start != LiveStart::Nothing && !matches!(self, Self::Start | Self::Seq(0));
+        let has_result = start.is_for_copy() && !matches!(self, Self::Start | Self::Seq(0));
         let is_outdated = has_result && text.is_some_and(|text| LiveRequest::filter_reads_time(text, args));
         if is_outdated { Self::Seq(u64::MAX) } else { self }
     }
@@ -154,7 +154,8 @@ impl EventsQuery {
         let snapshot = snapshot.or(window.as_ref().map(|_| LiveStart::Documents));
         let start = snapshot.unwrap_or(LiveStart::Nothing);
         let since = changes.since.map(|since| since.for_filter(text.as_deref(), &args, start));
-        let filter = filter(text, args)?;
+        let order = window.as_ref().and_then(|window| window.order.as_deref());
+        let filter = filter_beside(&[order], text, args)?;
         if filter.is_none() && snapshot.is_none() {
             let error = "conflicts is only for live queries; add a filter or snapshot";
             return if conflicts {

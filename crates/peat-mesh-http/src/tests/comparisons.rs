@@ -72,8 +72,8 @@ async fn reader_with_a_copy_begins_again_if_its_filter_has_the_time() {
     let since = rig.node().changes().await.unwrap().cursor().to_string();
     for (filter, snapshot, first) in [
         ("doc.due==now()", "never", "reset"),
-        ("doc.due==now()", "true", "reset"),
-        ("doc.due==now()", "false", "live"),
+        ("doc.due==now()", "versions", "reset"),
+        ("doc.due==now()", "true", "live"),
         ("doc.due=='now()'", "never", "live"),
     ] {
         let subscribe = json!({

@@ -3,7 +3,7 @@
 use std::future::IntoFuture;
 
 use futures_util::future::BoxFuture;
-use peat_mesh_core::query::{self, Order};
+use peat_mesh_core::query;
 use peat_mesh_core::{DocId, Version};
 use serde_json::{Map, Value};
 
@@ -12,7 +12,7 @@ use super::result::LiveResult;
 use super::timed::TimedReader;
 use super::window::Window;
 use crate::Origin;
-use crate::collection::{Filter, PAGE_DOCUMENTS_DEFAULT};
+use crate::collection::{Filter, PAGE_DOCUMENTS_DEFAULT, parse_order};
 use crate::error::ReadError;
 use crate::node::Node;
 use crate::node::lives::{Cursor, Resume};
@@ -144,8 +144,10 @@ impl LiveRequest {
 
     fn open(self) -> Result<Live, ReadError> {
         let Self { node, collection, filter, since, has_snapshot, order, limit, has_late_work } = self;
+        let is_whole = order.is_none() && limit.is_none();
+        let order = parse_order(order.as_deref(), filter.as_ref());
         let mut result = LiveResult::open(&node, collection, filter)?;
-        if order.is_none() && limit.is_none() {
+        if is_whole {
             result.start(since, has_snapshot)?;
             let collection = result.collection();
             let is_watched = has_late_work && !node.shared().changes.has_rows(collection);
@@ -154,9 +156,8 @@ impl LiveRequest {
             let timed = TimedReader::of(&result, !result.is_in_snapshot());
             return Ok(Live { result, window: None, late_work, timed });
         }
-        let order = order.as_deref().map(Order::parse).transpose()?.unwrap_or_default();
         result.start_for_window(since.is_some());
-        let window = Window::new(order, limit.unwrap_or(PAGE_DOCUMENTS_DEFAULT));
+        let window = Window::new(order?, limit.unwrap_or(PAGE_DOCUMENTS_DEFAULT));
         Ok(Live { result, window: Some(Box::new(window)), late_work: None, timed: None })
     }
 }

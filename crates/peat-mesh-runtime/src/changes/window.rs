@@ -163,9 +163,9 @@ impl Window {
     }
 
     fn is_concerned(&self, LiveDocument { doc, json, .. }: &LiveDocument) -> bool {
-        // The key of a large document takes too long for this thread.
-        let is_before =
-            |edge: &Vec<u8>| json.len() > SMALL_READ_BYTES_MAX || self.order.key_in(doc.key(), json) <= *edge;
+        // The key of a large document, or of a calculation, can take too long for this thread.
+        let is_costly = json.len() > SMALL_READ_BYTES_MAX || !self.order.is_cheap();
+        let is_before = |edge: &Vec<u8>| is_costly || self.order.key_in(doc.key(), json) <= *edge;
         self.position(doc).is_some() || self.edge.as_ref().is_none_or(is_before)
     }
 

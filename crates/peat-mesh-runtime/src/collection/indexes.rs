@@ -33,7 +33,7 @@ impl<T> Collection<T> {
     /// Defines an index, which makes some [filters](crate::Filter) fast. All nodes get the definition, and each one builds its
     /// own index in the background. Returns whether the definition is new or has changed.
     ///
-    /// - `{"fields":["doc.country","doc.elevation_ft"]}` is for comparisons. A field can be `timestamp(doc.at)`,
+    /// - `{"fields":["doc.country","doc.elevation_ft"]}` is for comparisons. A field can be `timestamp(doc.at)` or `fold(doc.name)`,
     ///   or lead through a list: `doc.lines.sku` serves `doc.lines.exists(l, l.sku == 'x')`.
     /// - `{"geo":"doc.position"}` is for `distance` and `within`.
     /// - `{"text":["doc.name","doc.city"]}` is for `search`.

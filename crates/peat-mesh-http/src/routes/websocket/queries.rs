@@ -23,7 +23,7 @@ use crate::json::LiveChange;
 use crate::routes::live::{
     ClientPosition, LiveFeed, LiveStart, SnapshotChoice, WantedWindow, is_change, open,
 };
-use crate::routes::queries::{filter, with_prefix};
+use crate::routes::queries::{filter, filter_beside, with_prefix};
 
 /// Most queries on one connection.
 const QUERIES_COUNT_MAX: usize = 1_000;
@@ -159,7 +159,7 @@ impl Queries {
                         Some(SnapshotChoice::Named(name)) => LiveStart::parse(&name)?,
                     };
                     let since = since.map(|since| since.for_filter(text.as_deref(), &args, start));
-                    let filter = with_prefix(filter(text, args)?, prefix)?;
+                    let filter = with_prefix(filter_beside(&[order.as_deref()], text, args)?, prefix)?;
                     let first = WantedWindow::new(
                         order,
                         limit.map(|limit| limit.to_string()).as_deref(),
