@@ -254,7 +254,7 @@ export interface Collection<T extends object> {
 
   /**
    * Finds documents at a node, also those that this device does not keep. Rejects with `Offline`.
-   * If none matches, `notes` can name a likely mistake in the filter, such as a text that is compared with a time.
+   * `notes` can name a likely mistake in the filter or the order, such as a text that is compared with a time.
    */
   search(query: Search): Promise<{ documents: Doc<T>[]; next: string | null; notes?: string[] }>;
   /**
