@@ -247,6 +247,9 @@ impl<'a> Parser<'a> {
                 name if matches!(self.peek(), Lexeme::Symbol("(")) => self.call(name, at),
                 name => match self.scope.names.get(name) {
                     Some(value) => self.passed(value, at),
+                    None if self.purpose == Purpose::Order => {
+                        Err(self.error(at, format!("expected fields, as in order=-doc.position.h,id, found {name:?}")))
+                    }
                     None => Err(self.error(at, format!("unknown name {name}; write doc.{name} for a field of the document, or put a text in quotes"))),
                 },
             },

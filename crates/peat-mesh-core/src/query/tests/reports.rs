@@ -131,7 +131,11 @@ fn indexes_serve_the_nearest_and_folded_names_with_the_pages_of_a_scan() {
     let indexed = cases.map(|case| pages(&rig, case));
     assert_eq!(indexed.clone().map(|(documents, _)| documents), scanned);
     let reads = indexed.map(|(_, count)| count);
-    assert!(reads[..4].iter().all(|count| *count < 150), "{reads:?}");
+    // What comes later in the order costs nothing.
+    (0..900).for_each(|n| {
+        rig.put(&format!("far{n}"), &json!({"p": {"lat": 60, "lon": 8}, "name": "A", "odd": true}))
+    });
+    assert_eq!(Vec::from_iter(cases[..4].iter().map(|case| pages(&rig, *case).1)), reads[..4]);
 }
 
 #[test]
