@@ -4,6 +4,7 @@
 //! whole filter, in `reader`. A query is not one moment of the store: documents can change while it runs.
 
 mod by_id;
+mod changed;
 mod count;
 mod extreme;
 mod nearest;

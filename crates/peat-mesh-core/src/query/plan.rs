@@ -123,6 +123,12 @@ impl Route<Stretch> {
         !self.parts.iter().any(|part| matches!(part, Stretch::Rows(..)))
     }
 
+    /// Returns whether the route has the rows of only one value, within which no document can move.
+    pub(super) fn is_one_key(&self) -> bool {
+        let is_any = |part: &&Stretch| matches!(part, Stretch::Key(_, key) if *key == [key::ANY]);
+        self.is_by_id() && self.parts.iter().filter(|part| !is_any(part)).count() <= 1
+    }
+
     pub(super) fn indexes(&self) -> BTreeSet<usize> {
         self.parts.iter().filter_map(Stretch::index).collect()
     }

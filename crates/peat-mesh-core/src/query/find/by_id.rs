@@ -123,7 +123,9 @@ impl QueryReader<'_> {
             let is_last_try = round.rows_count >= count_max;
             let is_dense = may_wait && !self.misses.is_high();
             let waits = |route: &Route<Stretch>| is_dense && route.is_broad;
-            let best = self.farthest(routes.iter().filter(|route| !waits(route)), &left, direction, round)?;
+            let tried = routes.iter().filter(|route| !waits(route));
+            let seq = self.seq_if(!tried.clone().all(Route::is_one_key))?;
+            let best = self.farthest(tried, &left, direction, round)?;
             let has_candidates = best.is_some();
             if !has_candidates && routes.iter().any(waits) {
                 if self
@@ -134,22 +136,25 @@ impl QueryReader<'_> {
                 }
                 continue;
             }
-            if let Some((route, Candidates { range, docs })) = best {
+            if let Some((route, Candidates { range, mut docs })) = best {
                 if !self.are_complete(&route.indexes())? {
                     routes.clear();
                     continue;
                 }
                 self.note_used(route.indexes());
+                let mut changed = self.changed_since(seq)?;
+                changed.retain(|doc| range.contains(doc.key()));
                 match &mut proven_count {
-                    Some(count) if proving.is_some() && self.proves(route)? => **count += docs.len() as u64,
-                    _ => {
-                        read_count += docs.len();
-                        let mut docs = docs.iter();
-                        while let Some(doc) = direction.next(&mut docs) {
-                            if self.read(doc, visit)? == CheckedCandidate::Last {
-                                return Ok(());
-                            }
-                        }
+                    Some(count) if proving.is_some() && self.proves(route)? => {
+                        **count += std::mem::take(&mut docs).difference(&changed).count() as u64;
+                    }
+                    _ => read_count += docs.len(),
+                }
+                docs.extend(changed);
+                let mut docs = docs.iter();
+                while let Some(doc) = direction.next(&mut docs) {
+                    if self.read(doc, visit)? == CheckedCandidate::Last {
+                        return Ok(());
                     }
                 }
                 if route.is_broad {

@@ -51,7 +51,7 @@ impl QueryReader<'_> {
         direction: Direction,
     ) -> Result<Option<(Vec<u8>, String)>, QueryError> {
         let Some(route) = self.demands.sorted_route(&self.indexes, &[path]) else { return Ok(None) };
-        let mut ends = Vec::new();
+        let (mut ends, seq) = (Vec::new(), self.seq_if(route.parts.len() > 1)?);
         for part in &route.parts {
             if part.skipped.is_some() || self.can_have_lists(path, part)? {
                 return Ok(None);
@@ -81,7 +81,7 @@ impl QueryReader<'_> {
             })?;
         }
         let indexes = BTreeSet::from_iter(route.parts.iter().map(|part| part.index));
-        let is_complete = self.are_complete(&indexes)?;
+        let is_complete = self.are_complete(&indexes)? && self.changed_since(seq)?.is_empty();
         self.note_used(indexes);
         Ok(least.filter(|_| is_complete).map(|id| (best.key.clone(), id)))
     }

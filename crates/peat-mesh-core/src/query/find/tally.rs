@@ -14,8 +14,6 @@ use crate::store::{IndexRange, Store};
 
 /// How often the rows are counted while documents change. Then the query reads by id, which meets no document twice.
 const ATTEMPTS_COUNT_MAX: usize = 2;
-/// Most changes of the store that are examined after a count.
-const CHANGES_COUNT_MAX: usize = 1_024;
 
 /// A description of each group with its number of documents, and how the query was answered.
 type GroupCounts<T> = (Vec<(T, u64)>, Explanation);
@@ -153,17 +151,9 @@ impl QueryReader<'_> {
         empty: &RowCounter,
     ) -> Result<Option<TalliedGroups>, QueryError> {
         for _ in 0..ATTEMPTS_COUNT_MAX {
-            let seq = self.store.last_seq()?;
+            let seq = self.seq_if(!route.is_one_key())?;
             let groups = self.tally_route(index, route, empty.clone())?;
-            // The rows of one key are ordered by id.
-            if groups.is_none() || matches!(route.parts[..], [Stretch::Key(..)]) {
-                return Ok(groups);
-            }
-            let (changes, collection) =
-                (self.store.changes_since(seq, CHANGES_COUNT_MAX)?, self.indexes[index].names().0);
-            if changes.len() < CHANGES_COUNT_MAX
-                && changes.iter().all(|change| change.doc.collection() != collection)
-            {
+            if groups.is_none() || self.changed_since(seq)?.is_empty() {
                 return Ok(groups);
             }
         }

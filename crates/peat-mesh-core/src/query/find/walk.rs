@@ -99,6 +99,8 @@ impl QueryReader<'_> {
             skipped_count: 0,
         };
         let indexes = BTreeSet::from_iter(route.parts.iter().map(|part| part.index));
+        let seq =
+            self.seq_if(route.parts.len() > 1 || route.parts.iter().any(|part| part.skipped.is_some()))?;
         // These documents have too many keys, and can be anywhere in the order.
         let unsorted = indexes.iter().map(|index| (*index, None));
         for (index, part) in unsorted.chain(route.parts.iter().map(|part| (part.index, Some(part)))) {
@@ -111,6 +113,9 @@ impl QueryReader<'_> {
                 Err(Halt::Costly) => return Ok(false),
                 Err(Halt::Failed(error)) => return Err(error),
             }
+        }
+        for doc in self.changed_since(seq)? {
+            walk.rank(&doc)?;
         }
         let is_complete = self.are_complete(&indexes)?;
         if is_complete {
@@ -274,6 +279,10 @@ impl IndexWalk<'_, '_, '_> {
             return Ok(());
         }
         self.spend(DOCUMENT_COST_ROWS)?;
+        Ok(self.rank(doc)?)
+    }
+
+    fn rank(&mut self, doc: &DocId) -> Result<(), QueryError> {
         self.reader.read(doc, &mut |stored, value| {
             self.ranking.add(self.reader.order.key(stored.doc.key(), value), stored);
             ControlFlow::Continue(())

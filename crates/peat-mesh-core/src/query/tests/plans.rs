@@ -315,3 +315,47 @@ proptest! {
         }
     }
 }
+
+#[test]
+fn document_that_moves_between_the_parts_of_a_route_is_still_found() {
+    for (moment, text) in
+        (0..40).flat_map(|moment| ["doc.a != 5", "doc.a in [0, 9]"].map(|text| (moment, text)))
+    {
+        for (order, function) in
+            [("id", None), ("doc.b", None), ("id", Some("count")), ("id", Some("max(doc.b)"))]
+        {
+            let documents = [("p", 9, 2), ("q", 0, 1), ("r", 5, 0)]
+                .map(|(id, a, b)| (id.to_owned(), json!({"a": a, "b": b})));
+            let Rig { store, mut writer } = filled(&documents, 0b100);
+            let mut calls = 0..;
+            let mut write = |_| {
+                // Again and again, so that a second attempt does not escape.
+                if let Some(call) =
+                    calls.next().filter(|call| (moment..100).contains(call) && (call - moment) % 3 == 0)
+                {
+                    let moved = json!({"a": (call - moment) % 2 * 9, "b": 2}).as_object().unwrap().clone();
+                    writer.run(
+                        &store,
+                        [WriteRequest::of_client("c/p".parse().unwrap(), WriteOp::Put(moved))],
+                        0,
+                    );
+                }
+                true
+            };
+            let selection = Selection { collection: "c".to_owned(), filter: Some(filter(text)) };
+            let result = match function {
+                Some(name) => {
+                    aggregation(name, None, None).unwrap().run(&store, &selection, &mut write).unwrap().groups
+                        [0][name]
+                        .clone()
+                }
+                None => {
+                    let query =
+                        Query { selection, order: Order::parse(order).unwrap(), after: None, limit: 9 };
+                    query.run(&store, &mut write).unwrap().documents.len().into()
+                }
+            };
+            assert_eq!(result, 2, "{text}, {order}, {function:?} at {moment}");
+        }
+    }
+}
