@@ -91,6 +91,7 @@ impl Aggregation {
         let answer = ObservedAnswer {
             explanation: &explanation,
             is_first: true,
+            is_whole: true,
             is_empty: tally.is_empty(),
             may_have_walked: false,
         };

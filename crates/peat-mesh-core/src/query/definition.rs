@@ -130,6 +130,14 @@ impl Definition {
         Ok(definition)
     }
 
+    /// Returns the fields of an index of any kind.
+    pub(super) fn paths(&self) -> &[FieldPath] {
+        match &self.kind {
+            IndexKind::Fields(paths) | IndexKind::Text(paths) => paths,
+            IndexKind::Geo(path) => std::slice::from_ref(path),
+        }
+    }
+
     /// Returns the fields of an index for comparisons, and none for other kinds.
     pub(super) fn fields(&self) -> &[FieldPath] {
         match &self.kind {

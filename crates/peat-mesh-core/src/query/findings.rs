@@ -9,6 +9,7 @@ use super::evaluation::FailedOperation;
 use super::expression::Expression;
 use super::formula::Formula;
 use super::limit::{BUDGET_STEPS_MAX, Limit};
+use super::macros::path_through;
 use super::notes;
 use super::path::FieldPath;
 
@@ -23,7 +24,7 @@ pub(super) struct QueryFindings {
     is_wanted: bool,
     /// The fields that no document has had, and whether each is read through lists.
     unseen: Vec<(FieldPath, bool)>,
-    has_examined: bool,
+    pub(super) examined_count: usize,
     /// The type of the first value of a formula.
     first_type: Option<&'static str>,
     /// The first likely mistake.
@@ -38,26 +39,40 @@ impl QueryFindings {
     /// `in_lists`: whether the expression is read through lists, if it is only a field.
     pub(super) fn new(expression: &Expression, in_lists: bool) -> Self {
         let mut findings = Self { is_wanted: true, ..Self::default() };
-        findings.add_fields(expression, in_lists);
+        findings.add_fields(expression, in_lists, &[]);
         findings
     }
 
-    fn add_fields(&mut self, expression: &Expression, in_lists: bool) {
-        if let Expression::Path(path) | Expression::Has(path) = expression {
-            let path = path.unconverted();
-            if self.unseen.iter().all(|(known, _)| *known != path) {
-                self.unseen.push((path, in_lists));
+    /// `lists` are those of the macros around the expression.
+    fn add_fields(&mut self, expression: &Expression, in_lists: bool, lists: &[Option<FieldPath>]) {
+        let field = match expression {
+            Expression::Path(path) | Expression::Has(path) => Some((path.unconverted(), in_lists)),
+            Expression::Field(..) => {
+                path_through(lists, expression).filter(FieldPath::has_only_keys).zip(Some(true))
             }
-        }
+            _ => None,
+        };
+        let field = field.filter(|(path, _)| self.unseen.iter().all(|(known, _)| known != path));
+        self.unseen.extend(field);
         expression.all_parts(&mut |part| {
-            self.add_fields(part, matches!(expression, Expression::Search(..)));
+            match expression {
+                Expression::Macro(call) if !std::ptr::eq(part, &call.range) => {
+                    self.add_fields(part, false, &[lists, &[path_through(lists, &call.range)]].concat());
+                }
+                _ => self.add_fields(part, matches!(expression, Expression::Search(..)), lists),
+            }
             self.unseen.len() < FIELDS_COUNT_MAX
         });
     }
 
+    /// Takes a field for spelled correctly.
+    pub(super) fn trust(&mut self, path: &FieldPath) {
+        self.unseen.retain(|(unseen, _)| !path.0.starts_with(&unseen.0) && !unseen.0.starts_with(&path.0));
+    }
+
     /// Looks for the fields in a further document.
     pub(super) fn examine(&mut self, document: &Value) {
-        self.has_examined = true;
+        self.examined_count += 1;
         self.unseen.retain(|(path, in_lists)| {
             let mut is_found = path.is_in(document);
             match in_lists {
@@ -121,17 +136,25 @@ impl QueryFindings {
 
     /// Returns the notes about likely mistakes.
     pub(super) fn mistakes(&self) -> impl Iterator<Item = String> {
-        let unseen = self.unseen.iter().filter(|_| self.has_examined).map(|(path, _)| path);
-        self.hint.iter().cloned().chain(notes::absent(unseen))
+        self.hint.iter().cloned().chain(self.absent())
+    }
+
+    /// Returns the note about the fields that no document has had.
+    pub(super) fn absent(&self) -> Option<String> {
+        notes::absent(self.unseen.iter().map(|(path, _)| path)).filter(|_| self.examined_count > 0)
     }
 
     /// Returns all notes about a formula.
     pub(super) fn about(&self, formula: &Formula, effect: &str) -> Vec<String> {
         let mut notes = self.undecided(&formula.text, effect);
         notes.extend(self.mistakes());
-        if notes.is_empty() && self.has_examined && self.first_type.is_none() && formula.path().is_none() {
+        if notes.is_empty()
+            && self.examined_count > 0
+            && self.first_type.is_none()
+            && formula.path().is_none()
+        {
             notes.push(format!(
-                "{} has a value for no examined document; check the spelling of its fields",
+                "{} has a value for no examined document; check the types of its fields",
                 formula.text
             ));
         }

@@ -2,6 +2,7 @@
 
 use super::expression::Expression;
 use super::parse::{ParsedExpression, Parser};
+use super::path::FieldPath;
 use super::token::Lexeme;
 use super::versions::VERSION_0_5;
 
@@ -57,5 +58,23 @@ impl Parser<'_> {
         let condition = self.tested(condition);
         let can_fail = condition.can_fail();
         Ok(self.folded(Expression::Macro(Box::new(Macro { range, condition, kind, can_fail }))))
+    }
+}
+
+/// Returns a field as an index names it: `doc.lines.sku` for `l.sku` within `doc.lines.exists(l, …)`.
+/// `lists` are those of the macros around the value, the innermost last.
+pub(super) fn path_through(lists: &[Option<FieldPath>], value: &Expression) -> Option<FieldPath> {
+    match value {
+        Expression::Path(path) | Expression::Has(path) => Some(path.clone()),
+        Expression::Variable(outward, _) => lists.iter().rev().nth(*outward)?.clone(),
+        Expression::Field(whole, path) => {
+            Some(FieldPath([path_through(lists, whole)?.0, path.0.clone()].concat()))
+        }
+        Expression::Convert(value, conversion) => {
+            let mut path = path_through(lists, value).filter(|path| !path.is_converted())?;
+            path.0.push(conversion.step()?);
+            Some(path)
+        }
+        _ => None,
     }
 }

@@ -54,12 +54,12 @@ pub(super) fn failure(FailedOperation { operation, operand, value }: FailedOpera
         Expression::Convert(_, conversion) => unconverted(conversion, &field, value).unwrap_or_default(),
         Expression::Not(_) => {
             format!(
-                "! needs true or false, but {field} is {found} in a document; write !has({example}), or compare it with =="
+                "! is an error for {field}, which is {found} in a document; to test whether a field exists, write has({example})"
             )
         }
         _ => format!(
-            "+ joins two texts or two lists, but {field} is {found} in a document; write string({example}) for a text, or \
-             (has({example}) ? {example} : []) for an optional list"
+            "+ joins two texts or two lists, but {field} is {found} in a document; write string({example}) to join it to a text, \
+             double() to add a text to a number, or (has({example}) ? {example} : []) for an optional list"
         ),
     }
 }

@@ -7,10 +7,11 @@ use std::cell::RefCell;
 use std::ops::ControlFlow;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use serde_json::Value;
+use serde_json::{Value, json};
 
+use super::definition::Definition;
 use super::evaluation::Evaluation;
-use super::expression::Expression;
+use super::expression::{Comparison, Expression};
 use super::findings::QueryFindings;
 use super::limit::Limit;
 use super::path::Needs;
@@ -22,6 +23,10 @@ use crate::store::Store;
 const SAMPLE_DOCUMENTS_COUNT: usize = 16;
 /// Most documents that are read to find these, for a caller without a rule.
 const SAMPLE_READS_COUNT_MAX: u64 = 100;
+/// Fewest documents that must lack a field for a note beside the matches of a page that is not the only one.
+const EXAMINED_COUNT_MIN: usize = 100;
+/// Most fields under `!` in which an index looks for an error.
+const PROBES_COUNT_MAX: usize = 4;
 
 /// Keeps the findings of a filter. The filter is evaluated anyway, so a scan pays next to nothing for them.
 #[derive(Debug, Clone)]
@@ -132,6 +137,8 @@ pub(super) struct ObservedAnswer<'a> {
     pub(super) explanation: &'a Explanation,
     /// Whether it is no later page.
     pub(super) is_first: bool,
+    /// Whether it has all matches.
+    pub(super) is_whole: bool,
     pub(super) is_empty: bool,
     /// Whether an index for the order can have spared the query some candidates.
     pub(super) may_have_walked: bool,
@@ -152,21 +159,28 @@ impl Query {
         let is_whole = is_first && found.next.is_none();
         let may_have_walked = is_restricted && !is_whole && self.has_index_for_order(store).unwrap_or(true);
         let (explanation, is_empty) = (&found.explanation, found.documents.is_empty());
-        let answer = ObservedAnswer { explanation, is_first, is_empty, may_have_walked };
+        let answer = ObservedAnswer { explanation, is_first, is_whole, is_empty, may_have_walked };
         let mut notes = self.selection.notes(store, &answer, may_continue);
-        if is_first && may_have_walked {
+        let mut about_order = if is_first { self.order.notes() } else { Vec::new() };
+        // Only the page is the same for each plan, and has its documents in the same sequence.
+        if is_first && (may_have_walked || (is_restricted && is_whole && !about_order.is_empty())) {
             let order = self.order.clone().observed();
             found.documents.iter().for_each(|stored| _ = order.key_in(stored.doc.key(), &stored.json));
-            notes.extend(order.notes());
-        } else if is_first {
-            notes.extend(self.order.notes());
+            about_order = order.notes();
         }
+        about_order.retain(|note| !notes.contains(note));
+        notes.extend(about_order);
         notes
     }
 }
 
 impl Selection {
-    /// Returns the notes about the filter. Likely mistakes are named only if nothing matches.
+    /// Returns whether the filter collects notes, while documents can be hidden.
+    pub(super) fn is_observed_under_rule(&self) -> bool {
+        matches!(&self.filter, Some(Filter(_, Some(observer))) if observer.has_visible)
+    }
+
+    /// Returns the notes about the filter. Values of another type are named only if nothing matches.
     pub(super) fn notes(
         &self,
         store: &dyn Store,
@@ -179,36 +193,92 @@ impl Selection {
         let is_empty = answer.is_first && answer.is_empty;
         let wants_sample = is_empty || (answer.is_first && wanted.can_fail());
         let all = observer.observed().all.clone();
-        if !wants_sample && undecided(&all).is_empty() {
+        let absent = all
+            .absent()
+            .filter(|_| answer.is_whole || (answer.is_first && all.examined_count >= EXAMINED_COUNT_MIN));
+        if !wants_sample && absent.is_none() && undecided(&all).is_empty() {
             return Vec::new();
         }
-        let mut needs = Needs::default();
-        wanted.add_needs(&mut needs);
-        let sample = Self { collection: self.collection.clone(), filter: visible.cloned().map(Filter::from) };
-        // How far a limited sample gets depends on hidden documents. Another one is cheap only if the rule itself has a source.
-        let unlimited = || if matches!(sample.sources(store), Ok((_, true))) { u64::MAX } else { 0 };
-        // An index leaves out just those documents whose values have another type.
-        let (mut findings, reads_count_max) = match visible {
-            None if answer.explanation.index.is_some() && !needs.is_empty() => (all, SAMPLE_READS_COUNT_MAX),
-            None => (all, 0),
-            Some(_) if answer.may_have_walked => (QueryFindings::new(wanted, false), unlimited()),
-            Some(_) if needs.is_empty() || matches!(self.sources(store), Ok((false, _))) => (all, 0),
-            Some(_) => (observer.observed().unavoidable.clone(), unlimited()),
+        // Whether the findings cover the readable documents, whatever the hidden ones are.
+        let has_scanned = match visible {
+            None => answer.explanation.index.is_none(),
+            Some(_) => !answer.may_have_walked && matches!(self.sources(store), Ok((false, _))),
         };
-        if wants_sample && reads_count_max > 0 {
+        let mut findings = match visible.filter(|_| !has_scanned) {
+            None => all,
+            Some(_) if answer.may_have_walked => QueryFindings::new(wanted, false),
+            Some(_) => observer.observed().unavoidable.clone(),
+        };
+        if wants_sample && !has_scanned {
             let may_continue = RefCell::new(may_continue);
             let has_time = || may_continue.borrow_mut()(answer.explanation.documents_read);
-            let mut may_read = |read| read < reads_count_max && has_time();
+            self.sample(store, (visible, wanted), &has_time, &mut findings);
+        }
+        let mut notes = undecided(&findings);
+        match is_empty {
+            true => notes.extend(findings.mistakes()),
+            false => notes.extend(absent.filter(|_| has_scanned)),
+        }
+        notes
+    }
+
+    /// Examines further documents, because an index leaves out just those whose values have another type. The answer is right
+    /// without a note, so a sample that fails or is stopped is no error.
+    fn sample(
+        &self,
+        store: &dyn Store,
+        (visible, wanted): (Option<&Expression>, &Expression),
+        has_time: &dyn Fn() -> bool,
+        findings: &mut QueryFindings,
+    ) {
+        let readable = |condition: Option<Expression>| Self {
+            collection: self.collection.clone(),
+            filter: Some(Expression::all(visible.cloned().into_iter().chain(condition).collect()).into()),
+        };
+        // How far a limited sample gets depends on hidden documents. Another one is cheap only if the rule itself has a source.
+        if visible.is_some() && !matches!(readable(None).sources(store), Ok((_, true))) {
+            return;
+        }
+        let indexes = Definition::list(store, Some(&self.collection)).unwrap_or_default();
+        // A sample misses a rare field, and an admin has spelled these the same way.
+        indexes.iter().flat_map(Definition::paths).for_each(|path| findings.trust(path));
+        let (mut needs, mut probes) = (Needs::default(), Vec::new());
+        wanted.add_needs(&mut needs);
+        add_probes(wanted, &indexes, &mut probes);
+        for probe in [None].into_iter().chain(probes.into_iter().map(Some)) {
+            if probe.is_some() && findings.has_failure() {
+                return;
+            }
+            let mut may_read = |read| (visible.is_some() || read < SAMPLE_READS_COUNT_MAX) && has_time();
             let mut left = SAMPLE_DOCUMENTS_COUNT;
-            // The answer is right without a note, so a sample that fails or is stopped is no error.
-            _ = sample.visit(store, None, needs, &mut may_read, &mut |stored, document| {
-                examine(wanted, stored.doc.key(), document, &Limit::new(&has_time), &mut findings);
+            _ = readable(probe).visit(store, None, needs.clone(), &mut may_read, &mut |stored, document| {
+                examine(wanted, stored.doc.key(), document, &Limit::new(has_time), findings);
                 left -= 1;
                 if left == 0 { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
             });
         }
-        undecided(&findings).into_iter().chain(findings.mistakes().filter(|_| is_empty)).collect()
     }
+}
+
+/// Adds a condition for each indexed field under `!`, which finds the values for which that can be an error.
+fn add_probes(expression: &Expression, indexes: &[Definition], probes: &mut Vec<Expression>) {
+    if let Expression::Not(operand) = expression
+        && let Expression::Path(path) = &**operand
+        && indexes.iter().any(|index| index.fields().first() == Some(path))
+    {
+        let is_plain =
+            Expression::In(operand.clone(), Expression::constant(json!([true, false, 0, ""])).into());
+        let is_set = Expression::Compare(
+            operand.clone(),
+            Comparison::Unequal,
+            Expression::constant(Value::Null).into(),
+        );
+        probes.push(Expression::All(vec![is_set, is_plain.negated()]));
+    }
+    expression.all_parts(&mut |part| {
+        add_probes(part, indexes, probes);
+        probes.len() < PROBES_COUNT_MAX
+    });
 }
 
 /// Adds a document of a sample to the findings.

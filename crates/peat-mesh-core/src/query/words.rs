@@ -16,7 +16,7 @@ const LONGEST_COUNT: usize = 8;
 
 /// Returns the words of a text, without case and accents.
 fn words(text: &str) -> impl Iterator<Item = String> {
-    text.unicode_words().map(fold)
+    text.unicode_words().map(fold_word)
 }
 
 /// Returns the rest of a word after each sign in it, such as `station_7` and `7` of `pump_station_7`. Unicode keeps such a word
@@ -48,13 +48,23 @@ pub(super) fn add_keys(value: Datum<'_>, keys: &mut BTreeSet<Vec<u8>>) {
 }
 
 /// Returns a text without case and accents. Indexes store the result.
-pub(super) fn fold(word: &str) -> String {
+pub(super) fn fold(text: &str) -> String {
+    // Other marks are letters to their readers, such as the vowels of Hindi and Thai. Without them, different names would be equal.
+    let folded = without_marks(text, |mark| matches!(mark, '\u{300}'..='\u{36f}'));
+    if folded.is_ascii() { folded } else { folded.nfc().collect() }
+}
+
+/// Returns a word for a search, which would rather find too much.
+fn fold_word(word: &str) -> String {
+    without_marks(word, is_combining_mark)
+}
+
+fn without_marks(word: &str, is_dropped: impl Fn(char) -> bool) -> String {
     if word.is_ascii() {
         return word.to_ascii_lowercase();
     }
     let mut folded = String::with_capacity(word.len());
-    for letter in word.nfkd().filter(|character| !is_combining_mark(*character)).flat_map(char::to_lowercase)
-    {
+    for letter in word.nfkd().filter(|character| !is_dropped(*character)).flat_map(char::to_lowercase) {
         match typed_as(letter) {
             Some(letters) => folded.push_str(letters),
             None => folded.push(letter),
@@ -150,7 +160,7 @@ impl MissingWords<'_> {
         }
         for word in text.unicode_words() {
             // Most words need no copy.
-            let word = if word.is_ascii() { Cow::Borrowed(word) } else { fold(word).into() };
+            let word = if word.is_ascii() { Cow::Borrowed(word) } else { fold_word(word).into() };
             // Each word is compared with all that are missing.
             if !limit.spend(word.len() + self.words.len()) {
                 return false;

@@ -212,6 +212,6 @@ async fn answers_with_results_have_notes_about_what_is_left_out() {
         );
     }
     let answer = rig.send(Request::delete(format!("{AIRPORTS}?filter=!doc.position")), "").await.json();
-    assert!(answer["deleted"] == 1 && answer["notes"].to_string().contains("!has(doc.position)"), "{answer}");
+    assert!(answer["deleted"] == 1 && answer["notes"].to_string().contains("has(doc.position)"), "{answer}");
     assert_eq!(ids(&rig.get(AIRPORTS).await), ["EDDF", "EDDM", "LFPG"]);
 }

@@ -35,6 +35,8 @@ impl Aggregation {
         for (at, (_, function)) in self.values.iter().enumerate() {
             let (path, direction) = match (function, function.formula().and_then(|formula| formula.path())) {
                 (Function::Count, _) => continue,
+                // The notes would tell whether the document at the end of the index is hidden.
+                _ if selection.is_observed_under_rule() => return Ok(None),
                 (Function::Least(_), Some(path)) => (path, Direction::Forward),
                 (Function::Greatest(_), Some(path)) => (path, Direction::Backward),
                 _ => return Ok(None),

@@ -4,8 +4,8 @@ use serde_json::Value;
 
 use super::super::datum::Datum;
 use super::super::geo::Point;
-use super::super::key;
 use super::super::path::{FieldPath, Needs};
+use super::super::{key, notes};
 use super::{COMBINATIONS_COUNT_MAX, Definition, IndexKind};
 use crate::id::row_keyspace;
 use crate::store::{IndexRange, Store, StoreError};
@@ -50,14 +50,24 @@ impl Definition {
                     && has_value(path, document, |value| !matches!(value, Datum::Missing));
                 is_left_out.then(|| {
                     format!("{path} ends at a list, whose elements the index leaves out; store them converted, and index the list itself")
+                }).or_else(|| {
+                    let is_missing = path.with_value(document, |value| matches!(value, Datum::Missing));
+                    notes::unconverted_field(path, path.value(document).filter(|_| is_missing)?)
                 })
             })?;
             if warning.is_some() {
                 return Ok(warning);
             }
         }
-        if self.fields().is_empty() {
-            return Ok(None);
+        if let IndexKind::Text(paths) = &self.kind {
+            let warning = |path| {
+                self.sample(store, path, &|document| {
+                    has_value(path, document, |value| matches!(value, Datum::Object(_) | Datum::Bool(_) | Datum::Time(_))).then(|| {
+                        format!("{path} has objects, times or flags, which a search leaves out; name fields with texts or integers")
+                    })
+                })
+            };
+            return paths.iter().find_map(|path| warning(path).transpose()).transpose();
         }
         Ok(store.index_rows(&self.name, &IndexRange::exact(&[key::ANY]), 1)?.first().map(|row| {
             format!(

@@ -65,7 +65,7 @@ impl<'a> Evaluation<'a> {
                 return self.keep(items);
             }
             for (own, (operand, value)) in [(one, other), (other, one)] {
-                if is_broken_join(own, value) {
+                if is_broken_join(own, (operand, value)) {
                     return self.fail(FailedOperation { operation, operand, value });
                 }
             }
@@ -111,14 +111,14 @@ impl<'a> Evaluation<'a> {
 
 /// Returns whether `+` was meant to join a text or a list with a value that does not fit. That is an error, because a missing
 /// result would make `!(auth.name in doc.blocked + doc.muted)` true.
-fn is_broken_join((expression, own): notes::Operand<'_>, other: Datum<'_>) -> bool {
+fn is_broken_join((expression, own): notes::Operand<'_>, (operand, other): notes::Operand<'_>) -> bool {
     let is_stored = matches!(
         expression,
         Expression::Path(_) | Expression::Variable(..) | Expression::Field(..) | Expression::Element(..)
     );
     match (own, other) {
         // As in `doc.n + 1`: a sum, for which the document has a wrong type.
-        (_, Datum::Number(_) | Datum::Time(_) | Datum::Duration(_)) if is_stored => false,
+        _ if is_stored && operand.is_quantity() => false,
         (Datum::Text(_), Datum::Missing | Datum::Null) => false,
         _ => matches!(own, Datum::Text(_) | Datum::List(_) | Datum::Computed(_)),
     }

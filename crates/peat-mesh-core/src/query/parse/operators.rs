@@ -111,7 +111,7 @@ impl Parser<'_> {
         if is_missing && !self.joins_constants {
             return Ok(Expression::Constant(Constant::Missing));
         }
-        let reason = "this calculation has no result; + adds numbers, times and durations, and joins two texts or two lists";
+        let reason = "this calculation has no result; it needs numbers, times or durations without an overflow, and only + joins two texts or two lists";
         self.precomputed(Expression::Calculate(one.into(), operator, other.into()), at, reason)
     }
 

@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 
 use super::super::definition::Definition;
 use super::super::expression::Expression;
-use super::super::macros::MacroKind;
+use super::super::macros::{MacroKind, path_through};
 use super::super::order::Order;
 use super::super::path::FieldPath;
 use super::conditions::{self, FIELD_STEPS_COUNT_MAX, Narrowed};
@@ -102,23 +102,6 @@ fn add_paths(value: &Expression, lists: &mut Vec<Option<FieldPath>>, paths: &mut
             add_paths(part, lists, paths);
             true
         });
-    }
-}
-
-/// Returns a field as an index names it: `doc.lines.sku` for `l.sku` within `doc.lines.exists(l, …)`.
-fn path_through(lists: &[Option<FieldPath>], value: &Expression) -> Option<FieldPath> {
-    match value {
-        Expression::Path(path) | Expression::Has(path) => Some(path.clone()),
-        Expression::Variable(outward, _) => lists.iter().rev().nth(*outward)?.clone(),
-        Expression::Field(whole, path) => {
-            Some(FieldPath([path_through(lists, whole)?.0, path.0.clone()].concat()))
-        }
-        Expression::Convert(value, conversion) => {
-            let mut path = path_through(lists, value).filter(|path| !path.is_converted())?;
-            path.0.push(conversion.step()?);
-            Some(path)
-        }
-        _ => None,
     }
 }
 

@@ -148,6 +148,7 @@ fn plus_joins_texts_and_lists_and_fails_for_what_does_not_fit() {
         ("'n' + string(auth.claims.n) == 'n' + string(doc.n)", Some(true), Some(false)),
         ("doc.from + 1 > 0 || doc.from + doc.none == 'ben'", Some(false), Some(false)),
         ("'user:' + auth.claims.n in doc.blocked", None, Some(false)),
+        ("doc.from + doc.n == 'ben7'", None, None),
         ("'user:anna' in doc.blocked + doc.none", None, None),
     ] {
         Rule::new(&json!({ "read": text })).unwrap();
@@ -176,6 +177,7 @@ fn conversions_read_texts_and_fail_for_what_is_no_number() {
         ("double(doc.price) == 90.5 && int(doc.price) == 90 && double(5) / 2 == 2.5", Some(true)),
         ("fold(doc.name) == 'lodz strasse' && fold(doc.name + '!').endsWith(fold('SSÉ!'))", Some(true)),
         ("day(doc.day + 'T10:00:00Z', 'Europe/Berlin') == day(now(), 'Europe/Berlin')", Some(true)),
+        ("fold('कुमार') != fold('कमर') && fold('が한 Ό Ệ') == 'が한 ο e'", Some(true)),
         ("double(doc.none) > 0", Some(false)),
         ("double(doc.comma) > 0", None),
         ("double(doc.nan) > 0", None),

@@ -111,8 +111,13 @@ fn empty_answer_of_an_index_reads_only_a_sample() {
         let observed = filter("doc.status == 'open'").observed_within(rule);
         let selection = Selection { collection: "c".to_owned(), filter: Some(observed) };
         let (explanation, mut questions) = (&Explanation { index: index.clone(), documents_read: 0 }, 0);
-        let answered =
-            observer::ObservedAnswer { explanation, is_first: true, is_empty: true, may_have_walked: false };
+        let answered = observer::ObservedAnswer {
+            explanation,
+            is_first: true,
+            is_whole: true,
+            is_empty: true,
+            may_have_walked: false,
+        };
         let notes = selection.notes(&rig.store, &answered, &mut |_| {
             questions += 1;
             true
@@ -153,10 +158,7 @@ fn undecided_documents_get_a_note_beside_the_matches() {
     for _ in ["without indexes", "with them"] {
         for (rule, count) in [(None, 3), (Some("doc.owner == 'anna'"), 2)] {
             for (text, wanted) in [
-                (
-                    "!doc.customer",
-                    "doc.customer is a text in a document; write !has(doc.customer)".to_owned(),
-                ),
+                ("!doc.customer", "! is an error for doc.customer, which is a text".to_owned()),
                 (
                     "doc.open == true && doc.many.all(a, doc.many.all(b, a + b >= 0))",
                     format!("steps for {count} of the examined"),
@@ -175,4 +177,47 @@ fn undecided_documents_get_a_note_beside_the_matches() {
         }
         rig.build();
     }
+}
+
+#[test]
+fn index_neither_hides_a_rare_error_nor_makes_a_rare_field_a_typo() {
+    let mut rig = Rig::new();
+    (0..300).for_each(|id| rig.put(&id.to_string(), &json!({"paid": id != 7})));
+    rig.put("z", &json!({"paid": "no", "courier": "anna"}));
+    for _ in ["without indexes", "with them"] {
+        assert!(noted(&rig, None, "!doc.paid", "id", 10).1.starts_with("! is an error for doc.paid"));
+        assert_eq!(notes(&rig, None, "doc.courier == 'ben'").0, "");
+        assert!(noted(&rig, None, "!doc.payd", "id", 10).1.starts_with("no examined document has doc.payd"));
+        for name in ["paid", "courier"] {
+            rig.define(name, &json!({"fields": [format!("doc.{name}")]}));
+        }
+        rig.build();
+    }
+    for (definition, wanted) in [
+        (json!({"fields": ["timestamp(doc.paid)"]}), "timestamp() cannot read doc.paid"),
+        (json!({"text": ["doc.paid"]}), "which a search leaves out"),
+    ] {
+        let warning = Definition::new("c", "x", &definition).unwrap().warning(&rig.store).unwrap();
+        assert!(warning.unwrap().contains(wanted), "{definition}");
+    }
+}
+
+#[test]
+fn notes_do_not_tell_whether_a_hidden_document_has_the_greatest_value() {
+    let notes_beside = |salary: u32| {
+        let mut rig = Rig::new();
+        rig.define("salary", &json!({"fields": ["doc.salary"]}));
+        rig.put("a", &json!({"owner": "anna", "salary": 50}));
+        rig.put("b", &json!({"owner": "anna", "salary": 1, "mark": "x"}));
+        rig.put("c", &json!({"owner": "ben", "salary": salary}));
+        rig.build();
+        let filter = Some(filter("!doc.mark").observed_within(Some(filter("doc.owner == 'anna'"))));
+        let selection = Selection { collection: "c".to_owned(), filter };
+        aggregation("max(doc.salary)", None, None)
+            .unwrap()
+            .run(&rig.store, &selection, &mut |_| true)
+            .unwrap()
+            .notes
+    };
+    assert_eq!(notes_beside(40), notes_beside(60));
 }

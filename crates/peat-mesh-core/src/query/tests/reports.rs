@@ -42,7 +42,8 @@ fn function_is_right_or_says_what_it_leaves_out() {
         ("sum(double(doc.name))", json!(0), "double() cannot read doc.name"),
         ("sum(doc.lines.qty * 2)", json!(0), "doc.lines.map(x, x.qty)"),
         ("sum(doc.lines.qtty)", json!(0), "no examined document has doc.lines.qtty"),
-        ("sum(doc.lines.map(l, l.qtty))", json!(0), "has a value for no examined document"),
+        ("sum(doc.lines.map(l, l.qtty))", json!(0), "no examined document has doc.lines.qtty"),
+        ("sum(size(doc.qty))", json!(0), "has a value for no examined document"),
         ("max(doc.price)", json!("90.50"), "a number in one document and a text in another"),
         ("max(timestamp(doc.day))", Value::Null, "timestamp() cannot read doc.day"),
     ] {
