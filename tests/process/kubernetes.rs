@@ -65,6 +65,8 @@ async fn pods_with_only_a_secret_connect_without_logged_errors() {
         one.connected_to("peat-mesh-0");
         zero.put("c/x", &serde_json::json!({"n": 1}));
         one.until_document("c/x", &serde_json::json!({"n": 1}));
+        // A push can arrive before the first reconciliation ends, which an empty pod waits for.
+        zero.until_ready();
         let (status, found) = discovery(&zero);
         assert_eq!((status, &found["ok"]), (200, &Value::Bool(true)), "{found}");
         // A real API server regularly ends watches and closes connections.
