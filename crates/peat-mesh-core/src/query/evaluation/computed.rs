@@ -52,7 +52,8 @@ impl<'a> Evaluation<'a> {
         operator: Operator,
         other: notes::Operand<'a>,
     ) -> Datum<'a> {
-        if operator == Operator::Add {
+        // Two numbers have overflowed, even if they are inputs, which also have a text.
+        if operator == Operator::Add && !matches!((one.1, other.1), (Datum::Number(_), Datum::Number(_))) {
             let text = |(expression, value): notes::Operand<'a>| expression.input_text().unwrap_or(value);
             if let (Datum::Text(left), Datum::Text(right)) = (text(one), text(other)) {
                 return self.limit.text(&[left, right]);

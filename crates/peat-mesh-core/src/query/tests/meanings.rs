@@ -160,6 +160,14 @@ fn plus_joins_texts_and_lists_and_fails_for_what_does_not_fit() {
 }
 
 #[test]
+fn inputs_whose_sum_overflows_are_not_joined_as_texts() {
+    let sum = |input| parsed("doc.n < args.q + args.q", &json!({"q": {"$input": input}}));
+    assert!(sum("7").unwrap().matches("", &json!({"n": 13})));
+    let error = sum("1e308").unwrap_err().to_string();
+    assert!(error.contains("overflow"), "{error}");
+}
+
+#[test]
 fn computed_values_end_with_the_budget() {
     let document = json!({"text": "x".repeat(100_000), "list": vec![0; 10_000]});
     for name in ["text", "list"] {
