@@ -8,7 +8,10 @@ use crate::limits::PROJECTION_FIELDS_COUNT_MAX;
 
 /// Reduces documents to some of their fields.
 #[derive(Debug, Clone)]
-pub struct Projection(Vec<FieldPath>);
+pub struct Projection {
+    paths: Vec<FieldPath>,
+    needs: Needs,
+}
 
 impl Projection {
     /// Parses fields with commas between them, such as `doc.name,doc.position.h`.
@@ -31,22 +34,22 @@ impl Projection {
             }
             at += part.len() + 1;
         }
-        Ok(Self(paths))
+        let mut needs = Needs::default();
+        paths.iter().for_each(|path| needs.add(path));
+        Ok(Self { paths, needs })
     }
 
     /// Returns the JSON text of a document with only these fields. Large fields wait for other large work.
     #[must_use]
     pub fn apply_to_text(&self, json: &str) -> String {
-        let mut needs = Needs::default();
-        self.0.iter().for_each(|path| needs.add(path));
-        needs.with(json, |_, document| self.apply(document).to_string())
+        self.needs.with(json, |_, document| self.apply(document).to_string())
     }
 
     /// Returns an object of the same shape with only these fields.
     #[must_use]
     pub fn apply(&self, document: &Value) -> Value {
         let mut fields = Map::new();
-        self.0.iter().for_each(|path| path.copy(document, &mut fields));
+        self.paths.iter().for_each(|path| path.copy(document, &mut fields));
         Value::Object(fields)
     }
 
@@ -54,16 +57,15 @@ impl Projection {
     /// [`Projection::apply_to_text`].
     #[doc(hidden)]
     pub fn notes<'a>(&self, documents: impl IntoIterator<Item = &'a str>) -> Vec<String> {
-        let mut needs = Needs::default();
-        self.0.iter().for_each(|path| needs.add(path));
-        let (mut unseen, mut list, mut has_examined) = (Vec::from_iter(&self.0), None, false);
-        let is_nested = self.0.iter().any(|path| path.0.len() > 1);
+        let (mut unseen, mut list, mut has_examined) = (Vec::from_iter(&self.paths), None, false);
+        let is_nested = self.paths.iter().any(|path| path.0.len() > 1);
         for json in documents {
             has_examined = true;
-            needs.with(json, |_, document| {
+            self.needs.with(json, |_, document| {
                 unseen.retain(|path| !path.is_in(document) && path.steps_to_list(document).is_none());
-                list = list
-                    .or_else(|| self.0.iter().find_map(|path| Some((path, path.steps_to_list(document)?))));
+                list = list.or_else(|| {
+                    self.paths.iter().find_map(|path| Some((path, path.steps_to_list(document)?)))
+                });
             });
             if unseen.is_empty() && (list.is_some() || !is_nested) {
                 break;
