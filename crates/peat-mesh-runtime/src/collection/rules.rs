@@ -1,6 +1,5 @@
 //! The access rule of a collection.
 
-use peat_mesh_core::NodeName;
 use peat_mesh_core::access::{Principal, Rule};
 use peat_mesh_core::query::LanguageUsage;
 use peat_mesh_core::required::RequiredSetting;
@@ -41,20 +40,14 @@ impl<T> Collection<T> {
         Rule::address(&self.name)?;
         let settings = self.node.shared().changes.current_settings();
         let present = settings.rules().get(&self.name).and_then(Option::as_ref);
-        let mut nodes = self.denying_nodes(&Rule::new(rule)?.usage());
-        // These deny everything already.
-        let denying = present.map(|rule| self.denying_nodes(&rule.usage())).unwrap_or_default();
-        nodes.retain(|node| denying.binary_search(node).is_err());
+        let Some(needed) = Rule::new(rule)?.usage().needed else { return Ok(()) };
+        // Nodes that cannot parse the present rule deny everything already.
+        let nodes = self.node.nodes_between(present.and_then(|rule| rule.usage().needed), needed, &self.name);
         if nodes.is_empty() {
             Ok(())
         } else {
             Err(WriteError::RuleTooNew { collection: self.name.clone(), nodes })
         }
-    }
-
-    /// Returns the sorted names of the known nodes that cannot parse a rule.
-    fn denying_nodes(&self, usage: &LanguageUsage) -> Vec<NodeName> {
-        usage.needed.map(|first| self.node.nodes_before(first, &self.name)).unwrap_or_default()
     }
 
     /// Returns a warning that names the known nodes which may read a rule differently, because they run an older version.
@@ -68,9 +61,7 @@ impl<T> Collection<T> {
         if usage.differences.is_empty() {
             return Ok(None);
         }
-        let (mut nodes, denying) =
-            (self.node.nodes_before(LanguageUsage::CORRECTED, &self.name), self.denying_nodes(&usage));
-        nodes.retain(|node| denying.binary_search(node).is_err());
+        let nodes = self.node.nodes_between(usage.needed, LanguageUsage::CORRECTED, &self.name);
         let ([major, minor], differences) =
             (LanguageUsage::CORRECTED, Vec::from_iter(usage.differences).join(", and "));
         Ok((!nodes.is_empty()).then(|| {

@@ -57,10 +57,21 @@ impl Node {
 
     /// Returns the known nodes and leaves that may have documents of a collection, and run a version before `first`.
     pub(crate) fn nodes_before(&self, first: [u32; 2], collection: &str) -> Vec<NodeName> {
+        self.nodes_between(None, first, collection)
+    }
+
+    /// Works like [`nodes_before`](Self::nodes_before), without the nodes that run a version before `oldest`.
+    pub(crate) fn nodes_between(
+        &self,
+        oldest: Option<[u32; 2]>,
+        first: [u32; 2],
+        collection: &str,
+    ) -> Vec<NodeName> {
         let list = self.member_list();
         // By the number, because the label of the version has hardly room for another word.
         self.known_nodes(|key, version, _| {
             is_before(version, first)
+                && oldest.is_none_or(|oldest| !is_before(version, oldest))
                 && list.invitation(key).is_none_or(|record| may_have(record.rights(), collection))
         })
     }
