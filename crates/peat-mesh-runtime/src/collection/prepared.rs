@@ -62,7 +62,7 @@ mod tests {
 
     use super::*;
     use crate::Token;
-    use crate::rig::Rig;
+    use crate::rig::{Rig, within};
 
     #[tokio::test]
     async fn rule_is_prepared_again_only_for_another_caller_or_rule() {
@@ -77,9 +77,12 @@ mod tests {
 
         let first = guard(&anna);
         // A rule that is parsed again has another time.
-        while anna.writable("orders").unwrap() == first {
-            tokio::time::sleep(Duration::from_millis(1)).await;
-        }
+        within(async {
+            while anna.writable("orders").unwrap() == first {
+                tokio::time::sleep(Duration::from_millis(1)).await;
+            }
+        })
+        .await;
         assert_eq!(guard(&anna), first);
         assert_ne!(guard(&ben), first);
         orders.set_rule(&json!({"write": "true"})).await.unwrap();
