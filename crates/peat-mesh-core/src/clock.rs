@@ -13,7 +13,7 @@ mod stored;
 mod tests;
 
 pub(crate) use election::{Election, PeerClock};
-pub(crate) use stored::StoredClock;
+pub(crate) use stored::{StoredClock, StoredSpan};
 
 /// One day, in milliseconds.
 pub(crate) const DAY_MS: u64 = 24 * 60 * 60 * 1_000;
@@ -62,7 +62,8 @@ pub enum TimeSource {
     /// The wall clock of the machine.
     #[default]
     System,
-    /// Peers with the formation secret, because the wall clock differs from theirs.
+    /// Peers with the formation secret, because the wall clock differs from theirs. An invited device keeps their time
+    /// across a restart while its wall clock is behind.
     Peers,
     /// The last time that the node stored, because the wall clock is not set, and no peer has told the time yet.
     Stored,
@@ -80,6 +81,37 @@ impl TimeSource {
     }
 }
 
+/// A rule for unsent writes that a simulation can take out, to show that its checks notice that. ADR 20 has the rules.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum ClockRule {
+    /// The spans of unsent writes outlast a restart.
+    StoredSpans,
+    /// A deadline of an earlier run only moves later.
+    NotEarlier,
+    /// Unsent writes get the time by which rows end, before any of them does.
+    CorrectionFirst,
+    /// A correction uses the reserve of a full disk.
+    Reserve,
+    /// An invited device starts no earlier than the last time of its hub.
+    Floor,
+    /// A leaf renews a delete that no hub has confirmed.
+    Renewal,
+}
+
+/// Whether a hub gets the writes of a leaf. The times are those of the node, in milliseconds since 1970.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) enum HubReach {
+    /// No hub has got a write since the start, or this node is no leaf.
+    #[default]
+    NotYet,
+    /// No hub has got the writes from this time on.
+    Lost { since_ms: u64 },
+    /// A hub gets new writes from this time on, and may still lack earlier ones.
+    Sending { since_ms: u64 },
+    /// A hub has the earlier writes, too.
+    Current,
+}
+
 /// What the engine has decided about the time. Any thread can compute the time from it.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct ClockState {
@@ -91,6 +123,8 @@ pub struct ClockState {
     pub(crate) is_agreed: bool,
     /// The last base for which a peer has vouched.
     pub(crate) checked_base: Option<i64>,
+    /// At an invited device: the base of the last time that it had from a hub, also in an earlier run.
+    pub(crate) floor_base: Option<i64>,
     /// The last base that two wall clocks have shown. Dates of writes under it are final.
     pub(crate) confirmed_base: Option<i64>,
     /// The base without forward jumps that nothing has confirmed yet.
@@ -103,6 +137,8 @@ pub struct ClockState {
     pub(crate) is_apart: bool,
     /// How often the node has stopped being apart. Each time, the writer corrects the dates of unsent writes.
     pub(crate) dating: u64,
+    /// Tells the writer which writes expire unsent.
+    pub(crate) reach: HubReach,
 }
 
 /// The time of a node at one moment.

@@ -21,7 +21,7 @@ mod tests;
 mod time;
 
 pub use crate::clock::CLOCK_MS_MIN;
-pub(crate) use dating::{DateError, MARKS_COUNT, Redating};
+pub(crate) use dating::{DateError, DeadlineClock, MARKS_COUNT, Redating};
 pub use known::{KnownWrites, WRITERS_COUNT_MAX};
 pub use packed::{heads_of, is_row, newest_author};
 pub(crate) use row::KEYS_COUNT_MAX;

@@ -5,7 +5,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use crate::clock::{ClockReading, ClockState};
+use crate::clock::{ClockReading, ClockRule, ClockState};
 use crate::document::Thresholds;
 use crate::id::{DocId, EndpointId};
 use crate::index::fingerprints::Fingerprints;
@@ -75,6 +75,8 @@ pub struct Omissions {
     pub rights: bool,
     /// A rule that the queue of the writer does not follow.
     pub queue: Option<QueueRule>,
+    /// A rule for unsent writes that the node does not follow.
+    pub clock: Option<ClockRule>,
 }
 
 impl NodeSetup {
@@ -175,6 +177,7 @@ pub fn open<C, G>(
     let mut writer = DocumentWriter::new(store, write::actor(setup.actor, id.tag()))?
         .with_cache_bytes(setup.cache_bytes)
         .with_thresholds(setup.thresholds)
+        .omitting(omissions.clock)
         .with_rights(if omissions.rights { MemberRights::ALL } else { rights.clone() });
     if let Some(authority) = setup.authority {
         writer = writer.with_marker_authority(authority);
@@ -187,6 +190,9 @@ pub fn open<C, G>(
 
     if omissions.rules {
         engine.omit_rules();
+    }
+    if omissions.clock == Some(ClockRule::Floor) {
+        engine.omit_floor();
     }
     if omissions.vouch {
         engine.omit_vouch();

@@ -407,7 +407,7 @@ pub trait Store: Send + Sync + std::fmt::Debug {
     /// A commit may write a document more than once. The sequence numbers must rise from write to write, and start above
     /// [`Store::last_seq`].
     fn commit(&self, writes: &[DocWrite]) -> Result<(), StoreError>;
-    /// Works like [`Store::commit`], also on a full disk. For writes without which a node cannot start.
+    /// Works like [`Store::commit`], also on a full disk. For writes without which a node cannot start, or would lose rows.
     fn commit_essential(&self, writes: &[DocWrite]) -> Result<(), StoreError> {
         self.commit(writes)
     }

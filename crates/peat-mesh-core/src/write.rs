@@ -22,6 +22,7 @@ mod deferred;
 #[cfg(test)]
 mod deferred_tests;
 mod edit;
+mod expired;
 mod forgeries;
 mod former_keys;
 #[cfg(test)]
@@ -30,6 +31,7 @@ mod index_limit;
 mod judged;
 mod loading;
 mod marker_keys;
+mod outcome;
 mod parsed;
 #[cfg(test)]
 mod parsed_tests;
@@ -38,12 +40,14 @@ mod purge;
 mod purge_tests;
 mod queue;
 mod removal;
+mod renewal;
 #[cfg(test)]
 mod repeat_tests;
 mod repeated;
 mod replacing;
 mod report;
 mod request;
+mod retiming;
 mod rows;
 mod shares;
 mod taken;
@@ -66,10 +70,12 @@ pub use choice::choose_history;
 pub(crate) use choice::chosen_document;
 use deferred::HeldDocuments;
 pub use deferred::{DeferredWrites, PreparedWrites};
+pub use expired::ExpiredWrites;
 pub(crate) use forgeries::remove_forgeries;
 pub use forgeries::{CleanedHistory, without_forgeries};
 pub use former_keys::{AuthorityKey, FORMER_KEYS, FormerKeys, KeyStanding};
 pub use judged::Judged;
+pub use outcome::{Chunks, Committed, ContentChange, JsonSnapshot, WriteError, WriteFate, WriteOutcome};
 pub use parsed::{ParsedDocument, prepare, prepare_put};
 pub use purge::{MarkerAuthority, are_markers, marked_collections, marks};
 pub use queue::{FramePermit, PeerWrites, QueueRule, SlowId, SlowJob, WriteHost, WriteQueue};
@@ -77,12 +83,9 @@ pub use replacing::drop_ahead;
 pub(crate) use replacing::{drop_id, dropping_leaf};
 use report::CommitDetails;
 pub use report::{CommitReport, Indexed, Upkeep, WriterNews};
-pub use request::{
-    Chunks, Committed, Condition, ContentChange, EditBase, JsonSnapshot, Source, WriteError, WriteOp,
-    WriteOptions, WriteOutcome, WriteRequest,
-};
+pub use request::{Condition, EditBase, Source, WriteOp, WriteOptions, WriteRequest};
 
-use crate::clock::StoredClock;
+use crate::clock::{ClockRule, StoredClock};
 use crate::document::{ActorId, Thresholds};
 use crate::gaps::Gaps;
 use crate::heads::Heads;
@@ -94,6 +97,17 @@ use crate::membership::MemberRights;
 use crate::query::EarlierFields;
 use crate::query::definition::DEFINITIONS;
 use crate::store::{DocWrite, DocumentChange, Store, StoreError};
+
+/// Whether the store has space for the writes of a commit.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Admission {
+    /// The store has just confirmed that.
+    Granted,
+    /// The store must be asked.
+    Due,
+    /// The writes replace rows by about the same bytes, and these rows are lost without them. So they get the reserve.
+    Waived,
+}
 
 /// Turns write requests into document changes, and commits them. There is one for each store.
 #[derive(Debug)]
@@ -122,6 +136,8 @@ pub struct DocumentWriter {
     aging: aging::Aging,
     shares: shares::WriterShares,
     timeline: timeline::ClockTimeline,
+    told_dating: retiming::ToldDating,
+    expired: expired::ExpiredCounter,
     rights: MemberRights,
     gaps: Arc<Gaps>,
 }
@@ -143,7 +159,7 @@ impl DocumentWriter {
         let indexes = indexes.with_definitions(store)?;
         indexes.build(store)?;
         indexes.begin(store)?;
-        let gaps = Gaps::read(store)?;
+        let (gaps, clock) = (Gaps::read(store)?, StoredClock::read(store)?);
         Ok(Self {
             actor: ActorId::from(actor),
             authority: None,
@@ -162,7 +178,9 @@ impl DocumentWriter {
             outgrown: None,
             aging: aging::Aging::default(),
             shares: shares::WriterShares::default(),
-            timeline: timeline::ClockTimeline::new(StoredClock::read(store)?, actor[0]),
+            expired: expired::ExpiredCounter::read(store, clock.latest_ms)?,
+            timeline: timeline::ClockTimeline::new(clock, actor[0]),
+            told_dating: retiming::ToldDating::default(),
             rights: MemberRights::ALL,
             gaps: Arc::new(gaps),
         })
@@ -184,6 +202,17 @@ impl DocumentWriter {
     #[must_use]
     pub(crate) fn with_rights(self, rights: MemberRights) -> Self {
         Self { rights, ..self }
+    }
+
+    /// Takes a rule out, for a simulation.
+    #[must_use]
+    pub(crate) fn omitting(mut self, rule: Option<ClockRule>) -> Self {
+        self.timeline.omitted = rule;
+        self
+    }
+
+    fn node(&self) -> NodeTag {
+        rows::node_of(&self.actor)
     }
 
     /// Returns where the writer notes what each commit changes in the fields that rules read.
@@ -277,7 +306,7 @@ impl DocumentWriter {
         let (mut outcomes, changed) = self.draft(store, requests, now_ms, None);
         if let Some(changed) = changed {
             committing(&outcomes);
-            self.commit(store, changed, true, &mut outcomes);
+            self.commit(store, changed, Admission::Granted, &mut outcomes);
         }
         self.hold(&outcomes);
         outcomes
@@ -301,7 +330,29 @@ impl DocumentWriter {
             self.hold(&outcomes);
         } else if let Some(changed) = changed.filter(|_| !is_atomic || !fail_group(&mut outcomes)) {
             committing(&outcomes);
-            self.commit(store, changed, !is_atomic, &mut outcomes);
+            self.commit(
+                store,
+                changed,
+                if is_atomic { Admission::Due } else { Admission::Granted },
+                &mut outcomes,
+            );
+        }
+        outcomes
+    }
+
+    /// Works like [`run`](Self::run), also on a full disk, and for rows with deferred writes, which are then prepared again. For the
+    /// writer's own changes of dates.
+    fn run_essential(
+        &mut self,
+        store: &dyn Store,
+        requests: Vec<WriteRequest>,
+        now_ms: u64,
+    ) -> Vec<WriteOutcome> {
+        let held = self.held.take();
+        let (mut outcomes, changed) = self.draft(store, requests.into_iter(), now_ms, Some(true));
+        self.held = held;
+        if let Some(changed) = changed {
+            self.commit(store, changed, Admission::Waived, &mut outcomes);
         }
         outcomes
     }
@@ -387,16 +438,16 @@ impl DocumentWriter {
         (outcomes, Some(batch.finish()))
     }
 
-    /// Commits the writes that led to these outcomes. `is_admitted`: the store has just confirmed that it has space for them.
+    /// Commits the writes that led to these outcomes.
     fn commit(
         &mut self,
         store: &dyn Store,
         changed: DraftResult,
-        is_admitted: bool,
+        admission: Admission,
         outcomes: &mut [WriteOutcome],
     ) {
         let DraftResult { writes, contents, cut, open, outgrown, forms, replaced, purges, shares } = changed;
-        self.before_rows(store, &writes);
+        let noted = self.before_rows(store, &writes);
         // The replaced content may be the last copy. But a setting must apply on a full disk, too.
         let kept = store.keep_replaced(&replaced.contents);
         let kept = if replaced.contents.iter().all(|stored| stored.doc.is_setting()) { Ok(()) } else { kept };
@@ -405,12 +456,22 @@ impl DocumentWriter {
             |at: usize| json_before(store, &writes[..at], &writes[at].doc, &contents[at].before);
         let commit = || {
             self.earlier.note(&writes, json_before);
-            purges.announce(store).and_then(|()| store.commit(&writes))
+            purges.announce(store)?;
+            if admission == Admission::Waived {
+                store.commit_essential(&writes)
+            } else {
+                store.commit(&writes)
+            }
         };
-        let committed = kept.and_then(|()| match (writes.is_empty(), is_admitted) {
-            (true, _) => Ok(()),
-            (false, true) => commit(),
-            (false, false) => store.admit(&writes, 0).and_then(|_| commit()),
+        let committed = noted.and(kept).and_then(|()| match admission {
+            _ if writes.is_empty() => Ok(()),
+            Admission::Granted => commit(),
+            Admission::Due => store.admit(&writes, 0).and_then(|_| commit()),
+            Admission::Waived => {
+                // The question makes the checkpoints that keep the store within its limit.
+                let _ = store.admit(&writes, 0);
+                commit()
+            }
         });
         self.is_redefined = writes.iter().any(|write| write.doc.collection() == DEFINITIONS);
         // A commit that fails can be on disk. If not, the next merge drops the same writes.

@@ -39,10 +39,11 @@ mod world;
 pub use fleet::FleetWorld;
 pub use large::large_document;
 pub use script::{
-    Report, Script, Step, THRESHOLDS, play, play_fleet, play_lifecycle, play_purges, play_recorded, play_rows,
+    Report, Script, Step, THRESHOLDS, play, play_fleet, play_lifecycle, play_purges, play_recorded,
+    play_rows, play_unsent,
 };
 pub use site::{Edit, Op, Site};
 pub use traffic::{Count, Traffic};
 pub use weather::Weather;
 pub use world::checks::{check, difference};
-pub use world::{OmittedRule, RenewalCosts, Reply, World};
+pub use world::{ClockKind, OmittedRule, RenewalCosts, Reply, World};

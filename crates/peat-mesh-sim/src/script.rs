@@ -5,6 +5,7 @@
 //! - `rows` runs it with documents without history.
 //! - `purges` runs it with erasures, cuts, soft purges and retention.
 //! - `lifecycle` has scenarios of its own, with wrong clocks and one-way devices.
+//! - `unsent` has scenarios with a device that writes without a link.
 //! - `fleet` has scenarios with hubs and leaves.
 
 mod draw;
@@ -13,6 +14,7 @@ mod lifecycle;
 mod play;
 mod purges;
 mod rows;
+mod unsent;
 
 use std::fmt;
 
@@ -27,6 +29,7 @@ pub use lifecycle::play_lifecycle;
 pub use play::{play, play_recorded};
 pub use purges::play_purges;
 pub use rows::play_rows;
+pub use unsent::play_unsent;
 
 const NAMES: [&str; 5] = ["alice", "bob", "carol", "dave", "erin"];
 

@@ -31,7 +31,7 @@ pub(crate) use crate::asks::{Ask, Planned};
 use crate::ledger::Mark;
 use crate::membership::{LeafKeeper, LeafPast, SecretFile};
 use crate::rows::Knowledge;
-use crate::world::{CopyReader, MarkerKeys, OmittedRule};
+use crate::world::{ClockPast, CopyReader, MarkerKeys, OmittedRule};
 
 /// Wall-clock time at the start of a run, in milliseconds since 1970.
 pub(crate) const BEGINNING_MS: u64 = 1_700_000_000_000;
@@ -77,6 +77,8 @@ pub(crate) struct Disk {
     /// The file with the membership of a leaf.
     pub(crate) kept: Option<Vec<u8>>,
     pub(crate) past: LeafPast,
+    /// Whether a peer has told the time to a node with this disk.
+    pub(crate) has_had_peer: bool,
     /// The running time that has counted for retention, and what it was at the last change of each document.
     pub(crate) counted: Duration,
     pub(crate) changed: BTreeMap<DocId, Duration>,
@@ -124,6 +126,8 @@ pub(crate) struct Process {
     pub(crate) told_ms: u64,
     pub(crate) tick_ms: Option<u64>,
     pub(crate) upkeep_ms: Option<u64>,
+    /// The right time at which a leaf has last stored what its hub has, in milliseconds since 1970.
+    pub(crate) confirmed_ms: u64,
     /// When discovery has listed all peers. `None` once the node has caught up.
     pub(crate) listed_ms: Option<u64>,
 }
@@ -175,6 +179,9 @@ pub(crate) struct Machine {
     pub(crate) process: Option<Process>,
     /// Error of the wall clock, in milliseconds.
     pub(crate) clock_error_ms: i64,
+    pub(crate) clock: ClockPast,
+    /// The power fails after this many further commits.
+    pub(crate) commits_left: Option<usize>,
     /// The right time at the last start, in milliseconds since 1970.
     pub(crate) started_ms: u64,
     /// The readers of collections. They begin again with each other disk, which has other positions.
@@ -248,6 +255,7 @@ impl Machine {
                 vouch: self.omits_vouch,
                 rights: omitted == Some(OmittedRule::OneWay),
                 queue: if let Some(OmittedRule::Queue(rule)) = omitted { Some(rule) } else { None },
+                clock: if let Some(OmittedRule::Clock(rule)) = omitted { Some(rule) } else { None },
             },
             ..NodeSetup::new(self.id, rng.random())
         };
@@ -271,6 +279,7 @@ impl Machine {
             told_ms: 0,
             tick_ms: None,
             upkeep_ms: None,
+            confirmed_ms: 0,
             listed_ms: catches_up.then_some(now_ms + DISCOVERY_MS),
         });
     }

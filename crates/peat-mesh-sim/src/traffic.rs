@@ -89,6 +89,12 @@ impl Traffic {
         self.documents.values().sum::<u64>() + self.gossiped
     }
 
+    /// Returns how often a row was sent to a node.
+    #[must_use]
+    pub fn row_sends(&self) -> u64 {
+        self.documents.iter().filter(|((_, doc), _)| doc.is_row()).map(|(_, count)| count).sum()
+    }
+
     /// Returns the count of all frames.
     #[must_use]
     pub fn all(&self) -> Count {

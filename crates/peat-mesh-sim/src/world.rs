@@ -15,12 +15,14 @@ mod purges;
 mod readers;
 mod renewing;
 mod retention;
+mod row_acks;
 mod rows;
 mod rules;
 mod run;
 mod taking;
 mod trials;
 mod trouble;
+mod true_time;
 mod watching;
 mod writing;
 
@@ -47,6 +49,8 @@ pub(crate) use self::purges::MarkerKeys;
 pub(crate) use self::readers::CopyReader;
 pub use self::renewing::RenewalCosts;
 use self::run::Event;
+pub use self::true_time::ClockKind;
+pub(crate) use self::true_time::ClockPast;
 use crate::clock::Agenda;
 use crate::ledger::Ledger;
 use crate::network::{Network, pair};
@@ -98,11 +102,15 @@ pub struct World {
     asked: Vec<Asked>,
     /// `None` if clients wait for no acks.
     ack_waits: Option<VecDeque<acks::AckWait>>,
+    /// `None` if clients wait for no acks of rows.
+    row_waits: Option<VecDeque<row_acks::RowWait>>,
     stored_versions: BTreeSet<deliveries::StoredVersion>,
     pub(crate) ledger: Ledger,
     books: BTreeMap<DocId, RowBook>,
     /// How long all machines have slept, in milliseconds.
     skipped_ms: u64,
+    /// How far ahead of the right time nodes may remove rows, in milliseconds.
+    excused_lead_ms: u64,
     omitted: Option<OmittedRule>,
     /// Whether a collection keeps no history. Otherwise, the time does nothing to documents.
     has_rows: bool,
@@ -145,10 +153,12 @@ impl World {
             addresses: BTreeMap::new(),
             asked: Vec::new(),
             ack_waits: None,
+            row_waits: None,
             stored_versions: BTreeSet::new(),
             ledger: Ledger::default(),
             books: BTreeMap::new(),
             skipped_ms: 0,
+            excused_lead_ms: 0,
             omitted: None,
             has_rows: false,
             traffic: Traffic::default(),
@@ -244,6 +254,8 @@ impl World {
             epoch: 0,
             process: None,
             clock_error_ms: 0,
+            clock: ClockPast::default(),
+            commits_left: None,
             started_ms: 0,
             readers: BTreeMap::new(),
         };
@@ -320,6 +332,7 @@ impl World {
     pub fn copy_disk(&mut self, from: Site, to: Site) {
         self.machines[to.0].disk = self.machines[from.0].disk.copy();
         self.machines[to.0].readers.clear();
+        self.clock_restored(to);
         self.reboot(to);
     }
 

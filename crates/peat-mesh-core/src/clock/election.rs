@@ -28,6 +28,8 @@ pub(crate) struct PeerClock {
 #[derive(Debug)]
 pub(crate) struct Election {
     has_secret: bool,
+    /// Whether the node keeps the time of its hubs as a lower limit.
+    has_floor: bool,
     pub(crate) state: ClockState,
     /// The running time at which peers last chose the base.
     followed_ms: u64,
@@ -45,13 +47,22 @@ fn median(mut bases: Vec<i64>) -> Option<i64> {
     bases.get(bases.len() / 2).copied()
 }
 
+/// Returns the base of a wall clock that is set, unless that is behind the last time of a hub.
+fn not_below(floor_base: Option<i64>, wall_base: i64) -> (i64, TimeSource) {
+    match floor_base.filter(|floor| *floor > wall_base.saturating_add_unsigned(STEP_MS_MIN)) {
+        Some(floor) => (floor, TimeSource::Peers),
+        None => (wall_base, TimeSource::System),
+    }
+}
+
 impl Election {
     pub(crate) fn new(has_secret: bool, stored: &StoredClock, reading: ClockReading) -> Self {
+        let floor_base = stored.floor_base(reading).filter(|_| !has_secret);
         let (base, source) = if reading.is_set() {
-            (reading.wall_base(), TimeSource::System)
+            not_below(floor_base, reading.wall_base())
         } else {
             let wall_ms = if reading.wall_ms < super::CLOCK_MS_MIN { reading.wall_ms } else { 0 };
-            (reading.base_of(stored.latest_ms.max(wall_ms)), TimeSource::Stored)
+            (stored.guessed_base(reading).max(reading.base_of(wall_ms)), TimeSource::Stored)
         };
         // Downtime cannot be told from a jump.
         let settled =
@@ -62,15 +73,22 @@ impl Election {
             base,
             wall_base: reading.wall_base(),
             source,
+            floor_base,
             settled_base,
             pending,
             ended_base: settled_base,
             is_apart: true,
             ..ClockState::default()
         };
-        let mut election = Self { has_secret, state, followed_ms: 0, agreed: BTreeMap::new() };
+        let mut election =
+            Self { has_secret, has_floor: !has_secret, state, followed_ms: 0, agreed: BTreeMap::new() };
         election.decide(reading, &[]);
         election
+    }
+
+    /// Takes out [`ClockRule::Floor`](super::ClockRule::Floor).
+    pub(crate) fn omit_floor(&mut self) {
+        self.has_floor = false;
     }
 
     /// Returns whether [`Election::decide`] must run, although no peer has reported anything new.
@@ -83,7 +101,9 @@ impl Election {
     }
 
     fn may_follow_offline(&self, reading: ClockReading) -> bool {
-        reading.running_ms < self.followed_ms + DAY_MS && !self.state.has_stepped(reading)
+        let is_floor =
+            not_below(self.state.floor_base, reading.wall_base()) == (self.state.base, TimeSource::Peers);
+        (is_floor || reading.running_ms < self.followed_ms + DAY_MS) && !self.state.has_stepped(reading)
     }
 
     pub(crate) fn decide(&mut self, reading: ClockReading, peers: &[PeerClock]) {
@@ -95,7 +115,11 @@ impl Election {
                 self.agreed.insert(peer.tag, (own, reading.running_ms));
             }
         }
-        let ClockState { base: before, source, .. } = self.state;
+        if let Some(own) = wall.filter(|_| self.state.has_stepped(reading)) {
+            // Setting the clock is the only remedy for a device whose hub was ahead.
+            self.state.floor_base = self.state.floor_base.map(|floor| floor.min(own));
+        }
+        let ClockState { base: before, source, floor_base, .. } = self.state;
         let (base, source) = match (self.elect(wall, peers), wall) {
             (Some(base), Some(own)) if base.abs_diff(own) <= STEP_MS_MIN => (own, TimeSource::System),
             (Some(base), _) => {
@@ -106,7 +130,7 @@ impl Election {
             (None, Some(_)) if source == TimeSource::Peers && self.may_follow_offline(reading) => {
                 (before, source)
             }
-            (None, Some(own)) => (own, TimeSource::System),
+            (None, Some(own)) => not_below(floor_base, own),
         };
         let vouches = |peer: &PeerClock| {
             let theirs = if self.has_secret && wall.is_some() { peer.wall } else { peer.now };
@@ -117,6 +141,7 @@ impl Election {
         state.is_agreed = voters().any(vouches);
         if state.is_agreed {
             state.checked_base = Some(base);
+            state.floor_base = self.has_floor.then_some(base);
         }
         let walls = voters().filter_map(|peer| peer.wall).chain(wall);
         let is_confirmed = walls.filter(|theirs| agree(*theirs, base)).count() >= 2;
@@ -170,7 +195,9 @@ impl Election {
             (state.settled_base, state.pending) = (base, None);
         } else {
             state.settled_base = settled;
-            state.pending.get_or_insert((base, reading.running_ms + DAY_MS));
+            // A guess only continues the last run, and so does not show that its jump has lasted.
+            let pending = state.pending.unwrap_or((base, reading.running_ms + DAY_MS));
+            state.pending = (state.source != TimeSource::Stored).then_some(pending);
         }
     }
 
@@ -186,9 +213,17 @@ impl Election {
             bases.extend(peer.wall.filter(|wall| has_old || peer.has_secret && may_be_right(*wall)));
             bases.extend(if self.has_secret { peer.now } else { peer.ended }.filter(|_| peer.has_secret));
         }
-        bases
-            .into_iter()
-            .filter(|theirs| theirs.abs_diff(base) <= DAY_MS)
-            .fold(self.state.settled_base, i64::min)
+        bases.retain(|theirs| theirs.abs_diff(base) <= DAY_MS);
+        // A single hub keeps rows for as much longer as it was off. Those who live by its time wait for it, or would never be in sync.
+        // Two nodes must not wait for each other, or neither would catch up.
+        let is_followed = |peer: &&PeerClock| {
+            let is_later_in_line = !self.has_secret || wall.is_none() && peer.wall.is_some();
+            is_later_in_line
+                && peer.has_secret
+                && !peer.is_old
+                && peer.now.is_some_and(|now| agree(now, base))
+        };
+        bases.extend(peers.iter().filter(is_followed).filter_map(|peer| peer.ended));
+        bases.into_iter().fold(self.state.settled_base, i64::min)
     }
 }

@@ -2,12 +2,15 @@
 
 use serde::{Deserialize, Serialize};
 
+use super::{CLOCK_MS_MAX, ClockReading};
 use crate::store::{Store, StoreError};
 
 const NOTE: &str = "clock";
+/// The last write is searched among this many changes. Expiries can have followed it.
+const LAST_CHANGES_COUNT: usize = 1_024;
 
-/// All times are in milliseconds since 1970.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+/// All times are in milliseconds since 1970. Older versions ignore the fields that they do not know.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct StoredClock {
     /// The last time of the node.
@@ -16,30 +19,101 @@ pub(crate) struct StoredClock {
     pub(crate) settled_ms: Option<u64>,
     /// The time after the oldest unconfirmed jump, and the milliseconds for which the jump must still last.
     pub(crate) pending: Option<(u64, u64)>,
-    /// The last sequence number and the time before the first write whose date the node has guessed.
+    /// The `seq` and `from_ms` of the span with [`StoredSpan::GUESSED`]. Versions up to 0.5 know no other span.
     pub(crate) guessed: Option<(u64, u64)>,
+    /// The wall clock at the note; `None` in the note of an older version.
+    pub(crate) wall_ms: Option<u64>,
+    /// At an invited device: the last time of its hub, plus the running time since.
+    pub(crate) floor_ms: Option<u64>,
+    /// Whether a peer has ever told its time.
+    pub(crate) has_had_peer: bool,
+    /// The last mark that a span got; 0 if that is not known.
+    pub(crate) mark: u8,
+    /// The spans of the writes whose dates are in doubt, the oldest first.
+    pub(crate) spans: Vec<StoredSpan>,
+    /// How long the node has certainly run after the note, in milliseconds.
+    #[serde(skip)]
+    pub(crate) run_ms: u64,
+}
+
+/// A period in which a node has written by one clock.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct StoredSpan {
+    /// The mark of its stamps.
+    pub(crate) mark: u8,
+    /// The last sequence number before its first write.
+    pub(crate) seq: u64,
+    /// None of its stamps is earlier.
+    pub(crate) from_ms: u64,
+    /// What its clock would have shown at the note. Before 1970, this is negative.
+    pub(crate) shown_ms: i64,
+    /// Whether the node has had no clock.
+    pub(crate) is_guess: bool,
+}
+
+impl StoredSpan {
+    /// The mark that versions up to 0.5 give to all writes without a clock.
+    pub(crate) const GUESSED: u8 = 64;
 }
 
 impl StoredClock {
-    /// Longest time between two notes while rows wait for their time, in milliseconds. Each note costs a commit.
+    /// Longest time between two notes while the next start needs one, in milliseconds. Each note costs a commit.
     pub(crate) const EVERY_MS: u64 = 600_000;
 
     /// Reads the note, and completes it with the time of the last change.
     pub(crate) fn read(store: &dyn Store) -> Result<Self, StoreError> {
         let mut changed_ms = 0;
-        if let Some(last) = store.changes_since(store.last_seq()?.saturating_sub(1), 1)?.first() {
+        let changes = store
+            .changes_since(store.last_seq()?.saturating_sub(LAST_CHANGES_COUNT as u64), LAST_CHANGES_COUNT)?;
+        // A row that expires keeps the time of its write.
+        if let Some(last) = changes.iter().rfind(|change| !change.is_expired()).or(changes.last()) {
             changed_ms = store.record(&last.doc)?.map_or(0, |record| record.changed_ms);
         }
-        let noted: Self = serde_json::from_str(&store.note(NOTE)?).unwrap_or_default();
+        let mut noted: Self = serde_json::from_str(&store.note(NOTE)?).unwrap_or_default();
         let latest_ms = noted.latest_ms.max(changed_ms);
         // A jump gets a note of its own. So a later change shows that the node has run, or that version 0.2 has had the store.
         let run_ms = (latest_ms - noted.latest_ms).min(Self::EVERY_MS);
         let settled_ms = noted.settled_ms.map_or(latest_ms, |ms| ms.saturating_add(run_ms));
-        Ok(Self { latest_ms, settled_ms: (latest_ms > 0).then_some(settled_ms), ..noted })
+        if noted.wall_ms.is_none() {
+            let (mark, shown_ms) = (StoredSpan::GUESSED, (latest_ms - run_ms) as i64);
+            let span = |(seq, from_ms)| StoredSpan { mark, seq, from_ms, shown_ms, is_guess: true };
+            noted.spans.extend(noted.guessed.map(span));
+            noted.has_had_peer = !store.sync_checkpoints()?.is_empty();
+        }
+        Ok(Self { latest_ms, settled_ms: (latest_ms > 0).then_some(settled_ms), run_ms, ..noted })
     }
 
     pub(crate) fn write(&self, store: &dyn Store) -> Result<(), StoreError> {
         // Numbers can always be printed.
         store.set_note(NOTE, &serde_json::to_string(self).unwrap_or_default())
+    }
+
+    /// Returns the time from the note to the start of the present run, in milliseconds: what the wall clock has advanced. A clock
+    /// that stands still without power makes it too short, so that writes live longer.
+    pub(crate) fn passed_ms(&self, reading: ClockReading) -> u64 {
+        let Some(noted) = self.wall_ms.map(|wall_ms| ClockReading { running_ms: 0, wall_ms }) else {
+            return self.run_ms;
+        };
+        let advanced_ms = u64::try_from(reading.wall_base() - noted.wall_base()).unwrap_or(0);
+        self.run_ms.max(match (noted.is_set(), reading.is_set()) {
+            (true, true) => advanced_ms,
+            // Such a clock can start in another year each time.
+            (false, false) => advanced_ms.min(Self::EVERY_MS),
+            _ => 0,
+        })
+    }
+
+    /// Returns the base with which a node without a clock continues.
+    pub(super) fn guessed_base(&self, reading: ClockReading) -> i64 {
+        (self.latest_ms + self.passed_ms(reading) - self.run_ms).min(CLOCK_MS_MAX) as i64
+    }
+
+    /// Returns the base below which an invited device does not start.
+    pub(super) fn floor_base(&self, reading: ClockReading) -> Option<i64> {
+        let base = |passed_ms| Some(self.floor_ms?.saturating_add(passed_ms).min(CLOCK_MS_MAX) as i64);
+        // A clock that is still behind shows how long the node has run after its last note. Any more could be a step of that clock.
+        let is_behind = !reading.is_set() || Some(reading.wall_base()) < base(self.run_ms);
+        base(if is_behind { self.passed_ms(reading).min(Self::EVERY_MS) } else { self.run_ms })
     }
 }

@@ -127,3 +127,65 @@ fn node_without_a_clock_continues_at_the_stored_time() {
     let time = Election::new(true, &stored, reading(0, UNSET)).state.at(reading(7, UNSET));
     assert_eq!((time.now_ms, time.source), (RIGHT as u64 + 7, TimeSource::Stored));
 }
+
+/// Returns the note of a device whose clock was ten days behind its hub.
+fn behind_its_hub() -> StoredClock {
+    let (latest_ms, wall_ms) = (RIGHT as u64, Some((RIGHT - 240 * HOUR) as u64));
+    StoredClock {
+        latest_ms,
+        settled_ms: Some(latest_ms),
+        floor_ms: Some(latest_ms),
+        wall_ms,
+        ..StoredClock::default()
+    }
+}
+
+#[test]
+fn invited_device_starts_no_earlier_than_its_hub_was_and_stays_there() {
+    let mut device = Election::new(false, &behind_its_hub(), reading(0, -240 * HOUR));
+    for running_ms in [0, 2 * DAY_MS] {
+        assert!(!device.is_due(reading(running_ms, -240 * HOUR)));
+        assert_eq!(errors(&mut device, reading(running_ms, -240 * HOUR), &[]), (0, 0));
+    }
+    let mut hub = Election::new(true, &behind_its_hub(), reading(0, -240 * HOUR));
+    assert_eq!(errors(&mut hub, reading(0, -240 * HOUR), &[]).0, -240 * HOUR);
+}
+
+#[test]
+fn clock_that_is_still_behind_adds_only_the_time_that_a_note_can_lack() {
+    let note_ms = StoredClock::EVERY_MS as i64;
+    for (advanced_ms, expected_ms) in [(-HOUR, 0), (5_000, 5_000), (200 * HOUR, note_ms), (241 * HOUR, HOUR)]
+    {
+        let start = reading(0, advanced_ms - 240 * HOUR);
+        let mut device = Election::new(false, &behind_its_hub(), start);
+        assert_eq!(errors(&mut device, start, &[]).0, expected_ms, "{advanced_ms}");
+    }
+}
+
+#[test]
+fn device_leaves_the_time_of_its_last_hub_for_a_clock_that_is_set_or_another_hub() {
+    for (own, theirs) in [(-HOUR, &[][..]), (-240 * HOUR, &[-HOUR])] {
+        let mut device = Election::new(false, &behind_its_hub(), reading(0, -240 * HOUR));
+        assert_eq!(errors(&mut device, reading(9, own), &peers(theirs)).0, -HOUR);
+        assert_eq!(device.state.floor_base, Some(RIGHT - HOUR));
+    }
+}
+
+#[test]
+fn guess_does_not_make_the_jump_of_the_last_run_count() {
+    let pending = Some(((RIGHT + YEAR) as u64, 5));
+    let (latest_ms, settled_ms) = ((RIGHT + YEAR) as u64, Some(RIGHT as u64));
+    let stored = StoredClock { latest_ms, settled_ms, pending, ..StoredClock::default() };
+    let mut node = Election::new(true, &stored, reading(0, UNSET));
+    assert_eq!(errors(&mut node, reading(2 * DAY_MS, UNSET), &[]), (YEAR, 0));
+}
+
+#[test]
+fn nodes_that_live_by_the_time_of_a_single_hub_remove_rows_only_when_it_does() {
+    let hub = PeerClock { ended: Some(RIGHT - 62 * HOUR), ..peers(&[0])[0] };
+    for (has_secret, own, expected) in [(false, 0, -62 * HOUR), (true, UNSET, -62 * HOUR), (true, 0, 0)] {
+        let mut node = started(has_secret, own);
+        errors(&mut node, reading(0, own), &peers(&[0]));
+        assert_eq!(errors(&mut node, reading(9, own), &[hub]), (0, expected), "{has_secret}, {own}");
+    }
+}

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use crate::adoption::own_tags;
 use crate::document::chunk_headers;
-use crate::id::NodeTag;
+use crate::id::{DocId, NodeTag};
 use crate::latest::Row;
 use crate::membership::MemberRights;
 use crate::scope::Collections;
@@ -51,11 +51,16 @@ impl HubConfirmation {
         store.set_note(NOTE, &serde_json::to_string(&all).unwrap_or_default())
     }
 
+    /// Returns whether a hub has had a document whose last change at the leaf is `seq`.
+    pub(crate) fn covers(&self, doc: &DocId, seq: u64) -> bool {
+        seq <= self.seq && self.covered.has(doc)
+    }
+
     fn implies(&self, other: &Self) -> bool {
         self.seq >= other.seq && self.covered.and(&other.covered) == other.covered
     }
 
-    fn read_all(store: &dyn Store) -> Result<Vec<Self>, StoreError> {
+    pub(crate) fn read_all(store: &dyn Store) -> Result<Vec<Self>, StoreError> {
         let noted: Vec<(String, u64)> = serde_json::from_str(&store.note(NOTE)?).unwrap_or_default();
         let parse = |(text, seq): (String, u64)| {
             Some(Self { covered: Collections::parse_with_partitions(&text).ok()?, seq })
@@ -86,7 +91,7 @@ pub fn stranded_writes(
             let doc = &change.doc;
             if doc.is_setting()
                 || rights.may_write_document(doc)
-                || confirmations.iter().any(|it| change.seq <= it.seq && it.covered.has(doc))
+                || confirmations.iter().any(|it| it.covers(doc, change.seq))
             {
                 continue;
             }

@@ -6,7 +6,7 @@
 //! milliseconds: 48 bits | 1 | mark − 1: 6 bits | counter: 8 bits | fixed deadline: 1 bit
 //! ```
 
-use super::{Row, Stamp};
+use super::{NewestWrite, Row, Stamp};
 use crate::clock::{CLOCK_MS_MAX, STEP_MS_MIN};
 use crate::id::NodeTag;
 
@@ -38,18 +38,30 @@ impl Stamp {
 }
 
 /// How wrong the clock was that has made a stamp.
-#[derive(Debug, Clone, Copy, Default)]
+#[derive(Debug, Clone, Copy)]
 pub(crate) struct DateError {
     /// What must be added to the clock, in milliseconds.
     pub(crate) ms: i64,
-    /// Whether a peer can have the write.
-    pub(crate) is_sent: bool,
+    /// Whether only the deadline moves: a peer can have the write, or the stamp can have been right.
+    pub(crate) keeps_stamp: bool,
+    /// Whether the node has restarted since. Then `ms` is wrong by as much as the wall clock was about the time without power.
+    pub(crate) is_earlier_run: bool,
+}
+
+impl DateError {
+    /// Returns how far the deadline of a write moves, in milliseconds. Across a restart, too long is better than lost: the deadline
+    /// moves back only until a write from the future counts as written now.
+    fn shift_ms(self, written_ms: u64, now_ms: u64) -> i64 {
+        let back_ms = -(written_ms.saturating_sub(now_ms) as i64);
+        if self.is_earlier_run { self.ms.max(back_ms) } else { self.ms }
+    }
 }
 
 /// What a node has learned about the dates of its writes.
 pub(crate) struct Redating<'a> {
     pub(crate) node: NodeTag,
-    pub(crate) error: &'a dyn Fn(Stamp) -> DateError,
+    /// Returns `None` for a stamp that is not in doubt.
+    pub(crate) error: &'a dyn Fn(Stamp) -> Option<DateError>,
     /// The right time of the last write, in milliseconds since 1970.
     pub(crate) written_ms: u64,
     /// The last write gets at least this stamp.
@@ -58,20 +70,39 @@ pub(crate) struct Redating<'a> {
     pub(crate) mark: u8,
 }
 
+/// What a correction of deadlines needs besides a [`Redating`].
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct DeadlineClock {
+    /// The time of the node, in milliseconds since 1970.
+    pub(crate) now_ms: u64,
+    /// What the wrong clock has shown at the last change of the row.
+    pub(crate) changed_ms: u64,
+    /// Whether the present time is in doubt, too. Then a deadline that stays still needs the new mark.
+    pub(crate) is_in_doubt: bool,
+}
+
 impl Row<'_> {
     /// Returns the row with the right dates; `None` if they are right. Stamps only rise, so that the result wins against each
     /// copy of the misdated row.
-    pub(crate) fn redated(&self, redating: &Redating<'_>) -> Option<Self> {
+    pub(crate) fn redated(&self, redating: &Redating<'_>, clock: DeadlineClock) -> Option<Self> {
         let restamped = self.restamped(redating);
+        if self.is_deleted() {
+            return restamped.or_else(|| self.with_later_end(redating, clock));
+        }
         let old = self.deadline_stamp;
-        let error_ms = (redating.error)(old).ms;
+        let Some((error, deadline_ms)) = (redating.error)(old).zip(self.newest.deadline_ms) else {
+            return restamped;
+        };
+        let shift_ms = error.shift_ms(old.ms().min(clock.changed_ms), clock.now_ms);
         // A row does not name the writer of its deadline, and the mark of another node can be the same. Too long is better than lost.
         // An earlier correction has moved the stamp a little.
         let has_written = self.known.has(redating.node, Stamp::at(old.ms().saturating_sub(STEP_MS_MIN)));
-        let is_own = has_written && (error_ms > 0 || old > self.others_newest(redating.node));
-        let is_wrong = is_own && error_ms.unsigned_abs() > STEP_MS_MIN && !old.has_fixed_deadline();
-        let Some(deadline_ms) = self.newest.deadline_ms.filter(|_| is_wrong) else { return restamped };
-        let deadline_ms = deadline_ms.saturating_add_signed(error_ms).clamp(1, CLOCK_MS_MAX);
+        let is_own = has_written && (shift_ms > 0 || old > self.others_newest(redating.node));
+        let is_wrong = shift_ms.unsigned_abs() > STEP_MS_MIN || clock.is_in_doubt;
+        if !is_own || !is_wrong || old.has_fixed_deadline() {
+            return restamped;
+        }
+        let deadline_ms = deadline_ms.saturating_add_signed(shift_ms).clamp(1, CLOCK_MS_MAX);
         let mut row = restamped.unwrap_or_else(|| self.clone());
         row.newest.deadline_ms = Some(deadline_ms);
         row.until_ms = row.until_ms.max(deadline_ms);
@@ -82,10 +113,21 @@ impl Row<'_> {
         Some(row)
     }
 
+    /// Returns the tombstone of an earlier run with the horizon that a right clock would have given to it.
+    fn with_later_end(&self, redating: &Redating<'_>, clock: DeadlineClock) -> Option<Self> {
+        let NewestWrite { stamp, node, .. } = self.newest;
+        let error =
+            (redating.error)(stamp).filter(|error| error.is_earlier_run && error.ms > STEP_MS_MIN as i64)?;
+        let right_ms = stamp.ms().saturating_add_signed(error.ms).min(clock.now_ms);
+        let mut row = Some(self).filter(|row| row.was_lasting && node == redating.node)?.clone();
+        row.renew(row.next_stamp(right_ms).marked(redating.mark, false), node);
+        Some(row)
+    }
+
     /// Returns the row with the right stamps for the unsent writes after the last one of another node; `None` if they are right.
     pub(crate) fn restamped(&self, redating: &Redating<'_>) -> Option<Self> {
         let Redating { node, error, written_ms, newest, mark } = *redating;
-        let error_ms = |stamp| Some(error(stamp)).filter(|error| !error.is_sent).map_or(0, |error| error.ms);
+        let error_ms = |stamp| error(stamp).filter(|error| !error.keeps_stamp).map_or(0, |error| error.ms);
         let theirs = self.others_newest(node);
         let mut row = Some(self).filter(|row| row.newest.node == node)?.clone();
         let mut stamps: Vec<&mut Stamp> = row.stamps().filter(|stamp| **stamp > theirs).collect();

@@ -113,6 +113,29 @@ impl<'a> Row<'a> {
         self.delete(write);
     }
 
+    /// Works like [`Row::delete_all`], before a [`Row::write`] that stamps all its fields, and removes the other ones by name. A
+    /// concurrent edit keeps the deleted copy alive, and only a name keeps its field from coming back with that.
+    pub(crate) fn replace_all(&mut self, write: NewestWrite<'a>) {
+        let fields = std::mem::take(&mut self.fields);
+        self.delete_all(write);
+        // No JSON value is empty.
+        self.fields
+            .extend(fields.into_iter().map(|field| RowField { value: field.value.and(Some("")), ..field }));
+    }
+
+    /// Makes a deleted or expired row a tombstone that ends by this stamp. It deletes no further write, and keeps the stamps that
+    /// [`Row::is_reborn`] reads.
+    pub(crate) fn renew(&mut self, stamp: Stamp, node: NodeTag) {
+        let deadline_stamp = self.deadline_stamp;
+        self.delete(NewestWrite { stamp, node, ..self.newest });
+        self.deadline_stamp = deadline_stamp;
+    }
+
+    /// Returns whether a node can have made the delete or the deadline of this row.
+    pub(crate) fn is_ended_by(&self, node: NodeTag) -> bool {
+        self.newest.node == node || self.known.writers.contains(&(node, self.deadline_stamp))
+    }
+
     /// Makes the next [`Row::write`] stamp these fields, even if their values stay, or they are absent before and after.
     pub(crate) fn touch(&mut self, names: &'a [String]) {
         for name in names {
@@ -179,6 +202,11 @@ impl<'a> Row<'a> {
         self.known.covers(&other.known)
             && self.gone.covers(&other.gone)
             && self.newest.stamp >= other.newest.stamp
+    }
+
+    /// Returns whether a node that stores this row may confirm another one: it has seen its writes, or a delete of all of them.
+    pub(crate) fn confirms(&self, other: &Self) -> bool {
+        self.has_seen(other) || self.gone.covers(&other.known)
     }
 
     /// Returns the stamp of the oldest write of which the row has a trace.

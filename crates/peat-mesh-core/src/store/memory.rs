@@ -173,6 +173,17 @@ impl MemoryContent {
         self.changes.last_key_value().map_or(0, |(seq, _)| *seq).max(self.removed_seq(None))
     }
 
+    fn commit(&mut self, writes: &[DocWrite], is_essential: bool) -> Result<(), StoreError> {
+        check_order(self.last_seq(), writes)?;
+        self.check_room(writes, is_essential)?;
+        let is_stored_anyway = matches!(self.failure, Some((0, Failure::AfterCommit(_))));
+        let result = self.fail(&|| format!("commit {} documents", writes.len()));
+        if result.is_ok() || is_stored_anyway {
+            writes.iter().for_each(|write| self.apply(write));
+        }
+        result
+    }
+
     fn removed_seq(&self, collection: Option<&str>) -> u64 {
         let seq = collection.map_or_else(|| self.removed.values().max(), |name| self.removed.get(name));
         seq.copied().unwrap_or_default()
@@ -565,15 +576,11 @@ impl Store for MemoryStore {
     }
 
     fn commit(&self, writes: &[DocWrite]) -> Result<(), StoreError> {
-        let mut disk = self.disk();
-        check_order(disk.last_seq(), writes)?;
-        disk.check_room(writes)?;
-        let is_stored_anyway = matches!(disk.failure, Some((0, Failure::AfterCommit(_))));
-        let result = disk.fail(&|| format!("commit {} documents", writes.len()));
-        if result.is_ok() || is_stored_anyway {
-            writes.iter().for_each(|write| disk.apply(write));
-        }
-        result
+        self.disk().commit(writes, writes.iter().all(DocWrite::is_essential))
+    }
+
+    fn commit_essential(&self, writes: &[DocWrite]) -> Result<(), StoreError> {
+        self.disk().commit(writes, true)
     }
 }
 

@@ -1,5 +1,6 @@
 //! Routes inputs and timers to the parts that own the state, and collects the effects. Each module has one subject.
 
+mod acks;
 mod catch_up;
 mod clocks;
 mod connections;
@@ -245,7 +246,8 @@ impl Engine {
             Input::Committed(outcomes) => self.committed(now_ms, outcomes),
             Input::Unreported(documents) => self.found(now_ms, &documents),
             Input::Ended(docs) => self.rows_ended(now_ms, &docs),
-            Input::Dated(dating) => self.rows_dated(now_ms, dating),
+            Input::Dated(dating) => self.rows_dated(now_ms, dating, true),
+            Input::Undated(dating) => self.rows_dated(now_ms, dating, false),
             Input::Take(order) => self.take_changed(now_ms, order),
             Input::Withdrawal(news) => self.withdrawal_news(now_ms, news),
             Input::EvictDone(step, result) => self.evict_done(now_ms, &step, result),

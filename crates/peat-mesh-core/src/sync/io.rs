@@ -135,6 +135,8 @@ pub enum Input {
     Ended(Vec<DocId>),
     /// The writer has corrected the dates of unsent writes.
     Dated(u64),
+    /// The disk has refused that correction. Rows wait for [`Input::Dated`], but other documents do not.
+    Undated(u64),
     /// An [`Effect::Read`] has finished.
     ReadDone {
         /// The connection that gets the answer.
@@ -211,6 +213,7 @@ impl From<WriterNews> for Input {
             WriterNews::Unreported(documents) => Self::Unreported(documents),
             WriterNews::Ended(docs) => Self::Ended(docs),
             WriterNews::Dated(dating) => Self::Dated(dating),
+            WriterNews::Undated(dating) => Self::Undated(dating),
             WriterNews::Share(news) => Self::Share(news),
             WriterNews::Take(order) => Self::Take(order),
             WriterNews::EvictDone(step, result) => Self::EvictDone(step, result),

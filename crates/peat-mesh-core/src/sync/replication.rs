@@ -13,6 +13,7 @@ pub(super) mod intake;
 pub(super) mod known_settings;
 pub(super) mod lineages;
 pub(super) mod markers;
+pub(super) mod reach;
 pub(super) mod receipts;
 pub(super) mod rows;
 pub(super) mod rules;

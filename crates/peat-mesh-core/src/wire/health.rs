@@ -99,6 +99,10 @@ impl SpaceUse {
 }
 
 impl DeviceProblem {
+    /// The kind for writes that have expired before a hub got them.
+    #[doc(hidden)]
+    pub const EXPIRED_WRITES: &str = "expired_writes";
+
     #[doc(hidden)]
     #[must_use]
     pub fn new(kind: &str, detail: &str) -> Self {

@@ -1,19 +1,19 @@
-//! What time does to rows: hides those that expire, removes those that have ended, and undoes what a wrong clock has done.
+//! What time does to rows: hides those that expire, and removes those that have ended.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::removal::remove_all;
-use super::{DocumentWriter, WriteError, WriteOp, WriteOutcome, WriteRequest};
+use super::{DocumentWriter, WriteOp, WriteOutcome, WriteRequest};
 use crate::clock::{ClockReading, ClockState};
 use crate::heads::Heads;
 use crate::id::DocId;
 use crate::latest::{Lifetime, RowNote};
-use crate::store::{BatchSize, DocWrite, IndexChanges, Removal, Store, StoreError};
+use crate::store::{BatchSize, DocWrite, IndexChanges, Origin, Removal, Store, StoreError};
 
 /// Most rows in one step. Writes of clients wait for a step.
-const STEP: BatchSize = BatchSize { count_max: 1024, bytes_target: 4 * 1024 * 1024 };
+pub(super) const STEP: BatchSize = BatchSize { count_max: 1024, bytes_target: 4 * 1024 * 1024 };
 /// Most expired rows that join the commit of other writes.
-const JOINED: BatchSize = BatchSize { count_max: 64, bytes_target: 64 * 1024 };
+pub(super) const JOINED: BatchSize = BatchSize { count_max: 64, bytes_target: 64 * 1024 };
 /// How long an expired row waits for a commit that it can join, in milliseconds. Each commit writes at least a block to the disk.
 /// Reads leave the row out meanwhile, so only events and counts are late.
 pub(super) const JOIN_WAIT_MS: u64 = 150;
@@ -35,14 +35,14 @@ pub(super) struct Aging {
     remembered: BTreeMap<String, blake3::Hash>,
     /// The keyspaces whose note says that they [have had deadlines](has_had_deadlines).
     expiring: BTreeSet<String>,
-    /// The last number that [`DocumentWriter::take_dated`] has returned.
-    dated: u64,
+    /// The requests that renew the rows which the last step has not removed.
+    pub(super) renewals: Vec<WriteRequest>,
     /// The tombstones of dropped documents with history, which end at once.
     pub(super) tombstones: BTreeMap<DocId, Heads>,
 }
 
 /// Returns the request that shows or hides a row, as its deadline says.
-fn expiry(doc: DocId) -> WriteRequest {
+pub(super) fn expiry(doc: DocId) -> WriteRequest {
     WriteRequest::of_client(doc, WriteOp::Expire)
 }
 
@@ -64,6 +64,11 @@ impl Aging {
         (due_ms < u64::MAX).then(|| if now_ms < stepped_ms { 0 } else { due_ms.saturating_sub(now_ms) })
     }
 
+    /// Returns whether no live row has a deadline up to this time.
+    pub(super) fn has_hidden_all(&self, ms: u64) -> bool {
+        self.due_ms[1] > ms
+    }
+
     /// Forgets the sync checkpoints of rows that are about to be evicted. Otherwise, peers would take their absence for a delete.
     pub(super) fn evicting(&mut self, store: &dyn Store, docs: &[DocId]) -> Result<(), StoreError> {
         self.remembered.clear();
@@ -82,56 +87,18 @@ impl Aging {
 impl DocumentWriter {
     /// Sets the clocks before a commit or a step, and returns the time of the node in milliseconds since 1970.
     pub(super) fn set_clock(&mut self, state: &ClockState, reading: ClockReading) -> u64 {
-        self.timeline.set(state, reading, self.last_seq).now_ms
-    }
-
-    /// Corrects some of the rows that another time of this node has misdated or hidden, in one commit like that of
-    /// [`run`](Self::run). Returns `None` if there are none. The next call repeats a step that has failed.
-    ///
-    /// # Errors
-    /// When the store cannot be read.
-    pub(super) fn retime_rows(
-        &mut self,
-        store: &dyn Store,
-        now_ms: u64,
-    ) -> Result<Option<Vec<WriteOutcome>>, StoreError> {
-        let Some(mut seq) = self.timeline.sweep_seq else { return Ok(None) };
-        let changes = store.changes_since(seq, STEP.count_max)?;
-        if changes.is_empty() {
-            self.timeline.end_sweep();
-            self.note_clock(store);
-            return Ok(None);
+        let now_ms = self.timeline.set(state, reading, self.last_seq).now_ms;
+        if self.rights.is_leaf() {
+            self.expired.follow(state.reach, now_ms, self.last_seq);
         }
-        let (mut requests, mut bytes) = (Vec::new(), 0);
-        for change in changes {
-            if bytes >= STEP.bytes_target as u64 {
-                break;
-            }
-            seq = change.seq;
-            let is_held = self.is_held(&change.doc);
-            if change.doc.is_row() && !is_held && (change.is_expired() || self.timeline.clock.has_misdated())
-            {
-                bytes += store.record(&change.doc)?.map_or(0, |record| record.snapshot_bytes);
-                requests.push(expiry(change.doc));
-            }
-        }
-        let outcomes = self.run(store, requests, now_ms);
-        // A row that does not fit into a full store stays as it is, so that other rows can still end.
-        let may_pass = |outcome: &WriteOutcome| matches!(&outcome.result, Err(WriteError::Store(error)) if !matches!(error, StoreError::Limit { .. }));
-        if !outcomes.iter().any(may_pass) {
-            self.timeline.sweep_seq = Some(seq);
-        }
-        Ok(Some(outcomes))
-    }
-
-    /// Returns the number for [`Input::Dated`](crate::sync::io::Input::Dated) if the engine waits for it, once.
-    pub(super) fn take_dated(&mut self) -> Option<u64> {
-        let dating = self.timeline.dating;
-        (std::mem::replace(&mut self.aging.dated, dating) != dating).then_some(dating)
+        now_ms
     }
 
     /// Records the rows of a commit that is about to begin, and stores what must be known about them after a crash.
-    pub(super) fn before_rows(&mut self, store: &dyn Store, writes: &[DocWrite]) {
+    ///
+    /// # Errors
+    /// When the store fails. The commit must fail, too.
+    pub(super) fn before_rows(&mut self, store: &dyn Store, writes: &[DocWrite]) -> Result<(), StoreError> {
         let mut has_rows = false;
         for write in writes.iter().filter(|write| write.doc.is_row()) {
             let (is_live, keyspace) = (write.json.is_some(), write.doc.keyspace());
@@ -144,22 +111,22 @@ impl DocumentWriter {
                     || store.set_note(&deadlines_note(keyspace), "yes").is_ok();
                 self.aging.expiring.extend(is_noted.then(|| keyspace.to_owned()));
             }
+            if is_live && due_ms.is_some() && write.origin == Origin::Local {
+                self.expired.written_ms = self.expired.written_ms.max(write.changed_ms);
+            }
             has_rows = true;
         }
         if has_rows {
-            self.timeline.writing(self.last_seq);
+            self.timeline.before_rows(store, self.last_seq)?;
             self.note_clock(store);
         }
+        Ok(())
     }
 
     /// Stores the time for the next start, if that is due.
     pub(super) fn note_clock(&mut self, store: &dyn Store) {
         // 0 stands for rows that the writer has not looked for yet.
-        let has_due_rows = self.aging.due_ms.iter().any(|due_ms| (1..u64::MAX).contains(due_ms));
-        if let Some(note) = self.timeline.take_note(has_due_rows) {
-            // An older note makes the next start wait longer before it removes rows.
-            let _ = note.write(store);
-        }
+        self.timeline.keep(store, self.aging.due_ms.iter().any(|due_ms| (1..u64::MAX).contains(due_ms)));
     }
 
     /// Returns the milliseconds until [`expire_rows`](Self::expire_rows) or [`end_rows`](Self::end_rows) can have work; `None` if
@@ -210,6 +177,8 @@ impl DocumentWriter {
     pub fn end_rows(&mut self, store: &dyn Store, now_ms: u64) -> Result<Vec<DocId>, StoreError> {
         let mut docs =
             self.due_rows(store, false, now_ms.saturating_sub(self.timeline.clock.lag_ms), STEP)?;
+        let renewals = self.take_renewals(store, &mut docs, now_ms)?;
+        let unsent_count = self.count_unsent(store, docs.iter())?;
         for (doc, heads) in &self.aging.tombstones {
             if store.record(doc)?.is_some_and(|record| record.heads == *heads) {
                 self.cache.take(doc);
@@ -222,6 +191,8 @@ impl DocumentWriter {
             self.shares.removed(&docs);
         }
         self.aging.tombstones.clear();
+        self.aging.renewals = renewals;
+        self.expired.add(unsent_count);
         Ok(docs)
     }
 

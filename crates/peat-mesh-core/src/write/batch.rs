@@ -17,7 +17,8 @@ use super::replacing::Replacements;
 use super::shares::DraftShares;
 use super::timeline::RowClock;
 use super::{
-    Committed, ContentChange, JsonSnapshot, ParsedDocument, Source, WriteError, WriteOp, WriteRequest,
+    Committed, ContentChange, JsonSnapshot, ParsedDocument, Source, WriteError, WriteFate, WriteOp,
+    WriteRequest,
 };
 use crate::access::RULES;
 use crate::document::{
@@ -323,7 +324,7 @@ impl<'a> CommitDraft<'a> {
             created: is_live,
             new,
             missing: false,
-            earlier: None,
+            fate: WriteFate::Applied,
             deadline_ms: None,
             judged: None,
         })
@@ -373,7 +374,7 @@ impl<'a> CommitDraft<'a> {
     ) -> Result<Committed, WriteError> {
         let refused = |error: DocumentError| request.refused(&error);
         let is_first = loaded.heads.is_empty();
-        let mut earlier = None;
+        let mut fate = WriteFate::Applied;
         let Merged { new, is_whole, missing, is_repair, mut purged } = match &request.work {
             WriteOp::Merge(chunks) | WriteOp::Adopt { chunks, .. } => {
                 let merged = loaded.document.merge(&self.host(request), rest.unwrap_or(chunks))?;
@@ -388,9 +389,14 @@ impl<'a> CommitDraft<'a> {
             | WriteOp::Delete
             | WriteOp::Expire => {
                 let edit = ClientEdit::new(self, request);
-                earlier = edit.earlier(loaded)?;
-                let new = if earlier.is_some() { Bytes::new() } else { edit.apply_fitting(loaded)? };
-                earlier = earlier.or_else(|| edit.own_version(loaded));
+                let new;
+                (new, fate) = match edit.earlier(loaded)? {
+                    Some(version) => (Bytes::new(), WriteFate::Repeated(version)),
+                    None => (
+                        edit.apply_fitting(loaded)?,
+                        edit.own_version(loaded).map_or(fate, WriteFate::Joined),
+                    ),
+                };
                 Merged { new, ..Merged::default() }
             }
         };
@@ -406,7 +412,7 @@ impl<'a> CommitDraft<'a> {
                 created: false,
                 new,
                 missing,
-                earlier,
+                fate,
                 deadline_ms: None,
                 judged: self.judged(request, loaded, (has_new_marker, lost), missing),
             });
@@ -470,7 +476,7 @@ impl<'a> CommitDraft<'a> {
             created,
             new,
             missing,
-            earlier,
+            fate,
             deadline_ms: None,
             judged,
         })

@@ -14,8 +14,8 @@ use super::shares::WriterShares;
 use super::taken::TakenCollections;
 use super::timeline::RowClock;
 use super::{
-    Committed, DocumentWriter, EditBase, MarkerAuthority, Source, WriteOp, WriteOutcome, WriteRequest,
-    fail_group,
+    Admission, Committed, DocumentWriter, EditBase, MarkerAuthority, Source, WriteOp, WriteOutcome,
+    WriteRequest, fail_group,
 };
 use crate::document::{self, ActorId, Marks, Thresholds};
 use crate::heads::Heads;
@@ -195,7 +195,7 @@ impl DocumentWriter {
     /// Stores prepared writes in one commit. Returns one outcome for each request, in their order.
     ///
     /// # Errors
-    /// Returns the requests if they must be prepared again, because the indexes or the documents have changed.
+    /// Returns the requests if they must be prepared again, because the indexes, the documents or the time have changed.
     pub(super) fn commit_prepared(
         &mut self,
         store: &dyn Store,
@@ -205,8 +205,10 @@ impl DocumentWriter {
         self.details = Default::default();
         let is_current = self.load_definitions(store).and_then(|()| prepared.is_current(store));
         let PreparedWrites { from, mut outcomes, mut changed, .. } = prepared;
+        // The sweep of an earlier time can have ended before this commit.
+        let has_dates = from.clock.dates_like(&self.timeline.clock) || !from.docs().any(DocId::is_row);
         match is_current {
-            Ok(true) if from.indexes_number == self.indexes_number => {}
+            Ok(true) if from.indexes_number == self.indexes_number && has_dates => {}
             Ok(_) => return Err(Box::new(self.begin_deferred(from.requests, from.is_atomic))),
             Err(error) => {
                 self.release(from.docs());
@@ -224,7 +226,7 @@ impl DocumentWriter {
         }
         committing(&from.requests, &outcomes);
         // Other commits can have taken the space since the preparation.
-        self.commit(store, changed, false, &mut outcomes);
+        self.commit(store, changed, Admission::Due, &mut outcomes);
         Ok(outcomes)
     }
 

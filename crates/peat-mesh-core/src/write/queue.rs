@@ -103,6 +103,8 @@ enum TurnStep<C, G> {
     BuildIndexes,
     ExpireRows,
     EndRows { has_failed: bool },
+    RenewRows,
+    NoteExpired,
     CountShares,
     End,
 }
@@ -186,8 +188,8 @@ impl<C, G> WriteQueue<C, G> {
         }
         let aging_ms = self.writer.aging_in_ms(clock.at(reading).now_ms);
         let aging_ms = aging_ms.map(|ms| ms.min(aging_ms_max).max(self.upkeep.pause_ms(reading.running_ms)));
-        let others = self.health.next_wakeup().map(|at_ms| at_ms.saturating_sub(reading.running_ms));
-        aging_ms.into_iter().chain(others).min()
+        let others = [self.health.next_wakeup(), self.writer.timeline.note_due_ms()].into_iter().flatten();
+        others.map(|at_ms| at_ms.saturating_sub(reading.running_ms)).chain(aging_ms).min()
     }
 
     /// Returns whether the next turn has writes to commit.
@@ -247,6 +249,12 @@ impl<C, G> WriteQueue<C, G> {
                     let haste_ms = if is_hasty { clock.at(reading).unconfirmed_ms } else { 0 };
                     self.end_rows(cx, now_ms + haste_ms, has_failed)
                 }
+                TurnStep::RenewRows => self.renew_rows(cx),
+                TurnStep::NoteExpired => {
+                    // No document depends on the count, and the next commit reports a disk that does not work.
+                    let _ = self.writer.note_expired(store, now_ms);
+                    None
+                }
                 TurnStep::CountShares => self.count_shares(cx),
                 TurnStep::End => return None,
             };
@@ -268,6 +276,8 @@ impl<C, G> WriteQueue<C, G> {
         self.turn.extend([
             TurnStep::BuildIndexes,
             TurnStep::ExpireRows,
+            TurnStep::RenewRows,
+            TurnStep::NoteExpired,
             TurnStep::CountShares,
             TurnStep::End,
         ]);

@@ -33,7 +33,7 @@ impl Shop {
 
     fn write(&mut self, request: WriteRequest) -> Version {
         let done = self.run(request).unwrap();
-        done.earlier.unwrap_or_else(|| done.heads.version())
+        done.version()
     }
 
     fn get(&self) -> Value {

@@ -6,7 +6,7 @@
 use bytes::Bytes;
 
 use super::batch::CommitDraft;
-use super::{Committed, Judged, WriteError, WriteOp, WriteRequest};
+use super::{Committed, Judged, WriteError, WriteFate, WriteOp, WriteRequest};
 use crate::document::{self, Addition, KnownChanges};
 use crate::heads::Heads;
 use crate::id::DocId;
@@ -105,7 +105,7 @@ pub(super) fn unchanged(heads: Heads, is_deleted: bool) -> Committed {
         created: false,
         new: Bytes::new(),
         missing: false,
-        earlier: None,
+        fate: WriteFate::Applied,
         deadline_ms: None,
         judged: None,
     }

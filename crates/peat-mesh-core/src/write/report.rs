@@ -48,6 +48,8 @@ pub enum WriterNews {
     Ended(Vec<DocId>),
     /// The unsent writes have their right dates.
     Dated(u64),
+    /// The disk has refused to correct their dates. The writer tries again.
+    Undated(u64),
     /// A leaf has used up its share, or has space again.
     Share(ShareNews),
     /// The writer takes other collections from now on.

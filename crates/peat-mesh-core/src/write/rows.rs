@@ -4,13 +4,16 @@ use bytes::Bytes;
 
 use super::batch::CommitDraft;
 use super::edit::ClientEdit;
-use super::{Chunks, Committed, JsonSnapshot, ParsedDocument, Source, WriteError, WriteOp, WriteRequest};
+use super::{
+    Chunks, Committed, JsonSnapshot, ParsedDocument, Source, WriteError, WriteFate, WriteOp, WriteRequest,
+};
 use crate::clock::{CLOCK_MS_MIN, STEP_MS_MIN};
+use crate::document::ActorId;
 use crate::heads::Heads;
 use crate::id::{DocId, NodeTag};
-use crate::latest::{self, DateError, Lifetime, Redating, Row, Stamp};
+use crate::latest::{self, DateError, DeadlineClock, Lifetime, Redating, Row, Stamp};
 use crate::limits;
-use crate::store::{Action, ChunkWrite, StoredRow};
+use crate::store::{Action, ChunkWrite, StoreError, StoredRow};
 
 /// A row before a request.
 pub(super) struct RowBefore<'a> {
@@ -40,7 +43,7 @@ impl RowBefore<'_> {
             created: false,
             new: Bytes::new(),
             missing: false,
-            earlier: None,
+            fate: WriteFate::Applied,
             deadline_ms: self.row.newest.deadline_ms,
             judged: None,
         }
@@ -57,10 +60,15 @@ fn parsed(bytes: Bytes, json: Option<String>) -> ParsedDocument {
     ParsedDocument { heads: latest::heads_of(&bytes), json, new: bytes, plain: None }
 }
 
+/// Returns the tag of the node that has an actor.
+pub(super) fn node_of(actor: &ActorId) -> NodeTag {
+    NodeTag(actor.to_bytes().last_chunk().copied().unwrap_or_default())
+}
+
 impl CommitDraft<'_> {
     /// Returns the tag of this node.
     pub(super) fn node(&self) -> NodeTag {
-        NodeTag(self.actor.to_bytes().last_chunk().copied().unwrap_or_default())
+        node_of(self.actor)
     }
 
     pub(super) fn run_row(&mut self, request: &WriteRequest) -> Result<Committed, WriteError> {
@@ -82,6 +90,13 @@ impl CommitDraft<'_> {
         };
         if let Some(expected) = &request.options().replaces {
             return Ok(self.replace_row(request, &before, expected));
+        }
+        // The sweep comes first, unless the disk has refused it. An edit or a merge would take the row for expired, and drop its fields.
+        if !matches!(request.work, WriteOp::Expire | WriteOp::Delete)
+            && stored.as_ref().is_some_and(|stored| self.redated(&before, stored).is_some())
+        {
+            let reason = "its date is not corrected yet, because the last commit has failed".to_owned();
+            return Err(StoreError::Io { operation: format!("write {}", request.doc), reason }.into());
         }
         match (&request.work, &stored) {
             (WriteOp::Adopt { chunks, prepared }, _) if latest::is_row(chunks) => {
@@ -117,7 +132,9 @@ impl CommitDraft<'_> {
             ) => Ok(match ClientEdit::new(self, request).edit_row(&before)? {
                 Some((bytes, json)) => self.write_row(request, &before, parsed(bytes, Some(json))),
                 None => Committed {
-                    earlier: ClientEdit::new(self, request).earlier_row(&before),
+                    fate: ClientEdit::new(self, request)
+                        .repeated_version(&before)
+                        .map_or(WriteFate::Applied, WriteFate::Repeated),
                     ..before.unchanged()
                 },
             }),
@@ -135,13 +152,11 @@ impl CommitDraft<'_> {
         self.write_row(request, before, row)
     }
 
-    /// Corrects the dates of a row, and shows or hides it.
-    fn retime_row(
-        &mut self,
-        request: &WriteRequest,
-        before: &RowBefore<'_>,
-        stored: &StoredRow,
-    ) -> Result<Committed, WriteError> {
+    /// Returns the row with the right dates; `None` if it has them.
+    fn redated<'a>(&self, before: &RowBefore<'a>, stored: &StoredRow) -> Option<Row<'a>> {
+        if !self.clock.has_misdated() {
+            return None;
+        }
         let redating = Redating {
             node: self.node(),
             error: &|stamp| self.clock.error(stamp),
@@ -149,7 +164,18 @@ impl CommitDraft<'_> {
             newest: Stamp::at(before.ahead_ms.unwrap_or_default()),
             mark: self.clock.mark,
         };
-        if let Some(row) = self.clock.has_misdated().then(|| before.row.redated(&redating)).flatten() {
+        let (changed_ms, is_in_doubt) = (stored.changed_ms, self.clock.is_in_doubt());
+        before.row.redated(&redating, DeadlineClock { now_ms: self.now_ms, changed_ms, is_in_doubt })
+    }
+
+    /// Corrects the dates of a row, and shows or hides it.
+    fn retime_row(
+        &mut self,
+        request: &WriteRequest,
+        before: &RowBefore<'_>,
+        stored: &StoredRow,
+    ) -> Result<Committed, WriteError> {
+        if let Some(row) = self.redated(before, stored) {
             let (bytes, json) = row.pack();
             return Ok(self.write_row(request, before, parsed(bytes, Some(json))));
         }
@@ -178,13 +204,36 @@ impl CommitDraft<'_> {
         }
     }
 
+    /// Merges the row of a peer or a backup. What is stored afterward decides whether this node confirms it, whichever way the merge
+    /// has taken.
     fn merge_row(
         &mut self,
         request: &WriteRequest,
         before: &RowBefore<'_>,
         theirs: ParsedDocument,
     ) -> Result<Committed, WriteError> {
-        let (new, earlier) = (theirs.new.clone(), Some(theirs.heads.version()));
+        let (bytes, heads) = (theirs.new.clone(), theirs.heads.clone());
+        let committed = self.take_row(request, before, theirs)?;
+        let is_held = committed.heads == heads || {
+            let other = unpack(&request.doc, &bytes)?.0;
+            match committed.seq.and(self.writes.last()) {
+                Some(write) => unpack(&request.doc, write.chunk.bytes())?.0.confirms(&other),
+                None => !before.heads.is_empty() && before.row.confirms(&other),
+            }
+        };
+        assert!(is_held || committed.seq.is_none(), "a merge that changes a row keeps the merged writes");
+        let fate = if is_held { WriteFate::RowHeld(heads.version()) } else { WriteFate::RowIgnored };
+        Ok(Committed { fate, ..committed })
+    }
+
+    /// Stores a row, merges it, or leaves the stored one as it is.
+    fn take_row(
+        &mut self,
+        request: &WriteRequest,
+        before: &RowBefore<'_>,
+        theirs: ParsedDocument,
+    ) -> Result<Committed, WriteError> {
+        let new = theirs.new.clone();
         // All that such a node gets is an outline, whose end says nothing.
         let is_outline = self.rights.is_blind_for(&request.doc) && request.source != Source::Client;
         let ended_ms = self.now_ms.saturating_sub(self.clock.lag_ms);
@@ -216,7 +265,7 @@ impl CommitDraft<'_> {
                 // Such a leaf only ever has a row that a hub had. A pushed row is one write, so the leaf requests the hub's merge.
                 let is_older = before.row.has_seen(&other);
                 if !is_replaced && (is_older || !repair) {
-                    return Ok(Committed { earlier, missing: !is_older, ..before.unchanged() });
+                    return Ok(Committed { missing: !is_older, ..before.unchanged() });
                 }
                 if !other.known.covers(&before.row.known) || merged.fields != other.fields {
                     self.replaced.keep(&request.doc, &before.heads, before.present(self.now_ms));
@@ -225,16 +274,16 @@ impl CommitDraft<'_> {
             } else if is_replaced {
                 theirs
             } else if self.is_outlived(request, &before.row, &other) {
-                return Ok(Committed { earlier, ..before.unchanged() });
+                return Ok(before.unchanged());
             } else {
                 let (bytes, json) = merged.pack();
                 parsed(bytes, Some(json))
             }
         };
         if merged.heads == before.heads {
-            return Ok(Committed { earlier, ..before.unchanged() });
+            return Ok(before.unchanged());
         }
-        Ok(Committed { new, earlier, ..self.write_row(request, before, merged) })
+        Ok(Committed { new, ..self.write_row(request, before, merged) })
     }
 
     /// Returns the stored row with the stamps that its writes would have got if this node had known a stamp from the future.
@@ -254,7 +303,13 @@ impl CommitDraft<'_> {
         let is_later = |stamp: Stamp| made_since.contains(&stamp.ms()) && stamp < outline.newest.stamp;
         before.row.restamped(&Redating {
             node: self.node(),
-            error: &|stamp| DateError { ms: if is_later(stamp) { lead_ms } else { 0 }, is_sent: false },
+            error: &|stamp| {
+                is_later(stamp).then_some(DateError {
+                    ms: lead_ms,
+                    keeps_stamp: false,
+                    is_earlier_run: false,
+                })
+            },
             written_ms: u64::MAX,
             newest: Stamp(0),
             mark: self.clock.mark,
@@ -310,7 +365,7 @@ impl CommitDraft<'_> {
             created,
             new,
             missing: false,
-            earlier: None,
+            fate: WriteFate::Applied,
             deadline_ms,
             judged: None,
         }

@@ -35,6 +35,10 @@ pub(crate) struct Sync {
     /// Only present if there are some. Does not affect `in_sync`.
     #[serde(skip_serializing_if = "Option::is_none")]
     dropped_writes: Option<DroppedWrites>,
+    /// Number of documents that this leaf has written, and that have expired before a hub got them, since its first start. Only
+    /// present if there are some. Does not affect `in_sync`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    expired_writes: Option<u64>,
     /// Writes that this leaf can no longer deliver. Only present if there are some. Does not affect `in_sync`.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[schema(required = false)]
@@ -286,6 +290,8 @@ impl Sync {
         }
         let stranded = node.stranded_writes();
         summary.extend(stranded.iter().map(|writes| format!("; {writes}")));
+        let expired_writes = Some(node.expired_writes_count()).filter(|count| *count > 0);
+        summary.extend(expired_writes.map(|it| format!("; so far, {} expired unsent", count(it, "write"))));
         let failure = if status.is_in_sync { "blobs not delivered" } else { "not in sync" };
         let late = || Timeout::new(format!("{failure} after {waited_ms} ms: {summary}"));
         let quarantined = node.quarantined();
@@ -299,6 +305,7 @@ impl Sync {
             connected: status.peers.iter().filter(|peer| peer.is_connected()).count(),
             peers: status.peers.iter().map(|peer| PeerSync::new(node, peer)).collect(),
             dropped_writes: DroppedWrites::of(node),
+            expired_writes,
             stranded: stranded.into_iter().map(Into::into).collect(),
             quarantined: quarantined.iter().map(|one| QuarantinedDocument::new(node, one)).collect(),
             blobs: blobs.map(Into::into),

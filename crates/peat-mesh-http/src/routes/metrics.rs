@@ -99,6 +99,8 @@ pub(crate) async fn metrics(State(app): State<AppState>, headers: HeaderMap) -> 
     registry.register("documents_quarantined", "Documents that this node refuses from peers", quarantined);
     let help = "Writes that this node has dropped, because they build on an erased history";
     registry.register("writes_dropped", help, ConstCounter::new(node.dropped_writes().count));
+    let help = "Writes of this leaf that have expired before a hub got them";
+    registry.register("writes_expired", help, ConstCounter::new(node.expired_writes_count()));
     fleet(&node, &status, registry);
     formation(&node.topology(), registry.sub_registry_with_prefix("formation"));
 

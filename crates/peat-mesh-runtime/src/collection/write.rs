@@ -10,7 +10,7 @@ use peat_mesh_core::access::Denial;
 use peat_mesh_core::document::{self, IdempotencyKey, MoveNote};
 use peat_mesh_core::latest::{History, Lifetime, RowExpiry};
 use peat_mesh_core::store::Action;
-use peat_mesh_core::write::{Committed, Condition, EditBase, WriteOp, WriteOptions, WriteRequest};
+use peat_mesh_core::write::{Committed, Condition, EditBase, WriteFate, WriteOp, WriteOptions, WriteRequest};
 use peat_mesh_core::{Author, DocId, Heads, NodeName, Version};
 
 use super::prepared::PreparedRules;
@@ -389,7 +389,7 @@ fn present_state(node: &Node, doc: &DocId) -> Result<Committed, WriteError> {
         created: false,
         new: Bytes::new(),
         missing: false,
-        earlier: None,
+        fate: WriteFate::Applied,
         deadline_ms: row.and_then(|row| Lifetime::read(&row.bytes)?.deadline_ms),
         judged: None,
     })
@@ -408,7 +408,7 @@ async fn receipt(
     until: Instant,
 ) -> Result<Receipt, WriteError> {
     let receipt = Receipt {
-        version: committed.earlier.unwrap_or_else(|| committed.heads.version()),
+        version: committed.version(),
         created: committed.created,
         changed: committed.seq.is_some(),
         expires_at: committed.deadline_ms.map(moment),

@@ -1,4 +1,4 @@
-//! All that a hub knows about one device, and what a leaf knows about its own stranded writes.
+//! All that a hub knows about one device, and what a leaf knows about its own undelivered writes.
 
 use std::time::Duration;
 
@@ -147,5 +147,12 @@ impl Node {
     #[must_use]
     pub fn stranded_writes(&self) -> Vec<StrandedWrites> {
         self.shared.health.borrow().as_ref().map(|health| health.stranded.clone()).unwrap_or_default()
+    }
+
+    /// Returns the number of documents that this leaf has written, and that have expired before a hub got them. It counts from the
+    /// first start on this data folder, and is 0 at any other node.
+    #[must_use]
+    pub fn expired_writes_count(&self) -> u64 {
+        self.shared.changes.expired().count
     }
 }

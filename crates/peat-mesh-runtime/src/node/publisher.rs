@@ -12,7 +12,7 @@ use peat_mesh_core::query::EarlierFields;
 use peat_mesh_core::settings::SettingKind;
 use peat_mesh_core::store::{Origin, Store, StoreError};
 use peat_mesh_core::take::Take;
-use peat_mesh_core::write::DocumentWriter;
+use peat_mesh_core::write::{DocumentWriter, ExpiredWrites};
 use tokio::sync::{Notify, broadcast, watch};
 
 use crate::node::dispatcher::CommittedChange;
@@ -38,6 +38,7 @@ pub(crate) struct Publisher {
     /// The collections without history.
     latest: watch::Sender<BTreeMap<String, CollectionSettings>>,
     gaps: watch::Sender<Arc<Gaps>>,
+    expired: Mutex<ExpiredWrites>,
 }
 
 impl Publisher {
@@ -55,6 +56,7 @@ impl Publisher {
             retention_changed: Notify::new(),
             latest,
             gaps: watch::Sender::new(Arc::clone(writer.gaps())),
+            expired: Mutex::new(writer.expired_writes()),
             aside_warning: Once::new(),
             schemas: KnownSchemas::default(),
             loading: Mutex::default(),
@@ -62,6 +64,14 @@ impl Publisher {
         publisher.load_collections(store);
         publisher.schemas.load(store);
         publisher
+    }
+
+    pub(crate) fn expired(&self) -> ExpiredWrites {
+        *self.expired.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(crate) fn set_expired(&self, expired: ExpiredWrites) {
+        *self.expired.lock().unwrap_or_else(PoisonError::into_inner) = expired;
     }
 
     fn load_collections(&self, store: &dyn Store) {

@@ -22,6 +22,10 @@ const MEASURE_EVERY: Duration = Duration::from_secs(5);
 const NOTE_EVERY: Duration = Duration::from_secs(15 * 60);
 /// How long the store counts as full after its limit has refused a write, although smaller ones fit.
 const REFUSAL_LASTS: Duration = Duration::from_secs(5 * 60);
+/// How long expired writes stay a problem after the leaf has reached a hub again, in milliseconds.
+const EXPIRED_LASTS_MS: u64 = 7 * 24 * 60 * 60 * 1_000;
+/// Shortest time between two log lines about expired writes.
+const EXPIRED_LOG_EVERY: Duration = Duration::from_secs(60 * 60);
 /// Stranded writes are counted again after this many times as long as the last count took.
 const RECOUNT_FACTOR: u32 = 1_000;
 
@@ -43,6 +47,9 @@ struct MeterState {
     noted: Option<(Arc<HubConfirmation>, Instant)>,
     /// The last count, and until when it is used.
     stranded: Option<(Vec<StrandedWrites>, Instant)>,
+    /// The expired writes that the log need not name, and when it has last named some.
+    expired_count: u64,
+    expired_logged: Option<Instant>,
     limit_refusals_count: u64,
     /// When the limit was last seen to refuse a write; `None` once there is space again.
     refused_at: Option<Instant>,
@@ -52,7 +59,8 @@ impl HealthMeter {
     /// Ends when the node stops.
     pub(super) async fn run(self) {
         let stopping = self.node.shared().stopping.clone();
-        let mut parts = (self, MeterState::default());
+        let state = MeterState { expired_count: self.node.expired_writes_count(), ..MeterState::default() };
+        let mut parts = (self, state);
         loop {
             let step = tokio::task::spawn_blocking(move || {
                 parts.0.step(&mut parts.1);
@@ -69,6 +77,7 @@ impl HealthMeter {
     fn step(&self, state: &mut MeterState) {
         self.note_confirmation(state);
         self.count_stranded(state);
+        self.log_expired(state);
         let health = Some(Arc::new(self.measure(state)));
         self.health.send_if_modified(|old| std::mem::replace(old, health.clone()) != health);
     }
@@ -112,6 +121,20 @@ impl HealthMeter {
         state.stranded = Some((found, begun + begun.elapsed() * RECOUNT_FACTOR));
     }
 
+    fn log_expired(&self, state: &mut MeterState) {
+        let count = self.node.expired_writes_count();
+        if count > state.expired_count
+            && state.expired_logged.is_none_or(|at| at.elapsed() >= EXPIRED_LOG_EVERY)
+        {
+            warn!(
+                documents = count - state.expired_count,
+                "Writes of this device have expired before a hub got them; to keep such writes, make their ttl longer than the time \
+                 without a hub"
+            );
+            (state.expired_count, state.expired_logged) = (count, Some(Instant::now()));
+        }
+    }
+
     fn measure(&self, state: &mut MeterState) -> LeafHealth {
         let is_near_limit = self.writer.is_near_limit.load(Ordering::Relaxed);
         let refusals_count = self.writer.limit_refusals_count.load(Ordering::Relaxed);
@@ -148,7 +171,14 @@ impl HealthMeter {
     /// Returns the problems that leave a node ready. They name no document, because the right to see the fleet opens none.
     fn other_problems(&self) -> impl Iterator<Item = DeviceProblem> {
         let node = &self.node;
+        let expired = node.shared().changes.expired();
+        let is_recent = expired.met_ms.is_none_or(|ms| node.now_ms().unsigned_abs() < ms + EXPIRED_LASTS_MS);
         let counts = [
+            (
+                DeviceProblem::EXPIRED_WRITES,
+                if is_recent { expired.count } else { 0 },
+                "writes that expired before a hub got them",
+            ),
             ("quarantine", node.quarantined().len() as u64, "documents of its hub that the device refuses"),
             (
                 "dropped_writes",

@@ -274,6 +274,7 @@ impl WriterThread {
             self.announce(report);
         }
         self.show_problem();
+        self.changes.set_expired(self.queue.writer().expired_writes());
         self.slow.start(&mut self.queue, &self.store, &self.clock);
         for question in std::mem::take(&mut self.host.questions) {
             self.host.tell(WriterEvent::Asked(question));
@@ -294,6 +295,9 @@ impl WriterThread {
         // The last comparison with the peers has just ended.
         while has_ended && let Ok(note) = self.notes.try_recv() {
             self.take_note(note);
+        }
+        if has_ended {
+            self.queue.note_stop(&*self.store);
         }
         self.host.progress.rest();
         !has_ended

@@ -4,7 +4,8 @@
 //! - `sim --seed N [--history FILE]` runs one seed, prints its trace, and saves its history.
 //! - `sim check FILE` checks a saved history against the consistency model.
 //!
-//! Each scenario runs three times: with history, without, and with purges. Each seed also has a scenario with wrong clocks, and one with a fleet.
+//! Each scenario runs three times: with history, without, and with purges. Each seed also has a scenario with wrong clocks, one with
+//! unsent writes, and one with a fleet.
 //! With `--rough`, each scenario has 5 nodes on a network that is worse than QUIC.
 
 use std::process::ExitCode;
@@ -16,6 +17,7 @@ use peat_mesh_core::document::Form;
 use peat_mesh_history::{self as history, History};
 use peat_mesh_sim::{
     Report, Script, THRESHOLDS, play, play_fleet, play_lifecycle, play_purges, play_recorded, play_rows,
+    play_unsent,
 };
 
 const USAGE: &str = "usage: sim [--rough] [--seeds COUNT] [--from SEED] | sim [--rough] --seed SEED [--history FILE] | sim check FILE";
@@ -89,6 +91,7 @@ fn show(scenes: Scenes, seed: u64, file: Option<&str>) -> ExitCode {
         play_rows(&script, true)
             .and_then(|()| play_purges(&script, None, true))
             .and_then(|()| play_lifecycle(script.seed, None, true))
+            .and_then(|()| play_unsent(script.seed, None, true))
             .and_then(|()| play_fleet(script.seed, None, true))
             .map(|()| report)
     }) {
@@ -120,6 +123,7 @@ fn play_all((scenes, flag): Scenes, from: u64, seeds: u64) -> ExitCode {
                     let result = play_rows(&script, false)
                         .and_then(|()| play_purges(&script, None, false))
                         .and_then(|()| play_lifecycle(seed, None, false))
+                        .and_then(|()| play_unsent(seed, None, false))
                         .and_then(|()| play_fleet(seed, None, false))
                         .and_then(|()| play(&script, false));
                     results.lock().unwrap_or_else(PoisonError::into_inner).push((seed, result));

@@ -27,6 +27,8 @@ struct BookedWrite {
     node: NodeTag,
     stamp: Stamp,
     deadline_ms: Option<u64>,
+    /// The deadline that a right clock would have given.
+    true_deadline_ms: Option<u64>,
     /// The write that has set the deadline: an earlier one if this write has only kept it.
     deadline_stamp: Stamp,
     /// The highest stamp and the latest deadline that a correction of its date has given to the write.
@@ -47,8 +49,10 @@ pub(crate) struct RowBook {
     deleted: BTreeSet<usize>,
     /// Writes that no disk had at some time.
     lost: BTreeSet<usize>,
-    /// The latest time that a node has had.
+    /// The time up to which the document may have expired, in milliseconds since 1970.
     latest_ms: u64,
+    /// Whether the dates of a slow clock may stay.
+    has_excused_dates: bool,
 }
 
 pub(super) fn unpack(bytes: &[u8]) -> Row<'_> {
@@ -56,8 +60,8 @@ pub(super) fn unpack(bytes: &[u8]) -> Row<'_> {
 }
 
 impl RowBook {
-    /// Records the write or delete of a client. `is_new`: the client saw no document.
-    pub(crate) fn wrote(&mut self, here: &mut Knowledge, bytes: &Bytes, is_new: bool) {
+    /// Records the write or delete of a client. `is_new`: the client saw no document. `lag_ms`: how far the clock is behind.
+    pub(crate) fn wrote(&mut self, here: &mut Knowledge, bytes: &Bytes, is_new: bool, lag_ms: i64) {
         let row = unpack(bytes);
         if is_new || row.is_deleted() {
             here.buried.clone_from(&here.heard);
@@ -69,7 +73,13 @@ impl RowBook {
             self.deleted.extend(&here.heard);
         } else {
             let fields = row.fields.iter().filter(|field| field.stamp == row.newest.stamp);
+            let heard = here.heard.iter().filter(|_| row.deadline_stamp != row.newest.stamp);
+            let kept_ms = heard.filter_map(|number| self.writes[*number].true_deadline_ms).min();
             self.writes.push(BookedWrite {
+                true_deadline_ms: row
+                    .newest
+                    .deadline_ms
+                    .map(|ms| kept_ms.unwrap_or(ms.saturating_add_signed(lag_ms))),
                 node: row.newest.node,
                 stamp: row.newest.stamp,
                 deadline_ms: row.newest.deadline_ms,
@@ -123,8 +133,12 @@ impl RowBook {
     ) -> Result<(), String> {
         if *result == heads_of(theirs) {
             // A new document has replaced the row. Like the end of a delete, that excuses no loss.
-            let known = unpack(theirs).known;
-            here.heard.retain(|number| known.has(self.writes[*number].node, self.writes[*number].stamp));
+            let Row { known, until_ms, .. } = unpack(theirs);
+            // The floor of a device that may not read covers writes whose deadlines it has never seen.
+            let is_in_row = |write: &BookedWrite| {
+                known.has(write.node, write.stamp) && write.deadline_ms <= Some(until_ms)
+            };
+            here.heard.retain(|number| is_in_row(&self.writes[*number]));
             here.buried.retain(|number| here.heard.contains(number));
         }
         if !self.copies.contains_key(&heads_of(theirs)) {
@@ -164,6 +178,10 @@ impl RowBook {
         self.latest_ms = self.latest_ms.max(now_ms);
     }
 
+    pub(crate) fn excuse_dates(&mut self) {
+        self.has_excused_dates = true;
+    }
+
     /// Returns whether the node of a write has lost it, and has written again. Rows cannot tell such writes apart.
     fn is_orphan(&self, number: usize) -> bool {
         let write = &self.writes[number];
@@ -173,10 +191,11 @@ impl RowBook {
         })
     }
 
-    fn may_be_gone(&self, number: usize) -> bool {
+    fn may_be_gone(&self, number: usize, now_ms: u64) -> bool {
         let ends_it = |other: &BookedWrite| {
+            let deadlines = [other.true_deadline_ms, other.deadline_ms.filter(|_| self.has_excused_dates)];
             other.redated.0 >= self.writes[number].deadline_stamp
-                && other.deadline_ms.is_some_and(|ms| ms <= self.latest_ms)
+                && deadlines.into_iter().flatten().any(|ms| ms <= self.latest_ms.max(now_ms))
         };
         // With more writers than a row can name, a delete also removes old writes that it did not know.
         let later = self.writes.iter().filter(|other| other.stamp >= self.writes[number].stamp);
@@ -221,7 +240,7 @@ impl RowBook {
             for (name, _) in write.fields.iter().filter(|(_, value)| value.is_some()) {
                 if let Some(shown) = sources.get(name.as_str())
                     && shown.iter().all(|other| write.knew.contains(other))
-                    && !self.may_be_gone(number)
+                    && !self.may_be_gone(number, 0)
                 {
                     return Err(format!("write {number} loses against a write that it knew"));
                 }
@@ -238,10 +257,24 @@ impl RowBook {
         if is_early { Err("a row has ended while an older copy can be live".to_owned()) } else { Ok(()) }
     }
 
+    /// Checks that a row has not taken the last copy of a live write with it.
+    pub(crate) fn check_last_copy(
+        &self,
+        here: &Knowledge,
+        is_last: impl Fn(usize) -> bool,
+    ) -> Result<(), String> {
+        let mut left = here.heard.difference(&here.buried).copied();
+        match left.find(|number| is_last(*number) && !self.may_be_gone(*number, 0)) {
+            Some(number) => Err(format!("write {number} ends before its time: {:?}", self.writes[number])),
+            None => Ok(()),
+        }
+    }
+
     /// Checks the row on which nodes agree. `is_due` tells which writes have reached one of them.
     pub(crate) fn check_complete(
         &self,
         bytes: Option<&[u8]>,
+        now_ms: u64,
         is_due: impl Fn(usize) -> bool,
     ) -> Result<(), String> {
         let row = bytes.map(unpack).unwrap_or_default();
@@ -255,7 +288,7 @@ impl RowBook {
                 value.is_some() && value_of(&row, name) != *value && !self.writes.iter().enumerate().any(wins)
             };
             let is_owed = is_due(number) && !self.lost.contains(&number);
-            if is_owed && write.fields.iter().any(is_missing) && !self.may_be_gone(number) {
+            if is_owed && write.fields.iter().any(is_missing) && !self.may_be_gone(number, now_ms) {
                 return Err(format!("write {number} is lost: {write:?}"));
             }
         }

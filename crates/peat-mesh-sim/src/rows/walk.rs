@@ -111,7 +111,7 @@ impl Walk {
             row.delete(write);
         }
         let (bytes, here) = (row.pack().0, &mut self.nodes[at].here);
-        self.book.wrote(here, &bytes, is_new);
+        self.book.wrote(here, &bytes, is_new, 0);
         let ahead_ms = stamp.ms() - node.now_ms;
         if self.broken == Some(BrokenRule::StampsIgnoreTheRow) && ahead_ms > 0
             || self.broken == Some(BrokenRule::FarStampsLose) && ahead_ms > SKEW_MS_MAX
@@ -179,7 +179,7 @@ impl Walk {
             if group.iter().all(|at| self.nodes[*at].row == row) {
                 return self
                     .book
-                    .check_complete(row.as_deref(), |number| away == NODES || heard.contains(&number));
+                    .check_complete(row.as_deref(), 0, |number| away == NODES || heard.contains(&number));
             }
             self.receive(group[(turn + 1) % group.len()], row)?;
         }

@@ -6,11 +6,12 @@
 //! 4. A healthy leaf is in sync.
 //! 5. Of what a leaf may only read, it has the hub's version or a later one. It counts exactly the later ones as ahead.
 //! 6. A leaf drops these only on order, and never a revocation.
-//! 7. A parked leaf brings back no deleted document.
+//! 7. A parked leaf brings back no deleted document, and the hubs get its own deletes.
 //! 8. A hub that has lost a setting gets no documents of that collection from a leaf that still has it.
 //! 9. No hub claims a delivery that did not happen. After the faults, each hub knows which documents each leaf has.
 //! 10. All of this also holds after writes have waited for the share of their leaf.
 //! 11. A purge marker reaches each device that has its document. Except that of a cut, it also returns from each leaf to the hubs.
+//! 12. No write ends before its time, although the clocks of some devices stand still while they are off.
 //!
 //! In half of the scenarios, an admin also manages `groups`.
 
@@ -36,7 +37,7 @@ use serde_json::json;
 use crate::fleet::FleetWorld;
 use crate::site::{Edit, Site};
 use crate::weather::Weather;
-use crate::world::{OmittedRule, World, parse};
+use crate::world::{ClockKind, OmittedRule, World, parse};
 
 const ROUNDS_COUNT: usize = 3;
 const STEPS_COUNT: usize = 40;
@@ -45,6 +46,8 @@ const PREFIXES: [&str; 4] = ["truck-7", "truck-70", "truck-8", "depot"];
 const KEYSPACES: [&str; 8] = ["p~", "p~", "p~", "d", "d", "wages", BLOCKED, "_repairs"];
 /// Shares of leaves in bytes: for no document, for one, for a few, and for all.
 const SHARES: [u64; 6] = [0, 400, 800, 1_500, u64::MAX, u64::MAX];
+/// The lives of the rows that expire: shorter than a step, than a sleep, and than neither, in milliseconds.
+const TTLS_MS: [u64; 3] = [20_000, HORIZON_MS / 4, 100 * HORIZON_MS];
 /// 400 days, in milliseconds.
 const AWAY_MS: u64 = 400 * 86_400_000;
 /// Longer than the slowest redial, and the pause between two reconciliations of a leaf, in milliseconds.
@@ -56,7 +59,7 @@ struct FleetScenario {
     /// The invitations that each device has had: their rights, and the numbers of their keys.
     invitations: BTreeMap<Site, Vec<(MemberRights, usize)>>,
     docs: Vec<DocId>,
-    /// The documents that a client has deleted.
+    /// The documents that a client has deleted, or given a deadline.
     deleted: BTreeSet<DocId>,
     /// The documents that each disk must still have, unless they are deleted.
     held: BTreeMap<Site, BTreeSet<DocId>>,
@@ -142,6 +145,9 @@ impl FleetScenario {
             if rng.random_bool(0.25) {
                 fleet.world.set_place(&[device], 0);
             }
+            let clock =
+                [ClockKind::Battery, ClockKind::Stopping, ClockKind::Forgetting][rng.random_range(0..3)];
+            fleet.world.set_clock_kind(device, clock);
             if !is_leaf {
                 fleet.world.leave_nat(device);
                 convoy.push(device);
@@ -150,6 +156,7 @@ impl FleetScenario {
         }
         fleet.world.link_all(&convoy);
         fleet.world.run_for(5_000);
+        fleet.world.wait_for_row_acks();
         let (docs, deleted, held, dropped, anchored, doubting, admin) = Default::default();
         let purge_rng = purges::rng_of(seed, omitted);
         if purge_rng.is_some() {
@@ -320,6 +327,9 @@ impl FleetScenario {
         let Some(doc) = docs.choose(&mut self.rng).cloned() else { return };
         if kind == 5 && doc.collection() != BLOCKED {
             self.delete(site, &doc)
+        } else if doc.is_row() && self.rng.random_bool(0.25) {
+            let ttl_ms = self.pick(&TTLS_MS);
+            self.write_expiring(site, &doc, ttl_ms)
         } else {
             self.edit(site, &doc)
         }
@@ -335,6 +345,14 @@ impl FleetScenario {
         } else {
             world.edit(site, doc.as_str(), Edit::Field);
         }
+    }
+
+    fn write_expiring(&mut self, site: Site, doc: &DocId, ttl_ms: u64) {
+        let world = &mut self.fleet.world;
+        world.note(site, &format!("writes {doc:?} for {ttl_ms} ms"));
+        world.set_fields(site, doc.as_str(), json!({ "f0": world.now_ms() }), Some(ttl_ms));
+        // The world checks when it ends.
+        self.deleted.insert(doc.clone());
     }
 
     fn delete(&mut self, site: Site, doc: &DocId) {

@@ -41,7 +41,7 @@ struct Scenario {
 /// # Errors
 /// Returns the first violation.
 pub fn play_lifecycle(seed: u64, omitted: Option<OmittedRule>, prints: bool) -> Result<(), String> {
-    let episodes: [(&str, Episode); 12] = [
+    let episodes: [(&str, Episode); 15] = [
         ("a clock is behind", Scenario::clock_is_behind),
         ("a clock is wrong twice", Scenario::clock_is_wrong_twice),
         ("a box is wrong beside a device", Scenario::box_is_wrong_beside_a_device),
@@ -54,6 +54,9 @@ pub fn play_lifecycle(seed: u64, omitted: Option<OmittedRule>, prints: bool) -> 
         ("fields are removed", Scenario::fields_are_removed),
         ("an expired document is edited", Scenario::expired_document_is_edited),
         ("documents vanish", Scenario::documents_vanish),
+        ("the display gets a write from long ago", Scenario::display_gets_an_old_write),
+        ("all are off over the weekend", Scenario::all_are_off),
+        ("a note meets a removed field", Scenario::note_meets_a_removed_field),
     ];
     let mut scenario = Scenario::new(seed, omitted, prints);
     for number in 0..EPISODES_COUNT {
@@ -90,6 +93,7 @@ impl Scenario {
         hubs.iter().for_each(|hub| edge.iter().for_each(|site| world.link(*hub, *site)));
         world.set_weather(Weather { latency_ms: 1..=rng.random_range(1..150), ..Weather::calm() });
         world.set_disk_ms(rng.random_range(1..=50), rng.random_range(0..=50));
+        world.wait_for_row_acks();
         let mut scenario = Self { world, rng, hubs, edge, doc: String::new() };
         scenario.run(SETTLE_MS);
         scenario
@@ -389,6 +393,53 @@ impl Scenario {
         self.world.edit_row(site, &self.doc, &json!({ "gate": "north" }), json!({ "gate": "south" }));
         self.meet();
         self.expect(None, "an edit does not make an expired document permanent")
+    }
+
+    fn display_gets_an_old_write(&mut self) -> Result<(), String> {
+        let [edge, _, display] = self.edge;
+        self.world.link(edge, display);
+        self.leave(edge);
+        self.put(edge, json!({ "exit": "north" }), None);
+        self.world.skip_ms(HORIZON_MS + MINUTE_MS);
+        self.put(self.hubs[0], json!({ "lunch": "soup" }), None);
+        self.run(SETTLE_MS);
+        self.world.split(&[display], &self.hubs);
+        self.world.heal(edge, display);
+        self.run(SETTLE_MS);
+        self.world.run_until_rows_rest()?;
+        self.meet();
+        self.expect(Some(&json!({ "exit": "north", "lunch": "soup" })), "concurrent writes merge")
+    }
+
+    fn all_are_off(&mut self) -> Result<(), String> {
+        let (hub, display) = (self.hubs[0], self.edge[2]);
+        self.put(hub, json!({ "celsius": 4 }), Some(24 * HOUR_MS as u64));
+        // The display may run on, and so know more about the time than its hub.
+        let running = self.pick(&[None, Some(display)]);
+        let stopped = self.world.sites().into_iter().filter(|site| Some(*site) != running);
+        stopped.for_each(|site| self.world.crash(site));
+        self.world.skip_ms(62 * HOUR_MS as u64);
+        [hub, display].into_iter().for_each(|site| self.world.restart(site));
+        self.run(SETTLE_MS);
+        self.world.run_until_rows_rest()?;
+        if !self.world.peers(display).iter().any(|peer| peer.in_sync) {
+            return Err("the display does not get in sync with a single hub".to_owned());
+        }
+        self.world.sites().into_iter().for_each(|site| self.world.restart(site));
+        self.meet();
+        self.expect(None, "a write lives no longer than its ttl")
+    }
+
+    fn note_meets_a_removed_field(&mut self) -> Result<(), String> {
+        let sensor = self.edge[1];
+        self.put(sensor, json!({ "bar": 0, "fault": "dry run" }), None);
+        self.leave(sensor);
+        for _ in 0..self.rng.random_range(1..=2) {
+            self.put(sensor, json!({ "bar": 3 }), None);
+        }
+        self.patch(self.hubs[0], &json!({ "note": "checked" }), None);
+        self.meet();
+        self.expect(Some(&json!({ "bar": 3, "note": "checked" })), "a removed field stays removed")
     }
 
     fn documents_vanish(&mut self) -> Result<(), String> {

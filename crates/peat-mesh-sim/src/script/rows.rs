@@ -48,6 +48,7 @@ fn play_through(world: &mut World, script: &Script) -> Result<(), String> {
         sites.iter().for_each(|site| world.link(*site, old));
     }
     script.links.iter().for_each(|(a, b)| world.link(sites[*a], sites[*b]));
+    world.wait_for_row_acks();
     world.set_weather(script.weather.clone());
     world.set_disk_ms(rng.random_range(1..=100), rng.random_range(0..=50));
     for (number, step) in script.steps.iter().enumerate() {
@@ -145,10 +146,15 @@ fn meet(world: &mut World, sites: &[Site]) -> Result<(), String> {
     world.heal_all();
     world.set_weather(Weather::calm());
     for site in sites {
-        world.set_clock_error_ms(*site, world.machine(*site).clock_error_ms.clamp(-3_000, 3_000));
         world.store(*site).free_disk();
         world.restart(*site);
         world.take(*site, "*");
+    }
+    if sites.iter().any(|site| world.machine(*site).clock_error_ms.abs() > 3_000) {
+        world.run_until_rows_rest()?;
+    }
+    for site in sites {
+        world.set_clock_error_ms(*site, world.machine(*site).clock_error_ms.clamp(-3_000, 3_000));
     }
     world.run_until_converged(CONVERGED_MS_MAX_LARGE)?;
     world.run_for(12_000);

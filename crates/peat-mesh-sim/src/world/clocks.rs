@@ -1,6 +1,6 @@
 //! The clocks of machines, and the time that their nodes make of them.
 
-use peat_mesh_core::clock::{ClockReading, ClockState};
+use peat_mesh_core::clock::{ClockReading, ClockRule, ClockState};
 use peat_mesh_core::document::PurgeRule;
 use peat_mesh_core::membership::GroupRule;
 use peat_mesh_core::store::Store;
@@ -19,6 +19,8 @@ pub enum OmittedRule {
     Election,
     /// A rule of the queue through which a node writes.
     Queue(QueueRule),
+    /// A rule for unsent writes.
+    Clock(ClockRule),
     /// A device writes and merges by its rights.
     OneWay,
     /// A device that may only write learns of deletes.
@@ -72,7 +74,9 @@ impl World {
     /// Sets the error of a machine's clock. Presence uses it from the next start of the node.
     pub fn set_clock_error_ms(&mut self, site: Site, error_ms: i64) {
         self.note(site, &format!("has a clock that is wrong by {error_ms} ms"));
+        self.clock_setting(site, error_ms);
         self.machines[site.0].clock_error_ms = error_ms;
+        self.excuse_fast_clocks();
         self.wake_for_clock(site);
     }
 
@@ -111,7 +115,9 @@ impl World {
 
     /// Records the rows that a step has corrected or hidden, also if its commit has reported an error.
     pub(super) fn book_redated(&mut self, site: Site, outcomes: &[WriteOutcome]) {
-        self.book_clock(site);
+        if !outcomes.is_empty() {
+            self.excuse_wrong_peers(site, None);
+        }
         let disk = &self.machines[site.0].disk;
         for WriteOutcome { doc, .. } in outcomes {
             let row = disk.store.row(doc).expect("a store in memory can be read");

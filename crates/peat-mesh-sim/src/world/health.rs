@@ -16,11 +16,27 @@ impl World {
 
     /// Stores what a hub has last confirmed to the running process of a leaf.
     pub fn keep_confirmation(&mut self, leaf: Site) {
-        if let Some(confirmation) =
-            self.machine(leaf).process.as_ref().and_then(|it| it.engine.hub_confirmation())
-        {
-            confirmation.keep(self.store(leaf)).expect("the disk works");
+        let (true_ms, machine) = (self.true_ms(), &mut self.machines[leaf.0]);
+        let Some(process) = &mut machine.process else { return };
+        if let Some(confirmation) = process.engine.hub_confirmation() {
+            confirmation.keep(&machine.disk.store).expect("the disk works");
+            process.confirmed_ms = true_ms;
         }
+    }
+
+    /// Stores that as rarely as a real leaf does. Must be called after each input.
+    pub(super) fn keep_confirmation_if_due(&mut self, leaf: Site) {
+        const EVERY_MS: u64 = 900_000;
+        if self.machine(leaf).process.as_ref().is_some_and(|it| it.confirmed_ms + EVERY_MS <= self.true_ms())
+        {
+            self.keep_confirmation(leaf);
+        }
+    }
+
+    /// Returns the number of writes of a running leaf that have expired before a hub got them.
+    #[must_use]
+    pub fn expired_writes_count(&self, leaf: Site) -> u64 {
+        self.machine(leaf).process.as_ref().map_or(0, |process| process.queue.writer().expired_writes().count)
     }
 
     /// Returns the number of stranded writes of a leaf, by collection.

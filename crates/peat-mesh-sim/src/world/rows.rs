@@ -7,7 +7,8 @@ use peat_mesh_core::document::Patch;
 use peat_mesh_core::latest::{CLOCK_MS_MIN, HORIZON_MS, Lifetime, RowExpiry, RowNote, SETTINGS};
 use peat_mesh_core::store::Store;
 use peat_mesh_core::write::{
-    ContentChange, EditBase, JsonSnapshot, WriteOp, WriteOptions, WriteOutcome, WriteRequest,
+    ContentChange, EditBase, JsonSnapshot, Source, WriteFate, WriteOp, WriteOptions, WriteOutcome,
+    WriteRequest,
 };
 use serde_json::{Value, json};
 
@@ -91,18 +92,24 @@ impl World {
         }
     }
 
-    /// Records the time by which a node hides and removes rows.
-    pub(super) fn book_clock(&mut self, site: Site) {
-        let node_ms = self.node_ms(site);
-        self.books.values_mut().for_each(|book| book.note_clock(node_ms));
+    /// Records that a node has met a peer, and takes the dates of its writes for final.
+    pub(super) fn book_dated(&mut self, site: Site) {
+        self.machines[site.0].disk.has_had_peer = true;
+        self.excuse_wrong_peers(site, None);
     }
 
     /// Checks the rows that have left the store of a node.
     pub(super) fn book_ended(&mut self, site: Site, docs: &[DocId]) {
-        self.book_clock(site);
+        let (node_ms, removable_ms) = (self.node_ms(site), self.removable_ms(site).max(self.judged_ms()));
         for doc in docs.iter().filter(|doc| doc.is_row()) {
             let here = self.machines[site.0].disk.rows.remove(doc).unwrap_or_default();
-            self.judge(site, doc, self.books[doc].check_ended(&here, self.node_ms(site)));
+            let copies = || self.machines.iter().filter_map(|machine| machine.disk.rows.get(doc));
+            let book = self.books.entry(doc.clone()).or_default();
+            book.note_clock(removable_ms);
+            let is_last = |number: usize| !copies().any(|copy| copy.heard.contains(&number));
+            let verdict =
+                book.check_ended(&here, node_ms).and_then(|()| book.check_last_copy(&here, is_last));
+            self.judge(site, doc, verdict);
         }
     }
 
@@ -115,7 +122,7 @@ impl World {
         mut contents: impl Iterator<Item = &'a ContentChange>,
         has_failed: bool,
     ) {
-        let node_ms = self.node_ms(site);
+        let (node_ms, lag_ms, judged_ms) = (self.node_ms(site), self.lag_ms(site), self.judged_ms());
         let mut known = BTreeMap::new();
         for (job @ WriteRequest { doc, work, .. }, outcome) in jobs.iter().zip(outcomes) {
             let Ok(written) = &outcome.result else { continue };
@@ -123,10 +130,16 @@ impl World {
             if !doc.is_row() {
                 continue;
             }
+            if outcome.source == Source::Client && written.seq.is_some() {
+                self.excuse_wrong_peers(site, Some(doc));
+            }
             let stored = || self.machines[site.0].disk.rows.get(doc).cloned().unwrap_or_default();
             let (here, book) =
                 (known.entry(doc).or_insert_with(stored), self.books.entry(doc.clone()).or_default());
-            book.note_clock(node_ms);
+            // A node whose time is ahead edits and merges a document as an expired one.
+            let is_changed = written.seq.is_some() && *work != WriteOp::Expire;
+            book.note_clock(if is_changed { node_ms.max(judged_ms) } else { judged_ms });
+            let lag_ms = if matches!(job.options().expiry, Some(RowExpiry::At(_))) { 0 } else { lag_ms };
             let rights = &self.machines[site.0].rights;
             let is_replaced =
                 job.options().replaces.is_some() || rights.is_leaf() && !rights.may_write_document(doc);
@@ -137,11 +150,11 @@ impl World {
                 _ if job.options().adopted.is_some() && written.seq.is_none() => {}
                 _ if job.options().adopted.is_some() => {
                     // An adopted write has not known the stored row.
-                    book.wrote(&mut Default::default(), &written.new, true);
+                    book.wrote(&mut Default::default(), &written.new, true, 0);
                     let verdict = book.merged(here, &written.new, &written.heads, false);
                     self.judge(site, doc, verdict);
                 }
-                WriteOp::Merge(theirs) if written.earlier.is_some() => {
+                WriteOp::Merge(theirs) if matches!(written.fate, WriteFate::RowHeld(_)) => {
                     // A clock that was put back shows an expired document again with its next change.
                     let was_hidden = |before: &JsonSnapshot| {
                         *before == JsonSnapshot::Absent && written.deadline_ms.is_some()
@@ -152,7 +165,7 @@ impl World {
                     let verdict = book.merged(here, theirs, &written.heads, shows_news);
                     self.judge(site, doc, verdict);
                 }
-                _ if written.seq.is_some() => book.wrote(here, &written.new, written.created),
+                _ if written.seq.is_some() => book.wrote(here, &written.new, written.created, lag_ms),
                 _ => {}
             }
         }
@@ -195,7 +208,8 @@ impl World {
         let mut violations = Vec::new();
         for (doc, book) in self.books.iter().filter(|_| !self.machines[site.0].is_old) {
             let row = self.store(site).row(doc).expect("a store in memory can be read");
-            let mut verdict = book.check_complete(row.as_ref().map(|row| &row.bytes[..]), |_| true);
+            let mut verdict =
+                book.check_complete(row.as_ref().map(|row| &row.bytes[..]), self.judged_ms(), |_| true);
             if let Some(row) = row.filter(|row| row.is_live) {
                 let (here, then_ms) =
                     (&self.machines[site.0].disk.rows[doc], self.node_ms(site).saturating_sub(LATE_MS_MAX));

@@ -90,6 +90,23 @@ impl World {
         }
     }
 
+    /// Runs the simulation until no row is sent for longer than two reconciliations. The nodes can still differ then.
+    ///
+    /// # Errors
+    /// When that takes more than five minutes.
+    pub fn run_until_rows_rest(&mut self) -> Result<(), String> {
+        const REST_MS: u64 = 15_000;
+        self.run_for(REST_MS);
+        for _ in 0..300_000 / REST_MS {
+            let before = self.traffic.row_sends();
+            self.run_for(REST_MS);
+            if self.traffic.row_sends() == before {
+                return Ok(());
+            }
+        }
+        Err("nodes send rows again and again".to_owned())
+    }
+
     /// Restores all links, waits until the mesh has converged and is idle, and checks all invariants.
     ///
     /// # Panics
@@ -306,6 +323,8 @@ impl World {
             self.perform(site, effect);
         }
         self.check_acks(site);
+        self.check_row_acks(site);
+        self.keep_confirmation_if_due(site);
         self.store_members(site);
         self.catch_up(site);
         self.restart_if_renewed(site);

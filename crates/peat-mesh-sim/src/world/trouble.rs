@@ -56,6 +56,8 @@ impl World {
             return;
         }
         self.note(site, "crashes");
+        self.machines[site.0].commits_left = None;
+        self.clock_stopped(site);
         self.record_crash(site);
         for asked in self.asked.iter_mut().filter(|asked| asked.site == site) {
             if asked.reply == Reply::Waiting {
@@ -68,12 +70,19 @@ impl World {
         }
     }
 
+    /// Kills a node in the middle of a turn of its writer: after this many commits, and one more.
+    pub fn cut_power_after(&mut self, site: Site, commits_count: usize) {
+        self.machines[site.0].commits_left = Some(commits_count);
+    }
+
     /// Starts a crashed node on its disk.
     pub fn restart(&mut self, site: Site) {
         if self.machines[site.0].process.is_some() {
             return;
         }
         self.note(site, "starts");
+        self.clock_starting(site);
+        self.note_row_holder(site);
         let times = (self.now_ms(), self.true_ms());
         self.machines[site.0].start(&mut self.rng, times, self.max_peers, self.omitted);
         self.touch_all(site);
@@ -182,6 +191,7 @@ impl World {
                 machine.disk.store.remember(&key, &value).expect("a store in memory keeps checkpoints");
             }
         }
+        self.clock_restored(site);
         self.changes_lost();
         self.restart(site);
     }

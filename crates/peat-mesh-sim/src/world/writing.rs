@@ -150,9 +150,17 @@ impl World {
                 (Some((requests, wanted)), _) => self.book_commit(site, &requests, &wanted, &report),
                 (None, Some(WriterNews::Committed(outcomes))) => self.book_redated(site, outcomes),
                 (None, Some(WriterNews::Ended(docs))) => self.book_ended(site, docs),
+                (None, Some(WriterNews::Dated(_))) => self.book_dated(site),
                 (None, _) => {}
             }
+            self.note_row_holder(site);
+            let is_commit = matches!(report.event, Some(WriterNews::Committed(_)));
             self.announce(site, report);
+            match &mut self.machines[site.0].commits_left {
+                Some(0) if is_commit => return self.crash(site),
+                Some(count) if is_commit => *count -= 1,
+                _ => {}
+            }
         }
     }
 
@@ -223,7 +231,9 @@ impl World {
                 .for_each(|outcome| self.check_merge(site, outcome));
         }
         answers.iter().for_each(|(op, outcome)| self.answer_client(*op, outcome));
+        let awaited = self.row_waits_after(site, &input);
         self.feed(site, epoch, input);
+        awaited.into_iter().for_each(|outcome| self.begin_row_wait(site, outcome));
         answers.iter().for_each(|(op, outcome)| self.begin_wait(site, *op, outcome));
         let machine = &mut self.machines[site.0];
         if let Some(process) = machine.process.as_mut().filter(|_| is_unreported) {

@@ -12,6 +12,7 @@ mod removals;
 mod restores;
 mod shares;
 mod star;
+mod unsent;
 mod verdict;
 
 use peat_mesh_core::NodeName;

@@ -42,18 +42,17 @@ impl MemoryContent {
         if self.why_full().is_some() { DOCUMENTS_COUNT_MAX } else { usize::MAX }
     }
 
-    pub(super) fn check_room(&self, writes: &[DocWrite]) -> Result<(), StoreError> {
+    pub(super) fn check_room(&self, writes: &[DocWrite], is_essential: bool) -> Result<(), StoreError> {
         let Some(room) = self.room.filter(|_| !writes.iter().all(|write| write.doc.is_setting())) else {
             return Ok(());
         };
         let mut after = self.clone();
         writes.iter().for_each(|write| after.apply(write));
-        let bytes_max =
-            match writes.iter().all(DocWrite::is_essential) && writes.len() <= self.fitting_count() {
-                true => (room.content_bytes + room.reserve_bytes).max(self.used_bytes()),
-                false if self.why_full().is_some() => 0,
-                false => room.content_bytes,
-            };
+        let bytes_max = match is_essential && writes.len() <= self.fitting_count() {
+            true => (room.content_bytes + room.reserve_bytes).max(self.used_bytes()),
+            false if self.why_full().is_some() => 0,
+            false => room.content_bytes,
+        };
         if after.used_bytes() <= bytes_max {
             Ok(())
         } else {

@@ -6,7 +6,7 @@ use crate::id::ConnId;
 use crate::store::{Store, StoreError};
 use crate::sync::io::Effect;
 use crate::sync::session::clock::REPORTED_MS_MIN;
-use crate::sync::session::{Session, without_leaves};
+use crate::sync::session::without_leaves;
 use crate::wire::{Frame, RowFrame};
 
 impl Engine {
@@ -21,6 +21,11 @@ impl Engine {
         reading: ClockReading,
     ) -> Result<ClockState, StoreError> {
         Ok(self.clocks.start(&StoredClock::read(store)?, has_secret, reading))
+    }
+
+    /// Lets an invited device forget the time of its hubs. For simulations.
+    pub(crate) fn omit_floor(&mut self) {
+        self.clocks.omit_floor();
     }
 
     /// Sets the clocks of the machine. Call this before each input.
@@ -43,8 +48,7 @@ impl Engine {
         let Some(before) = self.clocks.take_due(now_ms) else { return };
         let peers = without_leaves(&self.sessions).filter_map(|(_, session)| session.rows.clock.peer);
         let peers: Vec<PeerClock> = peers.chain(self.leaves.clocks()).collect();
-        let is_alone = self.leaves.is_empty() && !self.sessions.values().any(Session::has_rows);
-        let Some(state) = self.clocks.elect(now_ms, &peers, is_alone) else { return };
+        let Some(state) = self.clocks.elect(now_ms, &peers) else { return };
 
         if before.has_stepped(self.clocks.reading) {
             self.rows.lineages.end_runs();
@@ -84,10 +88,12 @@ impl Engine {
         );
     }
 
-    /// Sends the rows that have waited for their dates.
-    pub(super) fn rows_dated(&mut self, now_ms: u64, dating: u64) {
+    /// Sends the rows that have waited for their dates. Unless `is_done`, sends only the documents that have waited with them.
+    pub(super) fn rows_dated(&mut self, now_ms: u64, dating: u64, is_done: bool) {
         self.leaves.wake_all(&mut self.sessions);
-        if self.clocks.finish_dating(dating) {
+        if !is_done {
+            self.clocks.stalled = dating;
+        } else if self.clocks.finish_dating(dating) {
             self.compare_at_once(now_ms);
         }
         // Reads have waited also if the node is apart again, because a session can have begun since.

@@ -1,16 +1,14 @@
-//! Routes documents and acks between peers, the store and the writer.
+//! Routes documents between peers, the store and the writer.
 
 use std::collections::HashMap;
 
 use bytes::Bytes;
 
 use super::Engine;
-use super::markers::refuses_ack;
 use super::stored::StoredChange;
 use crate::access::RULES;
 use crate::heads::Heads;
 use crate::id::{ConnId, DocId, NodeName, NodeTag};
-use crate::index::fingerprints::HeadsHash;
 use crate::read::{AnswerError, ReadReply, ReadRequest, RuleCopy, first_heads};
 use crate::store::{Action, DocumentChange, StoreError};
 use crate::sync::io::{Effect, Event};
@@ -19,12 +17,11 @@ use crate::sync::replication::fanout::{Fanout, FarChanges};
 use crate::sync::replication::intake::RefusedChanges;
 use crate::sync::session::far::is_setting;
 use crate::sync::session::outbox::Encoded;
-use crate::sync::session::owed_acks::AckWork;
 use crate::sync::session::{Session, reconcile};
 use crate::sync::topology::neighbors::NeighborEvent;
 use crate::sync::violations::Violation;
 use crate::wire::{Frame, Want};
-use crate::write::{Committed, FORMER_KEYS, Source, WriteError, WriteOutcome};
+use crate::write::{Committed, FORMER_KEYS, Source, WriteError, WriteFate, WriteOutcome};
 
 impl Engine {
     pub(super) fn reply(&mut self, now_ms: u64, conn: ConnId, reply: reconcile::ReconcileReply) {
@@ -53,8 +50,13 @@ impl Engine {
         {
             self.send(now_ms, conn, frame);
         }
-        let Some(session) = self.sessions.get_mut(&conn).filter(|_| !self.clocks.is_dating()) else { return };
+        let is_dating = self.clocks.is_dating();
+        // The answers of reads do not say when they began. So those with misdated rows must end before others begin.
+        let may_read =
+            |it: &&mut Session| if is_dating { self.clocks.is_stalled() } else { !it.rows.has_undated_reads };
+        let Some(session) = self.sessions.get_mut(&conn).filter(may_read) else { return };
         while let Some(requests) = session.next_requests() {
+            session.rows.has_undated_reads |= is_dating;
             self.effects.push(Effect::Read { conn, requests });
         }
     }
@@ -87,6 +89,7 @@ impl Engine {
         session.keep_answers(&mut answer);
         let sorted = session.far.as_mut().map(|far| far.sort_read(&mut answer));
         session.answered(now_ms, answer.rest, answer.is_begun, sent);
+        session.rows.has_undated_reads &= session.repairs.is_reading();
         let mut wants = answer.wants;
         let has_rules = self.rules.are_omitted || session.peer_rules.has_all(&answer.rules);
         let rules = if has_rules { Vec::new() } else { answer.rules };
@@ -143,14 +146,12 @@ impl Engine {
                 session.limit(&mut want);
                 self.say(now_ms, conn, &Frame::Want(vec![want]));
             }
-            Ok(written) if doc.is_row() => match &written.earlier {
-                Some(version) if !repair || !session.owed_acks.is_empty() => {
-                    self.rows.note_merged(doc, version.clone())
+            Ok(Committed { fate: WriteFate::RowHeld(version), heads, .. }) => {
+                assert!(!heads.is_empty(), "a node confirms no row that it does not store");
+                if !repair || !session.owed_acks.is_empty() {
+                    self.rows.note_merged(doc, version.clone());
                 }
-                Some(_) => {}
-                // The row has ended here, and ends on the peer later.
-                None => session.allowance.moved(),
-            },
+            }
             Ok(_) => {}
             Err(WriteError::Store(error @ StoreError::Limit { .. })) if repair => {
                 session.full_store.refused(now_ms, || error.to_string());
@@ -284,17 +285,7 @@ impl Engine {
             }
         }
         if owes_acks {
-            let committed = |(conn, session): (&ConnId, &mut Session)| {
-                let pending = self.intake.pending(&session.hello.name);
-                let has_merged = |doc: &DocId, heads: &Heads| {
-                    self.rows.has_merged(doc, heads) || self.markers.removes(doc, heads)
-                };
-                (*conn, session.owed_acks.committed(&touched, has_merged, pending))
-            };
-            let work: Vec<_> = self.sessions.iter_mut().map(committed).collect();
-            for (conn, work) in work {
-                self.acknowledge(now_ms, conn, work);
-            }
+            self.review_owed_acks(now_ms, &touched);
         }
     }
 
@@ -426,37 +417,6 @@ impl Engine {
             }
         }
         self.pump(now_ms, conn);
-    }
-
-    /// Processes a peer's request for an ack.
-    pub(super) fn ack_requested(&mut self, now_ms: u64, conn: ConnId, id: u64, doc: DocId, heads: Heads) {
-        // The peer must not learn anything about documents that it cannot send to this node.
-        if let Some(session) = self.sessions.get_mut(&conn)
-            && session.scope.may_receive(&doc)
-        {
-            if refuses_ack(&self.markers, id, &doc, &heads) {
-                return session.reconciler.compare_at_once(now_ms);
-            }
-            let here = self.fingerprints.state(&doc);
-            let pending = self.intake.pending(&session.hello.name);
-            let is_merged = self.rows.has_merged(&doc, &heads) || self.markers.removes(&doc, &heads);
-            let here = if is_merged { Some(HeadsHash::of(&heads)) } else { here };
-            let heads = self.markers.unpurged(&doc, &heads).filter(|_| !is_merged).unwrap_or(heads);
-            let work = session.owed_acks.requested(id, doc, heads, here, pending);
-            self.acknowledge(now_ms, conn, work);
-        }
-    }
-
-    fn acknowledge(&mut self, now_ms: u64, conn: ConnId, work: AckWork) {
-        for id in work.confirmed {
-            // A peer that does not read its acks gets no more of them.
-            if self.sessions.get(&conn).is_some_and(|session| !session.outbox.is_full()) {
-                self.send(now_ms, conn, (&Frame::Confirmed { id }).into());
-            }
-        }
-        if !work.reads.is_empty() {
-            self.effects.push(Effect::Read { conn, requests: work.reads });
-        }
     }
 
     fn unsendable(&mut self, now_ms: u64, conn: ConnId, failed: Vec<(DocId, AnswerError)>) {

@@ -6,6 +6,8 @@ use super::Engine;
 use crate::fleet::HubConfirmation;
 use crate::id::ConnId;
 use crate::membership::Capabilities;
+use crate::sync::io::Effect;
+use crate::sync::replication::reach::HubLink;
 use crate::sync::session::role::SessionRole;
 use crate::wire::{Frame, HubFrame, LeafHealth};
 
@@ -28,6 +30,7 @@ impl Engine {
             return;
         }
         self.note_confirmation();
+        self.note_reach(now_ms);
         if let Some((conn, health)) = self.health.take_due(now_ms) {
             self.say(now_ms, conn, &Frame::Hubs(HubFrame::Health(health)));
         }
@@ -40,14 +43,27 @@ impl Engine {
         }
     }
 
-    /// Notes a reconciliation that has just found the present documents of this leaf equal to those of its hub.
+    /// Tells the writer whether a hub gets its writes.
+    fn note_reach(&mut self, now_ms: u64) {
+        let to_hubs =
+            || self.sessions.iter().filter(|(_, it)| it.role == SessionRole::ToHub && it.scope.is_settled());
+        let link = match to_hubs().find(|(conn, _)| self.presence.silent_since_ms(**conn).is_none()) {
+            Some((_, session)) if !session.keeps_writes() && !self.clocks.holds_rows() => {
+                HubLink::Open(session)
+            }
+            None if to_hubs().next().is_some() => HubLink::Silent,
+            _ => HubLink::Closed,
+        };
+        self.effects.extend(self.clocks.follow_link(now_ms, &link).map(Effect::Clock));
+    }
+
+    /// Notes a reconciliation that has just found the documents of this leaf equal to those of its hub.
     fn note_confirmation(&mut self) {
         let Some(roster) = &self.roster else { return };
         for session in self.sessions.values().filter(|session| session.role == SessionRole::ToHub) {
             let Some(equal_ms) = session.reconciler.equal_at_ms() else { continue };
             if self.confirmation.as_ref().is_some_and(|(noted_ms, _)| *noted_ms >= equal_ms)
                 || !session.scope.is_settled()
-                || !session.reconciler.is_equal_with(session.summary(&self.fingerprints))
             {
                 continue;
             }
@@ -56,7 +72,13 @@ impl Engine {
             if session.ahead.as_ref().is_some_and(|ahead| ahead.documents().is_empty()) {
                 covered = covered.or(&session.scope.received().and(&roster.rights.read));
             }
-            self.confirmation = Some((equal_ms, Arc::new(HubConfirmation { covered, seq: self.fleet.seq })));
+            let seq = match session.reconciler.is_equal_with(session.summary(&self.fingerprints)) {
+                true => self.fleet.seq,
+                // A leaf that writes all the time has changed before each answer.
+                false if session.reconciler.is_equal_with_probe() => session.rows.probed_seq,
+                false => continue,
+            };
+            self.confirmation = Some((equal_ms, Arc::new(HubConfirmation { covered, seq })));
         }
     }
 }

@@ -46,7 +46,7 @@ fn written(doc: &str, source: Source) -> WriteOutcome {
         created: true,
         new: vec![1].into(),
         missing: false,
-        earlier: None,
+        fate: crate::write::WriteFate::Applied,
         deadline_ms: None,
         judged: None,
     };

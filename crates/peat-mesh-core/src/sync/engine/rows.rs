@@ -36,6 +36,9 @@ impl Engine {
         self.tell_clock(now_ms, conn);
         self.tell_hub_frames(now_ms, conn);
         let Some(session) = self.sessions.get_mut(&conn) else { return };
+        if is_probe {
+            session.rows.probed_seq = self.fleet.seq;
+        }
         self.effects.extend(self.rows.note_dates(session, &self.clocks).into_iter().map(Effect::Rows));
         if !session.has_rows() || session.outbox.is_full() || !self.fingerprints.has_collection(SETTINGS) {
             return;

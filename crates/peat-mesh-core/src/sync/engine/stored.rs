@@ -82,7 +82,7 @@ impl Engine {
             }
             // The trace of a setting stays, because a leaf must not take its hub for one that has lost it.
             Ended | Evicted => {
-                if matches!(change, Evicted) {
+                if matches!(change, Evicted) || doc.is_row() {
                     self.acks.lose_trace(doc);
                 }
                 self.rules.removed(doc);

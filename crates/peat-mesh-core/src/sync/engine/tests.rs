@@ -67,7 +67,7 @@ fn written(doc: &str, number: u8, source: Source, bytes: usize) -> WriteOutcome 
         created: true,
         new: Bytes::from(vec![number; bytes]),
         missing: false,
-        earlier: None,
+        fate: crate::write::WriteFate::Applied,
         deadline_ms: None,
         judged: None,
     };

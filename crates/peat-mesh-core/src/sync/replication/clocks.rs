@@ -3,6 +3,7 @@
 //! A node that has written while it was apart holds its rows back until it knows the time of a peer, and the writer has corrected
 //! their dates.
 
+use super::reach::{HubLink, ReachWatch};
 use crate::clock::{
     ClockReading, ClockState, DIFFERENCE_MS_MAX, Election, PeerClock, StoredClock, TimeSource,
 };
@@ -24,6 +25,9 @@ pub(crate) struct Clocks {
     has_undated: bool,
     /// The last [`ClockState::dating`] that the writer has finished.
     dated: u64,
+    /// The last one for which the disk has refused a correction.
+    pub(crate) stalled: u64,
+    reach: ReachWatch,
 }
 
 impl Clocks {
@@ -60,6 +64,11 @@ impl Clocks {
         self.has_undated && self.state().is_some_and(|state| state.dating != self.dated)
     }
 
+    /// Returns whether that correction has failed, and can take long.
+    pub(crate) fn is_stalled(&self) -> bool {
+        self.state().is_some_and(|state| state.dating == self.stalled)
+    }
+
     /// Returns whether peers get no rows now.
     pub(crate) fn holds_rows(&self) -> bool {
         self.is_dating() || self.has_undated && self.state().is_some_and(|state| state.is_apart)
@@ -72,8 +81,20 @@ impl Clocks {
         has_secret: bool,
         reading: ClockReading,
     ) -> ClockState {
-        *self = Self { reading, has_undated: stored.guessed.is_some(), ..Self::default() };
+        *self = Self { reading, has_undated: !stored.spans.is_empty(), ..Self::default() };
         self.election.insert(Election::new(has_secret, stored, reading)).state
+    }
+
+    pub(crate) fn omit_floor(&mut self) {
+        self.election.iter_mut().for_each(Election::omit_floor);
+    }
+
+    /// Follows the link of a leaf to its hub. Returns the new state if the writer must get it.
+    pub(crate) fn follow_link(&mut self, now_ms: u64, link: &HubLink<'_>) -> Option<ClockState> {
+        let node_ms = self.now_ms();
+        let state = &mut self.election.as_mut()?.state;
+        let reach = self.reach.next(state.reach, link, now_ms, node_ms);
+        (std::mem::replace(&mut state.reach, reach) != reach).then_some(*state)
     }
 
     fn has_waited(&self, now_ms: u64) -> bool {
@@ -87,8 +108,8 @@ impl Clocks {
         (has_news || self.has_waited(now_ms) || election.is_due(self.reading)).then_some(election.state)
     }
 
-    /// Chooses the time again, and returns the new state. `is_alone`: no connected peer knows rows.
-    pub(crate) fn elect(&mut self, now_ms: u64, peers: &[PeerClock], is_alone: bool) -> Option<ClockState> {
+    /// Chooses the time again, and returns the new state.
+    pub(crate) fn elect(&mut self, now_ms: u64, peers: &[PeerClock]) -> Option<ClockState> {
         let has_waited = self.has_waited(now_ms);
         let election = self.election.as_mut()?;
         let before = election.state;
@@ -96,7 +117,8 @@ impl Clocks {
         let state = &mut election.state;
         let agrees =
             |peer: &PeerClock| peer.now.is_some_and(|now| now.abs_diff(state.base) <= DIFFERENCE_MS_MAX);
-        if is_alone {
+        // A link that breaks before the peer has told its time must not make the dates of writes final.
+        if peers.is_empty() {
             (state.is_apart, self.wait_until_ms) = (true, None);
         } else if state.is_apart && self.has_undated && !has_waited && !peers.iter().any(agrees) {
             self.wait_until_ms.get_or_insert(now_ms + AGREEMENT_MS_MAX);

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use crate::id::ConnId;
-use crate::wire::{LeafHealth, SpaceUse};
+use crate::wire::{DeviceProblem, LeafHealth, SpaceUse};
 
 /// Shortest time between a frame and one with a new warning, or without an old one, in milliseconds.
 const WARNING_EVERY_MS: u64 = 10_000;
@@ -33,7 +33,11 @@ fn has_moved(old: SpaceUse, new: SpaceUse) -> bool {
 /// Returns how long after the frame with `old` the hub must get `new`; `None` if it need not.
 fn pause_ms(old: &LeafHealth, new: &LeafHealth) -> Option<u64> {
     let has_same_kinds = old.problems.iter().map(|it| &it.kind).eq(new.problems.iter().map(|it| &it.kind));
+    // The last of them are counted just after the first frame of a session.
+    let [had, has] =
+        [old, new].map(|it| it.problems.iter().find(|it| it.kind == DeviceProblem::EXPIRED_WRITES));
     if !has_same_kinds
+        || had != has
         || (old.refuses_writes, &old.stranded, &old.take) != (new.refuses_writes, &new.stranded, &new.take)
     {
         return Some(WARNING_EVERY_MS);

@@ -256,14 +256,20 @@ impl RowSync {
         if session.lineage.is_awaited {
             answer.lacked.clear();
         }
-        if clocks.holds_rows() || session.lineage.is_awaited {
+        if clocks.holds_rows() || session.rows.has_undated_reads || session.lineage.is_awaited {
             answer.changes.retain(|(doc, _)| !doc.is_row());
         }
-        if session.rows.clock.is_skewed() {
-            let their_ms = own_ms.saturating_add_signed(session.rows.clock.ahead_ms);
-            let is_vain =
-                |row: Lifetime| !row.is_deleted && row.has_ended(their_ms.saturating_sub(SKEW_MS_MAX));
-            answer.changes.retain(|(_, bytes)| !Lifetime::read(bytes).is_some_and(is_vain));
+        // A leaf needs the row even so, to compare it in the place of its own.
+        let is_needed =
+            session.is_with_leaf() && session.lets_hub_decide() && !session.rows.clock.is_skewed();
+        if let Some(their_ms) = session.rows.clock.ended_ms(clocks.reading, own_ms).filter(|_| !is_needed) {
+            // The peer would ignore these in each reconciliation. A delete still counts against a version that it has.
+            answer.changes.retain(|(doc, bytes)| {
+                let is_vain = |row: Lifetime| {
+                    row.has_ended(their_ms) && !(row.is_deleted && answer.compared.contains_key(doc))
+                };
+                !Lifetime::read(bytes).is_some_and(is_vain)
+            });
         }
         let deletions = answer.lacked.iter().filter_map(|(doc, stored)| {
             let do_deletes_count = session.scope.may_receive(doc) || is_blind(doc);

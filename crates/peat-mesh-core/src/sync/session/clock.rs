@@ -72,6 +72,13 @@ impl SessionClock {
         self.ahead_ms.unsigned_abs() > SKEW_MS_MAX
     }
 
+    /// Returns a time by which the peer has certainly removed rows, in milliseconds since 1970. `own_ms` is the time of this node.
+    pub(crate) fn ended_ms(&self, reading: ClockReading, own_ms: u64) -> Option<u64> {
+        let told = self.peer.filter(|peer| !peer.is_old).and_then(|peer| peer.ended);
+        let estimated = || own_ms.saturating_add_signed(self.ahead_ms).saturating_sub(SKEW_MS_MAX);
+        told.map(|base| reading.time_of(base)).or_else(|| self.is_skewed().then(estimated))
+    }
+
     /// Returns the wall clock of the peer minus that of this node, in whole seconds.
     pub(crate) fn ahead_secs(&self) -> Option<i64> {
         self.wall_ahead_ms.map(|ms| (ms + 500 * ms.signum()) / 1_000)

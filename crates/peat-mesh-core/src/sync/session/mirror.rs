@@ -22,7 +22,7 @@ use crate::limits;
 use crate::membership::Capabilities;
 use crate::read::{ReadReply, ReadRequest};
 use crate::wire::{Digest, Frame, RangeItems, Want};
-use crate::write::Committed;
+use crate::write::{Committed, WriteFate};
 
 /// Most offers of a peer that are being looked up in the store. The next reconciliation finds further ones again.
 const CHECKS_COUNT_MAX: usize = 4 * limits::ITEMS_PER_FRAME_MAX;
@@ -133,7 +133,9 @@ impl Session {
             return;
         }
         let state = HeadsHash::of(&written.heads);
-        if let Some(theirs) = written.earlier.as_ref().filter(|it| repair && **it != written.heads.version())
+        if let WriteFate::RowHeld(theirs) = &written.fate
+            && repair
+            && *theirs != written.heads.version()
         {
             if self.one_way.merged.len() >= limits::SCOPE_ASKED_COUNT_MAX {
                 self.one_way.merged.clear();

@@ -174,6 +174,11 @@ impl Reconciler {
         self.equal_with == Some(all)
     }
 
+    /// Returns whether the last reconciliation found the peer equal to what this node had at its last probe.
+    pub(crate) fn is_equal_with_probe(&self) -> bool {
+        self.asked_with.is_some() && self.equal_with == self.asked_with
+    }
+
     /// Returns the number of reconciliations that this node has started.
     pub(crate) fn asked_count(&self) -> u64 {
         self.asked_count

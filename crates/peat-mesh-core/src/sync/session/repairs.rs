@@ -50,6 +50,10 @@ impl Repairs {
         (self.queue, self.urgent, self.answering) = Default::default();
     }
 
+    pub(crate) fn is_reading(&self) -> bool {
+        self.reads_count > 0
+    }
+
     pub(crate) fn is_busy(&self) -> bool {
         self.reads_count > 0 || self.queue.len() + self.urgent.len() > 0
     }

@@ -20,6 +20,10 @@ pub(crate) struct PeerRows {
     pub(crate) has_recalled: bool,
     /// Whether the peer has vouched for its fingerprints.
     pub(crate) has_vouched: bool,
+    /// Whether a running read began before the writer had corrected the dates of rows.
+    pub(crate) has_undated_reads: bool,
+    /// At a leaf: its last change at its last probe.
+    pub(crate) probed_seq: u64,
     pub(crate) shared: Arc<SharedRows>,
     /// When the peer first requested a row that it can have deleted and created again, on the engine's clock.
     dormant_ms: Option<u64>,

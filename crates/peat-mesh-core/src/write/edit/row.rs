@@ -55,7 +55,11 @@ impl ClientEdit<'_> {
         let next = |row: &Row<'_>| row.next_stamp(stamp_ms).marked(mark, is_fixed);
         let mut write = NewestWrite { stamp: next(&row), node, deadline_ms, by };
         if is_blind && (json.is_none() || !is_edit && self.base.is_none()) {
-            row.delete_all(write);
+            if json.is_some() && present.is_some() {
+                row.replace_all(write)
+            } else {
+                row.delete_all(write)
+            }
             write.stamp = if json.is_some() { next(&row) } else { write.stamp };
         } else if json.is_none() || present.is_none() {
             row.delete(write);
@@ -92,7 +96,10 @@ impl ClientEdit<'_> {
 
     /// Returns a version that no row has, if the request repeats a write and the row can have changed since. An edit that is based
     /// on the present version would remove changes that the client has not seen.
-    pub(in crate::write) fn earlier_row(&self, RowBefore { row, .. }: &RowBefore<'_>) -> Option<Version> {
+    pub(in crate::write) fn repeated_version(
+        &self,
+        RowBefore { row, .. }: &RowBefore<'_>,
+    ) -> Option<Version> {
         let key = self.intent.key?.to_bytes();
         let is_present = row.keys.last() == Some(&(row.newest.stamp, key)) && row.known.writers.len() == 1;
         (!is_present).then(|| heads_of(&key).version())

@@ -62,13 +62,18 @@ impl<C, G> WriteQueue<C, G> {
         Some(CommitReport::of_failure(Upkeep::Index, cause))
     }
 
-    /// Corrects some of the rows that an earlier time has misdated or hidden. After the last of them, or after a failure, tells the
-    /// engine, which holds the rows back until then.
+    /// Corrects some of the rows that an earlier time has misdated or hidden. After the last of them, tells the engine, which holds
+    /// the rows back until then.
     pub(super) fn correct_dates(&mut self, cx: &mut StepContext<'_>) -> Option<CommitReport<C, G>> {
-        let is_paused = self.upkeep.pause_ms(cx.running_ms) > 0 || self.omitted == Some(QueueRule::Retiming);
-        let step = if is_paused { None } else { self.writer.retime_rows(cx.store, cx.now_ms).transpose() };
+        let is_omitted = self.omitted == Some(QueueRule::Retiming);
+        let is_paused = self.upkeep.pause_ms(cx.running_ms) > 0 && !is_omitted;
+        let step = if is_paused || is_omitted {
+            None
+        } else {
+            self.writer.retime_rows(cx.store, cx.now_ms).transpose()
+        };
         let Some(step) = step else {
-            return self.writer.take_dated().map(|dating| CommitReport::of(WriterNews::Dated(dating)));
+            return self.writer.take_dating(cx.store, is_paused).map(CommitReport::of);
         };
         cx.host.tick();
         let has_failed = step.as_ref().map_or(true, |outcomes| outcomes.iter().any(WriteOutcome::is_lost));
@@ -126,6 +131,16 @@ impl<C, G> WriteQueue<C, G> {
         }
     }
 
+    /// Renews the deletes that [`end_rows`](Self::end_rows) has left, because no hub has them.
+    pub(super) fn renew_rows(&mut self, cx: &StepContext<'_>) -> Option<CommitReport<C, G>> {
+        let requests = Some(std::mem::take(&mut self.writer.aging.renewals)).filter(|it| !it.is_empty())?;
+        let outcomes = self.writer.run_essential(cx.store, requests, cx.now_ms);
+        if outcomes.iter().any(WriteOutcome::is_lost) {
+            self.upkeep.note_aging(true, cx.running_ms);
+        }
+        Some(self.report(cx.store, outcomes))
+    }
+
     /// Reports only the first of several failures in a row.
     fn pause_aging(&mut self, cx: &StepContext<'_>, cause: StoreError) -> Option<CommitReport<C, G>> {
         let is_first = self.upkeep.aging_failed_ms.is_none();
@@ -160,6 +175,11 @@ impl<C, G> WriteQueue<C, G> {
         self.writer.recount_shares(store, changes);
         // The next turn reports the leaves that have space again.
         self.upkeep.is_counting = true;
+    }
+
+    /// Stores the time at which the node stops, if the next start continues from there.
+    pub fn note_stop(&mut self, store: &dyn Store) {
+        self.writer.timeline.keep_at_stop(store);
     }
 
     /// Carries out an [`Effect::Rows`](crate::sync::io::Effect::Rows).

@@ -1,10 +1,11 @@
-//! A leaf is parked for longer than any tombstone lasts, while the hubs delete its documents and keep their data.
+//! A leaf is parked for longer than any tombstone lasts, while the hubs delete its documents and keep their data. It has deleted
+//! others itself, and writes some more before it finds a hub again.
 
 use peat_mesh_core::DocId;
 use rand::RngExt;
 use serde_json::json;
 
-use super::{AWAY_MS, FleetScenario, SETTLE_MS};
+use super::{AWAY_MS, FleetScenario, SETTLE_MS, TTLS_MS};
 use crate::site::Site;
 use crate::world::parse;
 
@@ -30,13 +31,18 @@ impl FleetScenario {
         };
         let mut doomed: Vec<DocId> =
             self.docs.iter().filter(is_shared).filter(|doc| !doc.is_setting()).cloned().collect();
-        doomed.retain(|_| self.rng.random_bool(0.6));
+        let mut own: Vec<DocId> = doomed.extract_if(.., |_| self.rng.random_bool(0.4)).collect();
+        let has_hub_version = |doc: &DocId| world.heads(leaf, doc.as_str()) == world.heads(hub, doc.as_str());
+        own.retain(|doc| world.client_rights(leaf).may_write_document(doc) && has_hub_version(doc));
         // The power fails before the leaf compares this one.
         let last = parse(&format!("p~/{}:{}", world.name(leaf), self.docs.len()));
         world.set_fields(hub, last.as_str(), json!({ "at": world.now_ms() }), None);
         world.run_for(1_000);
         world.note(leaf, &format!("is parked, and a hub deletes {doomed:?} and {last:?}"));
-        world.crash(leaf);
+        world.split(&[leaf], &hubs);
+        own.iter().for_each(|doc| self.delete(leaf, doc));
+        self.fleet.world.run_for(1_000);
+        self.fleet.world.crash(leaf);
         self.docs.push(last.clone());
         doomed.push(last.clone());
         for doc in &doomed {
@@ -48,8 +54,20 @@ impl FleetScenario {
         self.fleet.world.run_for(HUBS_SETTLE_MS);
         self.replace_hubs(&hubs);
         self.fleet.world.restart(leaf);
+        let fresh = parse(&format!("p~/{}:{}", self.fleet.world.name(leaf), self.docs.len()));
+        if self.fleet.world.client_rights(leaf).may_write_document(&fresh) {
+            self.write_expiring(leaf, &fresh, TTLS_MS[1]);
+            self.docs.push(fresh);
+        }
+        self.fleet.world.run_for(1_000);
+        self.fleet.world.crash(leaf);
+        self.fleet.world.restart(leaf);
+        self.fleet.world.heal_all();
         self.settle()?;
         let world = &self.fleet.world;
+        if let Some(doc) = own.iter().find(|doc| world.get(hub, doc.as_str()).is_some()) {
+            return Err(format!("the parked leaf has forgotten its delete of {doc:?}"));
+        }
         for doc in &doomed {
             if world.get(hub, doc.as_str()).is_some() {
                 return Err(format!("{doc:?} was deleted, and a parked leaf has brought it back"));

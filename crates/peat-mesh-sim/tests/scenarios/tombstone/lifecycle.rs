@@ -177,9 +177,9 @@ fn deadline_is_corrected_after_another_box_without_a_clock_has_patched_the_docum
     assert_eq!(world.get(depot, ROW), Some(json!({ "a": 1, "b": 2 })));
 }
 
-/// The clock of the earlier run can have been right.
+/// A node that always runs alone would keep its doubts for good.
 #[test]
-fn write_before_a_restart_keeps_the_date_of_a_clock_that_was_set() {
+fn write_before_a_restart_keeps_its_date_at_a_node_that_never_had_a_peer() {
     let (mut world, depot, edge) = apart(-2 * HOUR_MS as i64);
     let written_ms = world.node_ms(edge);
     world.put_row(edge, ROW, json!({}), Some(5 * HOUR_MS));

@@ -189,7 +189,7 @@ fn committed(number: u8) -> Input {
             created: false,
             new: "change".into(),
             missing: false,
-            earlier: None,
+            fate: crate::write::WriteFate::Applied,
             deadline_ms: None,
             judged: None,
         }),

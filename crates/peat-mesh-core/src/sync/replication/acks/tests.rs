@@ -45,7 +45,7 @@ fn written(doc: &str, number: u8) -> Input {
         created: true,
         new: vec![number].into(),
         missing: false,
-        earlier: None,
+        fate: crate::write::WriteFate::Applied,
         deadline_ms: None,
         judged: None,
     };

@@ -194,7 +194,7 @@ fn change(start: &mut StartingNode, now_ms: u64, number: u64, repair: bool) {
         created: true,
         new,
         missing: false,
-        earlier: None,
+        fate: crate::write::WriteFate::Applied,
         deadline_ms: None,
         judged: None,
     };

@@ -47,7 +47,7 @@ fn commits(text: &str, number: u8) -> Input {
         created: true,
         new: Bytes::from(vec![number]),
         missing: false,
-        earlier: None,
+        fate: crate::write::WriteFate::Applied,
         deadline_ms: None,
         judged: None,
     };

@@ -1,0 +1,149 @@
+//! Counts the writes of a leaf that have expired before a hub got them.
+//!
+//! A leaf has no receipt for each write. So it remembers its present *absence*: since when no hub has got its writes. A row counts
+//! if it was written during the absence, and its deadline has passed before the leaf could send again. It counts when it ends, or
+//! else when the absence does. Until then, a correction of the time can still bring it back.
+
+use serde::{Deserialize, Serialize};
+
+use super::DocumentWriter;
+use crate::adoption::own_tags;
+use crate::clock::HubReach;
+use crate::id::{DocId, NodeTag};
+use crate::latest::Row;
+use crate::store::{Store, StoreError};
+
+const NOTE: &str = "expired";
+/// Changes that are read at a time.
+const PAGE_CHANGES_COUNT: usize = 4_096;
+
+/// The documents that a leaf has written, and that have expired before a hub got them.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct ExpiredWrites {
+    /// Their number, since the store was made.
+    pub count: u64,
+    /// When the leaf has next reached a hub after the last of them, in milliseconds since 1970; `None` until then.
+    pub met_ms: Option<u64>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+struct Absence {
+    /// The time of its first write is not earlier, in milliseconds since 1970.
+    from_ms: u64,
+    /// The last sequence number before any of its writes has expired.
+    seq: u64,
+}
+
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+struct ExpiredNote {
+    expired: ExpiredWrites,
+    /// `None` unless the absence has a write with a deadline.
+    absence: Option<Absence>,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct ExpiredCounter {
+    note: ExpiredNote,
+    stored: ExpiredNote,
+    /// The absence, until its first write with a deadline.
+    begun: Option<Absence>,
+    /// When the leaf could send again, in milliseconds since 1970; `None` while it cannot.
+    sending_ms: Option<u64>,
+    /// Whether a hub has all writes of the absence that it will get.
+    is_over: bool,
+    /// The time of the last write with a deadline, in milliseconds since 1970.
+    pub(super) written_ms: u64,
+}
+
+impl ExpiredCounter {
+    /// `latest_ms` is the last time of the earlier run. Without a stored absence, that run has sent its writes.
+    pub(super) fn read(store: &dyn Store, latest_ms: u64) -> Result<Self, StoreError> {
+        let note = serde_json::from_str(&store.note(NOTE)?).unwrap_or_default();
+        let begun = Some(Absence { from_ms: latest_ms + 1, seq: store.last_seq()? });
+        Ok(Self { note, stored: note, begun, ..Self::default() })
+    }
+
+    /// Follows the link to the hub. `seq` is the last sequence number.
+    pub(super) fn follow(&mut self, reach: HubReach, now_ms: u64, seq: u64) {
+        self.is_over = reach == HubReach::Current;
+        match reach {
+            HubReach::NotYet => {}
+            HubReach::Lost { since_ms } => {
+                self.begun.get_or_insert(Absence { from_ms: since_ms, seq });
+                self.sending_ms = None;
+            }
+            HubReach::Sending { since_ms } => self.sending_ms = Some(since_ms),
+            HubReach::Current => _ = self.sending_ms.get_or_insert(now_ms),
+        }
+        let has_write = |begun: &Absence| begun.from_ms <= self.written_ms;
+        self.note.absence = self.note.absence.or(self.begun.filter(has_write));
+        self.begun.take_if(|_| self.is_over);
+    }
+
+    fn is_counted(&self, store: &dyn Store, doc: &DocId, tags: &[NodeTag]) -> Result<bool, StoreError> {
+        let Some((absence, stored)) = self.note.absence.zip(store.row(doc)?) else { return Ok(false) };
+        let has_expired = |(row, _): (Row<'_>, _)| {
+            tags.contains(&row.newest.node)
+                && row
+                    .newest
+                    .deadline_ms
+                    .is_some_and(|ms| self.sending_ms.is_none_or(|sending_ms| ms <= sending_ms))
+        };
+        Ok(absence.from_ms <= stored.changed_ms && Row::unpack(&stored.bytes).is_some_and(has_expired))
+    }
+
+    pub(super) fn add(&mut self, count: u64) {
+        if count > 0 {
+            self.note.expired = ExpiredWrites { count: self.note.expired.count + count, met_ms: None };
+        }
+    }
+}
+
+impl DocumentWriter {
+    /// Returns the writes of this leaf that have expired before a hub got them.
+    #[must_use]
+    pub fn expired_writes(&self) -> ExpiredWrites {
+        self.expired.note.expired
+    }
+
+    /// Returns how many of these hidden rows no hub has got in time.
+    pub(super) fn count_unsent<'a>(
+        &self,
+        store: &dyn Store,
+        mut docs: impl Iterator<Item = &'a DocId>,
+    ) -> Result<u64, StoreError> {
+        if self.expired.note.absence.is_none() {
+            return Ok(0);
+        }
+        let tags = own_tags(store, self.node())?;
+        docs.try_fold(0, |count, doc| Ok(count + u64::from(self.expired.is_counted(store, doc, &tags)?)))
+    }
+
+    /// Ends an absence that is over, and stores the count if it has changed.
+    pub(super) fn note_expired(&mut self, store: &dyn Store, now_ms: u64) -> Result<(), StoreError> {
+        let ExpiredCounter { note, sending_ms, is_over, .. } = self.expired;
+        let is_counted = is_over && sending_ms.is_some_and(|ms| self.aging.has_hidden_all(ms));
+        if let Some(Absence { mut seq, .. }) = note.absence.filter(|_| is_counted) {
+            let mut count = 0;
+            loop {
+                let page = store.changes_since(seq, PAGE_CHANGES_COUNT)?;
+                let Some(last) = page.last() else { break };
+                seq = last.seq;
+                count +=
+                    self.count_unsent(store, page.iter().filter(|it| it.is_expired()).map(|it| &it.doc))?;
+            }
+            self.expired.add(count);
+            let ExpiredNote { expired, absence } = &mut self.expired.note;
+            (expired.met_ms, *absence) = (expired.met_ms.or(Some(now_ms)), None);
+        }
+        let ExpiredCounter { note, stored, .. } = &mut self.expired;
+        // A note that fails is not repeated, so that a full disk gets no attempt in each turn. The next change writes all.
+        if std::mem::replace(stored, *note) == *note {
+            return Ok(());
+        }
+        // Numbers can always be printed.
+        store.set_note(NOTE, &serde_json::to_string(note).unwrap_or_default())
+    }
+}

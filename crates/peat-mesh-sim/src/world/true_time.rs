@@ -1,0 +1,141 @@
+//! Judges the expiry of rows by the right time, which no node knows.
+//!
+//! A write may end early only in the cases that `docs/reference/clocks.md` lists under "What needs a right clock". Each excuse here
+//! names its case, and follows from the clocks of the machines, not from what a node has concluded.
+
+use peat_mesh_core::DocId;
+use peat_mesh_core::clock::{DIFFERENCE_MS_MAX, STEP_MS_MIN};
+use peat_mesh_core::latest::SKEW_MS_MAX;
+
+use super::World;
+use crate::site::Site;
+
+/// Nodes do not correct a smaller error of a clock in each case, in milliseconds.
+const TOLERANCE_MS: u64 = DIFFERENCE_MS_MAX + STEP_MS_MIN;
+/// A node that stops within this time after its clock was set may not have stored that, in milliseconds.
+const NOTICE_MS: u64 = 100;
+
+/// What the clock of a machine does without power.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub enum ClockKind {
+    /// It runs on.
+    #[default]
+    Battery,
+    /// It starts at the time of the last shutdown.
+    Stopping,
+    /// It starts in 1970.
+    Forgetting,
+}
+
+/// What has happened to the clock of a machine.
+#[derive(Debug, Default)]
+pub(crate) struct ClockPast {
+    kind: ClockKind,
+    /// The right times of the last stop, of the last step of the clock, and since which it is ahead, in milliseconds since 1970.
+    stopped_ms: u64,
+    set_ms: u64,
+    ahead_since_ms: Option<u64>,
+    /// Whether the present process has been behind although it had peers.
+    is_misled: bool,
+}
+
+/// The right time.
+impl World {
+    /// Sets what the clock of a machine does from its next stop on.
+    pub fn set_clock_kind(&mut self, site: Site, kind: ClockKind) {
+        self.machines[site.0].clock.kind = kind;
+    }
+
+    /// Returns how far the time of a running node is behind, in milliseconds.
+    pub(super) fn lag_ms(&self, site: Site) -> i64 {
+        self.true_ms() as i64 - self.node_ms(site) as i64
+    }
+
+    /// Returns the right time, plus the error that nodes may leave in a deadline.
+    pub(super) fn judged_ms(&self) -> u64 {
+        self.true_ms() + TOLERANCE_MS
+    }
+
+    /// Returns the time up to which a node may remove rows.
+    pub(super) fn removable_ms(&mut self, site: Site) -> u64 {
+        self.excuse_fast_clocks();
+        self.node_ms(site).min(self.true_ms() + self.excused_lead_ms) + TOLERANCE_MS
+    }
+
+    /// Must be called before the clock of a machine gets another error.
+    pub(super) fn clock_setting(&mut self, site: Site, error_ms: i64) {
+        self.excuse_fast_clocks();
+        let (true_ms, machine) = (self.true_ms(), &mut self.machines[site.0]);
+        let since_ms = machine.clock.ahead_since_ms.unwrap_or(true_ms);
+        machine.clock.ahead_since_ms = (error_ms > TOLERANCE_MS as i64).then_some(since_ms);
+        machine.clock.set_ms = true_ms;
+        if machine.process.is_none() && error_ms > machine.clock_error_ms {
+            // The clock is set while the node is stopped.
+            self.excuse_dates(site);
+        }
+    }
+
+    pub(super) fn clock_stopped(&mut self, site: Site) {
+        let (true_ms, machine) = (self.true_ms(), &mut self.machines[site.0]);
+        (machine.clock.stopped_ms, machine.clock.is_misled) = (true_ms, false);
+        // The node has never had a peer, or the clock is set while it stops.
+        let is_invited = machine.rights.are_limited();
+        if !is_invited && !machine.disk.has_had_peer || true_ms < machine.clock.set_ms + NOTICE_MS {
+            self.excuse_dates(site);
+        }
+    }
+
+    /// Gives a machine the clock with which it starts.
+    pub(super) fn clock_starting(&mut self, site: Site) {
+        let (true_ms, machine) = (self.true_ms(), &mut self.machines[site.0]);
+        match machine.clock.kind {
+            ClockKind::Battery => {}
+            ClockKind::Stopping => machine.clock_error_ms -= (true_ms - machine.clock.stopped_ms) as i64,
+            ClockKind::Forgetting => machine.clock_error_ms = -(true_ms as i64),
+        }
+    }
+
+    /// Must be called when a machine gets another disk. Its node cannot know what the clock has done since that disk was in use.
+    pub(super) fn clock_restored(&mut self, site: Site) {
+        self.excuse_dates(site);
+        let lead_ms = self.machines[site.0].clock_error_ms.max(0).unsigned_abs();
+        self.excused_lead_ms = self.excused_lead_ms.max(lead_ms);
+    }
+
+    /// Must be called when a node decides about the dates of its writes. `only` is the document that it has just written.
+    pub(super) fn excuse_wrong_peers(&mut self, site: Site, only: Option<&DocId>) {
+        if self.lag_ms(site) <= 0 {
+            return;
+        }
+        let peers = self.net.ends_of(site).into_iter().filter_map(|conn| Some(self.net.far_end(conn)?.site));
+        let peers: Vec<Site> = peers.collect();
+        let is_invited = |site: Site| self.machine(site).rights.are_limited();
+        let is_right_hub = |peer: &Site| !is_invited(*peer) && self.lag_ms(*peer) <= STEP_MS_MIN as i64;
+        // Nodes with the secret are apart or wrong together, or no node has noticed the error yet.
+        let is_misled = !peers.is_empty() && !(is_invited(site) && peers.iter().any(is_right_hub));
+        let clock = &mut self.machines[site.0].clock;
+        clock.is_misled |= is_misled;
+        match only {
+            Some(doc) if clock.is_misled => self.books.entry(doc.clone()).or_default().excuse_dates(),
+            None if is_misled => self.excuse_dates(site),
+            _ => {}
+        }
+    }
+
+    /// Lets the rows on the disk of a machine end by the dates that a slow clock has given them.
+    fn excuse_dates(&mut self, site: Site) {
+        for doc in self.machines[site.0].disk.rows.keys() {
+            self.books.entry(doc.clone()).or_default().excuse_dates();
+        }
+    }
+
+    /// Accepts the lead of a clock that has been ahead for a day, or that a second clock shares.
+    pub(super) fn excuse_fast_clocks(&mut self) {
+        let ahead = || self.machines.iter().filter(|machine| machine.clock.ahead_since_ms.is_some());
+        let has_lasted = |since_ms: u64| since_ms + SKEW_MS_MAX <= self.true_ms();
+        let excused =
+            ahead().filter(|it| ahead().count() > 1 || it.clock.ahead_since_ms.is_some_and(has_lasted));
+        let leads = excused.map(|machine| machine.clock_error_ms.max(0).unsigned_abs());
+        self.excused_lead_ms = leads.fold(self.excused_lead_ms, u64::max);
+    }
+}

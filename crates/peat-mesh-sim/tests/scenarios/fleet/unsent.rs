@@ -1,0 +1,330 @@
+//! Writes that no hub has yet, while the clock, the power and the disk of their leaf fail.
+
+use peat_mesh_core::clock::ClockRule;
+use peat_mesh_core::latest::{HORIZON_MS, Lifetime};
+use peat_mesh_core::store::Store;
+use peat_mesh_sim::{ClockKind, FleetWorld, OmittedRule, Site, Weather, World, play_unsent};
+use serde_json::json;
+
+use super::{SETTLE_MS, has, settle, truck};
+
+const HOUR_MS: u64 = 3_600_000;
+const DAY_MS: u64 = 24 * HOUR_MS;
+const WEEK_MS: u64 = 7 * DAY_MS;
+const YEARS_MS: i64 = 19 * 365 * DAY_MS as i64;
+const PARCEL: &str = "p~/truck-7:parcel";
+
+/// A leaf that was in sync with its hub, and has no link now. Both have the permanent document [`PARCEL`].
+struct Van {
+    fleet: FleetWorld,
+    hub: Site,
+    leaf: Site,
+}
+
+impl Van {
+    fn new(clock: ClockKind, omitted: Option<ClockRule>) -> Self {
+        let mut world = World::new(1);
+        omitted.into_iter().for_each(|rule| world.omit(OmittedRule::Clock(rule)));
+        let mut fleet = FleetWorld::new(world, 1);
+        let (hub, leaf) = (fleet.hubs[0], fleet.add([truck(7)])[0]);
+        fleet.world.set_clock_kind(leaf, clock);
+        settle(&mut fleet);
+        fleet.world.put_row(leaf, PARCEL, json!({}), None);
+        settle(&mut fleet);
+        let mut van = Self { fleet, hub, leaf };
+        van.leave();
+        van
+    }
+
+    fn leave(&mut self) {
+        self.fleet.world.cut(self.hub, self.leaf);
+        self.fleet.world.run_for(SETTLE_MS);
+    }
+
+    fn meet(&mut self) {
+        self.fleet.world.heal_all();
+        self.fleet.world.run_for(SETTLE_MS);
+    }
+
+    fn write(&mut self, numbers: std::ops::Range<usize>, ttl_ms: u64) {
+        numbers
+            .for_each(|n| self.fleet.world.put_row(self.leaf, &reading(n), json!({ "n": n }), Some(ttl_ms)));
+        self.fleet.world.run_for(1_000);
+    }
+
+    fn off(&mut self, ms: u64) {
+        self.fleet.world.crash(self.leaf);
+        self.fleet.world.skip_ms(ms);
+        self.fleet.world.restart(self.leaf);
+        self.fleet.world.run_for(1_000);
+    }
+
+    fn set_clock(&mut self, error_ms: i64) {
+        self.fleet.world.set_clock_error_ms(self.leaf, error_ms);
+        self.fleet.world.run_for(1_000);
+    }
+
+    fn run_days(&mut self, count: u64) {
+        for _ in 0..count {
+            self.fleet.world.skip_ms(DAY_MS);
+            self.fleet.world.run_for(1_000);
+        }
+    }
+
+    fn delivered_count(&self, count: usize) -> usize {
+        (0..count).filter(|n| has(&self.fleet, self.hub, &reading(*n))).count()
+    }
+
+    /// Returns how long the hub keeps a reading from now on, in hours.
+    fn hours_left(&self, number: usize) -> u64 {
+        let row = self.fleet.world.store(self.hub).row(&reading(number).parse().unwrap()).unwrap().unwrap();
+        let deadline_ms = Lifetime::read(&row.bytes).unwrap().deadline_ms.unwrap();
+        (deadline_ms - self.fleet.world.true_ms() + HOUR_MS / 2) / HOUR_MS
+    }
+
+    fn expired_count(&self) -> u64 {
+        self.fleet.world.expired_writes_count(self.leaf)
+    }
+}
+
+fn reading(number: usize) -> String {
+    format!("p~/truck-7:{number}")
+}
+
+/// Checks that a story ends well, and only with a rule.
+#[track_caller]
+fn needs(rule: ClockRule, clock: ClockKind, story: impl Fn(&mut Van) -> bool) {
+    let mut van = Van::new(clock, None);
+    assert!(story(&mut van));
+    assert_eq!(van.fleet.check_leaves(|_| true), Ok(()));
+    assert!(!story(&mut Van::new(clock, Some(rule))), "without {rule:?}");
+}
+
+#[test]
+fn readings_of_a_clock_that_has_stood_still_outlive_a_restart() {
+    needs(ClockRule::StoredSpans, ClockKind::Stopping, |van| {
+        van.off(10 * DAY_MS);
+        van.write(0..3, WEEK_MS);
+        van.off(HOUR_MS);
+        van.meet();
+        // The hour without power does not count.
+        van.delivered_count(3) == 3 && van.hours_left(0) == 168
+    });
+}
+
+#[test]
+fn start_with_a_clock_that_is_years_ahead_does_not_age_earlier_writes() {
+    needs(ClockRule::NotEarlier, ClockKind::Battery, |van| {
+        van.off(0);
+        van.write(0..1, WEEK_MS);
+        van.fleet.world.crash(van.leaf);
+        van.fleet.world.set_clock_error_ms(van.leaf, YEARS_MS);
+        van.off(HOUR_MS);
+        van.write(1..2, WEEK_MS);
+        van.meet();
+        van.delivered_count(2) == 2 && [0, 1].map(|n| van.hours_left(n)) == [167, 168]
+    });
+}
+
+#[test]
+fn write_from_the_future_of_an_earlier_run_counts_as_written_at_the_meeting() {
+    let mut van = Van::new(ClockKind::Battery, None);
+    van.set_clock(YEARS_MS);
+    van.write(0..1, WEEK_MS);
+    van.off(HOUR_MS);
+    van.meet();
+    assert_eq!(van.hours_left(0), 168);
+}
+
+#[test]
+fn readings_get_the_time_of_a_jump_before_it_removes_them() {
+    needs(ClockRule::CorrectionFirst, ClockKind::Stopping, |van| {
+        van.off(10 * DAY_MS);
+        van.write(0..3, WEEK_MS);
+        van.set_clock(0);
+        van.run_days(2);
+        van.meet();
+        van.delivered_count(3) == 3 && van.hours_left(0) == 120
+    });
+}
+
+#[test]
+fn full_disk_has_space_for_the_correction() {
+    needs(ClockRule::Reserve, ClockKind::Stopping, |van| {
+        van.off(10 * DAY_MS);
+        van.write(0..9, WEEK_MS);
+        van.fleet.world.fill_disk(van.leaf, 100);
+        van.meet();
+        van.delivered_count(9) == 9
+    });
+}
+
+#[test]
+fn leaf_does_not_go_back_behind_the_time_of_its_hub() {
+    needs(ClockRule::Floor, ClockKind::Stopping, |van| {
+        van.off(10 * DAY_MS);
+        van.meet();
+        van.leave();
+        van.run_days(2);
+        van.off(0);
+        let is_right = van.fleet.world.true_ms() - van.fleet.world.node_ms(van.leaf) < 60_000;
+        van.meet();
+        is_right
+    });
+}
+
+#[test]
+fn delete_and_deadline_of_a_parked_leaf_reach_its_hub() {
+    for has_deadline in [false, true] {
+        needs(ClockRule::Renewal, ClockKind::Battery, |van| {
+            match has_deadline {
+                true => van.fleet.world.put_row(van.leaf, PARCEL, json!({}), Some(HOUR_MS)),
+                false => van.fleet.world.delete_row(van.leaf, PARCEL),
+            }
+            van.fleet.world.run_for(1_000);
+            van.run_days(35);
+            van.off(35 * DAY_MS);
+            van.meet();
+            !has(&van.fleet, van.hub, PARCEL) && !has(&van.fleet, van.leaf, PARCEL)
+        });
+    }
+}
+
+#[test]
+fn renewed_delete_spares_a_later_edit() {
+    let mut van = Van::new(ClockKind::Battery, None);
+    van.fleet.world.delete_row(van.leaf, PARCEL);
+    van.run_days(1);
+    van.fleet.world.set_fields(van.hub, PARCEL, json!({ "note": "keep" }), None);
+    van.run_days(70);
+    van.meet();
+    assert_eq!(van.fleet.world.get(van.leaf, PARCEL), Some(json!({ "note": "keep" })));
+}
+
+#[test]
+fn delete_that_a_hub_has_confirmed_ends_also_at_a_leaf_that_never_pauses() {
+    let mut van = Van::new(ClockKind::Battery, None);
+    van.meet();
+    van.fleet.world.delete_row(van.leaf, PARCEL);
+    // Faster than the answer to a probe.
+    for n in 0..2_000 {
+        van.fleet.world.put_row(van.leaf, "p~/truck-7", json!({ "n": n }), None);
+        van.fleet.world.run_for(60);
+    }
+    van.fleet.world.keep_confirmation(van.leaf);
+    van.fleet.world.cut(van.hub, van.leaf);
+    van.run_days(HORIZON_MS / DAY_MS + 1);
+    assert_eq!(van.fleet.world.heads(van.leaf, PARCEL), None);
+}
+
+#[test]
+fn power_cut_within_the_correction_loses_no_reading() {
+    for clock in [ClockKind::Stopping, ClockKind::Forgetting] {
+        let mut van = Van::new(clock, None);
+        van.off(10 * DAY_MS);
+        van.write(0..1_500, WEEK_MS);
+        van.fleet.world.cut_power_after(van.leaf, 0);
+        van.meet();
+        assert!(!van.fleet.world.is_up(van.leaf) && van.delivered_count(1_500) == 0);
+        van.leave();
+        van.off(0);
+        van.run_days(2);
+        van.meet();
+        assert_eq!((van.delivered_count(1_500), van.hours_left(0), van.hours_left(1_499)), (1_500, 120, 120));
+    }
+}
+
+#[test]
+fn failing_disk_holds_back_misdated_rows_and_nothing_else() {
+    let mut van = Van::new(ClockKind::Stopping, None);
+    van.off(DAY_MS);
+    van.write(0..3, WEEK_MS);
+    van.fleet.world.put(van.leaf, "orders/truck-7:1", json!({}));
+    van.fleet.world.run_for(1_000);
+    van.fleet.world.set_disk_failing(van.leaf, true);
+    van.meet();
+    assert!(has(&van.fleet, van.hub, "orders/truck-7:1") && van.delivered_count(3) == 0);
+    van.fleet.world.set_disk_failing(van.leaf, false);
+    settle(&mut van.fleet);
+    assert_eq!((van.delivered_count(3), van.hours_left(0)), (3, 168));
+}
+
+#[test]
+fn readings_of_more_clocks_than_a_node_remembers_keep_their_doubt() {
+    let mut van = Van::new(ClockKind::Stopping, None);
+    van.off(10 * DAY_MS);
+    for n in 0..100 {
+        van.set_clock(-10 * DAY_MS as i64 - n as i64 % 7 * 5_000 - 30_000);
+        van.write(n..n + 1, WEEK_MS);
+        van.off(0);
+    }
+    van.meet();
+    assert_eq!((van.delivered_count(100), van.hours_left(0), van.hours_left(99)), (100, 168, 168));
+}
+
+#[test]
+fn writes_that_expire_without_a_hub_are_counted_once() {
+    let mut van = Van::new(ClockKind::Battery, None);
+    van.write(0..3, 5_000);
+    van.write(3..7, DAY_MS);
+    van.write(7..9, WEEK_MS);
+    van.fleet.world.run_for(30_000);
+    assert_eq!(van.expired_count(), 3);
+    // The leaf hides the next four after its start, but removes them only when its hub has confirmed the time.
+    van.off(2 * DAY_MS);
+    van.meet();
+    assert_eq!((van.expired_count(), van.delivered_count(9)), (7, 2));
+    van.leave();
+    van.off(WEEK_MS);
+    van.meet();
+    assert_eq!(van.expired_count(), 7);
+}
+
+#[test]
+fn writes_that_a_hub_has_got_are_not_counted() {
+    let mut van = Van::new(ClockKind::Battery, None);
+    van.meet();
+    van.write(0..3, 2_000);
+    van.fleet.world.run_for(20_000);
+    van.write(3..6, HOUR_MS);
+    van.off(DAY_MS);
+    van.meet();
+    assert_eq!(van.expired_count(), 0);
+}
+
+#[test]
+fn write_into_a_dead_link_is_counted() {
+    let mut van = Van::new(ClockKind::Battery, None);
+    van.meet();
+    // As with QUIC, the hub is silent for a while before the connection ends.
+    van.fleet.world.set_weather(Weather { silence_ms: 10_000..=10_000, ..Weather::calm() });
+    van.fleet.world.cut(van.hub, van.leaf);
+    van.write(0..1, 20_000);
+    van.fleet.world.run_for(SETTLE_MS);
+    assert_eq!(van.expired_count(), 1);
+}
+
+#[test]
+#[ignore = "extended: a large simulation"]
+fn unsent_writes_arrive_in_random_scenarios() {
+    let count = std::env::var("UNSENT_SEEDS").map_or(100, |count| count.parse().unwrap());
+    let failed =
+        (0..count).filter_map(|seed| Some(format!("SEED={seed}: {}", play_unsent(seed, None, false).err()?)));
+    assert_eq!(Vec::from_iter(failed).join("\n"), "");
+}
+
+#[test]
+#[ignore = "extended: a large simulation"]
+fn random_scenarios_notice_each_omitted_rule() {
+    for (rule, violation) in [
+        (ClockRule::StoredSpans, "ends before its time"),
+        (ClockRule::CorrectionFirst, "ends before its time"),
+        (ClockRule::Floor, "earlier than the last time of its hub"),
+        (ClockRule::Renewal, "the delete of"),
+    ] {
+        let omitted = Some(OmittedRule::Clock(rule));
+        let is_noticed =
+            |seed| play_unsent(seed, omitted, false).is_err_and(|error| error.contains(violation));
+        assert!((0..500).any(is_noticed), "{rule:?}: {violation}");
+    }
+}
