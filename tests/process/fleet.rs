@@ -16,6 +16,7 @@ mod secrets;
 mod shares;
 mod slips;
 mod tokens;
+mod unsent;
 
 use peat_mesh_testing::{Process, Setup, free_udp_port};
 use serde_json::{Value, json};

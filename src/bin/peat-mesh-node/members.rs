@@ -4,6 +4,7 @@
 
 mod enrolled;
 
+use std::collections::BTreeSet;
 use std::process::ExitCode;
 
 use clap::{Args, Subcommand};
@@ -20,7 +21,7 @@ use crate::client::{
 };
 use crate::documents::document;
 use crate::env::{Strings, optional_secret};
-use crate::group::{group_name, require_groups};
+use crate::group::{group_name, joined, require_groups};
 
 /// Most nodes that `revoke` names in one sentence.
 const NAMES_COUNT_MAX: usize = 20;
@@ -208,13 +209,17 @@ fn print_invitation(
     } else if rights.has_prefixes() {
         note!("Nodes of 0.2 or older refuse it, because its rights have a prefix. Upgrade its peers first.");
     }
-    if rights.are_one_way() {
-        note!(
-            "Its writes can lose against changes that it does not receive, also those of a device that it replaces. If others \
-             change the same documents, add the collection to --read, or use `history: latest`."
-        );
-    }
     Ok(())
+}
+
+/// Warns of collections with history that the invited devices may write, but not read. Without a node, each may have a history.
+async fn tell_write_only(client: &Client, rights: &[MemberRights]) {
+    let mut names = Vec::new();
+    for name in BTreeSet::from_iter(rights.iter().flat_map(MemberRights::write_only_collections)) {
+        let settings = client.find(&format!("/collections/{name}")).await.ok().flatten();
+        names.extend(settings.is_none_or(|settings| settings["history"] != "latest").then_some(name));
+    }
+    MemberRights::write_only_warning(&names).inspect(|warning| say!("warning: {warning}"));
 }
 
 /// Signs invitations. A node that answers gets their records.
@@ -253,6 +258,7 @@ async fn invite_here(
         tell_left_group(rows(), name);
         records.push(invitation.record().clone());
     }
+    tell_write_only(client, rights).await;
     let lines: Vec<String> = records.iter().map(ToString::to_string).collect();
     let sent = async {
         listed?;
@@ -287,7 +293,7 @@ fn tell_left_group<'a>(rows: impl Iterator<Item = &'a MemberRow>, name: &NodeNam
 
 /// Lets the node invite leaves into a group.
 async fn invite_into(client: &Client, group: &str, names: &[NodeName]) -> Result<(), ClientError> {
-    require_groups(client).await?;
+    let groups = require_groups(client).await?;
     let before = members(client).await?.members;
     for name in names {
         let body = json!({"name": name.as_str(), "group": group});
@@ -300,6 +306,10 @@ async fn invite_into(client: &Client, group: &str, names: &[NodeName]) -> Result
             note!("Its earlier invitation stays valid until: peat-mesh-node revoke --key {:.10}", row.key);
         }
     }
+    let settings = groups.iter().filter(|it| it["name"] == group);
+    let rights =
+        settings.filter_map(|it| MemberRights::new(&joined(&it["read"]), &joined(&it["write"])).ok());
+    tell_write_only(client, &Vec::from_iter(rights)).await;
     Ok(())
 }
 
@@ -327,6 +337,7 @@ async fn invite_there(
         print_invitation(name, &key, rights, &invitation)?;
         tell_left_group(listed.iter().flat_map(|rows| &rows.members), name);
     }
+    tell_write_only(client, rights).await;
     Ok(())
 }
 

@@ -92,6 +92,30 @@ impl MemberRights {
         self.read.and(&self.write) != self.write
     }
 
+    /// Returns the collections in which the node may write documents that it does not receive; `*` for all.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn write_only_collections(&self) -> Vec<&str> {
+        match self.write.names() {
+            Some(names) => names.into_iter().filter(|name| self.is_blind(name)).collect(),
+            None => Vec::from_iter(self.are_one_way().then_some("*")),
+        }
+    }
+
+    /// Returns the warning for those of these collections that keep a history; `None` if there are none.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn write_only_warning(collections: &[&str]) -> Option<String> {
+        let names = if collections == ["*"] { "most collections".to_owned() } else { collections.join(", ") };
+        (!collections.is_empty()).then(|| {
+            format!(
+                "a device that may write {names} without the right to read cannot replace what others have written there, also an \
+                 earlier device with its name. Its writes can lose against theirs, and its deletes can have no effect. If others \
+                 change the same documents, add the right to read them, or use `history: latest`"
+            )
+        })
+    }
+
     /// Returns whether the rights name a prefix.
     #[must_use]
     pub fn has_prefixes(&self) -> bool {

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use peat_mesh_core::membership::{Group, GroupEdit, GroupError, HubAddress, MemberList};
+use peat_mesh_core::membership::{Group, GroupEdit, GroupError, HubAddress, MemberList, MemberRights};
 
 use super::{GroupSettings, known_group, places_in};
 use crate::discovery::static_list::StaticPeer;
@@ -227,6 +227,16 @@ impl Node {
         self.add_many_records(records.into_iter().map(Into::into).collect()).await
     }
 
+    /// Returns a warning if a change lets leaves write a collection with history that they may not read.
+    fn new_write_only(&self, before: &GroupSettings, after: &GroupSettings) -> Option<String> {
+        let [before, after] =
+            [before, after].map(|it| MemberRights::new(&it.read.join(","), &it.write.join(",")).ok());
+        let known = before.as_ref().map(MemberRights::write_only_collections).unwrap_or_default();
+        let mut names = after.as_ref()?.write_only_collections();
+        names.retain(|name| !known.contains(name) && !self.shared().changes.has_rows(name));
+        MemberRights::write_only_warning(&names)
+    }
+
     fn checked_change(
         &self,
         list: &MemberList,
@@ -245,6 +255,7 @@ impl Node {
         let mut preview = GroupPreview { before, after, devices_count, wider, warnings: Vec::new() };
         preview.warnings = warnings(list, &group, &preview, edit.removes_data);
         preview.warnings.extend(edit.removes_data.then(|| self.unable_to_remove(list, name)).flatten());
+        preview.warnings.extend(self.new_write_only(&old, &preview.after));
         let mut refused = edit.refuse.iter().flat_map(|list| list.split(',')).map(str::trim);
         let is_present = |right: &&str| {
             !["", "*"].contains(right)
