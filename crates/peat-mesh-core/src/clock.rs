@@ -131,6 +131,8 @@ pub struct ClockState {
     pub(crate) settled_base: i64,
     /// The base of such a jump, and the running time at which it has lasted a day.
     pub(crate) pending: Option<(i64, u64)>,
+    /// The base by which a hub that lags removes rows, and the running time until which this node waits for it without a link.
+    pub(crate) awaited: Option<(i64, u64)>,
     /// The base by which rows leave the store.
     pub(crate) ended_base: i64,
     /// Whether no peer gets new rows.

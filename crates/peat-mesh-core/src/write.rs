@@ -100,7 +100,7 @@ use crate::store::{DocWrite, DocumentChange, Store, StoreError};
 
 /// Whether the store has space for the writes of a commit.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Admission {
+enum CommitSpace {
     /// The store has just confirmed that.
     Granted,
     /// The store must be asked.
@@ -306,7 +306,7 @@ impl DocumentWriter {
         let (mut outcomes, changed) = self.draft(store, requests, now_ms, None);
         if let Some(changed) = changed {
             committing(&outcomes);
-            self.commit(store, changed, Admission::Granted, &mut outcomes);
+            self.commit(store, changed, CommitSpace::Granted, &mut outcomes);
         }
         self.hold(&outcomes);
         outcomes
@@ -333,7 +333,7 @@ impl DocumentWriter {
             self.commit(
                 store,
                 changed,
-                if is_atomic { Admission::Due } else { Admission::Granted },
+                if is_atomic { CommitSpace::Due } else { CommitSpace::Granted },
                 &mut outcomes,
             );
         }
@@ -352,7 +352,7 @@ impl DocumentWriter {
         let (mut outcomes, changed) = self.draft(store, requests.into_iter(), now_ms, Some(true));
         self.held = held;
         if let Some(changed) = changed {
-            self.commit(store, changed, Admission::Waived, &mut outcomes);
+            self.commit(store, changed, CommitSpace::Waived, &mut outcomes);
         }
         outcomes
     }
@@ -443,7 +443,7 @@ impl DocumentWriter {
         &mut self,
         store: &dyn Store,
         changed: DraftResult,
-        admission: Admission,
+        space: CommitSpace,
         outcomes: &mut [WriteOutcome],
     ) {
         let DraftResult { writes, contents, cut, open, outgrown, forms, replaced, purges, shares } = changed;
@@ -457,17 +457,13 @@ impl DocumentWriter {
         let commit = || {
             self.earlier.note(&writes, json_before);
             purges.announce(store)?;
-            if admission == Admission::Waived {
-                store.commit_essential(&writes)
-            } else {
-                store.commit(&writes)
-            }
+            if space == CommitSpace::Waived { store.commit_essential(&writes) } else { store.commit(&writes) }
         };
-        let committed = noted.and(kept).and_then(|()| match admission {
+        let committed = noted.and(kept).and_then(|()| match space {
             _ if writes.is_empty() => Ok(()),
-            Admission::Granted => commit(),
-            Admission::Due => store.admit(&writes, 0).and_then(|_| commit()),
-            Admission::Waived => {
+            CommitSpace::Granted => commit(),
+            CommitSpace::Due => store.admit(&writes, 0).and_then(|_| commit()),
+            CommitSpace::Waived => {
                 // The question makes the checkpoints that keep the store within its limit.
                 let _ = store.admit(&writes, 0);
                 commit()

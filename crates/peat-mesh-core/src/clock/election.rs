@@ -68,7 +68,8 @@ impl Election {
         let settled =
             stored.settled_ms.map(|ms| reading.base_of(ms)).filter(|settled| !agree(*settled, base));
         let settled_base = settled.unwrap_or(base).min(base);
-        let pending = stored.pending.map(|(ms, left_ms)| (reading.base_of(ms), reading.running_ms + left_ms));
+        let [pending, awaited] = [stored.pending, stored.awaited]
+            .map(|wait| wait.map(|(ms, left_ms)| (reading.base_of(ms), reading.running_ms + left_ms)));
         let state = ClockState {
             base,
             wall_base: reading.wall_base(),
@@ -76,6 +77,7 @@ impl Election {
             floor_base,
             settled_base,
             pending,
+            awaited,
             ended_base: settled_base,
             is_apart: true,
             ..ClockState::default()
@@ -97,7 +99,7 @@ impl Election {
         reading.wall_base().abs_diff(state.wall_base) > JITTER_MS_MAX
             || reading.is_set() && state.source == TimeSource::Stored
             || reading.is_set() && state.source == TimeSource::Peers && !self.may_follow_offline(reading)
-            || state.pending.is_some_and(|(_, at_ms)| at_ms <= reading.running_ms)
+            || [state.pending, state.awaited].iter().flatten().any(|(_, at_ms)| *at_ms <= reading.running_ms)
     }
 
     fn may_follow_offline(&self, reading: ClockReading) -> bool {
@@ -149,6 +151,7 @@ impl Election {
             state.confirmed_base = Some(base);
         }
         self.settle(reading, is_confirmed, peers);
+        self.state.awaited = self.awaited(reading, wall, peers);
         self.state.ended_base = self.slowest(wall, is_confirmed, peers);
     }
 
@@ -214,16 +217,25 @@ impl Election {
             bases.extend(if self.has_secret { peer.now } else { peer.ended }.filter(|_| peer.has_secret));
         }
         bases.retain(|theirs| theirs.abs_diff(base) <= DAY_MS);
-        // A single hub keeps rows for as much longer as it was off. Those who live by its time wait for it, or would never be in sync.
-        // Two nodes must not wait for each other, or neither would catch up.
+        bases.extend(self.state.awaited.map(|(ended, _)| ended));
+        bases.into_iter().fold(self.state.settled_base, i64::min)
+    }
+
+    /// Returns the new [`ClockState::awaited`]. A single hub keeps rows for as much longer as it was off. Those who live by its time
+    /// wait for it, or would never be in sync. They go on waiting without a link, or would get the same rows in each session.
+    fn awaited(&self, reading: ClockReading, wall: Option<i64>, peers: &[PeerClock]) -> Option<(i64, u64)> {
+        let ClockState { base, awaited, .. } = self.state;
         let is_followed = |peer: &&PeerClock| {
+            // Two nodes must not wait for each other, or neither would catch up.
             let is_later_in_line = !self.has_secret || wall.is_none() && peer.wall.is_some();
             is_later_in_line
                 && peer.has_secret
                 && !peer.is_old
                 && peer.now.is_some_and(|now| agree(now, base))
         };
-        bases.extend(peers.iter().filter(is_followed).filter_map(|peer| peer.ended));
-        bases.into_iter().fold(self.state.settled_base, i64::min)
+        match peers.iter().filter(is_followed).filter_map(|peer| peer.ended).min() {
+            Some(ended) => (!agree(ended, base)).then_some((ended, reading.running_ms + DAY_MS)),
+            None => awaited.filter(|(_, until_ms)| reading.running_ms < *until_ms),
+        }
     }
 }

@@ -19,6 +19,8 @@ pub(crate) struct StoredClock {
     pub(crate) settled_ms: Option<u64>,
     /// The time after the oldest unconfirmed jump, and the milliseconds for which the jump must still last.
     pub(crate) pending: Option<(u64, u64)>,
+    /// The time by which a hub that lags removes rows, and the milliseconds for which the node still waits for it.
+    pub(crate) awaited: Option<(u64, u64)>,
     /// The `seq` and `from_ms` of the span with [`StoredSpan::GUESSED`]. Versions up to 0.5 know no other span.
     pub(crate) guessed: Option<(u64, u64)>,
     /// The wall clock at the note; `None` in the note of an older version.

@@ -187,5 +187,7 @@ fn nodes_that_live_by_the_time_of_a_single_hub_remove_rows_only_when_it_does() {
         let mut node = started(has_secret, own);
         errors(&mut node, reading(0, own), &peers(&[0]));
         assert_eq!(errors(&mut node, reading(9, own), &[hub]), (0, expected), "{has_secret}, {own}");
+        assert_eq!(errors(&mut node, reading(DAY_MS, own), &[]).1, expected);
+        assert_eq!(errors(&mut node, reading(DAY_MS + 9, own), &[]).1, 0);
     }
 }

@@ -123,12 +123,15 @@ impl<'a> Row<'a> {
             .extend(fields.into_iter().map(|field| RowField { value: field.value.and(Some("")), ..field }));
     }
 
-    /// Makes a deleted or expired row a tombstone that ends by this stamp. It deletes no further write, and keeps the stamps that
+    /// Lets a tombstone last for a horizon after this stamp. It deletes no further write, and keeps the stamps that
     /// [`Row::is_reborn`] reads.
     pub(crate) fn renew(&mut self, stamp: Stamp, node: NodeTag) {
-        let deadline_stamp = self.deadline_stamp;
-        self.delete(NewestWrite { stamp, node, ..self.newest });
-        self.deadline_stamp = deadline_stamp;
+        (self.newest, self.was_lasting) = (NewestWrite { stamp, node, ..self.newest }, true);
+    }
+
+    /// Returns whether this is the tombstone of [`Row::delete_all`].
+    pub(crate) fn deletes_all(&self) -> bool {
+        self.is_deleted() && self.gone.floor >= self.deadline_stamp
     }
 
     /// Returns whether a node can have made the delete or the deadline of this row.

@@ -58,7 +58,7 @@ pub struct Lifetime {
     pub deadline_ms: Option<u64>,
     pub(crate) stamp: Stamp,
     pub(super) until_ms: u64,
-    pub(crate) was_lasting: bool,
+    pub(super) was_lasting: bool,
 }
 
 impl Lifetime {

@@ -14,7 +14,7 @@ use super::shares::WriterShares;
 use super::taken::TakenCollections;
 use super::timeline::RowClock;
 use super::{
-    Admission, Committed, DocumentWriter, EditBase, MarkerAuthority, Source, WriteOp, WriteOutcome,
+    CommitSpace, Committed, DocumentWriter, EditBase, MarkerAuthority, Source, WriteOp, WriteOutcome,
     WriteRequest, fail_group,
 };
 use crate::document::{self, ActorId, Marks, Thresholds};
@@ -226,7 +226,7 @@ impl DocumentWriter {
         }
         committing(&from.requests, &outcomes);
         // Other commits can have taken the space since the preparation.
-        self.commit(store, changed, Admission::Due, &mut outcomes);
+        self.commit(store, changed, CommitSpace::Due, &mut outcomes);
         Ok(outcomes)
     }
 

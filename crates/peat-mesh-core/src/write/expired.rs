@@ -11,7 +11,7 @@ use crate::adoption::own_tags;
 use crate::clock::HubReach;
 use crate::id::{DocId, NodeTag};
 use crate::latest::Row;
-use crate::store::{Store, StoreError};
+use crate::store::{Origin, Store, StoreError};
 
 const NOTE: &str = "expired";
 /// Changes that are read at a time.
@@ -28,7 +28,7 @@ pub struct ExpiredWrites {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-struct Absence {
+struct HubAbsence {
     /// The time of its first write is not earlier, in milliseconds since 1970.
     from_ms: u64,
     /// The last sequence number before any of its writes has expired.
@@ -40,7 +40,7 @@ struct Absence {
 struct ExpiredNote {
     expired: ExpiredWrites,
     /// `None` unless the absence has a write with a deadline.
-    absence: Option<Absence>,
+    absence: Option<HubAbsence>,
 }
 
 #[derive(Debug, Default)]
@@ -48,7 +48,7 @@ pub(super) struct ExpiredCounter {
     note: ExpiredNote,
     stored: ExpiredNote,
     /// The absence, until its first write with a deadline.
-    begun: Option<Absence>,
+    begun: Option<HubAbsence>,
     /// When the leaf could send again, in milliseconds since 1970; `None` while it cannot.
     sending_ms: Option<u64>,
     /// Whether a hub has all writes of the absence that it will get.
@@ -61,7 +61,7 @@ impl ExpiredCounter {
     /// `latest_ms` is the last time of the earlier run. Without a stored absence, that run has sent its writes.
     pub(super) fn read(store: &dyn Store, latest_ms: u64) -> Result<Self, StoreError> {
         let note = serde_json::from_str(&store.note(NOTE)?).unwrap_or_default();
-        let begun = Some(Absence { from_ms: latest_ms + 1, seq: store.last_seq()? });
+        let begun = Some(HubAbsence { from_ms: latest_ms + 1, seq: store.last_seq()? });
         Ok(Self { note, stored: note, begun, ..Self::default() })
     }
 
@@ -71,15 +71,20 @@ impl ExpiredCounter {
         match reach {
             HubReach::NotYet => {}
             HubReach::Lost { since_ms } => {
-                self.begun.get_or_insert(Absence { from_ms: since_ms, seq });
+                self.begun.get_or_insert(HubAbsence { from_ms: since_ms, seq });
                 self.sending_ms = None;
             }
             HubReach::Sending { since_ms } => self.sending_ms = Some(since_ms),
             HubReach::Current => _ = self.sending_ms.get_or_insert(now_ms),
         }
-        let has_write = |begun: &Absence| begun.from_ms <= self.written_ms;
+        let has_write = |begun: &HubAbsence| begun.from_ms <= self.written_ms;
         self.note.absence = self.note.absence.or(self.begun.filter(has_write));
         self.begun.take_if(|_| self.is_over);
+    }
+
+    /// Returns whether a hub has got the writes of this leaf, and gets new ones.
+    pub(super) fn has_hub(&self) -> bool {
+        self.is_over
     }
 
     fn is_counted(&self, store: &dyn Store, doc: &DocId, tags: &[NodeTag]) -> Result<bool, StoreError> {
@@ -91,7 +96,14 @@ impl ExpiredCounter {
                     .deadline_ms
                     .is_some_and(|ms| self.sending_ms.is_none_or(|sending_ms| ms <= sending_ms))
         };
-        Ok(absence.from_ms <= stored.changed_ms && Row::unpack(&stored.bytes).is_some_and(has_expired))
+        if stored.changed_ms < absence.from_ms || !Row::unpack(&stored.bytes).is_some_and(has_expired) {
+            return Ok(false);
+        }
+        // A hub that lags sends expired rows back.
+        Ok(store
+            .changes_since(stored.seq.saturating_sub(1), 1)?
+            .iter()
+            .all(|change| change.origin == Origin::Local))
     }
 
     pub(super) fn add(&mut self, count: u64) {
@@ -125,7 +137,7 @@ impl DocumentWriter {
     pub(super) fn note_expired(&mut self, store: &dyn Store, now_ms: u64) -> Result<(), StoreError> {
         let ExpiredCounter { note, sending_ms, is_over, .. } = self.expired;
         let is_counted = is_over && sending_ms.is_some_and(|ms| self.aging.has_hidden_all(ms));
-        if let Some(Absence { mut seq, .. }) = note.absence.filter(|_| is_counted) {
+        if let Some(HubAbsence { mut seq, .. }) = note.absence.filter(|_| is_counted) {
             let mut count = 0;
             loop {
                 let page = store.changes_since(seq, PAGE_CHANGES_COUNT)?;

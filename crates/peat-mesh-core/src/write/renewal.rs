@@ -1,13 +1,14 @@
 //! Keeps a delete of a leaf from ending before a hub has it.
 //!
-//! The hub still has the document, and would send it back. So the tombstone gets a new stamp, and with it a new horizon.
+//! The hub still has the document, and would send it back. So the tombstone gets a new stamp, and with it a new horizon. The same
+//! holds for a deadline on a permanent document.
 
 use super::{DocumentWriter, WriteOp, WriteOptions, WriteRequest};
 use crate::adoption::own_tags;
-use crate::clock::ClockRule;
+use crate::clock::{CLOCK_MS_MAX, ClockRule};
 use crate::fleet::HubConfirmation;
 use crate::id::DocId;
-use crate::latest::{Lifetime, Row};
+use crate::latest::Row;
 use crate::store::{Store, StoreError};
 
 impl DocumentWriter {
@@ -25,19 +26,27 @@ impl DocumentWriter {
         let (confirmations, tags) = (HubConfirmation::read_all(store)?, own_tags(store, self.node())?);
         for doc in std::mem::take(due) {
             let unconfirmed = store.row(&doc)?.filter(|stored| {
-                // The other copies of any other row have expired by themselves.
-                Lifetime::read(&stored.bytes).is_some_and(|row| row.was_lasting)
-                    && !confirmations.iter().any(|it| it.covers(&doc, stored.seq))
+                !confirmations.iter().any(|it| it.covers(&doc, stored.seq))
                     && self.taken.list().has(doc.collection())
             });
+            let is_needed = |(row, _): &(Row<'_>, _)| {
+                // The other copies of a row that always had a deadline have expired. But a leaf that may not read misses it if its
+                // hub removes the deadline. While the hub gets its writes, it does not wait for the late note of that.
+                let may_last = row.was_lasting || row.deletes_all() && !self.expired.has_hub();
+                may_last && tags.iter().any(|tag| row.is_ended_by(*tag))
+            };
             let row =
                 unconfirmed.as_ref().and_then(|stored| Some((Row::unpack(&stored.bytes)?.0, &stored.heads)));
-            let Some((mut row, heads)) = row.filter(|(row, _)| tags.iter().any(|tag| row.is_ended_by(*tag)))
-            else {
+            let Some((mut row, heads)) = row.filter(is_needed) else {
                 due.push(doc);
                 continue;
             };
-            row.renew(row.next_stamp(now_ms).marked(self.timeline.clock.mark, false), self.node());
+            if row.is_deleted() {
+                row.renew(row.next_stamp(now_ms).marked(self.timeline.clock.mark, false), self.node());
+            } else {
+                // A tombstone would delete a live document for all nodes if only the clock of this leaf has let it expire.
+                row.until_ms = row.until_ms.max(now_ms.min(CLOCK_MS_MAX));
+            }
             let options = WriteOptions { replaces: Some(heads.clone()), ..WriteOptions::default() };
             requests.push(WriteRequest::of_client(doc, WriteOp::Merge(row.pack().0)).with(options));
         }

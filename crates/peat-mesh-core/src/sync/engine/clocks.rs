@@ -48,7 +48,7 @@ impl Engine {
         let Some(before) = self.clocks.take_due(now_ms) else { return };
         let peers = without_leaves(&self.sessions).filter_map(|(_, session)| session.rows.clock.peer);
         let peers: Vec<PeerClock> = peers.chain(self.leaves.clocks()).collect();
-        let Some(state) = self.clocks.elect(now_ms, &peers) else { return };
+        let Some(state) = self.clocks.elect(now_ms, &peers, !self.leaves.is_empty()) else { return };
 
         if before.has_stepped(self.clocks.reading) {
             self.rows.lineages.end_runs();

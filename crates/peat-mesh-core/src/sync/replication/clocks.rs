@@ -108,8 +108,8 @@ impl Clocks {
         (has_news || self.has_waited(now_ms) || election.is_due(self.reading)).then_some(election.state)
     }
 
-    /// Chooses the time again, and returns the new state.
-    pub(crate) fn elect(&mut self, now_ms: u64, peers: &[PeerClock]) -> Option<ClockState> {
+    /// Chooses the time again, and returns the new state. `has_leaves`: leaves are connected, of which `peers` has only some.
+    pub(crate) fn elect(&mut self, now_ms: u64, peers: &[PeerClock], has_leaves: bool) -> Option<ClockState> {
         let has_waited = self.has_waited(now_ms);
         let election = self.election.as_mut()?;
         let before = election.state;
@@ -118,7 +118,7 @@ impl Clocks {
         let agrees =
             |peer: &PeerClock| peer.now.is_some_and(|now| now.abs_diff(state.base) <= DIFFERENCE_MS_MAX);
         // A link that breaks before the peer has told its time must not make the dates of writes final.
-        if peers.is_empty() {
+        if peers.is_empty() && (state.is_apart || !has_leaves) {
             (state.is_apart, self.wait_until_ms) = (true, None);
         } else if state.is_apart && self.has_undated && !has_waited && !peers.iter().any(agrees) {
             self.wait_until_ms.get_or_insert(now_ms + AGREEMENT_MS_MAX);

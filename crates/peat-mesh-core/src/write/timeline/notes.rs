@@ -36,6 +36,7 @@ impl ClockNotes {
     fn is_due(&self, note: &StoredClock, now: ClockReading, has_due_rows: bool) -> bool {
         let last = &self.last;
         if !self.has_spans(&note.spans)
+            || note.awaited.is_some() != last.awaited.is_some()
             || note.has_had_peer != last.has_had_peer
             || note.floor_ms.is_some() != last.floor_ms.is_some()
         {
@@ -112,14 +113,15 @@ impl ClockTimeline {
     fn note(&self) -> Option<StoredClock> {
         let (state, reading) = (self.state.as_ref()?, self.reading);
         let time = state.at(reading);
-        let pending =
-            |(jump, at_ms): (i64, u64)| (reading.time_of(jump), at_ms.saturating_sub(reading.running_ms));
+        let wait =
+            |(base, at_ms): (i64, u64)| (reading.time_of(base), at_ms.saturating_sub(reading.running_ms));
         let spans = self.stored_spans();
         let guessed = spans.iter().find(|span| span.mark == StoredSpan::GUESSED);
         Some(StoredClock {
             latest_ms: time.now_ms.max(self.hidden_ms),
             settled_ms: Some(time.now_ms - time.unconfirmed_ms),
-            pending: state.pending.map(pending),
+            pending: state.pending.map(wait),
+            awaited: state.awaited.map(wait),
             guessed: guessed.map(|span| (span.seq, span.from_ms)),
             wall_ms: Some(reading.wall_ms),
             floor_ms: state.floor_base.map(|base| reading.time_of(base)),

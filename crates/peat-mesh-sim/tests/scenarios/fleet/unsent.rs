@@ -6,7 +6,7 @@ use peat_mesh_core::store::Store;
 use peat_mesh_sim::{ClockKind, FleetWorld, OmittedRule, Site, Weather, World, play_unsent};
 use serde_json::json;
 
-use super::{SETTLE_MS, has, settle, truck};
+use super::{SETTLE_MS, has, rights, settle, truck};
 
 const HOUR_MS: u64 = 3_600_000;
 const DAY_MS: u64 = 24 * HOUR_MS;
@@ -199,6 +199,72 @@ fn renewed_delete_spares_a_later_edit() {
     van.run_days(70);
     van.meet();
     assert_eq!(van.fleet.world.get(van.leaf, PARCEL), Some(json!({ "note": "keep" })));
+}
+
+#[test]
+fn leaf_whose_clock_is_years_ahead_deletes_no_document_that_it_has_patched() {
+    let mut van = Van::new(ClockKind::Battery, None);
+    van.fleet.world.patch_row(van.hub, PARCEL, &json!({ "due": 1 }), Some(365 * DAY_MS));
+    van.meet();
+    van.leave();
+    van.fleet.world.patch_row(van.leaf, PARCEL, &json!({ "seen": 1 }), None);
+    van.run_days(1);
+    van.set_clock(YEARS_MS);
+    van.run_days(3);
+    van.meet();
+    assert_eq!(van.fleet.world.get(van.hub, PARCEL), Some(json!({ "due": 1, "seen": 1 })));
+}
+
+#[test]
+fn write_only_leaf_deletes_a_document_that_its_hub_has_made_permanent() {
+    let mut fleet = super::hubs(1, 1);
+    let (hub, leaf) = (fleet.hubs[0], fleet.add([("truck-7".to_owned(), rights("", "p/truck-7"))])[0]);
+    settle(&mut fleet);
+    fleet.world.put_row(leaf, PARCEL, json!({ "n": 1 }), Some(DAY_MS));
+    settle(&mut fleet);
+    fleet.world.put_row(hub, PARCEL, json!({ "n": 2 }), None);
+    let mut van = Van { fleet, hub, leaf };
+    van.leave();
+    van.fleet.world.delete_row(leaf, PARCEL);
+    van.fleet.world.run_for(1_000);
+    van.run_days(3);
+    van.meet();
+    assert!(!has(&van.fleet, hub, PARCEL));
+}
+
+#[test]
+fn hub_keeps_sending_rows_when_the_leaves_whose_clocks_it_knows_have_gone() {
+    let mut fleet = super::hubs(1, 1);
+    let (hub, first) = (fleet.hubs[0], fleet.add((10..40).map(truck)));
+    settle(&mut fleet);
+    let leaf = fleet.add([truck(7)])[0];
+    settle(&mut fleet);
+    first.into_iter().for_each(|site| fleet.world.crash(site));
+    fleet.world.run_for(30_000);
+    fleet.world.put_row(hub, PARCEL, json!({}), None);
+    fleet.world.run_for(1_000);
+    assert!(has(&fleet, leaf, PARCEL));
+}
+
+#[test]
+fn rows_that_a_hub_sends_back_after_its_weekend_cross_once_and_are_not_counted() {
+    let mut van = Van::new(ClockKind::Battery, None);
+    van.meet();
+    van.write(0..3, HOUR_MS);
+    van.fleet.world.run_for(SETTLE_MS);
+    van.fleet.world.crash(van.hub);
+    van.fleet.world.run_for(SETTLE_MS);
+    van.write(3..4, WEEK_MS);
+    van.run_days(3);
+    van.fleet.world.reset_traffic();
+    van.fleet.world.restart(van.hub);
+    for _ in 0..3 {
+        van.meet();
+        assert_eq!(van.fleet.check_leaves(|_| true), Ok(()));
+        van.leave();
+        van.off(HOUR_MS);
+    }
+    assert_eq!((van.expired_count(), van.fleet.world.traffic().sent_to(van.leaf, &reading(0))), (0, 1));
 }
 
 #[test]
