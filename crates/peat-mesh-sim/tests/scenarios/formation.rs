@@ -120,6 +120,12 @@ fn halves_converge_after_a_long_partition() {
     world.heal_all();
     let took_ms = converge(&mut world, 300_000);
     println!("the halves of 30 nodes converged {took_ms} ms after the link was restored");
+    // A connection for a single message can have carried the documents. The neighbors join only when a node next mingles.
+    let until_ms = world.now_ms() - took_ms + 300_000;
+    while connected(&world) < 30 && world.now_ms() < until_ms {
+        world.run_for(1_000);
+    }
+    assert_eq!(connected(&world), 30);
     world.run_for(60_000);
     assert_eq!(connected(&world), 30);
 }
