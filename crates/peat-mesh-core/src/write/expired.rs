@@ -14,6 +14,8 @@ use crate::latest::Row;
 use crate::store::{Origin, Store, StoreError};
 
 const NOTE: &str = "expired";
+/// The count is stored when it has grown by this part. Rows can end every 10 s for months, and each note costs a commit.
+const UNSTORED_PARTS: u64 = 64;
 /// Changes that are read at a time.
 const PAGE_CHANGES_COUNT: usize = 4_096;
 
@@ -106,6 +108,16 @@ impl ExpiredCounter {
             .all(|change| change.origin == Origin::Local))
     }
 
+    /// Stores the count and the absence, if they have changed.
+    pub(super) fn keep(&mut self, store: &dyn Store) -> Result<(), StoreError> {
+        // A note that fails is not repeated, so that a full disk gets no attempt in each turn. The next change writes all.
+        if std::mem::replace(&mut self.stored, self.note) == self.note {
+            return Ok(());
+        }
+        // Numbers can always be printed.
+        store.set_note(NOTE, &serde_json::to_string(&self.note).unwrap_or_default())
+    }
+
     pub(super) fn add(&mut self, count: u64) {
         if count > 0 {
             self.note.expired = ExpiredWrites { count: self.note.expired.count + count, met_ms: None };
@@ -133,7 +145,7 @@ impl DocumentWriter {
         docs.try_fold(0, |count, doc| Ok(count + u64::from(self.expired.is_counted(store, doc, &tags)?)))
     }
 
-    /// Ends an absence that is over, and stores the count if it has changed.
+    /// Ends an absence that is over, and stores the count if that is due.
     pub(super) fn note_expired(&mut self, store: &dyn Store, now_ms: u64) -> Result<(), StoreError> {
         let ExpiredCounter { note, sending_ms, is_over, .. } = self.expired;
         let is_counted = is_over && sending_ms.is_some_and(|ms| self.aging.has_hidden_all(ms));
@@ -150,12 +162,8 @@ impl DocumentWriter {
             let ExpiredNote { expired, absence } = &mut self.expired.note;
             (expired.met_ms, *absence) = (expired.met_ms.or(Some(now_ms)), None);
         }
-        let ExpiredCounter { note, stored, .. } = &mut self.expired;
-        // A note that fails is not repeated, so that a full disk gets no attempt in each turn. The next change writes all.
-        if std::mem::replace(stored, *note) == *note {
-            return Ok(());
-        }
-        // Numbers can always be printed.
-        store.set_note(NOTE, &serde_json::to_string(note).unwrap_or_default())
+        let ExpiredCounter { note, stored, .. } = self.expired;
+        let has_grown = note.expired.count - stored.expired.count > stored.expired.count / UNSTORED_PARTS;
+        if has_grown || note.absence != stored.absence { self.expired.keep(store) } else { Ok(()) }
     }
 }

@@ -177,9 +177,11 @@ impl<C, G> WriteQueue<C, G> {
         self.upkeep.is_counting = true;
     }
 
-    /// Stores the time at which the node stops, if the next start continues from there.
+    /// Stores what the next start continues from: the time of the stop, and the count of expired writes.
     pub fn note_stop(&mut self, store: &dyn Store) {
         self.writer.timeline.keep_at_stop(store);
+        // No document depends on the count.
+        let _ = self.writer.expired.keep(store);
     }
 
     /// Carries out an [`Effect::Rows`](crate::sync::io::Effect::Rows).
