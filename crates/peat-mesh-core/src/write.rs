@@ -85,6 +85,7 @@ use report::CommitDetails;
 pub use report::{CommitReport, Indexed, Upkeep, WriterNews};
 pub use request::{Condition, EditBase, Source, WriteOp, WriteOptions, WriteRequest};
 
+use crate::adoption::own_tags;
 use crate::clock::{ClockRule, StoredClock};
 use crate::document::{ActorId, Thresholds};
 use crate::gaps::Gaps;
@@ -160,8 +161,12 @@ impl DocumentWriter {
         indexes.build(store)?;
         indexes.begin(store)?;
         let (gaps, clock) = (Gaps::read(store)?, StoredClock::read(store)?);
+        let expired = expired::ExpiredCounter::read(store, &clock)?;
+        let mut timeline = timeline::ClockTimeline::new(clock, actor[0]);
+        let actor = ActorId::from(actor);
+        timeline.clock.tags = own_tags(store, rows::node_of(&actor))?.into();
         Ok(Self {
-            actor: ActorId::from(actor),
+            actor,
             authority: None,
             thresholds: Thresholds::DEFAULT,
             indexes,
@@ -178,8 +183,8 @@ impl DocumentWriter {
             outgrown: None,
             aging: aging::Aging::default(),
             shares: shares::WriterShares::default(),
-            expired: expired::ExpiredCounter::read(store, clock.latest_ms)?,
-            timeline: timeline::ClockTimeline::new(clock, actor[0]),
+            expired,
+            timeline,
             told_dating: retiming::ToldDating::default(),
             rights: MemberRights::ALL,
             gaps: Arc::new(gaps),

@@ -109,9 +109,9 @@ impl MemberRights {
         let names = if collections == ["*"] { "most collections".to_owned() } else { collections.join(", ") };
         (!collections.is_empty()).then(|| {
             format!(
-                "a device that may write {names} without the right to read cannot replace what others have written there, also an \
+                "a device that may write {names} without the right to read the same documents cannot replace what others have written there, also an \
                  earlier device with its name. Its writes can lose against theirs, and its deletes can have no effect. If others \
-                 change the same documents, add the right to read them, or use `history: latest`"
+                 change the same documents, add the right to read them, unless the collection has `history: latest`"
             )
         })
     }

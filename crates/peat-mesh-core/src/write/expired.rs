@@ -7,8 +7,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::DocumentWriter;
-use crate::adoption::own_tags;
-use crate::clock::HubReach;
+use crate::clock::{HubReach, StoredClock};
 use crate::id::{DocId, NodeTag};
 use crate::latest::Row;
 use crate::store::{Origin, Store, StoreError};
@@ -60,10 +59,12 @@ pub(super) struct ExpiredCounter {
 }
 
 impl ExpiredCounter {
-    /// `latest_ms` is the last time of the earlier run. Without a stored absence, that run has sent its writes.
-    pub(super) fn read(store: &dyn Store, latest_ms: u64) -> Result<Self, StoreError> {
-        let note = serde_json::from_str(&store.note(NOTE)?).unwrap_or_default();
-        let begun = Some(HubAbsence { from_ms: latest_ms + 1, seq: store.last_seq()? });
+    /// Continues the last run. Without a stored absence, that run has sent its writes.
+    pub(super) fn read(store: &dyn Store, clock: &StoredClock) -> Result<Self, StoreError> {
+        let mut note: ExpiredNote = serde_json::from_str(&store.note(NOTE)?).unwrap_or_default();
+        // An older version has run since, and can have ended the absence.
+        note.absence.take_if(|_| clock.wall_ms.is_none());
+        let begun = Some(HubAbsence { from_ms: clock.latest_ms + 1, seq: store.last_seq()? });
         Ok(Self { note, stored: note, begun, ..Self::default() })
     }
 
@@ -141,8 +142,8 @@ impl DocumentWriter {
         if self.expired.note.absence.is_none() {
             return Ok(0);
         }
-        let tags = own_tags(store, self.node())?;
-        docs.try_fold(0, |count, doc| Ok(count + u64::from(self.expired.is_counted(store, doc, &tags)?)))
+        let tags = &self.timeline.clock.tags;
+        docs.try_fold(0, |count, doc| Ok(count + u64::from(self.expired.is_counted(store, doc, tags)?)))
     }
 
     /// Ends an absence that is over, and stores the count if that is due.

@@ -70,7 +70,9 @@ impl Committed {
     pub fn version(&self) -> Version {
         match &self.fate {
             WriteFate::Repeated(version) | WriteFate::Joined(version) => version.clone(),
-            WriteFate::Applied | WriteFate::RowHeld(_) | WriteFate::RowIgnored => self.heads.version(),
+            WriteFate::Applied | WriteFate::RowHeld(_) | WriteFate::RowReplaced | WriteFate::RowIgnored => {
+                self.heads.version()
+            }
         }
     }
 }
@@ -84,8 +86,10 @@ pub enum WriteFate {
     Repeated(Version),
     /// The write has followed a moved list item, so the heads include changes of others. A repeat would get this version.
     Joined(Version),
-    /// The request has brought this version of a row, and the stored row has all its writes. Only this allows an ack.
+    /// The request has brought this version of a row, and the stored row has all its writes. The node confirms this version.
     RowHeld(Version),
+    /// The row of the request has taken the place of the stored one, although it lacks writes of that.
+    RowReplaced,
     /// The request has brought a row with writes that the stored one still lacks: it has ended, or this node may not merge it.
     RowIgnored,
 }

@@ -4,7 +4,6 @@
 //! holds for a deadline on a permanent document.
 
 use super::{DocumentWriter, WriteOp, WriteOptions, WriteRequest};
-use crate::adoption::own_tags;
 use crate::clock::{CLOCK_MS_MAX, ClockRule};
 use crate::fleet::HubConfirmation;
 use crate::id::DocId;
@@ -23,7 +22,7 @@ impl DocumentWriter {
         if due.is_empty() || !self.rights.is_leaf() || self.timeline.omitted == Some(ClockRule::Renewal) {
             return Ok(requests);
         }
-        let (confirmations, tags) = (HubConfirmation::read_all(store)?, own_tags(store, self.node())?);
+        let (confirmations, tags) = (HubConfirmation::read_all(store)?, &self.timeline.clock.tags);
         for doc in std::mem::take(due) {
             let unconfirmed = store.row(&doc)?.filter(|stored| {
                 !confirmations.iter().any(|it| it.covers(&doc, stored.seq))

@@ -149,7 +149,9 @@ impl CommitDraft<'_> {
             return before.unchanged();
         };
         self.replaced.keep(&request.doc, expected, before.json);
-        self.write_row(request, before, row)
+        // The renewal of a delete keeps its writes.
+        let fate = if request.source == Source::Client { WriteFate::Applied } else { WriteFate::RowReplaced };
+        Committed { fate, ..self.write_row(request, before, row) }
     }
 
     /// Returns the row with the right dates; `None` if it has them.
@@ -157,8 +159,10 @@ impl CommitDraft<'_> {
         if !self.clock.has_misdated() {
             return None;
         }
+        // A device can have got another key before it meets its hub.
+        let node = Some(before.row.newest.node).filter(|node| self.clock.tags.contains(node));
         let redating = Redating {
-            node: self.node(),
+            node: node.unwrap_or_else(|| self.node()),
             error: &|stamp| self.clock.error(stamp),
             written_ms: self.clock.corrected_ms(stored.changed_ms),
             newest: Stamp::at(before.ahead_ms.unwrap_or_default()),
@@ -214,6 +218,9 @@ impl CommitDraft<'_> {
     ) -> Result<Committed, WriteError> {
         let (bytes, heads) = (theirs.new.clone(), theirs.heads.clone());
         let committed = self.take_row(request, before, theirs)?;
+        if committed.fate == WriteFate::RowReplaced {
+            return Ok(committed);
+        }
         let is_held = committed.heads == heads || {
             let other = unpack(&request.doc, &bytes)?.0;
             match committed.seq.and(self.writes.last()) {
@@ -238,6 +245,7 @@ impl CommitDraft<'_> {
         let is_outline = self.rights.is_blind_for(&request.doc) && request.source != Source::Client;
         let ended_ms = self.now_ms.saturating_sub(self.clock.lag_ms);
         let has_ended = !is_outline && Lifetime::read(&new).is_some_and(|row| row.has_ended(ended_ms));
+        let mut fate = WriteFate::Applied;
         let merged = if before.heads.is_empty() && (has_ended || is_outline) {
             return Ok(before.unchanged());
         } else if before.heads.is_empty() || before.heads == theirs.heads {
@@ -258,6 +266,8 @@ impl CommitDraft<'_> {
                 merged.newest.stamp = merged.newest.stamp.max(other.newest.stamp);
             }
             let is_replaced = raised.is_none() && self.is_replaced(request, before, &other);
+            let replacing =
+                || if other.confirms(&before.row) { WriteFate::Applied } else { WriteFate::RowReplaced };
             if let Source::Peer { repair, .. } = request.source
                 && self.rights.is_leaf()
                 && !self.rights.may_write_document(&request.doc)
@@ -270,8 +280,10 @@ impl CommitDraft<'_> {
                 if !other.known.covers(&before.row.known) || merged.fields != other.fields {
                     self.replaced.keep(&request.doc, &before.heads, before.present(self.now_ms));
                 }
+                fate = replacing();
                 theirs
             } else if is_replaced {
+                fate = replacing();
                 theirs
             } else if self.is_outlived(request, &before.row, &other) {
                 return Ok(before.unchanged());
@@ -283,7 +295,7 @@ impl CommitDraft<'_> {
         if merged.heads == before.heads {
             return Ok(before.unchanged());
         }
-        Ok(Committed { new, ..self.write_row(request, before, merged) })
+        Ok(Committed { new, fate, ..self.write_row(request, before, merged) })
     }
 
     /// Returns the stored row with the stamps that its writes would have got if this node had known a stamp from the future.

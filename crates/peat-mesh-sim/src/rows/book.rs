@@ -141,11 +141,9 @@ impl RowBook {
             here.heard.retain(|number| is_in_row(&self.writes[*number]));
             here.buried.retain(|number| here.heard.contains(number));
         }
-        if !self.copies.contains_key(&heads_of(theirs)) {
+        let theirs = self.copies.get(&heads_of(theirs)).cloned().unwrap_or_else(|| {
+            // A node has adopted a delete, or got an outline. That excuses no loss, and tells another node nothing.
             self.raise(here, &unpack(theirs));
-        }
-        let theirs = self.copies.entry(heads_of(theirs)).or_insert_with(|| {
-            // A node has adopted a delete. That excuses no loss.
             let gone = unpack(theirs).gone;
             let is_gone =
                 |number: &usize| gone.has(self.writes[*number].node, self.writes[*number].redated.0);
@@ -153,7 +151,7 @@ impl RowBook {
             Knowledge { buried: heard.clone(), heard }
         });
         let is_late = theirs.heard.is_subset(&here.buried);
-        here.add(theirs);
+        here.add(&theirs);
         self.copies.entry(result.clone()).or_default().add(here);
         if is_late && shows_news { Err("a late copy changes something".to_owned()) } else { Ok(()) }
     }

@@ -98,9 +98,10 @@ impl World {
             for name in process.engine.confirmed_by(wait.id) {
                 let peer = self.machines.iter().position(|other| other.name == *name).map(Site);
                 if peer.is_some_and(|peer| wait.holders.insert(peer)) {
-                    self.ledger
-                        .violations
-                        .push(format!("{name} confirms a write to {} that it lacks", wait.doc));
+                    let line =
+                        format!("{name} confirms a write to {} that it lacks, in wait {}", wait.doc, wait.id);
+                    self.trace.note(self.agenda.now_ms(), &line);
+                    self.ledger.violations.push(line);
                 }
             }
         }

@@ -154,7 +154,9 @@ impl World {
                     let verdict = book.merged(here, &written.new, &written.heads, false);
                     self.judge(site, doc, verdict);
                 }
-                WriteOp::Merge(theirs) if matches!(written.fate, WriteFate::RowHeld(_)) => {
+                WriteOp::Merge(theirs)
+                    if matches!(written.fate, WriteFate::RowHeld(_) | WriteFate::RowReplaced) =>
+                {
                     // A clock that was put back shows an expired document again with its next change.
                     let was_hidden = |before: &JsonSnapshot| {
                         *before == JsonSnapshot::Absent && written.deadline_ms.is_some()

@@ -5,7 +5,7 @@ use crate::access::RULES;
 use crate::heads::Heads;
 use crate::id::DocId;
 use crate::store::Action;
-use crate::write::{Committed, chosen_document, dropping_leaf};
+use crate::write::{Committed, WriteFate, chosen_document, dropping_leaf};
 
 /// What has happened to a document in the store.
 #[derive(Debug, Clone, Copy)]
@@ -54,6 +54,9 @@ impl Engine {
             Committed { written, seq, .. } => {
                 if doc.is_row() {
                     self.rows.seq = seq;
+                    if written.fate == WriteFate::RowReplaced {
+                        self.lose_writes(doc);
+                    }
                     self.acks.row_changed(doc, &written.heads);
                 }
                 if written.action == Action::Delete {
@@ -83,12 +86,18 @@ impl Engine {
             // The trace of a setting stays, because a leaf must not take its hub for one that has lost it.
             Ended | Evicted => {
                 if matches!(change, Evicted) || doc.is_row() {
-                    self.acks.lose_trace(doc);
+                    self.lose_writes(doc);
                 }
                 self.rules.removed(doc);
                 false
             }
         }
+    }
+
+    /// Records that the store no longer has the earlier writes of a document. No later version stands for them in an ack.
+    fn lose_writes(&mut self, doc: &DocId) {
+        self.acks.lose_trace(doc);
+        self.rows.forget_merged(doc);
     }
 
     /// Carries out a setting by which an admin tells a leaf to drop its documents, or chooses one of two histories.

@@ -1,6 +1,6 @@
 //! What the engine knows about collections without history: its checkpoints, lineages and anchors, and the rows that were just merged.
 
-use std::collections::{BTreeMap, BTreeSet, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
 use bytes::Bytes;
 use rand::{Rng, RngExt};
@@ -44,21 +44,31 @@ pub(crate) struct RowSync {
     /// Whether this node neither vouches for its fingerprints nor tells its time.
     pub(crate) is_version_0_2: bool,
     /// The newest pushed rows that are merged and on disk, and those before them. A row has no history to look them up in.
-    merged: [HashSet<(DocId, Version)>; 2],
+    merged: [HashMap<DocId, Vec<Version>>; 2],
+    /// Number of versions that were added to the first of these.
+    merged_count: usize,
 }
 
 impl RowSync {
     pub(crate) fn note_merged(&mut self, doc: &DocId, version: Version) {
-        if self.merged[0].len() >= MERGED_COUNT_MIN {
+        if self.merged_count >= MERGED_COUNT_MIN {
             self.merged.swap(0, 1);
             self.merged[0].clear();
+            self.merged_count = 0;
         }
-        self.merged[0].insert((doc.clone(), version));
+        self.merged[0].entry(doc.clone()).or_default().push(version);
+        self.merged_count += 1;
+    }
+
+    /// Forgets the merged versions of a row, because the store no longer has their writes.
+    pub(crate) fn forget_merged(&mut self, doc: &DocId) {
+        self.merged.iter_mut().for_each(|merged| _ = merged.remove(doc));
     }
 
     /// Returns whether this node has just merged a row with these heads.
     pub(crate) fn has_merged(&self, doc: &DocId, heads: &Heads) -> bool {
-        doc.is_row() && self.merged.iter().any(|merged| merged.contains(&(doc.clone(), heads.version())))
+        let mut versions = self.merged.iter().filter_map(|merged| merged.get(doc));
+        doc.is_row() && versions.any(|versions| versions.contains(&heads.version()))
     }
 
     pub(crate) fn load(&mut self, store: &dyn Store) -> Result<(), StoreError> {
@@ -307,7 +317,6 @@ impl RowSync {
     pub(crate) fn evicted<'a>(&mut self, docs: impl Iterator<Item = &'a DocId>) -> Option<bool> {
         let mut rows = docs.filter(|doc| doc.is_row()).peekable();
         rows.peek()?;
-        self.merged = Default::default();
         let mut had_checkpoints = false;
         for row in rows {
             self.evicted_count += 1;

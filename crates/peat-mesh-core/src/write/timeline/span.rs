@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use crate::clock::{STEP_MS_MIN, StoredSpan};
+use crate::id::NodeTag;
 use crate::latest::{DateError, MARKS_COUNT, Stamp};
 
 /// A period in which the time of the node had one base.
@@ -99,6 +100,8 @@ pub(in crate::write) struct RowClock {
     pub(in crate::write) lag_ms: u64,
     /// The mark for new stamps.
     pub(in crate::write) mark: u8,
+    /// The tags of the keys that this node has had, including the present one.
+    pub(in crate::write) tags: Arc<[NodeTag]>,
     pub(super) present: ClockSpan,
     /// The newest one is last.
     pub(super) past: Arc<[ClockSpan]>,

@@ -113,6 +113,16 @@ fn readings_of_a_clock_that_has_stood_still_outlive_a_restart() {
 }
 
 #[test]
+fn readings_outlive_a_new_invitation() {
+    let mut van = Van::new(ClockKind::Stopping, None);
+    van.off(10 * DAY_MS);
+    van.write(0..3, WEEK_MS);
+    van.fleet.invite(van.leaf, truck(7).1, 1);
+    van.meet();
+    assert_eq!(van.delivered_count(3), 3);
+}
+
+#[test]
 fn start_with_a_clock_that_is_years_ahead_does_not_age_earlier_writes() {
     needs(ClockRule::NotEarlier, ClockKind::Battery, |van| {
         van.off(0);
