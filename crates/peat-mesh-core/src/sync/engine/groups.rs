@@ -136,12 +136,16 @@ impl Engine {
         let Some((theirs, told)) = self.groups.standings.get_mut(&conn) else { return };
         let own = list.standing(key);
         if *theirs == own {
+            let has_differed = told.take().is_some();
             let holding = list.confirm_holding(&admission.record, is_fresh, self.clocks.now_ms());
             // The leaf stays outdated until it has tried its addresses.
             if !self.order_trial(now_ms, conn, own) {
                 self.learn(now_ms, None, Vec::from_iter(holding.map(Into::into)));
             }
             self.order_removal(now_ms, conn, key);
+            if has_differed {
+                self.renew_copies(now_ms, conn);
+            }
         } else if told.replace(own) != Some(own) {
             let within_ms = self.groups.next_turn_ms(now_ms);
             self.leaves.wake_key(key, &mut self.sessions);

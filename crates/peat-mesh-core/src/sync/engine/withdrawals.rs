@@ -163,6 +163,13 @@ impl Engine {
         self.learn(now_ms, None, Vec::from_iter(note.map(Into::into)));
     }
 
+    /// Notes the copies again when this hub has come to know the group of the leaf. A restored hub can have known fewer rights.
+    pub(super) fn renew_copies(&mut self, now_ms: u64, conn: ConnId) {
+        if self.leaf_withdrawals.heard.contains_key(&conn) {
+            self.note_copies(now_ms, conn);
+        }
+    }
+
     /// Tells a leaf with the standing of this hub what it must remove, unless it knows that.
     pub(super) fn order_removal(&mut self, now_ms: u64, conn: ConnId, leaf: EndpointId) {
         let spared =

@@ -185,3 +185,18 @@ fn leaf_of_version_0_5_gets_the_order_after_its_upgrade() {
     settle(&mut fleet);
     assert_eq!(state(&fleet), [false; 2]);
 }
+
+#[test]
+fn restored_hub_learns_where_a_leaf_can_write_under_a_group_that_the_leaf_brings_back() {
+    let (mut fleet, hub, leaf) = with_copies(&[]);
+    fleet.world.backup(hub);
+    let edit = GroupEdit { write: Some("notes".to_owned()), ..GroupEdit::default() };
+    fleet.set_group(hub, "trucks", &edit).unwrap();
+    settle(&mut fleet);
+    write(&mut fleet, leaf, &["notes/1"]);
+    fleet.world.restore_backup(hub);
+    settle(&mut fleet);
+    let list = fleet.world.members(hub).unwrap();
+    assert!(has(&fleet, leaf, "notes/1"));
+    assert!(list.copies(list.places().next().unwrap().key).has_collection("notes"));
+}
