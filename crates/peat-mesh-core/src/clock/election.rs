@@ -30,6 +30,8 @@ pub(crate) struct Election {
     has_secret: bool,
     /// Whether the node keeps the time of its hubs as a lower limit.
     has_floor: bool,
+    /// Whether the node removes rows as version 0.2 does. For simulations.
+    pub(crate) is_old: bool,
     pub(crate) state: ClockState,
     /// The running time at which peers last chose the base.
     followed_ms: u64,
@@ -82,8 +84,14 @@ impl Election {
             is_apart: true,
             ..ClockState::default()
         };
-        let mut election =
-            Self { has_secret, has_floor: !has_secret, state, followed_ms: 0, agreed: BTreeMap::new() };
+        let mut election = Self {
+            has_secret,
+            has_floor: !has_secret,
+            is_old: false,
+            state,
+            followed_ms: 0,
+            agreed: BTreeMap::new(),
+        };
         election.decide(reading, &[]);
         election
     }
@@ -209,7 +217,7 @@ impl Election {
     fn slowest(&self, wall: Option<i64>, is_confirmed: bool, peers: &[PeerClock]) -> i64 {
         let base = self.state.base;
         // Version 0.2 waits for all wall clocks.
-        let has_old = peers.iter().any(|peer| peer.is_old);
+        let has_old = self.is_old || peers.iter().any(|peer| peer.is_old);
         let may_be_right = |wall: i64| self.has_secret && (!is_confirmed || agree(wall, base));
         let mut bases = Vec::from_iter(wall.filter(|wall| has_old || may_be_right(*wall)));
         for peer in peers {

@@ -26,9 +26,11 @@ impl Engine {
         self.rows.load(store)
     }
 
-    /// Makes this engine neither vouch for its fingerprints nor tell its time, like version 0.2. For simulations.
+    /// Makes this engine act like version 0.2: it neither vouches for its fingerprints nor tells its time, and waits for all wall
+    /// clocks. For simulations.
     pub(crate) fn omit_vouch(&mut self) {
         self.rows.is_version_0_2 = true;
+        self.clocks.act_as_version_0_2();
     }
 
     /// Sends the frames that come before a probe, or before the answer to one.
