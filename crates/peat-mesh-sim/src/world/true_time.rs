@@ -112,7 +112,8 @@ impl World {
         let is_invited = |site: Site| self.machine(site).rights.are_limited();
         let is_right_hub = |peer: &Site| !is_invited(*peer) && self.lag_ms(*peer) <= STEP_MS_MIN as i64;
         // Nodes with the secret are apart or wrong together, or no node has noticed the error yet.
-        let is_misled = !peers.is_empty() && !(is_invited(site) && peers.iter().any(is_right_hub));
+        let has_right_hub = is_invited(site) && peers.iter().any(is_right_hub);
+        let is_misled = !peers.is_empty() && !has_right_hub;
         let clock = &mut self.machines[site.0].clock;
         clock.is_misled |= is_misled;
         match only {
