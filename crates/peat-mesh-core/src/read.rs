@@ -85,7 +85,7 @@ pub enum ReadRequest {
         doc: DocId,
         /// The heads.
         heads: Heads,
-        /// Those of the heads that no purge marker is known to remove.
+        /// Those of the heads that no purge marker is known to remove. For a declined cut, the markers on which it builds.
         needed: Heads,
         /// Whether the peer gets the markers that it lacks. Until it has them, its heads count as not on disk.
         gets_markers: bool,
@@ -227,7 +227,7 @@ pub fn answer(store: &dyn Store, requests: Vec<ReadRequest>) -> ReadReply {
             }
             ReadRequest::Offered { doc, heads, needed, gets_markers, keeper } => {
                 let held = holds(store, doc, needed).and_then(|is_held| {
-                    let offer = markers::OfferedVersion { heads, is_held, keeper: keeper.as_ref() };
+                    let offer = markers::OfferedVersion { heads, needed, is_held, keeper: keeper.as_ref() };
                     Ok(!(*gets_markers && markers::answer_offer(store, doc, &offer, &mut answer)?) && is_held)
                 });
                 // After an error, the document is requested, and its merge reports the cause.

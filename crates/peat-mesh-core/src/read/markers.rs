@@ -27,6 +27,8 @@ pub(crate) fn split_cuts(mut markers: Bytes) -> (Heads, Bytes) {
 /// The version that a device has of a document which it only sends.
 pub(super) struct OfferedVersion<'a> {
     pub(super) heads: &'a Heads,
+    /// What stands for the heads in the store.
+    pub(super) needed: &'a Heads,
     /// Whether this node has each of the heads, or knows that a marker removes it.
     pub(super) is_held: bool,
     /// The name of the device, if it takes what cuts have kept for it.
@@ -46,7 +48,10 @@ pub(super) fn answer_offer(
     let (all, markers) = op_set.markers();
     let (parts, kept) =
         offer.keeper.map_or_else(|| (Heads::none(), Bytes::new()), |name| op_set.kept_for(name));
-    let have = offer.heads.as_slice();
+    let have = &[offer.heads.as_slice(), offer.needed.as_slice()].concat()[..];
+    // With all markers, such a device has a later cut that this node has lost. That cut drops the earlier parts.
+    let has_unstored = offer.is_held && !offer.heads.as_slice().iter().all(|head| op_set.knows(head));
+    let parts = if has_unstored { Heads::none() } else { parts };
     let missing_count = |more: &[ChangeHash]| op_set.missing(&[have, more].concat()).count();
     if missing_count(&[]) == missing_count(&[all.as_slice(), parts.as_slice()].concat()) {
         return Ok(false);

@@ -401,8 +401,8 @@ impl<'a> CommitDraft<'a> {
             }
         };
         let action = if loaded.document.is_deleted() { Action::Delete } else { Action::Put };
-        let (has_new_marker, lost) = (purged.marker.is_some(), std::mem::take(&mut purged.lost));
         if new.is_empty() {
+            let judged = self.judged(request, loaded, &mut purged, missing);
             self.purges.note(&request.doc, purged, self.rights);
             let heads = loaded.heads.clone();
             return Ok(Committed {
@@ -414,7 +414,7 @@ impl<'a> CommitDraft<'a> {
                 missing,
                 fate,
                 deadline_ms: None,
-                judged: self.judged(request, loaded, (has_new_marker, lost), missing),
+                judged,
             });
         }
         let json = match action {
@@ -466,8 +466,7 @@ impl<'a> CommitDraft<'a> {
             (content.previous, content.is_repair) = (previous, is_repair);
             content.marker = purged.marker;
         }
-        let mut judged = self.judged(request, loaded, (has_new_marker, lost), missing);
-        judged.iter_mut().for_each(|judged| judged.has_removed = purged.has_removed);
+        let judged = self.judged(request, loaded, &mut purged, missing);
         self.purges.note(&request.doc, purged, self.rights);
         Ok(Committed {
             heads,

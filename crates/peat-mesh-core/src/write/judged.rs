@@ -5,7 +5,7 @@ use bytes::Bytes;
 use super::WriteRequest;
 use super::batch::CommitDraft;
 use super::cache::Loaded;
-use crate::document::{KnownChanges, Marks};
+use crate::document::{KnownChanges, Marks, Purged};
 use crate::heads::{ChangeHash, Heads};
 
 /// What the sync engine must know of a request whose document has markers.
@@ -21,6 +21,8 @@ pub struct Judged {
     pub obsolete: Vec<ChangeHash>,
     /// The stored and received changes whose effect a marker has removed without knowing them.
     pub lost: Vec<ChangeHash>,
+    /// If `obsolete` is a cut that this node declines: the stored markers on which that builds.
+    pub under_declined: Vec<ChangeHash>,
     /// The received chunks, unless all were stored. They can be one piece of a history that stays as a whole.
     pub left_out: Option<Bytes>,
 }
@@ -31,7 +33,7 @@ impl CommitDraft<'_> {
         &self,
         request: &WriteRequest,
         loaded: &Loaded,
-        (has_new_marker, lost): (bool, Vec<ChangeHash>),
+        purged: &mut Purged,
         is_missing: bool,
     ) -> Option<Box<Judged>> {
         // The merge can have declined the markers that it has got.
@@ -42,8 +44,17 @@ impl CommitDraft<'_> {
         let obsolete = if is_missing { None } else { self.unstored_heads(request, &loaded.heads) };
         let obsolete = obsolete.unwrap_or_default();
         let left_out = request.work.chunks().filter(|_| is_missing || !obsolete.is_empty()).cloned();
-        (has_new_marker || left_out.is_some() || !lost.is_empty())
-            .then(|| Box::new(Judged { has_new_marker, obsolete, lost, left_out, ..Judged::default() }))
+        (purged.marker.is_some() || left_out.is_some() || !purged.lost.is_empty()).then(|| {
+            Box::new(Judged {
+                has_new_marker: purged.marker.is_some(),
+                has_removed: purged.has_removed,
+                has_given_up: false,
+                obsolete,
+                lost: std::mem::take(&mut purged.lost),
+                under_declined: std::mem::take(&mut purged.under_declined),
+                left_out,
+            })
+        })
     }
 
     /// Returns the heads of merged chunks that the document lacks. After an error, the peer merely sends them again.

@@ -79,6 +79,7 @@ impl Engine {
             self.ask_for_offers(now_ms, doc, &written.heads);
         }
         self.markers.add_obsolete(doc, &judged.obsolete, &judged.lost);
+        self.markers.add_declined(doc, &judged.obsolete, &judged.under_declined);
         if !judged.lost.is_empty() {
             for session in self.sessions.values_mut() {
                 if session.owed_acks.refuse(|id, doc, heads| refuses_ack(&self.markers, id, doc, heads)) {

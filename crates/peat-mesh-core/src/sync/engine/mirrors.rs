@@ -25,8 +25,8 @@ impl Engine {
             return Some(frame);
         }
         let is_empty = wants.is_empty();
-        let unpurged = |doc: &DocId, heads: &Heads| self.markers.unpurged(doc, heads);
-        let (reply, requests) = session.offered(now_ms, &mut self.fingerprints, offers, unpurged);
+        let to_look_up = |doc: &DocId, heads: &Heads| self.markers.to_look_up(doc, heads);
+        let (reply, requests) = session.offered(now_ms, &mut self.fingerprints, offers, to_look_up);
         self.effects.extend((!requests.is_empty()).then_some(Effect::Read { conn, requests }));
         self.reply(now_ms, conn, reply);
         (!is_empty).then_some(frame)

@@ -1,6 +1,6 @@
 //! What all sessions know about purge markers: the collections that have some, and the changes of peers that they have removed.
 
-use std::collections::{BTreeSet, HashSet};
+use std::collections::{BTreeSet, HashMap, HashSet};
 
 use bytes::Bytes;
 
@@ -31,6 +31,8 @@ pub(crate) struct KnownMarkers {
     lost: HashSet<(IdHash, ChangeHash)>,
     /// Whether `obsolete` has markers that this node does not take, so that it matters in each collection.
     has_declined: bool,
+    /// For the heads in `obsolete` that are the kept part of a declined cut: the markers on which they build.
+    under_declined: HashMap<(IdHash, ChangeHash), Vec<ChangeHash>>,
 }
 
 impl KnownMarkers {
@@ -64,6 +66,13 @@ impl KnownMarkers {
         self.lost.extend(lost.map(|change| (at, *change)));
     }
 
+    /// Records the markers on which the heads of a declined cut build. Call [`Self::add_obsolete`] first.
+    pub(crate) fn add_declined(&mut self, doc: &DocId, heads: &[ChangeHash], markers: &[ChangeHash]) {
+        for head in heads.iter().take(limits::HEADS_COUNT_MAX).filter(|_| !markers.is_empty()) {
+            self.under_declined.insert((IdHash::of(doc), *head), markers.to_vec());
+        }
+    }
+
     /// Returns whether a marker is known to have dropped a write with these heads.
     pub(crate) fn has_dropped(&self, doc: &DocId, heads: &Heads) -> bool {
         !self.lost.is_empty() && {
@@ -95,6 +104,7 @@ impl KnownMarkers {
     pub(crate) fn forget_obsolete(&mut self) {
         self.obsolete.clear();
         self.lost.clear();
+        self.under_declined.clear();
     }
 
     /// Returns the heads that no marker is known to remove; `None` in a collection without markers.
@@ -102,6 +112,14 @@ impl KnownMarkers {
         let at = (self.has_declined || self.has(doc.collection())).then(|| IdHash::of(doc))?;
         let others = heads.as_slice().iter().filter(|head| !self.obsolete.contains(&(at, **head)));
         Some(Heads::new(others.copied().collect()))
+    }
+
+    /// Works like [`Self::unpurged`], and puts the markers under a declined cut in its place. Otherwise, its device would seem to lack them.
+    pub(crate) fn to_look_up(&self, doc: &DocId, heads: &Heads) -> Option<Heads> {
+        let (others, at) = (self.unpurged(doc, heads)?, IdHash::of(doc));
+        let markers =
+            heads.as_slice().iter().filter_map(|head| self.under_declined.get(&(at, *head))).flatten();
+        Some(Heads::new(others.as_slice().iter().chain(markers).copied().collect()))
     }
 
     /// Returns whether markers are known to remove all of these heads.

@@ -255,14 +255,14 @@ impl Session {
         offers.map(|Want { doc, heads, .. }| MirrorOffer { doc, heads }).collect()
     }
 
-    /// Answers offers of the peer. Also returns the reads for those that only the store can decide. `unpurged` returns the heads that no
-    /// marker is known to remove, or `None` in a collection without markers.
+    /// Answers offers of the peer. Also returns the reads for those that only the store can decide. `to_look_up` returns the heads that
+    /// the store must have, or `None` in a collection without markers.
     pub(crate) fn offered(
         &mut self,
         now_ms: u64,
         fingerprints: &mut Fingerprints,
         offers: Vec<MirrorOffer>,
-        unpurged: impl Fn(&DocId, &Heads) -> Option<Heads>,
+        to_look_up: impl Fn(&DocId, &Heads) -> Option<Heads>,
     ) -> (ReconcileReply, Vec<ReadRequest>) {
         self.received(now_ms, &Frame::Want(Vec::new()));
         self.allowance.received(&Frame::Want(Vec::new()), true);
@@ -288,7 +288,7 @@ impl Session {
                     self.one_way.merged.remove(&at) == Some((heads.version(), mine))
                 }
                 Some(_) => {
-                    let needed = unpurged(&doc, &heads);
+                    let needed = to_look_up(&doc, &heads);
                     let gets_markers = gets_markers && needed.is_some();
                     let needed = needed.unwrap_or_else(|| heads.clone());
                     let keeper = self.capabilities.has(Capabilities::KEPT).then(|| self.hello.name.clone());

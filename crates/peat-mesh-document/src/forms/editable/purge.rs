@@ -32,6 +32,8 @@ pub struct Purged {
     pub lost: Vec<ChangeHash>,
     /// After a new marker, the values of `$blob` in the stored changes that are gone.
     pub files: BTreeSet<String>,
+    /// If the received changes are a cut that this node declines: the stored markers on which they build.
+    pub under_declined: Vec<ChangeHash>,
 }
 
 impl EditableDocument {
@@ -132,7 +134,8 @@ impl EditableDocument {
         let has_removed = marker.is_some() && loses_changes;
         // A device has only its own part of a cut. At a hub that has lost the cut, that part would replace the values of others.
         if has_removed && !host.only_writes() && union.is_partial_cut(stored_count, &stays) {
-            return Ok(Merged { missing, ..Merged::default() });
+            let purged = Purged { under_declined: union.markers_under(stored_count), ..Purged::default() };
+            return Ok(Merged { missing, purged, ..Merged::default() });
         }
         let lost = history.lost();
         let added = union.staying(stored_count..stays.len(), &stays);
@@ -149,7 +152,8 @@ impl EditableDocument {
             None if added.is_empty() => Merged::default(),
             None => self.merge_all(host, &added)?,
         };
-        Ok(Merged { missing, purged: Purged { marker, has_removed, dropped, lost, files }, ..merged })
+        let purged = Purged { marker, has_removed, dropped, lost, files, ..Purged::default() };
+        Ok(Merged { missing, purged, ..merged })
     }
 
     /// Makes the document of some of its own changes, and some of a peer. Nothing changes if these do not fit together.

@@ -1,10 +1,11 @@
 //! Finds what a device has written without knowing any write of others, and the [kept parts](crate::kept) of a history.
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 
+use automerge::ChangeHash;
 use bytes::Bytes;
 
-use super::{ChangeEntry, OpSet};
+use super::{ChangeEntry, MarkedHistory, OpSet};
 use crate::author::node_of;
 use crate::heads::Heads;
 use crate::id::{NodeName, NodeTag};
@@ -108,7 +109,10 @@ impl OpSet {
     }
 
     /// Returns the parts that cuts have kept for a device: their hashes, and their chunks. They build only on markers.
+    ///
+    /// A part that a marker names is left out. It stays here for a later write of others, but the device would drop it.
     pub fn kept_for(&self, name: &NodeName) -> (Heads, Bytes) {
+        let history = MarkedHistory::of(self, None).ok();
         let mut kept: Vec<usize> = Vec::new();
         for (index, change) in self.changes.iter().enumerate() {
             let is_known = |dep: &u32| {
@@ -117,6 +121,7 @@ impl OpSet {
             };
             if self.kept_part(change).is_some_and(|part| part.is_for(name))
                 && change.deps.iter().all(is_known)
+                && history.as_ref().is_some_and(|history| !history.names(change))
             {
                 kept.push(index);
             }
@@ -134,6 +139,15 @@ impl OpSet {
             staying.map(|(change, _)| change).filter(|change| self.marker_id(change).is_none()).peekable();
         writes.peek().is_some()
             && writes.all(|change| self.kept_part(change).is_some_and(|part| part.is_partial))
+    }
+
+    /// Returns the markers before `first` on which a change from there on builds.
+    pub(crate) fn markers_under(&self, first: usize) -> Vec<ChangeHash> {
+        let deps =
+            self.changes[first..].iter().flat_map(|change| change.deps.iter().map(|dep| *dep as usize));
+        let earlier =
+            BTreeSet::from_iter(deps.filter(|dep| *dep < first)).into_iter().map(|dep| &self.changes[dep]);
+        earlier.filter(|change| self.marker_id(change).is_some()).map(|change| change.hash).collect()
     }
 
     fn kept_part(&self, change: &ChangeEntry) -> Option<KeptPart> {

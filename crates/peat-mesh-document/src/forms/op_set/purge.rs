@@ -110,7 +110,7 @@ impl<'a> MarkedHistory<'a> {
         let mut dropped = Vec::new();
         for change in changes {
             let inherits = |all: &[bool]| change.deps.iter().any(|dep| all[*dep as usize]);
-            let is_unnamed = self.is_write(change) && !self.is_among(change, &self.named);
+            let is_unnamed = self.is_write(change) && !self.names(change);
             let is_erased = self.is_among(change, &self.erased) || inherits(&has_erased);
             if is_unnamed && is_erased {
                 dropped.extend(self.report(change));
@@ -174,6 +174,10 @@ impl<'a> MarkedHistory<'a> {
             *seq = change.seq.max(*seq);
         }
         HistorySummary { last: Vec::from_iter(last), markers: self.marker_ids().collect() }
+    }
+
+    pub(super) fn names(&self, change: &ChangeEntry) -> bool {
+        self.is_among(change, &self.named)
     }
 
     fn marker_ids(&self) -> impl Iterator<Item = MarkerId> {
