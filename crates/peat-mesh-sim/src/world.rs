@@ -37,7 +37,7 @@ use peat_mesh_core::scope::LinkScopes;
 use peat_mesh_core::store::{MemoryStore, Store};
 use peat_mesh_core::sync::PeerView;
 use peat_mesh_core::sync::io::{Event as NodeEvent, Input, WaitFor};
-use peat_mesh_core::write::{FormCounts, WriteOp, WriteOptions, WriteRequest};
+use peat_mesh_core::write::{AuthorityKey, FormCounts, WriteOp, WriteOptions, WriteRequest};
 use peat_mesh_core::{ConnId, DocId, EndpointId, Heads, NodeName, limits};
 use peat_mesh_history::Recorder;
 use rand::rngs::StdRng;
@@ -134,6 +134,10 @@ pub struct World {
     /// How often a node has prepared writes beside its writer.
     pub(crate) slow_writes_count: u64,
     retired: BTreeSet<DocId>,
+    /// When a row has last left a store.
+    row_ended_ms: u64,
+    /// The keys of all secrets that a machine has had, and so can have signed a purge marker with.
+    marker_keys: BTreeSet<AuthorityKey>,
     /// The answer of a hub to the question that it has just got.
     last_answer: Option<Vec<u8>>,
     renewal_costs: RenewalCosts,
@@ -176,6 +180,8 @@ impl World {
             forms: FormCounts::default(),
             slow_writes_count: 0,
             retired: BTreeSet::new(),
+            row_ended_ms: 0,
+            marker_keys: BTreeSet::new(),
             last_answer: None,
             renewal_costs: RenewalCosts::default(),
         }

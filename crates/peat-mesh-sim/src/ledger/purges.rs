@@ -11,6 +11,8 @@ use std::collections::BTreeSet;
 use bytes::Bytes;
 use peat_mesh_core::document::{DroppedWrite, MarkerKind, Marks, OpSet, chunk_sizes, is_kept_actor};
 use peat_mesh_core::heads::ChangeHash;
+use peat_mesh_core::store::Action;
+use peat_mesh_core::write::Committed;
 use peat_mesh_core::{DocId, NodeName};
 
 use super::{History, Ledger, Made, Mark};
@@ -18,6 +20,30 @@ use crate::authored::{self, Authored};
 use crate::site::{Op, Planned};
 
 impl Made {
+    /// Returns a change that is not the write of a client.
+    fn unasked(
+        by: &NodeName,
+        mark: Mark,
+        past: BTreeSet<usize>,
+        number: usize,
+        hash: Option<ChangeHash>,
+    ) -> Self {
+        let hash = hash.expect("a checksum begins its hash");
+        Self {
+            op: None,
+            by: by.clone(),
+            mark,
+            replaced_all: false,
+            past,
+            first_twin: number,
+            rules: BTreeSet::new(),
+            hash,
+            checksum: std::array::from_fn(|at| hash.0[at]),
+            acknowledged: false,
+            lost: false,
+        }
+    }
+
     pub(super) fn is_write(&self) -> bool {
         !matches!(self.mark, Mark::Delete | Mark::Marker(..))
     }
@@ -81,19 +107,9 @@ impl History {
                 let mut named = if kind.is_hard() { self.named(known).named } else { BTreeSet::new() };
                 named.extend(known.iter().filter(|at| self.made[**at].is_write()));
                 let hash = hashes.as_slice().iter().find(|hash| hash.0.starts_with(&change.checksum));
-                self.made.push(Made {
-                    op: plan.map(|plan| plan.op),
-                    by: by.clone(),
-                    mark: Mark::Marker(kind, named),
-                    replaced_all: false,
-                    past: BTreeSet::new(),
-                    first_twin: number,
-                    rules: BTreeSet::new(),
-                    hash: *hash.expect("a checksum begins its hash"),
-                    checksum: change.checksum,
-                    acknowledged: false,
-                    lost: false,
-                });
+                let made =
+                    Made::unasked(by, Mark::Marker(kind, named), BTreeSet::new(), number, hash.copied());
+                self.made.push(Made { op: plan.map(|plan| plan.op), ..made });
             }
             if known.insert(number) {
                 known.retain(|at| self.made[*at].marker().is_some());
@@ -115,19 +131,7 @@ impl History {
             let hash = op_set.hashes().iter().copied().find(|hash| hash.0.starts_with(&part.checksum));
             let number = self.made.len();
             self.by_author.insert((part.actor, part.seq), number);
-            self.made.push(Made {
-                op: None,
-                by: by.clone(),
-                mark: Mark::Kept,
-                replaced_all: false,
-                past: markers.clone(),
-                first_twin: number,
-                rules: BTreeSet::new(),
-                hash: hash.expect("a checksum begins its hash"),
-                checksum: part.checksum,
-                acknowledged: false,
-                lost: false,
-            });
+            self.made.push(Made::unasked(by, Mark::Kept, markers.clone(), number, hash));
             known.insert(number);
         }
     }
@@ -174,6 +178,34 @@ impl Ledger {
     pub(crate) fn reported(&mut self, dropped: Vec<(DocId, DroppedWrite)>) {
         for (doc, write) in dropped {
             self.documents.entry(doc).or_default().reported.insert(write.change);
+        }
+    }
+
+    /// Records that a device has given up markers which its hub cannot verify. One put replaces the changes that depend on them, and a
+    /// tombstone follows it in a deleted document.
+    pub(crate) fn gave_up(
+        &mut self,
+        by: &NodeName,
+        doc: &DocId,
+        known: &mut BTreeSet<usize>,
+        written: &Committed,
+    ) {
+        let history = self.documents.entry(doc.clone()).or_default();
+        let changes = authored::all_changes(&written.new).expect("a device saves valid changes");
+        let op_set = OpSet::load(std::slice::from_ref(&written.new)).expect("the changes were read before");
+        let (before, last) = (std::mem::take(known), changes.len() - 1);
+        for (at, change) in changes.into_iter().enumerate() {
+            let number = *history.by_author.entry((change.actor, change.seq)).or_insert(history.made.len());
+            if number == history.made.len() {
+                let hash = op_set.hashes().iter().copied().find(|hash| hash.0.starts_with(&change.checksum));
+                let mark =
+                    if at == last && written.action == Action::Delete { Mark::Delete } else { Mark::Free };
+                history.made.push(Made::unasked(by, mark, known.clone(), number, hash));
+            }
+            known.insert(number);
+        }
+        if !before.difference(known).any(|at| history.made[*at].marker().is_some()) {
+            self.violations.push(format!("{by} has replaced changes of {doc} without giving up a marker"));
         }
     }
 

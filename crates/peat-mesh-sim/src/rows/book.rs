@@ -47,6 +47,8 @@ pub(crate) struct RowBook {
     pub(crate) rows: Vec<Bytes>,
     /// Writes that a client has deleted.
     deleted: BTreeSet<usize>,
+    /// The stamp up to which a device that may not read has deleted all writes.
+    deleted_until: Stamp,
     /// Writes that no disk had at some time.
     lost: BTreeSet<usize>,
     /// The time up to which the document may have expired, in milliseconds since 1970.
@@ -69,6 +71,7 @@ impl RowBook {
         // A device that may not read also deletes the writes that it does not know.
         self.deleted
             .extend((0..self.writes.len()).filter(|number| self.writes[*number].stamp <= row.gone.floor));
+        self.deleted_until = self.deleted_until.max(row.gone.floor);
         if row.is_deleted() {
             self.deleted.extend(&here.heard);
         } else {
@@ -198,7 +201,10 @@ impl RowBook {
         // With more writers than a row can name, a delete also removes old writes that it did not know.
         let later = self.writes.iter().filter(|other| other.stamp >= self.writes[number].stamp);
         let is_below_floor = later.map(|other| other.node).collect::<BTreeSet<_>>().len() > WRITERS_COUNT_MAX;
+        // A later write that keeps the stamp of a slow clock loses against such a delete, as against any write.
+        let is_misdated = self.has_excused_dates && self.writes[number].redated.0 <= self.deleted_until;
         is_below_floor
+            || is_misdated
             || self.deleted.contains(&number)
             || self.writes.iter().any(ends_it)
             || self.is_orphan(number)

@@ -53,6 +53,10 @@ impl World {
                 self.touched.insert((site, doc.clone()));
                 known
             };
+            if job.options().gives_up.is_some() {
+                self.ledger.gave_up(&machine.name, doc, known, written);
+                continue;
+            }
             if job.options().replaces.is_some() {
                 known.retain(|number| {
                     job.work != WriteOp::Delete && self.ledger.is_lasting_marker(doc, *number)
@@ -70,7 +74,7 @@ impl World {
                 wait.note_disk(site, doc, known);
             }
         }
-        if jobs.iter().any(|job| job.options().replaces.is_some()) {
+        if jobs.iter().any(|job| job.options().replaces.is_some() || job.options().gives_up.is_some()) {
             self.changes_lost();
         }
         self.book_rows(site, jobs, wanted, report.changes.iter().map(|(.., content)| content), has_failed);

@@ -10,7 +10,7 @@ use peat_mesh_core::membership::{
 use peat_mesh_core::sync::LaneReader;
 use peat_mesh_core::sync::io::{DialError, Effect, Input};
 use peat_mesh_core::wire::{FarFrame, Frame, HEADER_BYTES};
-use peat_mesh_core::write::are_markers;
+use peat_mesh_core::write::{AuthorityKey, are_markers};
 use peat_mesh_core::{ConnId, EndpointId};
 
 use super::checks::groups::exceeds_group;
@@ -43,6 +43,7 @@ impl World {
         self.crash(site);
         let machine = &mut self.machines[site.0];
         let keyring = Arc::new(Keyring::parse(lines).expect("a test gives valid lines"));
+        self.marker_keys.extend(AuthorityKey::present(&keyring));
         let (hostname, number) =
             machine.file.take().map_or((machine.name.clone(), 0), |old| (old.hostname, old.number + 1));
         machine.file = Some(SecretFile { keyring, hostname, number, ignores_rights: false });

@@ -4,9 +4,11 @@ use std::sync::Arc;
 
 use peat_mesh_core::document::{MarkerKind, Marks, PurgeRule};
 use peat_mesh_core::membership::{Capabilities, Keyring};
-use peat_mesh_core::store::{Store, StoreError};
+use peat_mesh_core::store::{MemoryStore, Store, StoreError};
 use peat_mesh_core::sync::io::Input;
-use peat_mesh_core::write::{self, FormerKeys, MarkerAuthority, Source, WriteOp};
+use peat_mesh_core::write::{
+    self, AuthorityKey, FORMER_KEYS, FormerKeys, MarkerAuthority, Source, WriteOp, WriteOutcome,
+};
 use rand::RngExt;
 use rand::rngs::StdRng;
 
@@ -73,6 +75,25 @@ impl World {
         for request in requests.expect("a store in memory can be read") {
             self.enqueue(site, Ask::Unplanned(request));
         }
+    }
+
+    /// Returns whether a node cannot know a secret that has signed markers: its file does not name it, and no peer has brought its key
+    /// before these outcomes. It must then refuse such a marker from a device.
+    pub(super) fn lacks_marker_key(&self, site: Site, outcomes: &[WriteOutcome]) -> bool {
+        let (Some((keyring, _)), Some(process)) = (&self.machine(site).secret, &self.machine(site).process)
+        else {
+            return false;
+        };
+        let later = process.told.iter().flat_map(|told| match &told.input {
+            Input::Committed(outcomes) => &outcomes[..],
+            _ => &[],
+        });
+        let (empty, mut untold) = (MemoryStore::default(), outcomes.iter().chain(later));
+        let store =
+            if untold.any(|it| it.doc.collection() == FORMER_KEYS) { &empty } else { self.store(site) };
+        let former = FormerKeys::read(store, keyring).expect("a store in memory can be read");
+        let known = Vec::from_iter(former.iter().map(|(key, _)| key).chain(AuthorityKey::present(keyring)));
+        self.marker_keys.iter().any(|key| !known.contains(key))
     }
 
     pub(crate) fn knows_markers(&self, site: Site) -> bool {

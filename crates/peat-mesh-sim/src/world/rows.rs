@@ -98,10 +98,16 @@ impl World {
         self.excuse_wrong_peers(site, None);
     }
 
+    /// Returns how long ago a row has last left a store, in milliseconds.
+    pub(crate) fn since_row_ended_ms(&self) -> u64 {
+        self.now_ms() - self.row_ended_ms
+    }
+
     /// Checks the rows that have left the store of a node.
     pub(super) fn book_ended(&mut self, site: Site, docs: &[DocId]) {
         let (node_ms, removable_ms) = (self.node_ms(site), self.removable_ms(site).max(self.judged_ms()));
         for doc in docs.iter().filter(|doc| doc.is_row()) {
+            self.row_ended_ms = self.now_ms();
             let here = self.machines[site.0].disk.rows.remove(doc).unwrap_or_default();
             let copies = || self.machines.iter().filter_map(|machine| machine.disk.rows.get(doc));
             let book = self.books.entry(doc.clone()).or_default();

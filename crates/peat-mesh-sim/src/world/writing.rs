@@ -228,7 +228,7 @@ impl World {
             outcomes
                 .iter()
                 .filter(|outcome| answers.iter().all(|(_, own)| own.doc != outcome.doc))
-                .for_each(|outcome| self.check_merge(site, outcome));
+                .for_each(|outcome| self.check_merge(site, outcome, outcomes));
         }
         answers.iter().for_each(|(op, outcome)| self.answer_client(*op, outcome));
         let awaited = self.row_waits_after(site, &input);
@@ -263,7 +263,13 @@ impl World {
         self.asked[op.0].reply = reply;
     }
 
-    fn check_merge(&mut self, site: Site, outcome: &WriteOutcome) {
+    fn check_merge(&mut self, site: Site, outcome: &WriteOutcome, commit: &[WriteOutcome]) {
+        if let Err(WriteError::Refused { chunks: Some(chunks), .. }) = &outcome.result
+            && chunks.unverified.is_some()
+            && self.lacks_marker_key(site, commit)
+        {
+            return;
+        }
         if let Err(error @ (WriteError::Refused { .. } | WriteError::Damaged { .. })) = &outcome.result {
             self.ledger.violations.push(format!("{} refused a peer's changes: {error}", self.name(site)));
         }

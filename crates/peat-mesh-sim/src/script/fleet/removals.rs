@@ -2,12 +2,20 @@
 
 use super::{FleetScenario, SETTLE_MS};
 
+/// The time in which all nodes remove a row that has ended, in milliseconds.
+const ENDING_MS: u64 = 2_000;
+
 impl FleetScenario {
     /// Gives the fleet its time to settle after the last change of a store. A leaf that asks again for a proof can make that change long
     /// after the faults, but only once for each document.
     pub(super) fn run_until_quiet(&mut self) -> Result<(), String> {
         for _ in 0..=self.docs.len() * self.fleet.devices.len() {
             self.fleet.world.run_for(SETTLE_MS);
+            // A row can end at any time, and does not leave all stores in the same millisecond.
+            for _ in &self.docs {
+                let world = &mut self.fleet.world;
+                world.run_for(ENDING_MS.saturating_sub(world.since_row_ended_ms()));
+            }
             if self.fleet.devices.iter().all(|leaf| self.fleet.world.machine(*leaf).removed.is_empty()) {
                 return Ok(());
             }

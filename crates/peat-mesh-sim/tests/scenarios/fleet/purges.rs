@@ -149,3 +149,74 @@ fn older_leaf_delivers_its_writes_and_is_named_for_an_upgrade() {
     settle(&mut fleet);
     assert!(!has(&fleet, leaf, DOC));
 }
+
+#[test]
+fn write_only_leaf_is_in_sync_with_a_hub_that_has_lost_the_later_one_of_two_cuts() {
+    // The later cut keeps a part of the values of the leaf, or none of them.
+    for corrected in [json!({ "name": "Ada", "price": 9 }), json!({ "price": 9 })] {
+        let (mut fleet, hub, leaf) = pair("", OWN);
+        fleet.world.purge(hub, DOC, MarkerKind::Cut);
+        settle(&mut fleet);
+        fleet.world.put(hub, DOC, corrected.clone());
+        settle(&mut fleet);
+        fleet.world.backup(hub);
+        fleet.world.purge(hub, DOC, MarkerKind::Cut);
+        settle(&mut fleet);
+        fleet.world.restore_backup(hub);
+        settle(&mut fleet);
+        fleet.world.check_idle().unwrap();
+        assert_eq!(fleet.world.get(hub, DOC), Some(corrected));
+
+        fleet.world.purge(hub, DOC, MarkerKind::Erase);
+        settle(&mut fleet);
+        assert_eq!(fleet.world.marks(leaf, DOC).strongest(), Some(MarkerKind::Erase));
+    }
+}
+
+#[test]
+fn write_only_leaf_is_in_sync_after_an_edit_has_undone_the_purge_of_its_kept_part() {
+    let mut fleet = hubs(1, 2);
+    let [purger, editor] = fleet.hubs[..] else { unreachable!() };
+    let leaf = fleet.add([("t".to_owned(), rights("", OWN))])[0];
+    fleet.world.put(leaf, DOC, json!({ "name": "Ada" }));
+    settle(&mut fleet);
+    fleet.world.purge(purger, DOC, MarkerKind::Cut);
+    settle(&mut fleet);
+    fleet.world.cut(purger, editor);
+    fleet.world.delete(purger, DOC);
+    fleet.world.purge(purger, DOC, MarkerKind::Soft);
+    fleet.world.put(editor, DOC, json!({ "name": "Ada", "price": 9 }));
+    fleet.world.run_for(1_000);
+    fleet.world.heal_all();
+    settle(&mut fleet);
+    fleet.world.check_idle().unwrap();
+    assert_eq!(fleet.world.get(purger, DOC), Some(json!({ "name": "Ada", "price": 9 })));
+    assert_eq!(fleet.world.marks(leaf, DOC), fleet.world.marks(purger, DOC));
+}
+
+#[test]
+fn hub_takes_the_erasure_of_a_newer_secret_only_after_it_has_got_the_key() {
+    // For a later write, the leaf gives up the marker until then.
+    for later in [None, Some(json!({ "state": "new" }))] {
+        let mut fleet = hubs(1, 2);
+        let [changed, behind] = fleet.hubs[..] else { unreachable!() };
+        let leaf = fleet.add([("t".to_owned(), rights(OWN, OWN))])[0];
+        fleet.world.put(leaf, DOC, json!({ "name": "Ada" }));
+        settle(&mut fleet);
+        fleet.world.crash(behind);
+        fleet.set_secret_steps(changed, 1, &[]);
+        fleet.world.purge(changed, DOC, MarkerKind::Erase);
+        settle(&mut fleet);
+        fleet.world.crash(changed);
+        later.iter().for_each(|later| _ = fleet.world.put(leaf, DOC, later.clone()));
+        fleet.world.restart(behind);
+        fleet.world.run_for(SETTLE_MS);
+        assert!(has(&fleet, behind, DOC) && fleet.world.marks(behind, DOC).is_empty());
+        assert_eq!(fleet.world.marks(leaf, DOC).is_empty(), later.is_some());
+        fleet.world.restart(changed);
+        settle(&mut fleet);
+        for site in [changed, behind, leaf] {
+            assert_eq!(fleet.world.get(site, DOC), later);
+        }
+    }
+}
