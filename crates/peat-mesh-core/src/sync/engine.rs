@@ -587,6 +587,7 @@ impl Engine {
             Frame::Confirm { id, doc, heads } => self.ack_requested(now_ms, conn, id, doc, heads),
             Frame::Confirmed { id } if session.peer_rules.confirmed(id) => {}
             Frame::Confirmed { id } if self.evictions.confirmed(now_ms, conn, id) => {}
+            Frame::Confirmed { .. } if session.is_with_leaf() => {}
             Frame::Confirmed { id } => self.acks.confirmed(id, session.peer, &session.hello.name),
         }
     }

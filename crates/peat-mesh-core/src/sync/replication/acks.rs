@@ -209,7 +209,7 @@ impl Acks {
                 self.to_ask.push((conn, id));
                 continue;
             }
-            if confirmed.contains_key(&session.peer) || !session.may_send(doc) {
+            if confirmed.contains_key(&session.peer) || !session.may_send(doc) || session.is_with_leaf() {
                 continue;
             }
             let here = sessions.fingerprints.state(doc);
@@ -287,11 +287,12 @@ impl Acks {
         matches!(self.open.get(&id), Some(Wait::Document { write: AwaitedWrite::Dropped, .. }))
     }
 
-    /// Returns whether all connected peers have the version that a caller waits for. Ignores peers whose scope excludes the
-    /// document.
+    /// Returns whether all connected peers have the version that a caller waits for. Ignores leaves, and peers whose scope
+    /// excludes the document.
     pub(crate) fn is_held_by_all(&self, id: u64, sessions: &BTreeMap<ConnId, Session>) -> bool {
         let Some(Wait::Document { doc, confirmed, .. }) = self.open.get(&id) else { return false };
-        sessions.values().all(|session| session.excludes(doc) || confirmed.contains_key(&session.peer))
+        without_leaves(sessions)
+            .all(|(_, session)| session.excludes(doc) || confirmed.contains_key(&session.peer))
     }
 
     /// Returns whether a peer has the version that a caller waits for. In a wait for sync, [`ReplicaState::Yes`] means that the

@@ -175,3 +175,25 @@ fn hub_keeps_the_version_of_a_leaf_whose_connections_end_early() {
         assert_ne!(fleet.world.leaf_reports(hub)[0].version, Label::default(), "{pause_ms}");
     }
 }
+
+#[test]
+fn hub_counts_no_leaf_for_acks() {
+    for (doc, is_away) in [("orders/truck-7:1", true), ("p~/truck-7", true), ("p~/truck-7", false)] {
+        let mut fleet = hubs(1, 1);
+        let (hub, leaf) = (fleet.hubs[0], fleet.add([truck(7)])[0]);
+        settle(&mut fleet);
+        if is_away {
+            fleet.world.crash(leaf);
+        }
+        match doc.starts_with("p~") {
+            true => fleet.world.put_row(hub, doc, json!({ "n": 1 }), None),
+            false => _ = fleet.world.put(hub, doc, json!({ "n": 1 })),
+        }
+        fleet.world.run_for(1_000);
+        fleet.world.wait_for_acks(hub, doc, 1);
+        fleet.world.restart(leaf);
+        settle(&mut fleet);
+        assert!(has(&fleet, leaf, doc));
+        assert_eq!(fleet.world.acks_count(hub, 1), 0, "{doc}");
+    }
+}

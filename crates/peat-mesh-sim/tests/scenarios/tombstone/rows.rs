@@ -352,3 +352,18 @@ fn read_only_device_ends_with_the_row_of_its_peers_when_an_old_one_returns() {
         }
     }
 }
+
+#[test]
+fn node_confirms_no_merged_write_after_its_row_has_left_the_store() {
+    let (mut world, [writer, other]) = formation(|_, _| {});
+    world.set_fields(writer, "p~/c", json!({ "n": 1 }), Some(7_200_000));
+    world.run_for(1_000);
+    world.cut(writer, other);
+    world.run_for(30_000);
+    world.wait_for_acks(writer, "p~/c", 1);
+    world.skip_ms(2 * HORIZON_MS);
+    world.run_for(30_000);
+    world.heal_all();
+    world.run_for(60_000);
+    assert_eq!((world.heads(other, "p~/c"), world.acks_count(writer, 1)), (None, 0));
+}
