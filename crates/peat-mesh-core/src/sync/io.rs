@@ -5,6 +5,7 @@
 
 mod dial;
 
+use std::collections::HashSet;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
@@ -25,7 +26,7 @@ use crate::sync::violations::Violation;
 use crate::take::{EvictResult, EvictStep, TakeOrder};
 use crate::wire::{ChangesFrame, DeliveryReceipt, Frame, Hello, LeafHealth, LeafReport};
 use crate::withdrawn::{WithdrawalNews, WithdrawalRead};
-use crate::write::{Source, WriteHost, WriteOp, WriteOutcome, WriteRequest, WriterNews};
+use crate::write::{Source, WriteHost, WriteOp, WriteOptions, WriteOutcome, WriteRequest, WriterNews};
 
 pub use crate::id::Distance;
 pub use dial::DialError;
@@ -313,6 +314,8 @@ pub enum Effect {
         met: Arc<SharedRows>,
         /// Whether purge markers among the changes need no check.
         is_authority: bool,
+        /// The documents with markers among the changes, if the peer is a device that may not read them.
+        one_way: HashSet<DocId>,
         /// The changes to commit.
         changes: ChangesFrame,
     },
@@ -371,13 +374,18 @@ pub fn merge_requests(
     from: NodeName,
     met: Arc<SharedRows>,
     is_authority: bool,
+    one_way: &HashSet<DocId>,
     ChangesFrame { repair, audience, documents }: ChangesFrame,
 ) -> Vec<WriteRequest> {
     let source = Source::Peer { conn, name: from, audience: audience.into(), repair, met, is_authority };
-    documents
-        .into_iter()
-        .map(|(doc, chunks)| WriteRequest::new(doc, WriteOp::Merge(chunks), source.clone()))
-        .collect()
+    let request = |(doc, chunks)| {
+        let request = WriteRequest::new(doc, WriteOp::Merge(chunks), source.clone());
+        match one_way.contains(&request.doc) {
+            true => request.with(WriteOptions { is_one_way: true, ..WriteOptions::default() }),
+            false => request,
+        }
+    };
+    documents.into_iter().map(request).collect()
 }
 
 /// An event for operators and subscribers.

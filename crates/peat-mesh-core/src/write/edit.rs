@@ -52,6 +52,7 @@ impl<'a> ClientEdit<'a> {
             is_restore: _,
             replaces: _,
             gives_up: _,
+            is_one_way: _,
             blind_writers: _,
             resolved,
             moved,

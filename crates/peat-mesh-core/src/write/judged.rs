@@ -21,7 +21,7 @@ pub struct Judged {
     pub obsolete: Vec<ChangeHash>,
     /// The stored and received changes whose effect a marker has removed without knowing them.
     pub lost: Vec<ChangeHash>,
-    /// If `obsolete` is a cut that this node declines: the stored markers on which that builds.
+    /// If `obsolete` is a cut that this node declines: the other markers on which that builds.
     pub under_declined: Vec<ChangeHash>,
     /// The received chunks, unless all were stored. They can be one piece of a history that stays as a whole.
     pub left_out: Option<Bytes>,

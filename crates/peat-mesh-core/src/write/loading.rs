@@ -4,7 +4,7 @@ use bytes::Bytes;
 
 use super::batch::CommitDraft;
 use super::cache::{Cache, Loaded};
-use super::{JsonSnapshot, WriteError, WriteRequest};
+use super::{JsonSnapshot, Source, WriteError, WriteRequest};
 use crate::document::{ActorId, ChosenHistory, DocumentError, DocumentHost, Form, FormError, PurgeRule};
 use crate::id::DocId;
 use crate::limits;
@@ -47,8 +47,10 @@ impl DocumentHost for RequestHost<'_> {
         self.draft.accepts_marker(self.request, named, signature)
     }
 
-    fn only_writes(&self) -> bool {
-        self.draft.rights.is_blind_for(&self.request.doc)
+    fn declines_partial_cuts(&self) -> bool {
+        let is_backup =
+            self.request.source == Source::Client && !self.draft.rights.is_blind_for(&self.request.doc);
+        is_backup || self.request.options().is_one_way
     }
 
     fn omitted_rule(&self) -> Option<PurgeRule> {

@@ -86,7 +86,7 @@ impl WriteOp {
     }
 }
 
-/// The options of a put, patch, restore or delete. Other writes ignore all but `adopted`, `replaces` and `gives_up`.
+/// The options of a put, patch, restore or delete. Other writes ignore all but `adopted`, `replaces`, `gives_up` and `is_one_way`.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct WriteOptions {
     /// Who writes; `None` for clients without a name.
@@ -115,6 +115,8 @@ pub struct WriteOptions {
     pub replaces: Option<Heads>,
     /// Lets a merge remove these markers instead, because a hub cannot verify them.
     pub gives_up: Option<Arc<UnverifiedMarkers>>,
+    /// Set for a merge with markers, if they come from a device that may not read the document.
+    pub is_one_way: bool,
     /// The marks of the conflicts that a put resolves.
     pub resolved: Vec<String>,
     /// Set if the write is one half of a move.
@@ -137,6 +139,7 @@ static NO_OPTIONS: WriteOptions = WriteOptions {
     is_restore: false,
     replaces: None,
     gives_up: None,
+    is_one_way: false,
     resolved: Vec::new(),
     moved: None,
     blind_writers: Vec::new(),
@@ -161,6 +164,7 @@ impl WriteOptions {
                 is_restore: _,
                 replaces: None,
                 gives_up: None,
+                is_one_way: _,
                 moved: None,
                 blind_writers: _,
                 resolved

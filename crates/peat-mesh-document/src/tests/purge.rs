@@ -37,8 +37,8 @@ impl DocumentHost for Replica {
     fn accepts_marker(&self, _: &[u8], signature: &[u8; 64]) -> Result<bool, FormError> {
         Ok(*signature == [self.key; 64])
     }
-    fn only_writes(&self) -> bool {
-        self.only_writes
+    fn declines_partial_cuts(&self) -> bool {
+        !self.only_writes
     }
     fn omitted_rule(&self) -> Option<PurgeRule> {
         None

@@ -250,6 +250,7 @@ impl Write {
         Ok(WriteRequest::of_client(doc, op).with(WriteOptions {
             replaces: None,
             gives_up: None,
+            is_one_way: false,
             author: caller,
             guard: access.guard,
             schema,

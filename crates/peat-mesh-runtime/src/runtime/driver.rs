@@ -358,8 +358,8 @@ impl Driver {
                 }
                 Effect::Send { conn, frame } => self.send(conn, frame),
                 Effect::Close { conn, reason } => self.network.close(conn, &reason),
-                Effect::Merge { conn, from, met, is_authority, changes } => {
-                    let jobs = merge_requests(conn, from, met, is_authority, changes);
+                Effect::Merge { conn, from, met, is_authority, one_way, changes } => {
+                    let jobs = merge_requests(conn, from, met, is_authority, &one_way, changes);
                     let merge =
                         PeerWrites { jobs, permit: permit.take().map(|permit| Box::new(permit) as _) };
                     state.merges.push(merge, self.engine.fingerprints());

@@ -3,7 +3,6 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use peat_mesh_core::latest::SharedRows;
 use peat_mesh_core::sync::io::{Disconnect, Distance, Effect, Event as NodeEvent, merge_requests};
 use peat_mesh_core::wire::{ChangesFrame, Frame, HEADER_BYTES};
 use peat_mesh_core::{ConnId, DocId, EndpointId, NodeName, limits};
@@ -39,9 +38,13 @@ impl World {
                 let plan = self.net.close(&mut self.rng, now_ms, conn, Some(said));
                 self.plan(plan);
             }
-            Effect::Merge { conn, from, met, is_authority, changes } => {
+            Effect::Merge { conn, from, met, is_authority, one_way, changes } => {
                 let met = if self.omitted == Some(OmittedRule::Rebirth) { Arc::default() } else { met };
-                self.merge(site, conn, &from, met, is_authority, changes);
+                self.count_merged(site, conn, &from, &changes);
+                self.enqueue(
+                    site,
+                    Ask::Frame(merge_requests(conn, from, met, is_authority, &one_way, changes)),
+                );
             }
             Effect::TryHubs(order) => self.plan_trial(site, order),
             Effect::Ask { hub, addresses } => self.ask_hub(site, hub, &addresses),
@@ -156,15 +159,7 @@ impl World {
         }
     }
 
-    fn merge(
-        &mut self,
-        site: Site,
-        conn: ConnId,
-        from: &NodeName,
-        met: Arc<SharedRows>,
-        is_authority: bool,
-        changes: ChangesFrame,
-    ) {
+    fn count_merged(&mut self, site: Site, conn: ConnId, from: &NodeName, changes: &ChangesFrame) {
         let documents = &changes.documents;
         if self.net.distance(conn) == Distance::Far {
             self.traffic.count_crossed(documents.len());
@@ -178,7 +173,6 @@ impl World {
                 self.count_documents(from, site, documents);
             }
         }
-        self.enqueue(site, Ask::Frame(merge_requests(conn, from.clone(), met, is_authority, changes)));
     }
 
     pub(super) fn plan(&mut self, plan: Vec<(u64, Happening)>) {

@@ -86,6 +86,14 @@ impl Session {
         self.markers.takes_kept = is_device && self.capabilities.has(Capabilities::KEPT);
     }
 
+    /// Returns the received documents with markers, if the peer is a device that may not read them.
+    pub(crate) fn marked_one_way(&self, documents: &[(DocId, Bytes)]) -> HashSet<DocId> {
+        let is_one_way = |doc: &DocId| self.one_way.is_peer_limited && !self.scope.may_send(doc);
+        let marked =
+            documents.iter().filter(|(doc, chunks)| is_one_way(doc) && !Marks::of(chunks).is_empty());
+        marked.map(|(doc, _)| doc.clone()).collect()
+    }
+
     /// Removes the received documents that the scope excludes, unless they are markers that may cross against it.
     pub(crate) fn admit(&mut self, documents: &mut Vec<(DocId, Bytes)>) {
         let SessionMarkers { takes_back, takes_kept, .. } = self.markers;

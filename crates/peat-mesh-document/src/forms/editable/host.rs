@@ -45,8 +45,9 @@ pub trait DocumentHost {
     /// When the keys cannot be read.
     fn accepts_marker(&self, named: &[u8], signature: &[u8; 64]) -> Result<bool, Self::Error>;
 
-    /// Returns whether this node may write the document, but gets it from no peer.
-    fn only_writes(&self) -> bool;
+    /// Returns whether a cut with only the part of one device must not replace the stored content. A peer that also gets the document
+    /// from this node would never agree with it after that.
+    fn declines_partial_cuts(&self) -> bool;
 
     /// Returns the rule that a test has taken out.
     fn omitted_rule(&self) -> Option<PurgeRule>;

@@ -32,7 +32,7 @@ pub struct Purged {
     pub lost: Vec<ChangeHash>,
     /// After a new marker, the values of `$blob` in the stored changes that are gone.
     pub files: BTreeSet<String>,
-    /// If the received changes are a cut that this node declines: the stored markers on which they build.
+    /// If the received changes are a cut that this node declines: the other markers on which they build.
     pub under_declined: Vec<ChangeHash>,
 }
 
@@ -133,9 +133,14 @@ impl EditableDocument {
         let loses_changes = stays[..stored_count].contains(&false);
         let has_removed = marker.is_some() && loses_changes;
         // A device has only its own part of a cut. At a hub that has lost the cut, that part would replace the values of others.
-        if has_removed && !host.only_writes() && union.is_partial_cut(stored_count, &stays) {
-            let purged = Purged { under_declined: union.markers_under(stored_count), ..Purged::default() };
-            return Ok(Merged { missing, purged, ..Merged::default() });
+        if has_removed && host.declines_partial_cuts() && union.is_partial_cut(stored_count, &stays) {
+            let uncut = MarkedHistory::with_cuts_before(&union, host.omitted_rule(), stored_count);
+            let uncut = refused(host, uncut)?;
+            if uncut.judge().0[..stored_count] != stays[..stored_count] {
+                return self
+                    .decline_cut(host, &union, &uncut, stored_count)
+                    .map(|it| Merged { missing, ..it });
+            }
         }
         let lost = history.lost();
         let added = union.staying(stored_count..stays.len(), &stays);
@@ -154,6 +159,22 @@ impl EditableDocument {
         };
         let purged = Purged { marker, has_removed, dropped, lost, files, ..Purged::default() };
         Ok(Merged { missing, purged, ..merged })
+    }
+
+    /// Takes only the markers other than those of cuts from the changes that follow the stored ones. An erasure must not wait for a cut.
+    fn decline_cut<H: DocumentHost>(
+        &mut self,
+        host: &H,
+        union: &OpSet,
+        uncut: &MarkedHistory<'_>,
+        stored_count: usize,
+    ) -> Result<Merged, H::Error> {
+        let markers = || uncut.markers.iter().map(|(index, _)| *index);
+        let others = union.chunks(markers().filter(|index| *index >= stored_count));
+        let mut merged =
+            if others.is_empty() { Merged::default() } else { self.merge_judged(host, &others)? };
+        merged.purged.under_declined = union.built_on(stored_count, markers());
+        Ok(merged)
     }
 
     /// Makes the document of some of its own changes, and some of a peer. Nothing changes if these do not fit together.

@@ -141,13 +141,12 @@ impl OpSet {
             && writes.all(|change| self.kept_part(change).is_some_and(|part| part.is_partial))
     }
 
-    /// Returns the markers before `first` on which a change from there on builds.
-    pub(crate) fn markers_under(&self, first: usize) -> Vec<ChangeHash> {
+    /// Returns the hashes of the changes among `markers` on which a change from `first` on builds.
+    pub(crate) fn built_on(&self, first: usize, markers: impl Iterator<Item = usize>) -> Vec<ChangeHash> {
         let deps =
             self.changes[first..].iter().flat_map(|change| change.deps.iter().map(|dep| *dep as usize));
-        let earlier =
-            BTreeSet::from_iter(deps.filter(|dep| *dep < first)).into_iter().map(|dep| &self.changes[dep]);
-        earlier.filter(|change| self.marker_id(change).is_some()).map(|change| change.hash).collect()
+        let deps = BTreeSet::from_iter(deps);
+        markers.filter(|index| deps.contains(index)).map(|index| self.changes[index].hash).collect()
     }
 
     fn kept_part(&self, change: &ChangeEntry) -> Option<KeptPart> {

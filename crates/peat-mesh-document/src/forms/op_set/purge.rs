@@ -65,6 +65,15 @@ pub(crate) struct MarkedHistory<'a> {
 
 impl<'a> MarkedHistory<'a> {
     pub(crate) fn of(op_set: &'a OpSet, omitted: Option<PurgeRule>) -> Result<Self, DocumentError> {
+        Self::with_cuts_before(op_set, omitted, op_set.changes.len())
+    }
+
+    /// Works like [`of`](Self::of), but leaves out the markers of cuts from the change at `end` on.
+    pub(crate) fn with_cuts_before(
+        op_set: &'a OpSet,
+        omitted: Option<PurgeRule>,
+        end: usize,
+    ) -> Result<Self, DocumentError> {
         let mut history = Self {
             op_set,
             omitted,
@@ -74,7 +83,8 @@ impl<'a> MarkedHistory<'a> {
             erased: NamedWrites::default(),
         };
         for (index, change) in op_set.changes.iter().enumerate() {
-            let Some(id) = op_set.marker_id(change) else { continue };
+            let counts = |id: &MarkerId| index < end || id.kind != MarkerKind::Cut;
+            let Some(id) = op_set.marker_id(change).filter(counts) else { continue };
             let marker = read_marker(id, change).ok_or_else(|| chunks::bad("a purge marker is malformed"))?;
             history.named.add_all(&marker.named);
             let is_hard = id.kind.is_hard() || !history.obeys(PurgeRule::SoftKeeps);

@@ -220,3 +220,55 @@ fn hub_takes_the_erasure_of_a_newer_secret_only_after_it_has_got_the_key() {
         }
     }
 }
+
+/// Returns two hubs that have lost a cut, and a write-only leaf that has only its own part of it. The leaf is off. Without an erasure
+/// before the cut, the first hub has lost the whole document.
+fn lost_cut(erases: bool) -> (FleetWorld, [Site; 3]) {
+    let mut fleet = hubs(1, 2);
+    let [first, second] = fleet.hubs[..] else { unreachable!() };
+    let leaf = fleet.add([("t".to_owned(), rights("", OWN))])[0];
+    fleet.world.backup(first);
+    fleet.world.put(leaf, DOC, json!({ "name": "Ada" }));
+    settle(&mut fleet);
+    fleet.world.put(first, DOC, json!({ "name": "Ada", "price": 9 }));
+    settle(&mut fleet);
+    fleet.world.backup(second);
+    if erases {
+        fleet.world.backup(first);
+        fleet.world.purge(first, DOC, MarkerKind::Erase);
+        settle(&mut fleet);
+        fleet.world.put(leaf, DOC, json!({ "name": "Bo" }));
+        settle(&mut fleet);
+        fleet.world.put(first, DOC, json!({ "name": "Bo", "price": 7 }));
+        settle(&mut fleet);
+    }
+    fleet.world.purge(first, DOC, MarkerKind::Cut);
+    settle(&mut fleet);
+    fleet.world.crash(leaf);
+    [first, second].into_iter().for_each(|hub| fleet.world.restore_backup(hub));
+    (fleet, [first, second, leaf])
+}
+
+#[test]
+fn hubs_agree_after_an_empty_one_has_taken_the_part_of_a_lost_cut() {
+    let (mut fleet, [empty, restored, leaf]) = lost_cut(false);
+    fleet.world.crash(restored);
+    fleet.world.restart(leaf);
+    fleet.world.run_for(SETTLE_MS);
+    assert!(has(&fleet, empty, DOC));
+    fleet.world.restart(restored);
+    settle(&mut fleet);
+    fleet.world.check_idle().unwrap();
+    assert_eq!(fleet.world.heads(restored, DOC), fleet.world.heads(empty, DOC));
+}
+
+#[test]
+fn erasure_returns_to_restored_hubs_together_with_the_part_of_a_lost_cut() {
+    let (mut fleet, [first, second, leaf]) = lost_cut(true);
+    fleet.world.restart(leaf);
+    settle(&mut fleet);
+    fleet.world.check_idle().unwrap();
+    for hub in [first, second] {
+        assert_eq!(fleet.world.get(hub, DOC), Some(json!({ "name": "Bo" })));
+    }
+}
