@@ -365,8 +365,10 @@ impl CommitDraft<'_> {
         let chunk = ChunkWrite::Replace(new.clone());
         let seq = Some(self.write(request, heads.clone(), json, chunk, &mut keys, &mut content));
         self.contents[place].previous = (!before.heads.is_empty()).then(|| before.heads.version());
-        // A stamp that has been on its way must not put back the time from which later stamps continue.
-        let late_ms = before.ahead_ms.zip(lifetime).map_or(0, |(ms, row)| ms.saturating_sub(row.stamp.ms()));
+        // A stamp that has been on its way must not put back the time from which later stamps continue. That time ends with a stamp
+        // that is not from the future, or a device that may not read would raise its earlier writes above this one.
+        let stamp_ms = lifetime.map(|row| row.stamp.ms()).filter(|ms| *ms > now_ms + STEP_MS_MIN);
+        let late_ms = before.ahead_ms.zip(stamp_ms).map_or(0, |(ahead_ms, ms)| ahead_ms.saturating_sub(ms));
         self.writes[place].changed_ms = now_ms.saturating_sub(late_ms);
         self.adopted.insert(request.doc.clone(), place);
         let deadline_ms = lifetime.and_then(|lifetime| lifetime.deadline_ms);

@@ -315,3 +315,27 @@ fn five_thousand_leaves_get_their_own_and_survive_a_hub() {
         );
     }
 }
+
+#[test]
+fn write_only_leaf_does_not_undo_the_delete_of_another_one_after_its_hub_was_slow() {
+    let mut fleet = hubs(1, 1);
+    let hub = fleet.hubs[0];
+    let leaves = fleet.add(["writer", "deleter"].map(|name| (name.to_owned(), rights("", "p").leaf(true))));
+    let [writer, deleter] = leaves[..] else { unreachable!() };
+    settle(&mut fleet);
+    let restart_hub = |world: &mut World, error_ms: i64| {
+        world.crash(hub);
+        world.set_clock_error_ms(hub, error_ms);
+        world.restart(hub);
+        world.run_for(SETTLE_MS);
+    };
+    fleet.world.crash(hub);
+    fleet.world.set_fields(writer, "p~/a", json!({ "n": 1 }), None);
+    restart_hub(&mut fleet.world, -3_600_000);
+    assert!(has(&fleet, hub, "p~/a"));
+    restart_hub(&mut fleet.world, 0);
+    fleet.world.set_fields(deleter, "p~/a", json!({ "n": 2 }), None);
+    fleet.world.delete_row(deleter, "p~/a");
+    settle(&mut fleet);
+    assert!(!has(&fleet, hub, "p~/a"));
+}
