@@ -33,6 +33,8 @@ pub(crate) struct StoredClock {
     pub(crate) mark: u8,
     /// The spans of the writes whose dates are in doubt, the oldest first.
     pub(crate) spans: Vec<StoredSpan>,
+    /// The last change before the note; 0 in the note of an older version.
+    pub(crate) seq: u64,
     /// How long the node has certainly run after the note, in milliseconds.
     #[serde(skip)]
     pub(crate) run_ms: u64,
@@ -65,14 +67,16 @@ impl StoredClock {
 
     /// Reads the note, and completes it with the time of the last change.
     pub(crate) fn read(store: &dyn Store) -> Result<Self, StoreError> {
+        let mut noted: Self = serde_json::from_str(&store.note(NOTE)?).unwrap_or_default();
         let mut changed_ms = 0;
-        let changes = store
-            .changes_since(store.last_seq()?.saturating_sub(LAST_CHANGES_COUNT as u64), LAST_CHANGES_COUNT)?;
+        // An earlier change can have the time of a clock that was ahead.
+        let first_seq = store.last_seq()?.saturating_sub(LAST_CHANGES_COUNT as u64).max(noted.seq);
+        let changes = store.changes_since(first_seq, LAST_CHANGES_COUNT)?;
         // A row that expires keeps the time of its write.
-        if let Some(last) = changes.iter().rfind(|change| !change.is_expired()).or(changes.last()) {
+        let any = changes.last().filter(|_| noted.seq == 0);
+        if let Some(last) = changes.iter().rfind(|change| !change.is_expired()).or(any) {
             changed_ms = store.record(&last.doc)?.map_or(0, |record| record.changed_ms);
         }
-        let mut noted: Self = serde_json::from_str(&store.note(NOTE)?).unwrap_or_default();
         let latest_ms = noted.latest_ms.max(changed_ms);
         // A jump gets a note of its own. So a later change shows that the node has run, or that version 0.2 has had the store.
         let run_ms = (latest_ms - noted.latest_ms).min(Self::EVERY_MS);
@@ -87,8 +91,9 @@ impl StoredClock {
     }
 
     pub(crate) fn write(&self, store: &dyn Store) -> Result<(), StoreError> {
+        let note = Self { seq: store.last_seq()?, ..self.clone() };
         // Numbers can always be printed.
-        store.set_note(NOTE, &serde_json::to_string(self).unwrap_or_default())
+        store.set_note(NOTE, &serde_json::to_string(&note).unwrap_or_default())
     }
 
     /// Returns the time from the note to the start of the present run, in milliseconds: what the wall clock has advanced. A clock

@@ -128,7 +128,7 @@ impl ClockTimeline {
             has_had_peer: self.has_had_peer,
             mark: self.mark,
             spans,
-            run_ms: 0,
+            ..StoredClock::default()
         })
     }
 

@@ -404,3 +404,14 @@ fn random_scenarios_notice_each_omitted_rule() {
         assert!((0..500).any(is_noticed), "{rule:?}: {violation}");
     }
 }
+
+#[test]
+fn write_from_the_future_does_not_count_as_running_time_at_the_next_start() {
+    let mut van = Van::new(ClockKind::Battery, None);
+    van.set_clock(400 * DAY_MS as i64);
+    van.write(0..1, WEEK_MS);
+    van.set_clock(0);
+    van.off(0);
+    let world = &van.fleet.world;
+    assert!(world.node_ms(van.leaf).abs_diff(world.true_ms()) < 2_000);
+}
