@@ -30,7 +30,7 @@ pub(crate) struct Election {
     has_secret: bool,
     /// Whether the node keeps the time of its hubs as a lower limit.
     has_floor: bool,
-    /// Whether the node removes rows as version 0.2 does. For simulations.
+    /// Whether the node lives by its wall clock, and removes rows as version 0.2 does. For simulations.
     pub(crate) is_old: bool,
     pub(crate) state: ClockState,
     /// The running time at which peers last chose the base.
@@ -130,7 +130,7 @@ impl Election {
             self.state.floor_base = self.state.floor_base.map(|floor| floor.min(own));
         }
         let ClockState { base: before, source, floor_base, .. } = self.state;
-        let (base, source) = match (self.elect(wall, peers), wall) {
+        let (base, source) = match (self.elect(wall, peers).filter(|_| !self.is_old), wall) {
             (Some(base), Some(own)) if base.abs_diff(own) <= STEP_MS_MIN => (own, TimeSource::System),
             (Some(base), _) => {
                 self.followed_ms = reading.running_ms;

@@ -72,11 +72,14 @@ impl SessionClock {
         self.ahead_ms.unsigned_abs() > SKEW_MS_MAX
     }
 
-    /// Returns a time by which the peer has certainly removed rows, in milliseconds since 1970. `own_ms` is the time of this node.
+    /// Returns a time by which the peer has removed rows, in milliseconds since 1970. `own_ms` is the time of this node.
     pub(crate) fn ended_ms(&self, reading: ClockReading, own_ms: u64) -> Option<u64> {
         let told = self.peer.filter(|peer| !peer.is_old).and_then(|peer| peer.ended);
         let estimated = || own_ms.saturating_add_signed(self.ahead_ms).saturating_sub(SKEW_MS_MAX);
-        told.map(|base| reading.time_of(base)).or_else(|| self.is_skewed().then(estimated))
+        // Version 0.2 goes by the slower of the two wall clocks. It does not wait for the other peers of this node.
+        let old_wall = self.peer.filter(|peer| peer.is_old).and_then(|peer| peer.wall);
+        let of_old = || old_wall.map(|wall| reading.time_of(wall).min(reading.wall_ms));
+        told.map(|base| reading.time_of(base)).or_else(|| self.is_skewed().then(estimated)).or_else(of_old)
     }
 
     /// Returns the wall clock of the peer minus that of this node, in whole seconds.

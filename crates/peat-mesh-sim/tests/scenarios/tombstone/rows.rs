@@ -367,3 +367,16 @@ fn node_confirms_no_merged_write_after_its_row_has_left_the_store() {
     world.run_for(60_000);
     assert_eq!((world.heads(other, "p~/c"), world.acks_count(writer, 1)), (None, 0));
 }
+
+#[test]
+fn node_that_waits_for_a_slow_clock_sends_no_ended_row_to_one_of_version_0_2() {
+    let (mut world, [middle, slow, old]) = formation(|world, [_, slow, old]| {
+        world.set_vouches(old, false);
+        world.set_clock_error_ms(slow, -600_000);
+    });
+    world.cut(slow, old);
+    world.set_fields(middle, "p~/c", json!({}), Some(30_000));
+    world.run_for(60_000);
+    assert_eq!([middle, old].map(|site| world.heads(site, "p~/c").is_some()), [true, false]);
+    world.run_until_rows_rest().unwrap();
+}
