@@ -9,6 +9,7 @@ use super::stored::StoredChange;
 use crate::access::RULES;
 use crate::heads::Heads;
 use crate::id::{ConnId, DocId, NodeName, NodeTag};
+use crate::latest::Lifetime;
 use crate::read::{AnswerError, ReadReply, ReadRequest, RuleCopy, first_heads};
 use crate::store::{Action, DocumentChange, StoreError};
 use crate::sync::io::{Effect, Event};
@@ -247,6 +248,10 @@ impl Engine {
                 touched.insert(doc.clone(), written.heads.clone());
             }
             let is_received = matches!(source, Source::Peer { .. });
+            if !is_received && matches!(written.fate, WriteFate::RowHeld(_)) {
+                // A backup can bring back a row whose delete has ended since the last reconciliation.
+                self.sessions.values_mut().for_each(|session| session.reconciler.forget_equal());
+            }
             has_settings |=
                 self.stored(now_ms, &doc, StoredChange::Committed { written: &written, seq, is_received });
             if doc.collection() == RULES {
@@ -344,11 +349,37 @@ impl Engine {
         if self.clocks.holds_rows() {
             rows.clear();
         }
+        if let Source::Peer { repair: true, .. } = source {
+            self.push_ended(now_ms, source, &mut rows, &rules);
+        }
         let marked = self.take_marked(now_ms, &mut others);
         for (documents, may_gossip) in [(marked, false), (others, true), (rows, false)] {
             if !documents.is_empty() {
                 self.fan_out(now_ms, source, documents, &rules, may_gossip);
             }
+        }
+    }
+
+    /// Takes the deletes that have ended out of some repairs, and sends them like new changes. They leave the store before a
+    /// reconciliation finds them, and the other peers would send the document back.
+    fn push_ended(
+        &mut self,
+        now_ms: u64,
+        source: &Source,
+        rows: &mut Vec<(DocId, Bytes)>,
+        rules: &[RuleCopy],
+    ) {
+        let ended_ms = self.clocks.ended_ms();
+        let has_ended = |(_, bytes): &mut (DocId, Bytes)| {
+            Lifetime::read(bytes).is_some_and(|row| row.has_ended(ended_ms))
+        };
+        let ended = Vec::from_iter(rows.extract_if(.., has_ended));
+        let mut source = source.clone();
+        if let Source::Peer { repair, .. } = &mut source
+            && !ended.is_empty()
+        {
+            *repair = false;
+            self.fan_out(now_ms, &source, ended, rules, false);
         }
     }
 

@@ -174,6 +174,11 @@ impl Reconciler {
         self.equal_with == Some(all)
     }
 
+    /// Lets the last result no longer count for the same documents. This node has returned to them, and the peer may not have.
+    pub(crate) fn forget_equal(&mut self) {
+        self.equal_with = None;
+    }
+
     /// Returns whether the last reconciliation found the peer equal to what this node had at its last probe.
     pub(crate) fn is_equal_with_probe(&self) -> bool {
         self.asked_with.is_some() && self.equal_with == self.asked_with

@@ -380,3 +380,37 @@ fn node_that_waits_for_a_slow_clock_sends_no_ended_row_to_one_of_version_0_2() {
     assert_eq!([middle, old].map(|site| world.heads(site, "p~/c").is_some()), [true, false]);
     world.run_until_rows_rest().unwrap();
 }
+
+#[test]
+fn restored_row_gets_no_ack_from_a_reconciliation_before_its_delete() {
+    let (mut world, [restorer, other]) = formation(|_, _| {});
+    world.delete_row(restorer, "p~/a");
+    world.run_for(100);
+    world.skip_ms(2 * HORIZON_MS);
+    world.run_for(100);
+    assert_eq!([restorer, other].map(|site| world.heads(site, "p~/a")), [None, None]);
+    world.set_disk_failing(other, true);
+    world.merge_old_copy(restorer, "p~/a", 0);
+    world.run_for(20);
+    world.wait_for_acks(restorer, "p~/a", 1);
+    world.run_for(100);
+    assert_eq!((world.heads(other, "p~/a"), world.acks_count(restorer, 1)), (None, 0));
+}
+
+#[test]
+fn ended_delete_passes_a_node_on_its_way_to_the_last_copy() {
+    let (mut world, [deleter, middle, holder]) = formation(|_, _| {});
+    world.split(&[deleter], &[middle, holder]);
+    world.run_for(30_000);
+    world.delete_row(deleter, "p~/a");
+    world.run_for(1_000);
+    // By its own time, the deleter must keep the tombstone.
+    world.skip_ms(2 * HORIZON_MS);
+    world.set_clock_error_ms(deleter, -2 * HORIZON_MS as i64);
+    world.run_for(30_000);
+    world.heal_all();
+    world.cut(deleter, holder);
+    world.run_for(60_000);
+    world.run_until_rows_rest().unwrap();
+    assert_eq!([middle, holder].map(|site| world.get(site, "p~/a")), [None, None]);
+}
