@@ -138,12 +138,17 @@ impl RowBook {
     ) -> Result<(), String> {
         if *result == heads_of(theirs) {
             // A new document has replaced the row. Like the end of a delete, that excuses no loss.
-            let Row { known, until_ms, .. } = unpack(theirs);
+            let Row { known, gone, until_ms, .. } = unpack(theirs);
             // The floor of a device that may not read covers writes whose deadlines it has never seen.
             let is_in_row = |write: &BookedWrite| {
                 known.has(write.node, write.stamp) && write.deadline_ms <= Some(until_ms)
             };
-            here.heard.retain(|number| is_in_row(&self.writes[*number]));
+            // A later write of the same node only seems to include a deleted one.
+            let is_forgotten = |number: usize| {
+                here.buried.contains(&number)
+                    && !gone.has(self.writes[number].node, self.writes[number].stamp)
+            };
+            here.heard.retain(|number| is_in_row(&self.writes[*number]) && !is_forgotten(*number));
             here.buried.retain(|number| here.heard.contains(number));
         }
         let theirs = self.copies.get(&heads_of(theirs)).cloned().unwrap_or_else(|| {
@@ -212,6 +217,17 @@ impl RowBook {
             || self.is_orphan(number)
     }
 
+    /// Returns whether a later write has removed a field, and the row has no room for that name. A concurrent copy can then bring back
+    /// any earlier value.
+    fn is_removal_forgotten(&self, here: &Knowledge, row: &Row<'_>, number: usize, name: &str) -> bool {
+        let removes = |other: &BookedWrite| {
+            other.knew.contains(&number)
+                && other.fields.iter().any(|(of, value)| of == name && value.is_none())
+        };
+        row.removed().count() == REMOVED_FIELDS_COUNT_MAX
+            && here.heard.iter().any(|at| removes(&self.writes[*at]))
+    }
+
     /// Checks a row that clients see.
     pub(crate) fn check_shown(&self, here: &Knowledge, bytes: &[u8], now_ms: u64) -> Result<(), String> {
         let row = unpack(bytes);
@@ -247,6 +263,7 @@ impl RowBook {
                 if let Some(shown) = sources.get(name.as_str())
                     && shown.iter().all(|other| write.knew.contains(other))
                     && !self.may_be_gone(number, 0)
+                    && !self.is_removal_forgotten(here, &row, number, name)
                 {
                     return Err(format!("write {number} loses against a write that it knew"));
                 }
