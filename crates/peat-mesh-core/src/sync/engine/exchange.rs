@@ -349,9 +349,7 @@ impl Engine {
         if self.clocks.holds_rows() {
             rows.clear();
         }
-        if let Source::Peer { repair: true, .. } = source {
-            self.push_ended(now_ms, source, &mut rows, &rules);
-        }
+        self.push_ended(now_ms, source, &mut rows, &rules);
         let marked = self.take_marked(now_ms, &mut others);
         for (documents, may_gossip) in [(marked, false), (others, true), (rows, false)] {
             if !documents.is_empty() {
@@ -369,16 +367,18 @@ impl Engine {
         rows: &mut Vec<(DocId, Bytes)>,
         rules: &[RuleCopy],
     ) {
-        let ended_ms = self.clocks.ended_ms();
-        let has_ended = |(_, bytes): &mut (DocId, Bytes)| {
-            Lifetime::read(bytes).is_some_and(|row| row.has_ended(ended_ms))
+        let Source::Peer { conn, repair: true, .. } = *source else { return };
+        // A device that may not read gets only outlines, whose end says nothing.
+        let has_ended = |(doc, bytes): &mut (DocId, Bytes)| {
+            Lifetime::read(bytes).is_some_and(|row| row.has_ended(self.clocks.ended_ms()))
+                && !self.is_blind(conn, doc)
         };
         let ended = Vec::from_iter(rows.extract_if(.., has_ended));
-        let mut source = source.clone();
-        if let Source::Peer { repair, .. } = &mut source
-            && !ended.is_empty()
-        {
-            *repair = false;
+        if !ended.is_empty() {
+            let mut source = source.clone();
+            if let Source::Peer { repair, .. } = &mut source {
+                *repair = false;
+            }
             self.fan_out(now_ms, &source, ended, rules, false);
         }
     }

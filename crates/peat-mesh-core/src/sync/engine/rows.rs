@@ -146,7 +146,7 @@ impl Engine {
     }
 
     /// Returns whether this node may write the collection of a row without reading it, and the peer may do both.
-    fn is_blind(&self, conn: ConnId, doc: &DocId) -> bool {
+    pub(super) fn is_blind(&self, conn: ConnId, doc: &DocId) -> bool {
         doc.is_row() && self.roster.as_ref().is_some_and(|roster| roster.is_blind(conn, doc))
     }
 

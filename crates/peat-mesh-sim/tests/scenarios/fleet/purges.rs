@@ -260,6 +260,7 @@ fn hubs_agree_after_an_empty_one_has_taken_the_part_of_a_lost_cut() {
     settle(&mut fleet);
     fleet.world.check_idle().unwrap();
     assert_eq!(fleet.world.heads(restored, DOC), fleet.world.heads(empty, DOC));
+    assert_eq!(fleet.world.get(restored, DOC), Some(json!({ "name": "Ada" })));
 }
 
 #[test]
