@@ -88,16 +88,16 @@ impl MemberList {
         true
     }
 
-    /// Returns the leaves whose rights a record can change, or that it can order to remove data.
+    /// Returns the leaves whose rights or trial a record can change, or that it can order to remove data.
     pub(crate) fn leaves_of(&self, record: &GroupRecord) -> Vec<EndpointId> {
         match record.fact() {
             GroupFact::Group(Group { name, .. })
             | GroupFact::Note(GroupNote::Rights(RightsNote {
                 edit: NotedEdit { group: name, .. }, ..
             })) => self.places().filter(|place| place.group == *name).map(|place| place.key).collect(),
-            GroupFact::Place(LeafPlace { key, .. }) | GroupFact::Holding(LeafHolding { key, .. }) => {
-                vec![*key]
-            }
+            GroupFact::Place(LeafPlace { key, .. })
+            | GroupFact::Holding(LeafHolding { key, .. })
+            | GroupFact::Note(GroupNote::Trial(key, _)) => vec![*key],
             GroupFact::Enrollment(_) | GroupFact::Succession(_) | GroupFact::Note(_) => Vec::new(),
         }
     }

@@ -11,8 +11,8 @@ use crate::wire::Frame;
 
 #[derive(Debug, Default)]
 pub(super) struct TrialState {
-    /// At a hub: the standing with which each connected leaf has last been told what to try.
-    pub(super) ordered: BTreeMap<ConnId, ListHash>,
+    /// At a hub: the standing with which each connected leaf has last been told what to try, and its result at the last review.
+    pub(super) ordered: BTreeMap<ConnId, (ListHash, Option<TrialResult>)>,
     /// At a leaf.
     pub(super) trying: Option<Trying>,
 }
@@ -24,15 +24,22 @@ impl Engine {
         let Some((roster, name)) = self.roster.as_ref().zip(self.groups.name.as_ref()) else { return false };
         let (Some(admission), list) = (roster.admitted.get(&conn), &roster.list) else { return false };
         let key = admission.record.key();
-        let is_new = self.groups.trials.ordered.insert(conn, standing) != Some(standing);
+        let known = list.trial(key);
+        let earlier = self.groups.trials.ordered.insert(conn, (standing, known));
+        let earlier = earlier.filter(|(told, _)| *told == standing).map(|(_, had)| had);
+        // The note of another hub can replace a result, and a leaf that is done reports only on order.
+        let is_lost = earlier.flatten().is_some_and(|had| known.is_none_or(|it| it.joined(had) != it));
+        let is_new = earlier.is_none() || is_lost;
         if !admission.capabilities.has(Capabilities::GROUP_NOTES) {
-            if let Some(result) = list.assumed_trial(key, name, self.leaves.is_direct(conn)) {
+            // A session that the leaf has since left for a relay proves nothing.
+            let is_doubted = earlier.is_some() && known.is_some_and(|it| it.is_relayed);
+            if !is_doubted && let Some(result) = list.assumed_trial(key, name, self.leaves.is_direct(conn)) {
                 self.note_trial(now_ms, key, result);
             }
             return false;
         }
         let Some(order) = list.trial_order(key) else { return false };
-        let is_missing = list.trial(key).is_none();
+        let is_missing = known.is_none();
         if is_new {
             self.leaves.wake_key(key, &mut self.sessions);
             self.say(now_ms, conn, &Frame::TryHubs(order.encode().into()));

@@ -288,3 +288,37 @@ fn group_reaches_a_hub_after_a_cut_that_the_connection_has_survived() {
     fleet.world.run_for(1_000);
     assert!(agree(&fleet.world));
 }
+
+#[test]
+fn leaf_reports_its_trial_again_when_an_older_result_of_another_hub_wins() {
+    let mut fleet = super::hubs(1, 2);
+    fleet.invite_to_port(1);
+    let (ahead, other, leaf) = (fleet.hubs[0], fleet.hubs[1], fleet.add([truck(7)])[0]);
+    edit(&mut fleet, &rights("orders,p", "maps"));
+    fleet.set_places(ahead, &[leaf], "trucks").unwrap();
+    settle(&mut fleet);
+    // The only address works, so the leaf has no reason for another trial.
+    let move_to = |fleet: &mut FleetWorld, hub| {
+        let hubs = Some(vec![fleet.world.hub_address(hub, 1)]);
+        fleet.set_group(other, "trucks", &GroupEdit { hubs, ..GroupEdit::default() }).unwrap();
+        fleet.world.run_for(SETTLE_MS);
+    };
+    fleet.world.split(&[leaf], &[ahead, other]);
+    move_to(&mut fleet, ahead);
+    fleet.world.cut(ahead, other);
+    fleet.world.run_for(SETTLE_MS);
+    fleet.world.set_clock_error_ms(ahead, 3_600_000);
+    fleet.world.heal(ahead, leaf);
+    fleet.world.run_for(SETTLE_MS);
+    fleet.world.cut(ahead, leaf);
+    fleet.world.heal(other, leaf);
+    move_to(&mut fleet, other);
+    let warnings = |fleet: &FleetWorld, hub| {
+        let list = fleet.world.members(hub).unwrap();
+        list.renewal_warnings(list.places().next().unwrap().key)
+    };
+    assert_eq!(warnings(&fleet, other), []);
+    fleet.world.heal(ahead, other);
+    fleet.world.run_for(SETTLE_MS);
+    assert_eq!([ahead, other].map(|hub| warnings(&fleet, hub)), [[], []]);
+}
