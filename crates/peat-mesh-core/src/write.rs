@@ -205,7 +205,8 @@ impl DocumentWriter {
 
     /// Sets the rights of this node. They decide how it writes and merges rows that cross in one direction only.
     #[must_use]
-    pub(crate) fn with_rights(self, rights: MemberRights) -> Self {
+    pub(crate) fn with_rights(mut self, rights: MemberRights) -> Self {
+        self.timeline.has_had_peer |= rights.are_limited();
         Self { rights, ..self }
     }
 

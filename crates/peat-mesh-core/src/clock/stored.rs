@@ -27,7 +27,7 @@ pub(crate) struct StoredClock {
     pub(crate) wall_ms: Option<u64>,
     /// At an invited device: the last time of its hub, plus the running time since.
     pub(crate) floor_ms: Option<u64>,
-    /// Whether a peer has ever told its time.
+    /// Whether a peer has ever told its time, or the node is an invited device.
     pub(crate) has_had_peer: bool,
     /// The last mark that a span got; 0 if that is not known.
     pub(crate) mark: u8,

@@ -60,6 +60,8 @@ impl DateError {
 /// What a node has learned about the dates of its writes.
 pub(crate) struct Redating<'a> {
     pub(crate) node: NodeTag,
+    /// The other keys that this node has had. Their writes were made by the same clock.
+    pub(crate) former: &'a [NodeTag],
     /// Returns `None` for a stamp that is not in doubt.
     pub(crate) error: &'a dyn Fn(Stamp) -> Option<DateError>,
     /// The right time of the last write, in milliseconds since 1970.
@@ -97,7 +99,7 @@ impl Row<'_> {
         // A row does not name the writer of its deadline, and the mark of another node can be the same. Too long is better than lost.
         // An earlier correction has moved the stamp a little.
         let has_written = self.known.has(redating.node, Stamp::at(old.ms().saturating_sub(STEP_MS_MIN)));
-        let is_own = has_written && (shift_ms > 0 || old > self.others_newest(redating.node));
+        let is_own = has_written && (shift_ms > 0 || old > self.others_newest(redating));
         let is_wrong = shift_ms.unsigned_abs() > STEP_MS_MIN || clock.is_in_doubt;
         if !is_own || !is_wrong || old.has_fixed_deadline() {
             return restamped;
@@ -126,9 +128,9 @@ impl Row<'_> {
 
     /// Returns the row with the right stamps for the unsent writes after the last one of another node; `None` if they are right.
     pub(crate) fn restamped(&self, redating: &Redating<'_>) -> Option<Self> {
-        let Redating { node, error, written_ms, newest, mark } = *redating;
+        let Redating { node, error, written_ms, newest, mark, .. } = *redating;
         let error_ms = |stamp| error(stamp).filter(|error| !error.keeps_stamp).map_or(0, |error| error.ms);
-        let theirs = self.others_newest(node);
+        let theirs = self.others_newest(redating);
         let mut row = Some(self).filter(|row| row.newest.node == node)?.clone();
         let mut stamps: Vec<&mut Stamp> = row.stamps().filter(|stamp| **stamp > theirs).collect();
         stamps.sort_unstable();
@@ -165,8 +167,9 @@ impl Row<'_> {
         }
     }
 
-    fn others_newest(&self, node: NodeTag) -> Stamp {
-        let theirs = self.known.writers.iter().filter(|(writer, _)| *writer != node);
+    fn others_newest(&self, Redating { node, former, .. }: &Redating<'_>) -> Stamp {
+        let theirs =
+            self.known.writers.iter().filter(|(writer, _)| writer != node && !former.contains(writer));
         theirs.map(|(_, stamp)| *stamp).max().unwrap_or_default()
     }
 

@@ -163,6 +163,7 @@ impl CommitDraft<'_> {
         let node = Some(before.row.newest.node).filter(|node| self.clock.tags.contains(node));
         let redating = Redating {
             node: node.unwrap_or_else(|| self.node()),
+            former: &self.clock.tags,
             error: &|stamp| self.clock.error(stamp),
             written_ms: self.clock.corrected_ms(stored.changed_ms),
             newest: Stamp::at(before.ahead_ms.unwrap_or_default()),
@@ -315,6 +316,7 @@ impl CommitDraft<'_> {
         let is_later = |stamp: Stamp| made_since.contains(&stamp.ms()) && stamp < outline.newest.stamp;
         before.row.restamped(&Redating {
             node: self.node(),
+            former: &[],
             error: &|stamp| {
                 is_later(stamp).then_some(DateError {
                     ms: lead_ms,

@@ -40,7 +40,8 @@ pub(super) struct ClockTimeline {
     mark: u8,
     /// The last [`ClockState::dating`] that was seen.
     pub(super) dating: u64,
-    has_had_peer: bool,
+    /// Whether a peer has told its time, or will: an invited device is not meant to run alone.
+    pub(super) has_had_peer: bool,
     /// The rows that changed after this sequence number must be looked at.
     pub(super) sweep_seq: Option<u64>,
     /// The latest time by which those rows were hidden, in milliseconds since 1970.

@@ -415,3 +415,33 @@ fn write_from_the_future_does_not_count_as_running_time_at_the_next_start() {
     let world = &van.fleet.world;
     assert!(world.node_ms(van.leaf).abs_diff(world.true_ms()) < 2_000);
 }
+
+#[test]
+fn readings_of_a_new_leaf_outlive_a_restart_before_its_first_contact() {
+    let mut van = Van::new(ClockKind::Stopping, None);
+    van.off(10 * DAY_MS);
+    van.fleet.world.replace_disk(van.leaf);
+    van.write(0..3, WEEK_MS);
+    van.off(0);
+    van.meet();
+    assert_eq!((van.delivered_count(3), van.hours_left(0)), (3, 168));
+}
+
+#[test]
+fn delete_of_a_restored_leaf_covers_the_corrected_write_of_its_earlier_key() {
+    let mut van = Van::new(ClockKind::Forgetting, None);
+    van.fleet.world.replace_disk(van.leaf);
+    van.fleet.world.put_row(van.leaf, &reading(0), json!({}), None);
+    van.fleet.world.run_for(1_000);
+    van.fleet.world.backup(van.leaf);
+    van.fleet.invite(van.leaf, truck(7).1, 1);
+    van.meet();
+    assert_eq!(van.delivered_count(1), 1);
+    van.leave();
+    van.fleet.world.restore_backup(van.leaf);
+    van.fleet.world.run_for(1_000);
+    van.fleet.world.delete_row(van.leaf, &reading(0));
+    van.fleet.world.run_for(1_000);
+    van.meet();
+    assert_eq!(van.delivered_count(1), 0);
+}
