@@ -40,7 +40,11 @@ export async function openIndexedDb(name: string): Promise<Storage> {
       transaction.onabort = () => reject(transaction.error);
       result.catch((error) => {
         reject(error);
-        if (!transaction.error) transaction.abort();
+        try {
+          transaction.abort();
+        } catch {
+          // The browser has ended the transaction itself. It does not always set `transaction.error` before a request fails.
+        }
       });
     });
   }

@@ -87,6 +87,24 @@ test('copy is complete again after the browser has cleared it', async (t) => {
   await becomes(total, 3);
 });
 
+test('read that the browser aborts is rejected, and nothing else is thrown', async (t) => {
+  await office.put('aborted/a', { n: 1 });
+  const tab = await openTab(await device(t), { keep: { aborted: 'true' } }, token);
+  await becomes(await watching(tab, 'aborted'), 1);
+  const failure = await tab.run(({ mesh }) => {
+    // As when the browser clears the site's data: the request fails, and its transaction has ended without an error.
+    const { get } = IDBObjectStore.prototype;
+    IDBObjectStore.prototype.get = function (key) {
+      const request = get.call(this, key);
+      if (key.endsWith('aborted/a')) queueMicrotask(() => this.transaction.abort());
+      return request;
+    };
+    return mesh.collection('aborted').get('a').catch(({ name }) => name).finally(() => (IDBObjectStore.prototype.get = get));
+  });
+  assert.equal(failure, 'AbortError');
+  assert.equal(await tab.run(async ({ mesh }) => (await mesh.collection('aborted').get('a')).n), 1);
+});
+
 test('opened photos make room for a new one', async (t) => {
   const photos = [];
   for (let at = 0; at < 12; at++) {
