@@ -1,5 +1,6 @@
 //! Finds what a device has written without knowing any write of others, and the [kept parts](crate::kept) of a history.
 
+use std::cell::LazyCell;
 use std::collections::{BTreeSet, HashMap};
 
 use automerge::ChangeHash;
@@ -112,7 +113,7 @@ impl OpSet {
     ///
     /// A part that a marker names is left out. It stays here for a later write of others, but the device would drop it.
     pub fn kept_for(&self, name: &NodeName) -> (Heads, Bytes) {
-        let history = MarkedHistory::of(self, None).ok();
+        let history = LazyCell::new(|| MarkedHistory::of(self, None).ok());
         let mut kept: Vec<usize> = Vec::new();
         for (index, change) in self.changes.iter().enumerate() {
             let is_known = |dep: &u32| {
