@@ -70,7 +70,8 @@ impl RowBook {
         }
         // A device that may not read also deletes the writes that it does not know.
         // If its clock is slow, it covers the newest of them only after the correction.
-        let deletes_all = row.gone.floor.ms() + 1 >= row.newest.stamp.ms();
+        let deletes_all =
+            row.gone.floor > Stamp::default() && row.gone.floor.ms() + 1 >= row.newest.stamp.ms();
         let is_covered = |number: &usize| deletes_all || self.writes[*number].stamp <= row.gone.floor;
         self.deleted.extend((0..self.writes.len()).filter(is_covered));
         self.deleted_until = self.deleted_until.max(row.gone.floor);
