@@ -248,10 +248,6 @@ impl Engine {
                 touched.insert(doc.clone(), written.heads.clone());
             }
             let is_received = matches!(source, Source::Peer { .. });
-            if !is_received && matches!(written.fate, WriteFate::RowHeld(_)) {
-                // A backup can bring back a row whose delete has ended since the last reconciliation.
-                self.sessions.values_mut().for_each(|session| session.reconciler.forget_equal());
-            }
             has_settings |=
                 self.stored(now_ms, &doc, StoredChange::Committed { written: &written, seq, is_received });
             if doc.collection() == RULES {

@@ -57,6 +57,9 @@ impl Engine {
                     if written.fate == WriteFate::RowReplaced {
                         self.lose_writes(doc);
                     }
+                    if matches!(written.fate, WriteFate::RowHeld(_) | WriteFate::RowReplaced) {
+                        self.sessions.values_mut().for_each(|it| it.row_merged(&self.fingerprints, doc));
+                    }
                     self.acks.row_changed(doc, &written.heads);
                 }
                 if written.action == Action::Delete {

@@ -10,7 +10,7 @@ use super::Sessions;
 use super::markers::KnownMarkers;
 use crate::heads::{ChangeHash, Heads};
 use crate::id::{ConnId, DocId, EndpointId, NodeName};
-use crate::index::fingerprints::{HeadsHash, IdHash};
+use crate::index::fingerprints::HeadsHash;
 use crate::limits;
 use crate::sync::io::WaitFor;
 use crate::sync::session::outbox::Encoded;
@@ -217,10 +217,7 @@ impl Acks {
             let is_here = here.is_some_and(|here| {
                 doc.is_row() && *is_traced || here == HeadsHash::of(heads) && !session.offers(doc)
             });
-            // A session on standby leaves some collections out, and a leaf compares the hub's version of what it keeps back.
-            let is_compared =
-                || session.documents(sessions.fingerprints).at(IdHash::of(doc)).map(|it| it.state()) == here;
-            if is_here && sessions.is_in_sync(session) && is_compared() {
+            if is_here && sessions.is_in_sync(session) && session.compares(sessions.fingerprints, doc) {
                 confirmed.insert(session.peer, session.hello.name.clone());
                 self.version += 1;
             } else if heads.as_slice().len() <= limits::HEADS_COUNT_MAX {

@@ -174,7 +174,12 @@ impl Reconciler {
         self.equal_with == Some(all)
     }
 
-    /// Lets the last result no longer count for the same documents. This node has returned to them, and the peer may not have.
+    /// Returns whether the last reconciliation found both sides equal, whatever the documents are now.
+    pub(crate) fn has_equal(&self) -> bool {
+        self.equal_with.is_some()
+    }
+
+    /// Lets the last result no longer count for the same documents. This node may have returned to them without the peer.
     pub(crate) fn forget_equal(&mut self) {
         self.equal_with = None;
     }

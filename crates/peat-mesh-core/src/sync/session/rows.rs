@@ -5,6 +5,7 @@ use std::sync::Arc;
 use super::Session;
 use super::clock::SessionClock;
 use crate::id::DocId;
+use crate::index::fingerprints::{Fingerprints, IdHash};
 use crate::latest::{Lifetime, SharedRows};
 use crate::read::ReadReply;
 use crate::wire::KeyspacePrints;
@@ -46,6 +47,20 @@ impl Session {
     /// Returns whether the peer once had a row whose last change here is `seq`, and its deletes count here.
     pub(crate) fn peer_had(&self, doc: &DocId, seq: u64) -> bool {
         self.scope.may_receive(doc) && self.rows.shared.peer_had(doc, seq)
+    }
+
+    /// Records that a peer or a backup has brought a row. That can be an old one whose delete has ended. The documents are then those of
+    /// the last reconciliation again, although this peer can lack the row.
+    pub(crate) fn row_merged(&mut self, fingerprints: &Fingerprints, doc: &DocId) {
+        if self.reconciler.has_equal() && self.compares(fingerprints, doc) {
+            self.reconciler.forget_equal();
+        }
+    }
+
+    /// Returns whether a reconciliation covers the stored version of a document. A session on standby leaves some collections out, and
+    /// a leaf compares the hub's version of what it keeps back.
+    pub(crate) fn compares(&self, fingerprints: &Fingerprints, doc: &DocId) -> bool {
+        self.documents(fingerprints).at(IdHash::of(doc)).map(|it| it.state()) == fingerprints.state(doc)
     }
 
     /// Holds back old rows that the peer had, and now has in another version. If that is a new document with the same id, it

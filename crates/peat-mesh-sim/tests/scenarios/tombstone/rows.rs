@@ -398,6 +398,23 @@ fn restored_row_gets_no_ack_from_a_reconciliation_before_its_delete() {
 }
 
 #[test]
+fn row_that_a_peer_restores_gets_no_ack_from_a_reconciliation_before_its_delete() {
+    let (mut world, [restorer, asker, other]) = formation(|_, _| {});
+    world.delete_row(restorer, "p~/a");
+    world.run_for(100);
+    world.skip_ms(2 * HORIZON_MS);
+    world.run_for(100);
+    assert_eq!([restorer, asker, other].map(|site| world.heads(site, "p~/a")), [None, None, None]);
+    world.set_disk_failing(other, true);
+    world.merge_old_copy(restorer, "p~/a", 0);
+    world.run_for(100);
+    assert!(world.heads(asker, "p~/a").is_some());
+    world.wait_for_acks(asker, "p~/a", 1);
+    world.run_for(100);
+    assert_eq!((world.heads(other, "p~/a"), world.acks_count(asker, 1)), (None, 1));
+}
+
+#[test]
 fn ended_delete_passes_a_node_on_its_way_to_the_last_copy() {
     let (mut world, [deleter, middle, holder]) = formation(|_, _| {});
     world.split(&[deleter], &[middle, holder]);
