@@ -188,6 +188,7 @@ def main():
     with sync_playwright() as playwright:
         browser = Browser(playwright, arguments.pictures)
         for name in arguments.names or tests:
+            browser.test = name
             tests[name](browser)
         if browser.problems:
             raise SystemExit("\n".join(browser.problems))

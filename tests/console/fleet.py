@@ -7,6 +7,7 @@ from playwright.sync_api import expect
 from rig import MARKUP, PHONE, button, field, fill, link, node, scan, sees
 
 DEVICES = 5_000
+DEVICE_POLL_MS = 3000
 
 
 def fleet(browser):
@@ -68,6 +69,14 @@ def fleet(browser):
             browser.check(page, "device")
             link(page, spare[:10]).click()
             sees(page, "Another key of this name has connected later")
+
+            def answer_after_next_poll(route):
+                response = route.fetch()
+                page.wait_for_timeout(DEVICE_POLL_MS + 500)
+                route.fulfill(response=response)
+
+            # The key has lost its page before the answer arrives, so a request for that page would fail.
+            page.route("**/api/v1/members/revoke", answer_after_next_poll, times=1)
             button(page, "Only this key").click()
             sees(page, "Not locked out: it can still connect with key")
             link(page, "Members").click()

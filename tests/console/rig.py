@@ -111,6 +111,7 @@ class Browser:
         self.browser = playwright.chromium.launch(executable_path=os.environ["CHROMIUM"], args=FLAGS)
         self.pictures = pictures
         self.problems = []
+        self.test = None
 
     def open(self, url, expected=(), answer=lambda dialog: dialog.accept(), **options):
         """Opens a page in a new window. Console errors are problems unless they contain one of the `expected` texts.
@@ -121,11 +122,11 @@ class Browser:
         page = self.browser.new_context(**options).new_page()
         page.set_default_timeout(PATIENCE_MS)
 
-        def report(text):
+        def report(text, source=""):
             if not any(part in text for part in expected):
-                self.problems.append(f"{url}: {text}")
+                self.problems.append(f"{self.test}, on {page.url}: {text} {source}")
 
-        page.on("console", lambda message: message.type in ("error", "warning") and report(message.text))
+        page.on("console", lambda message: message.type in ("error", "warning") and report(message.text, message.location["url"]))
         page.on("pageerror", lambda error: report(str(error)))
         page.on("dialog", answer)
         host = "/".join(url.split("/")[:3])

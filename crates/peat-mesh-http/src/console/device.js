@@ -1,6 +1,7 @@
 // One device of a fleet: its rights, its space, its problems and its last connections.
 // @ts-check
 import { html, useState } from "./preact.js";
+import { call } from "./api.js";
 import { usePoll } from "./hooks.js";
 import { Command, Problem, Table, size, span } from "./parts.js";
 import { Revoke, RevokedNotice } from "./revoke.js";
@@ -63,11 +64,31 @@ const facts = device => [
 /** @param {string} title */
 const heading = title => html`<p><a href="#/fleet">All devices</a></p><h1>${title}</h1>`;
 
+/** Returns the requests of a page. A revocation ends the polls, which would report the key as unknown before its answer has arrived. */
+function pageRequests() {
+  let polls = new AbortController();
+  /** @type {typeof call} */
+  const poll = (method, path) => {
+    const { signal } = polls;
+    return call(method, path, undefined, {}, signal).catch(error => signal.aborted ? undefined : Promise.reject(error));
+  };
+  /** @type {typeof call} */
+  const revoke = (...request) => {
+    polls.abort();
+    return call(...request).catch(error => {
+      polls = new AbortController();
+      throw error;
+    });
+  };
+  return { poll, revoke };
+}
+
 /** @param {{ id: string, revoked: (result: Revoked) => void }} properties */
 function Page({ id, revoked }) {
   const { isAdmin } = useSession();
   const path = `/fleet/devices/${encodeURIComponent(id)}`;
-  const [device, error] = usePoll(path, POLL_MS);
+  const [requests] = useState(pageRequests());
+  const [device, error] = usePoll(path, POLL_MS, requests.poll);
   const head = heading(device?.name ?? id);
   if (!device) return html`${head}<${Problem} error=${error} />`;
   /** @type {{ problems: { kind: string, message: string }[], other_keys: Key[] }} */
@@ -84,7 +105,7 @@ function Page({ id, revoked }) {
       <${Table} label="Last connections" heads=${["began", "hub", "lasted", "end"]} rows=${device.connections.map(connectionRow)} /></section>`}
     ${other_keys.length > 0 && html`<section><h2>Other keys with this name</h2>
       <${Table} label="Other keys" heads=${["key", "last contact", "counts in deliveries"]} rows=${other_keys.map(keyRow)} /></section>`}
-    ${isAdmin && html`<div class="bar"><${Revoke} name=${device.name} endpoint=${device.key} others=${other_keys.map(other => other.key)} isPending=${isPending} done=${revoked} /></div>`}
+    ${isAdmin && html`<div class="bar"><${Revoke} name=${device.name} endpoint=${device.key} others=${other_keys.map(other => other.key)} isPending=${isPending} send=${requests.revoke} done=${revoked} /></div>`}
     <${Command} path=${path} />`;
 }
 

@@ -29,14 +29,14 @@ export const some = names => names.slice(0, NAMES_COUNT_MAX).join(", ") + (names
 
 /**
  * Revokes all keys of a name, because a stolen device can have any of them. With `others`, the further keys of the name, a second
- * button revokes only one. A pending device can claim the name of a member, so only its key is revoked.
- * @param {{ name: string, endpoint: string, others: string[], isPending?: boolean, done: (result: Revoked) => void }} properties
+ * button revokes only one. A pending device can claim the name of a member, so only its key is revoked. `send` sends the revocation.
+ * @param {{ name: string, endpoint: string, others: string[], isPending?: boolean, send?: typeof call, done: (result: Revoked) => void }} properties
  */
-export function Revoke({ name, endpoint, others, isPending, done }) {
+export function Revoke({ name, endpoint, others, isPending, send = call, done }) {
   const [open, setOpen] = useState(/** @type {Order | undefined} */ (undefined));
   /** @type {(order: Order, options?: object) => Promise<void>} */
   const revoke = async ({ body, kept, title }, options) => {
-    const answer = await call("POST", "/members/revoke", { ...body, ...options });
+    const answer = await send("POST", "/members/revoke", { ...body, ...options });
     setOpen(undefined);
     done({ name: title, kept, ...answer });
   };
