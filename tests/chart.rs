@@ -25,6 +25,8 @@ fn runs(program: &str, argument: &str) -> bool {
 
 fn check(python: &Path, arguments: &[&str]) -> Output {
     let mut command = Command::new(python);
+    // For `ports.py`.
+    command.env("PYTHONPATH", root().join("clients/python/tests"));
     #[cfg(feature = "program")]
     command.env("NODE", env!("CARGO_BIN_EXE_peat-mesh-node"));
     command.arg(root().join("tests/chart/check.py")).args(arguments).output().unwrap()

@@ -2,6 +2,8 @@
 # What the script suites, the linters and CI share. They read this file in the root of the repository.
 
 target=$(realpath -m "${CARGO_TARGET_DIR:-target}")
+# For `ports.py`.
+export PYTHONPATH=$PWD/clients/python/tests
 
 # Exports PROGRAMS, the folder with `peat-mesh-node` and `sim`, and NODE, the path of the node.
 # Unless the caller has set PROGRAMS, Cargo brings both programs up to date first.

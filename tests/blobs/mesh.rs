@@ -4,7 +4,7 @@ mod corruption;
 
 use std::thread;
 
-use peat_mesh_testing::{Process, Setup, free_udp_port, until};
+use peat_mesh_testing::{Process, Setup, reserve_port, until};
 use tempfile::TempDir;
 
 use crate::rig::{add, ask, content, get, metric, send, state, status};
@@ -21,7 +21,7 @@ impl Mesh {
     /// Creates nodes with the names `a`, `b` and so on. Each link connects two of them, by index.
     fn new(count: usize, links: &[(usize, usize)]) -> Self {
         let name = |index: usize| String::from(char::from(b'a' + index as u8));
-        let ports: Vec<u16> = (0..count).map(|_| free_udp_port()).collect();
+        let ports: Vec<u16> = (0..count).map(|_| reserve_port()).collect();
         let folders: Vec<TempDir> = (0..count).map(|_| tempfile::tempdir().unwrap()).collect();
         let setup = |index: usize| {
             let setup = Setup::node(&name(index), folders[index].path())

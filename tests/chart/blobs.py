@@ -4,7 +4,6 @@ import json
 import os
 import re
 import shutil
-import socket
 
 import cases
 import cluster
@@ -12,6 +11,7 @@ import jobs
 import platforms
 import rules
 import yaml
+from ports import reserve_port
 
 POLICY_IN_ENV = ["extraEnv[0].name=PEAT_BLOB_POLICY,extraEnv[0].value=maps=eager"]
 
@@ -78,14 +78,8 @@ def only_ready_pods_of_an_earlier_chart_get_the_hook(helm):
         yield "the hook does not use the installed secret"
 
 
-def free_port(kind):
-    with socket.socket(type=kind) as free:
-        free.bind(("127.0.0.1", 0))
-        return free.getsockname()[1]
-
-
 def hook_copies_all_blobs_to_the_first_pod(helm):
-    ports = [(free_port(socket.SOCK_STREAM), free_port(socket.SOCK_DGRAM)) for _ in range(3)]
+    ports = [(reserve_port(), reserve_port()) for _ in range(3)]
     peers = ",".join(f"peat-mesh-{number}@127.0.0.1:{quic}" for number, (_, quic) in enumerate(ports))
     script = hook(helm)["containers"][0]["args"][0]
     script = re.sub(r"http://peat-mesh-(\d)\.\S+?:8081", lambda pod: f"http://127.0.0.1:{ports[int(pod[1])][0]}", script)

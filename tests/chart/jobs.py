@@ -3,7 +3,6 @@
 import os
 import re
 import shutil
-import socket
 import subprocess
 import tempfile
 from contextlib import ExitStack
@@ -11,6 +10,7 @@ from pathlib import Path
 
 import cases
 import platforms
+from ports import reserve_port
 
 
 class Shell(ExitStack):
@@ -20,8 +20,7 @@ class Shell(ExitStack):
         super().__init__()
         self.folder = Path(self.enter_context(tempfile.TemporaryDirectory()))
         (self.folder / "peat-mesh-node").symlink_to(Path(os.environ["NODE"]).resolve())
-        with socket.create_server(("127.0.0.1", 0)) as free:
-            self.port = str(free.getsockname()[1])
+        self.port = str(reserve_port())
 
     def start(self, script, **variables):
         script = re.sub(r"http://\S+\.svc:8081", f"http://127.0.0.1:{self.port}", script).replace("/backups", str(self.folder))

@@ -275,7 +275,7 @@ fn history_stays_at_a_node_that_cannot_see_the_documents_of_a_peer() {
 fn unreachable_peer_holds_up_a_history_but_no_rule() {
     let folders = [(); 2].map(|()| tempfile::tempdir().unwrap());
     let near = Setup::node("near", folders[0].path()).serve();
-    let far = format!("far@127.0.0.1:{}", peat_mesh_testing::free_udp_port());
+    let far = format!("far@127.0.0.1:{}", peat_mesh_testing::reserve_port());
     let node = Setup::node("n", folders[1].path())
         .peers(&[near.entry(), far])
         .set("PEAT_START_ALONE", "true")

@@ -4,7 +4,6 @@ import io
 import json
 import os
 import re
-import socket
 import subprocess
 import tempfile
 import time
@@ -16,6 +15,7 @@ import zxingcpp
 from axe_playwright_python.sync_playwright import Axe
 from PIL import Image
 from playwright.sync_api import expect
+from ports import reserve_port
 
 NODE = os.environ["NODE"]
 # Nodes on a busy machine need some seconds to find out that another one is gone.
@@ -95,8 +95,7 @@ def node(name, peer=None, **variables):
 @contextmanager
 def caddy(node):
     """Runs Caddy as in the manual, but without TLS. Returns the address of the node there."""
-    with socket.create_server(("127.0.0.1", 0)) as free:
-        port = free.getsockname()[1]
+    port = reserve_port()
     site = (Path(__file__).parents[2] / "docs/guides/reverse-proxy.md").read_text().split("```caddyfile")[1].split("```")[0]
     site = site.replace("127.0.0.1:8081", node.url).replace("example.org {", f":{port} {{\nbind 127.0.0.1")
     with tempfile.TemporaryDirectory() as folder:

@@ -6,7 +6,6 @@ import os
 import re
 import shutil
 import signal
-import socket
 import subprocess
 import sys
 import tempfile
@@ -17,6 +16,7 @@ from pathlib import Path
 
 import nats
 import psycopg
+from ports import reserve_port
 
 ROOT = Path(__file__).resolve().parents[2]
 NODE = os.environ["NODE"]
@@ -31,11 +31,6 @@ def until(condition, describe):
         assert time.monotonic() < deadline, f"timeout: {describe()}"
         time.sleep(0.2)
     return found
-
-
-def free_port():
-    with socket.create_server(("127.0.0.1", 0)) as free:
-        return str(free.getsockname()[1])
 
 
 class Program:
@@ -65,7 +60,7 @@ class Orders:
     """A node, and the documents that it must have. Each write has a higher `total`."""
 
     def __init__(self):
-        self.port, self.expected, self.total = free_port(), {}, 0
+        self.port, self.expected, self.total = str(reserve_port()), {}, 0
         self.node = Program(
             [NODE],
             "Broker listening",
@@ -94,7 +89,7 @@ class Orders:
         self.write("abc"[self.total % 3], None)
 
     def follow(self, example, server):
-        receiver = Program([sys.executable, "-B", ROOT / "examples/follow" / example, server], r"http://\S+", PORT=free_port())
+        receiver = Program([sys.executable, "-B", ROOT / "examples/follow" / example, server], r"http://\S+", PORT=str(reserve_port()))
         command = [NODE, "follow", "orders", "--to", receiver.announced, "--batch", "500"]
         return receiver, Program(command, "sending orders", PEAT_BROKER_PORT=self.port)
 
@@ -127,7 +122,7 @@ def main():
     if DATABASE_USER:
         shutil.chown(folder, DATABASE_USER)
     subprocess.check_output(["initdb", "--no-sync", "-A", "trust", "-U", "test", "-E", "UTF8", "--locale=C", "db"], user=DATABASE_USER, cwd=folder)
-    port = free_port()
+    port = str(reserve_port())
     database, broker = f"postgresql://test@/postgres?host={folder}", f"nats://127.0.0.1:{port}"
     servers = [
         Program(["postgres", "-D", "db", "-k", folder, "-h", ""], "ready to accept", DATABASE_USER, signal.SIGQUIT),

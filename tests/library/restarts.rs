@@ -4,7 +4,7 @@ use std::net::UdpSocket;
 use std::time::Duration;
 
 use peat_mesh::{FormationSecret, MemberRights, NodeName};
-use peat_mesh_testing::{PATIENCE, free_udp_port};
+use peat_mesh_testing::{PATIENCE, reserve_port};
 use tokio::time::timeout;
 
 use crate::rig::{TestNode, builder, secret};
@@ -14,7 +14,7 @@ const SHUTDOWN_MAX: Duration = Duration::from_secs(11);
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn shutdown_frees_the_port_while_a_handle_remains() {
-    let (alice, port) = (TestNode::start(secret(1), "alice", &[]).await, free_udp_port());
+    let (alice, port) = (TestNode::start(secret(1), "alice", &[]).await, reserve_port());
     let (folder, mut handles) = (tempfile::tempdir().unwrap(), Vec::new());
     for _ in 0..3 {
         let bob =
@@ -35,7 +35,7 @@ async fn shutdown_of_a_leaf_frees_the_port_during_an_unanswered_dial() {
     let (name, peer) = (NodeName::new("van").unwrap(), format!("hub@{}", hub.local_addr().unwrap()));
     let rights = MemberRights::new("", "orders").unwrap().leaf(true);
     let invitation = secret(1).invite(&name, rights, &peer, &[]).unwrap().to_text();
-    let (folder, port) = (tempfile::tempdir().unwrap(), free_udp_port());
+    let (folder, port) = (tempfile::tempdir().unwrap(), reserve_port());
     let van = builder(FormationSecret::parse(&invitation).unwrap(), "van", folder.path(), &[]);
     let van = van.site("road").port(port).start().await.unwrap();
     // Knocks come from other ports.

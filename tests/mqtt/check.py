@@ -16,6 +16,7 @@ from pathlib import Path
 
 from paho.mqtt.client import Client
 from paho.mqtt.enums import CallbackAPIVersion
+from ports import reserve_port
 
 EXAMPLE = Path(__file__).resolve().parents[2] / "examples/mqtt/from_mqtt.py"
 NODE = os.environ["NODE"]
@@ -28,11 +29,6 @@ def until(holds: Callable[[], bool], describe: Callable[[], str]) -> None:
     while not holds():
         assert time.monotonic() < deadline, f"timeout: {describe()}"
         time.sleep(0.05)
-
-
-def free_port() -> int:
-    with socket.create_server(("127.0.0.1", 0)) as free:
-        return int(free.getsockname()[1])
 
 
 def wait_for_port(port: int, program: "Program") -> None:
@@ -79,7 +75,7 @@ class Truck:
     def __init__(self, folder: Path, cleanup: ExitStack) -> None:
         self.expected: dict[str, object] = {}
 
-        self.broker_port = free_port()
+        self.broker_port = reserve_port()
         settings = folder / "mosquitto.conf"
         # As root, Mosquitto would change to a user that cannot write to the folder.
         settings.write_text(
@@ -90,7 +86,7 @@ class Truck:
         cleanup.callback(self.broker.stop)
         wait_for_port(self.broker_port, self.broker)
 
-        self.node_port = free_port()
+        self.node_port = reserve_port()
         self.node = Program(
             folder / "node.log",
             [NODE],

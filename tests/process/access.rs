@@ -18,7 +18,7 @@ fn get(node: &Process, path: &str, token: &str) -> Answer {
 #[test]
 fn tokens_work_on_all_nodes_until_they_are_revoked() {
     let folders = [tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap()];
-    let port = peat_mesh_testing::free_udp_port();
+    let port = peat_mesh_testing::reserve_port();
     let closed = |name: &str, number: usize| {
         Setup::node(name, &folders[number].path().join("data")).set("PEAT_HTTP_ACCESS", "token")
     };

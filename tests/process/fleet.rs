@@ -18,7 +18,7 @@ mod slips;
 mod tokens;
 mod unsent;
 
-use peat_mesh_testing::{Process, Setup, free_udp_port};
+use peat_mesh_testing::{Process, Setup, reserve_port};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
@@ -33,7 +33,7 @@ impl Fleet {
     }
 
     fn hub(&self, name: &str) -> Setup {
-        Setup::node(name, &self.0.path().join(name)).set("PEAT_IROH_BIND_PORT", &free_udp_port().to_string())
+        Setup::node(name, &self.0.path().join(name)).set("PEAT_IROH_BIND_PORT", &reserve_port().to_string())
     }
 
     /// Invites a device with these options, starts it, and waits until it is ready.

@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread;
 
 use peat_mesh_testing::recording::Recording;
-use peat_mesh_testing::{Http, Process, Setup, clients, free_udp_port, seed};
+use peat_mesh_testing::{Http, Process, Setup, clients, reserve_port, seed};
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 use tempfile::TempDir;
@@ -30,7 +30,7 @@ struct Trio {
 impl Trio {
     fn new() -> Self {
         let folders: Vec<TempDir> = NAMES.iter().map(|_| tempfile::tempdir().unwrap()).collect();
-        let ports = NAMES.map(|_| free_udp_port());
+        let ports = NAMES.map(|_| reserve_port());
         let setups = (0..NAMES.len()).map(|at| {
             let others = (0..NAMES.len()).filter(|other| *other != at);
             let peers: Vec<String> =

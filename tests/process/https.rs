@@ -1,11 +1,11 @@
 //! HTTPS with the real program, which serves it and uses it.
 
 use std::fs;
-use std::net::{Ipv4Addr, SocketAddr, TcpListener, UdpSocket};
+use std::net::{Ipv4Addr, SocketAddr, UdpSocket};
 use std::path::Path;
 use std::process::Command;
 
-use peat_mesh_testing::{Http, Setup, skip};
+use peat_mesh_testing::{Http, Setup, reserve_port, skip};
 use rcgen::generate_simple_self_signed;
 
 /// Returns an address of this machine that is not the loopback address. Sends nothing.
@@ -37,8 +37,7 @@ fn long_start_tells_other_machines_nothing_without_tls() {
     fs::create_dir(folder.path().join("data")).unwrap();
     // The start waits at this pipe.
     assert!(Command::new("mkfifo").arg(folder.path().join("data/members")).status().unwrap().success());
-    // Other tests get their ports from the kernel, which chooses higher ones.
-    let port = (19_000..20_000).find(|port| TcpListener::bind((address.ip(), *port)).is_ok()).unwrap();
+    let port = reserve_port();
     address.set_port(port);
     let setup = with_certificate(folder.path()).set("PEAT_BROKER_BIND", &address.ip().to_string());
     let node = setup.set("PEAT_BROKER_PORT", &port.to_string()).start();

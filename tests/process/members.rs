@@ -8,7 +8,7 @@ use base64::prelude::{BASE64_STANDARD, Engine as _};
 use peat_mesh::EndpointId;
 use peat_mesh_core::document::{ActorId, Document};
 use peat_mesh_testing::{
-    Ended, Load, Process, Setup, check_nothing_is_missing, free_udp_port, secret_text, until,
+    Ended, Load, Process, Setup, check_nothing_is_missing, reserve_port, secret_text, until,
 };
 use serde_json::{Value, json};
 use tokio::net::TcpSocket;
@@ -43,7 +43,7 @@ fn fail(command: &Setup, cause: &str) {
 }
 
 fn node(data: &Path, name: &str) -> Setup {
-    Setup::node(name, &data.join(name)).set("PEAT_IROH_BIND_PORT", &free_udp_port().to_string())
+    Setup::node(name, &data.join(name)).set("PEAT_IROH_BIND_PORT", &reserve_port().to_string())
 }
 
 /// Prepares a device that has only its invitation to find the depot.

@@ -1,13 +1,13 @@
 //! A node whose network an admin switches off.
 
-use peat_mesh_testing::{Setup, free_udp_port};
+use peat_mesh_testing::{Setup, reserve_port};
 use serde_json::json;
 
 #[test]
 #[ignore = "extended: a long run of real processes"]
 fn an_offline_node_works_and_is_in_sync_later() {
     let folders = [tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap()];
-    let port = free_udp_port();
+    let port = reserve_port();
     let first = Setup::node("one", folders[0].path()).set("PEAT_IROH_BIND_PORT", &port.to_string()).serve();
     let second = Setup::node("two", folders[1].path()).peers(&[format!("one@127.0.0.1:{port}")]).serve();
     first.line(|line| line.contains("Node known in the formation") && line.contains("two"));

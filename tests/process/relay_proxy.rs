@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
 use peat_mesh::{FormationSecret, Relay, RelaySettings};
-use peat_mesh_testing::{PATIENCE, Process, Setup, free_udp_port, secret_text, until, until_within};
+use peat_mesh_testing::{PATIENCE, Process, Setup, reserve_port, secret_text, until, until_within};
 use serde_json::json;
 use tempfile::TempDir;
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader, copy_bidirectional};
@@ -70,7 +70,7 @@ impl Factory {
 
     /// Returns a node whose direct dials find a closed port.
     fn inside(&self) -> Setup {
-        self.outside("box").set("PEAT_IROH_RELAY_URLS", &format!("https://127.0.0.1:{}", free_udp_port()))
+        self.outside("box").set("PEAT_IROH_RELAY_URLS", &format!("https://127.0.0.1:{}", reserve_port()))
     }
 }
 

@@ -1,11 +1,11 @@
 //! Startup: identity and data folder of a node, and its errors for an unusable folder, store or port.
 
 use std::fs;
-use std::net::{Ipv4Addr, TcpListener, UdpSocket};
+use std::net::{Ipv4Addr, SocketAddr, TcpListener, UdpSocket};
 use std::path::Path;
 use std::process::Command;
 
-use peat_mesh_testing::{Http, Setup, is_root, skip};
+use peat_mesh_testing::{Http, Setup, is_root, reserve_port, skip};
 use serde_json::json;
 
 fn device_id(setup: &Setup) -> String {
@@ -143,12 +143,7 @@ fn long_start_answers_clients_with_its_state_and_passes_only_the_probe_that_asks
     // The start waits until something writes to this pipe.
     let members = folder.path().join("members");
     assert!(Command::new("mkfifo").arg(&members).status().unwrap().success());
-    // No other test binds this address, so the port stays free.
-    let address = TcpListener::bind("127.0.77.1:0")
-        .or_else(|_| TcpListener::bind("127.0.0.1:0"))
-        .unwrap()
-        .local_addr()
-        .unwrap();
+    let address = SocketAddr::from(([127, 0, 0, 1], reserve_port()));
     let setup = Setup::node("slow", folder.path()).set("PEAT_BROKER_BIND", &address.ip().to_string());
     let node = setup.set("PEAT_BROKER_PORT", &address.port().to_string()).start();
     node.line_with("Opening redb database");

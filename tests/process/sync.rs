@@ -1,6 +1,6 @@
 //! `/sync`, and writes that wait for replicas, with real processes.
 
-use peat_mesh_testing::{Pair, Process, Setup, free_udp_port};
+use peat_mesh_testing::{Pair, Process, Setup, reserve_port};
 use serde_json::{Value, json};
 
 fn request(node: &Process, method: &str, path: &str, body: Option<Value>) -> (u16, Value) {
@@ -13,7 +13,7 @@ fn sync(node: &Process, query: &str) -> (u16, Value) {
 
 /// Starts two nodes and waits until they are connected.
 fn pair(folders: &[tempfile::TempDir; 2]) -> [Process; 2] {
-    let port = free_udp_port();
+    let port = reserve_port();
     let alice = Setup::node("alice", folders[0].path()).set("PEAT_IROH_BIND_PORT", &port.to_string()).serve();
     let bob = Setup::node("bob", folders[1].path()).peers(&[alice.entry()]).serve();
     alice.connected_to("bob");

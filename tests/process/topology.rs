@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use peat_mesh_testing::{Process, Setup, free_udp_port};
+use peat_mesh_testing::{Process, Setup, reserve_port};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
@@ -19,7 +19,7 @@ struct Three {
 impl Three {
     fn new() -> Self {
         let folders = [(); 3].map(|()| tempfile::tempdir().unwrap());
-        let ports = [(); 3].map(|()| free_udp_port());
+        let ports = [(); 3].map(|()| reserve_port());
         let entry = |index: usize| format!("{}@127.0.0.1:{}", NAMES[index], ports[index]);
         let setup = |index: usize| {
             let others: Vec<String> = (0..3).filter(|other| *other != index).map(entry).collect();

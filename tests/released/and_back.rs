@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use peat_mesh_testing::{Process, content, free_udp_port, released_program};
+use peat_mesh_testing::{Process, content, released_program, reserve_port};
 use serde_json::{Value, json};
 
 use crate::api::{Documents, documents, history, send};
@@ -199,7 +199,7 @@ impl Model {
 
 /// Checks that another node, which gets only the changes, computes the same documents.
 fn check_with_peer(stored: &Stored, model: &Model, released: &Path) {
-    let ports = [free_udp_port(), free_udp_port()];
+    let ports = [reserve_port(), reserve_port()];
     let folder = tempfile::tempdir().unwrap();
     let setup = |setup: peat_mesh_testing::Setup, own: usize, peer: &str| {
         let peers = [format!("{peer}@127.0.0.1:{}", ports[1 - own])];

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use peat_mesh_testing::{Process, Setup, free_udp_port, released_program};
+use peat_mesh_testing::{Process, Setup, released_program, reserve_port};
 use serde_json::json;
 
 use crate::api::send;
@@ -26,7 +26,7 @@ pub fn command(setup: &Setup, running: &Process, words: &str) -> String {
 fn device_works_until_it_is_revoked(depot: &Path, other: &Path) {
     let folder = tempfile::tempdir().unwrap();
     let setup = |name: &str, program: &Path| {
-        let port = free_udp_port().to_string();
+        let port = reserve_port().to_string();
         node(name, &folder.path().join(name)).program(program).set("PEAT_IROH_BIND_PORT", &port)
     };
     let depot_setup = setup("depot", depot);

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use peat_mesh_testing::{
-    Load, Process, Setup, check_nothing_is_missing, content, free_udp_port, released_program, until,
+    Load, Process, Setup, check_nothing_is_missing, content, released_program, reserve_port, until,
 };
 use serde_json::{Value, json};
 use tempfile::TempDir;
@@ -22,7 +22,7 @@ impl Formation {
     /// Prepares nodes that run these programs; `None` is the one of today.
     pub fn new(programs: &[Option<&Path>]) -> Self {
         let names = ["alice", "bob", "carol"];
-        let ports: Vec<u16> = programs.iter().map(|_| free_udp_port()).collect();
+        let ports: Vec<u16> = programs.iter().map(|_| reserve_port()).collect();
         let folders: Vec<TempDir> = programs.iter().map(|_| tempfile::tempdir().unwrap()).collect();
         let entry = |peer: usize| format!("{}@127.0.0.1:{}", names[peer], ports[peer]);
         let setup = |(index, program): (usize, &Option<&Path>)| {

@@ -4,7 +4,7 @@
 use std::path::Path;
 use std::time::Duration;
 
-use peat_mesh_testing::{Process, Setup, free_udp_port, released_program, secret_text, until_within};
+use peat_mesh_testing::{Process, Setup, released_program, reserve_port, secret_text, until_within};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
@@ -22,7 +22,7 @@ struct Site(TempDir);
 
 impl Site {
     fn hub(&self, name: &str) -> Setup {
-        Setup::node(name, &self.0.path().join(name)).set(PORT, &free_udp_port().to_string())
+        Setup::node(name, &self.0.path().join(name)).set(PORT, &reserve_port().to_string())
     }
 
     /// All devices have the same variables, apart from their folders.
@@ -144,7 +144,7 @@ fn fleet_follows_its_group(released: Option<&Path>) {
     hubs.iter().for_each(Process::until_ready);
     assert!(hubs.iter().all(|hub| hub.collection("scans").is_empty()));
 
-    setups[0] = setups[0].clone().set(PORT, &free_udp_port().to_string());
+    setups[0] = setups[0].clone().set(PORT, &reserve_port().to_string());
     let peers = format!("{},{}", entry(&setups[0]), entry(&setups[1]));
     let edit = format!("group set vans --read depots --write notes --peer {peers} --yes");
     if older.is_some() {
@@ -260,7 +260,7 @@ fn fifth_release_follows_separate_edits_and_reads_all_files() {
     };
     [&hub, &old].into_iter().for_each(|hub| _ = until_group(hub, "outdated", json!(0)));
 
-    command(&hub, &format!("group set vans --peer new@127.0.0.1:{}", free_udp_port()));
+    command(&hub, &format!("group set vans --peer new@127.0.0.1:{}", reserve_port()));
     hub.until_answer("/api/v1/fleet/devices/van", |page| page["warnings"] == json!(["hubs_unreached"]));
     command(&hub, &format!("group set vans --peer {}", entry(&setup)));
     until_group(&hub, "outdated", json!(0));

@@ -2,12 +2,11 @@
 
 use std::fs;
 use std::io::Write;
-use std::net::{Ipv4Addr, TcpListener};
 use std::os::unix::process::CommandExt;
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 
-use peat_mesh_testing::{Lines, free_udp_port};
+use peat_mesh_testing::{Lines, reserve_port};
 use rustix::process::{Pid, Signal, kill_process_group};
 use tempfile::TempDir;
 
@@ -33,7 +32,7 @@ impl Shell {
         let folder = tempfile::tempdir().unwrap();
         let home = folder.path().join("home");
         fs::create_dir(&home).unwrap();
-        let ports = PORTS.map(|_| free_port().to_string());
+        let ports = PORTS.map(|_| reserve_port().to_string());
         let port = |printed| &ports[PORTS.iter().position(|port| *port == printed).unwrap()];
         let program = Path::new(env!("CARGO_BIN_EXE_peat-mesh-node")).parent().unwrap();
         let mut bash = Command::new("bash")
@@ -137,17 +136,6 @@ fn next_line((lines, read): &mut (Lines, usize)) -> Option<String> {
     let line = lines.find(*read, |_| true)?;
     *read += 1;
     Some(line)
-}
-
-/// Returns a port that is free for TCP and UDP.
-fn free_port() -> u16 {
-    loop {
-        let port = free_udp_port();
-        let is_printed = PORTS.contains(&port.to_string().as_str());
-        if !is_printed && TcpListener::bind((Ipv4Addr::LOCALHOST, port)).is_ok() {
-            return port;
-        }
-    }
 }
 
 #[test]

@@ -2,12 +2,10 @@
 
 import assert from 'node:assert/strict';
 import { execFileSync, spawn } from 'node:child_process';
-import { randomInt } from 'node:crypto';
 import { once } from 'node:events';
 import { readFileSync } from 'node:fs';
-import { createServer } from 'node:net';
 import { test } from 'node:test';
-import { PACKAGE, PROGRAMS, WAIT_MS_MAX, becomes, findChromium, folder, installed, startChromium, until } from './rig.js';
+import { PACKAGE, PROGRAMS, WAIT_MS_MAX, becomes, findChromium, folder, installed, reservePort, startChromium, until } from './rig.js';
 
 const ROOT = `${PACKAGE}/../..`;
 const EXAMPLE = `${ROOT}/examples/field-service`;
@@ -19,18 +17,7 @@ const [, names, , authority, build, serve, login, restart] = blocks('docs/guides
 const trust = 'mkdir -p .pki/nssdb; certutil -d sql:.pki/nssdb -A -t C,, -n fleet -i authority.crt\n';
 const certificate = `${names}ADDRESS=127.0.0.1\n${authority}${trust}`;
 
-/** Below the ports that the system assigns. Another test could get one of those while a node is stopped, which then could not start again. */
-let nextPort = randomInt(12_000, 16_000);
-
-async function freePorts(length) {
-  const ports = [];
-  while (ports.length < length) {
-    const spare = createServer().listen(nextPort++, '127.0.0.1');
-    await once(spare, 'listening').then(() => ports.push(spare.address().port), (error) => assert.equal(error.code, 'EADDRINUSE'));
-    spare.close();
-  }
-  return ports;
-}
+const freePorts = (length) => Promise.all(Array.from({ length }, reservePort));
 
 /** Returns a function that pastes commands into one shell, with other ports, and returns their output. */
 async function startShell(t) {

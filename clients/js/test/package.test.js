@@ -3,18 +3,15 @@
 import assert from 'node:assert/strict';
 import { spawnSync } from 'node:child_process';
 import { cpSync, readFileSync, readdirSync, symlinkSync, writeFileSync } from 'node:fs';
-import { createServer } from 'node:net';
 import { test } from 'node:test';
 import { gzipSync } from 'node:zlib';
 import openapiTS, { astToString } from 'openapi-typescript';
 import { clientTypes } from './generate-types.js';
-import { PACKAGE, PROGRAMS, WAIT_MS_MAX, becomes, findChromium, folder, installed, launch, listen, startChromium, startNode } from './rig.js';
+import { PACKAGE, PROGRAMS, WAIT_MS_MAX, becomes, findChromium, folder, installed, launch, reservePort, startChromium, startNode } from './rig.js';
 
 const home = folder();
 const app = `${home}/field-app`;
-const spare = createServer();
-const port = await listen(spare);
-spare.close();
+const port = await reservePort();
 const env = {
   ...process.env,
   PATH: `${PROGRAMS}:${PACKAGE}/node_modules/.bin:${process.env.PATH}`,

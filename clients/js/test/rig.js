@@ -2,7 +2,8 @@
 
 import assert from 'node:assert/strict';
 import { execFileSync, spawn } from 'node:child_process';
-import { randomBytes } from 'node:crypto';
+import { randomBytes, randomInt } from 'node:crypto';
+import { createSocket } from 'node:dgram';
 import { once } from 'node:events';
 import { cpSync, mkdtempSync, readFileSync, readdirSync, rmSync } from 'node:fs';
 import { connect, createServer } from 'node:net';
@@ -62,8 +63,20 @@ export async function launch(program, parameters, options) {
   return { port, stop: () => (child.kill('SIGKILL'), exit) };
 }
 
+/** Returns a port that is free for TCP and UDP, and that no other test gets while this process runs. As `reserve_port` in peat-mesh-testing. */
+export async function reservePort() {
+  const isBound = (socket) => once(socket.unref(), 'listening').then(() => true, (error) => assert.equal(error.code, 'EADDRINUSE'));
+  const isFree = async (socket) => isBound(socket).finally(() => once(socket.close(), 'close'));
+  for (;;) {
+    const port = randomInt(12_000, 22_000);
+    if (!(await isBound(createServer().listen(port + 10_000, '127.0.0.1')))) continue;
+    if ((await isFree(createServer().listen(port, '127.0.0.1'))) && (await isFree(createSocket('udp4').bind(port, '127.0.0.1')))) return port;
+  }
+}
+
 /** Starts a node that needs tokens. */
 export async function startNode(name, { peer, ...variables } = {}) {
+  const port = await reservePort();
   const env = {
     ...SECRET,
     HOSTNAME: name,
@@ -72,18 +85,18 @@ export async function startNode(name, { peer, ...variables } = {}) {
     PEAT_DATA_DIR: folder(),
     PEAT_DISCOVERY: 'static',
     PEAT_STATIC_PEERS: peer ? `${peer.name}@127.0.0.1:${peer.quic}` : `${name}@127.0.0.1:1`,
-    PEAT_BROKER_PORT: 0,
-    PEAT_IROH_BIND_PORT: 0,
+    PEAT_BROKER_PORT: port,
+    PEAT_IROH_BIND_PORT: port,
     PEAT_HTTP_ACCESS: 'token',
     PEAT_START_ALONE: true,
     ...variables,
   };
   let running = await launch(NODE, [], { env });
-  env.PEAT_BROKER_PORT = running.port;
   const admin = `${execFileSync(NODE, ['token', 'create', '--name', 'admin', '--admin'], { env, stdio: 'pipe' })}`.trim();
   const node = {
     name,
     port: running.port,
+    quic: env.PEAT_IROH_BIND_PORT,
     url: `http://127.0.0.1:${running.port}`,
     /** Sends a request as an admin. Returns `undefined` for a GET with 404. */
     async call(method, path, body) {
@@ -122,7 +135,6 @@ export async function startNode(name, { peer, ...variables } = {}) {
       running = await launch(NODE, [], { env });
     },
   };
-  node.quic = env.PEAT_IROH_BIND_PORT = (await node.call('GET', '/node')).addresses[0].split(':').at(-1);
   await until(() => node.call('GET', '/ready'));
   return node;
 }

@@ -2,22 +2,17 @@
 
 import os
 import re
-import socket
 import subprocess
 from pathlib import Path
 from threading import Thread
+
+from ports import reserve_port
 
 PROGRAM = os.environ["NODE"]
 
 
 def new_secret() -> str:
     return subprocess.check_output([PROGRAM, "secret"], text=True).strip()
-
-
-def free_udp_port() -> int:
-    with socket.socket(type=socket.SOCK_DGRAM) as probe:
-        probe.bind(("127.0.0.1", 0))
-        return int(probe.getsockname()[1])
 
 
 class Node:
@@ -31,7 +26,7 @@ class Node:
             "PEAT_DATA_DIR": str(folder / name),
             "PEAT_FORMATION_SECRET": new_secret(),
             "PEAT_DISCOVERY": "none",
-            "PEAT_BROKER_PORT": "0",
+            "PEAT_BROKER_PORT": str(reserve_port()),
             "PEAT_IROH_BIND_PORT": "0",
             **variables,
         }
@@ -53,7 +48,6 @@ class Node:
             raise
         self.port = int(found[1])
         self.url = f"http://127.0.0.1:{self.port}"
-        self.variables["PEAT_BROKER_PORT"] = found[1]
         # A full pipe would block the node.
         Thread(target=self._process.stdout.read, daemon=True).start()
 

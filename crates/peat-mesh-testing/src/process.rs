@@ -43,14 +43,17 @@ pub fn content(seed: u64, length: usize) -> Vec<u8> {
     bytes
 }
 
-/// Returns a UDP port that is free now, for nodes that must know each other's ports before they start. Linux does not give these
-/// ports to other sockets, and no other test gets the same one while this process runs.
-pub fn free_udp_port() -> u16 {
-    const COUNT: u16 = 11_000;
+/// Returns a port that is free for TCP and UDP, for a program that needs its port before the start, or starts again on it.
+///
+/// Linux assigns only higher ports, and no other test gets the same one while this process runs. The suites in Python and
+/// JavaScript take the same locks.
+pub fn reserve_port() -> u16 {
+    const COUNT: u16 = 10_000;
     loop {
-        let port = rand::random_range(10_000..10_000 + COUNT);
+        let port = rand::random_range(12_000..12_000 + COUNT);
         // A TCP port of a second range is the lock between processes.
         if let Ok(lock) = std::net::TcpListener::bind((Ipv4Addr::LOCALHOST, port + COUNT))
+            && std::net::TcpListener::bind((Ipv4Addr::LOCALHOST, port)).is_ok()
             && UdpSocket::bind((Ipv4Addr::UNSPECIFIED, port)).is_ok()
         {
             std::mem::forget(lock);
@@ -409,7 +412,7 @@ pub struct Pair {
 impl Pair {
     pub fn new() -> Self {
         let folders = [tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap()];
-        let ports = [free_udp_port(), free_udp_port()];
+        let ports = [reserve_port(), reserve_port()];
         let setup = |index: usize, name: &str, peer: &str| {
             Setup::node(name, folders[index].path())
                 .set("PEAT_IROH_BIND_PORT", &ports[index].to_string())

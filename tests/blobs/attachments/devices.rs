@@ -2,14 +2,14 @@
 
 use std::path::Path;
 
-use peat_mesh_testing::{Process, Setup, free_udp_port, secret_text, until};
+use peat_mesh_testing::{Process, Setup, reserve_port, secret_text, until};
 use serde_json::json;
 
 use super::{naming, references};
 use crate::rig::{add, ask, content, get, hash, state, status};
 
 pub(super) fn depot(data: &Path) -> Setup {
-    Setup::node("depot", &data.join("depot")).set("PEAT_IROH_BIND_PORT", &free_udp_port().to_string())
+    Setup::node("depot", &data.join("depot")).set("PEAT_IROH_BIND_PORT", &reserve_port().to_string())
 }
 
 pub(super) fn device(data: &Path, depot: &Process, name: &str, rights: &[&str]) -> Setup {

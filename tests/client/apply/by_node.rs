@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use peat_mesh_testing::{Process, Setup, free_udp_port, secret_text};
+use peat_mesh_testing::{Process, Setup, reserve_port, secret_text};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
@@ -85,7 +85,7 @@ fn restart_applies_only_an_unknown_file() {
 #[test]
 fn empty_node_catches_up_first_and_keeps_a_later_rule() {
     let site = Site::with_example();
-    let first = site.node("alice").set("PEAT_IROH_BIND_PORT", &free_udp_port().to_string());
+    let first = site.node("alice").set("PEAT_IROH_BIND_PORT", &reserve_port().to_string());
     let alice = first.serve();
     let entry = alice.entry();
     set_rule(&alice, "false");
@@ -195,7 +195,7 @@ fn hub_takes_no_leaf_before_it_has_the_settings() {
 #[ignore = "extended: waits for a dial to fail, and for a warning"]
 fn site_that_starts_alone_gets_a_history_only_from_its_gateway() {
     let site = Site::with_example();
-    let far = [format!("far@127.0.0.1:{}", free_udp_port())];
+    let far = [format!("far@127.0.0.1:{}", reserve_port())];
     let [gateway, other] = ["gateway", "other"].map(|name| {
         site.node(name).peers(&far).set("PEAT_START_ALONE", "true").set("PEAT_GATEWAYS", "gateway").listen()
     });

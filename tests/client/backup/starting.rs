@@ -5,7 +5,7 @@ use std::io::{BufReader, Write};
 use std::net::{SocketAddr, TcpListener};
 use std::thread;
 
-use peat_mesh_testing::{Setup, free_udp_port};
+use peat_mesh_testing::{Setup, reserve_port};
 use serde_json::{Value, json};
 
 use crate::rig::{head, node};
@@ -98,7 +98,7 @@ fn backup_is_partial_if_the_node_is_behind_a_device_with_limits() {
 fn backup_of_a_new_node_is_whole_although_one_of_its_peers_is_off() {
     let (folder, first) = node();
     first.put("orders/1", &json!({}));
-    let peers = [first.entry(), format!("off@127.0.0.1:{}", free_udp_port())];
+    let peers = [first.entry(), format!("off@127.0.0.1:{}", reserve_port())];
     let new = Setup::node("new", &folder.path().join("new")).peers(&peers).listen();
     let (messages, archive) = backup(new.broker());
     assert!(!messages.contains("warning"), "{messages}");

@@ -1,10 +1,10 @@
 //! Runs the configurations of the manual in nginx and Caddy, on other ports and without TLS.
 
 use std::fs;
-use std::net::{SocketAddr, TcpListener, TcpStream};
+use std::net::{SocketAddr, TcpStream};
 use std::process::{Child, Command};
 
-use peat_mesh_testing::{Http, Lines, skip, until};
+use peat_mesh_testing::{Http, Lines, reserve_port, skip, until};
 use serde_json::json;
 
 use crate::rig::{Done, Shell, content, hash, program};
@@ -27,7 +27,7 @@ fn configuration(kind: &str, shell: &Shell) -> String {
 }
 
 fn free_address() -> SocketAddr {
-    TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap()
+    ([127, 0, 0, 1], reserve_port()).into()
 }
 
 #[test]

@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use peat_mesh_testing::{Ended, Process, Setup, free_udp_port, secret_text, until};
+use peat_mesh_testing::{Ended, Process, Setup, reserve_port, secret_text, until};
 use serde_json::{Value, json};
 
 use super::{Fleet, command, put};
@@ -289,7 +289,7 @@ fn renewal_strands_nothing_says_so_and_never_switches_the_network_on() {
     let restarts = || truck.out.text().matches("Restarting the node").count();
 
     // First its addresses are those of the group, and then the group has one more.
-    for peers in [hub.entry(), format!("{},spare@127.0.0.1:{}", hub.entry(), free_udp_port())] {
+    for peers in [hub.entry(), format!("{},spare@127.0.0.1:{}", hub.entry(), reserve_port())] {
         command(&hub, &format!("group set trucks --peer {peers}"));
         until_group(&hub, 1, 0);
         switch(false);

@@ -3,7 +3,7 @@
 use std::fs;
 use std::net::UdpSocket;
 
-use peat_mesh_testing::{PATIENCE, Process, Setup, free_udp_port, secret_text, skip, until, within};
+use peat_mesh_testing::{PATIENCE, Process, Setup, reserve_port, secret_text, skip, until, within};
 use serde_json::json;
 
 use super::managing::{SECRET, until_has, with_line};
@@ -13,7 +13,7 @@ use crate::disk::{DISK, can_have_a_disk, fill};
 fn invite_van(fleet: &Fleet, hub: &Process, peers: &str) -> Setup {
     command(hub, &format!("group set vans --own orders --peer {peers}"));
     let invitation = command(hub, "invite van --group vans");
-    with_line(fleet, "van", "van", &invitation).set("PEAT_IROH_BIND_PORT", &free_udp_port().to_string())
+    with_line(fleet, "van", "van", &invitation).set("PEAT_IROH_BIND_PORT", &reserve_port().to_string())
 }
 
 fn let_read(hub: &Process, collection: &str) {

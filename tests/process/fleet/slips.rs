@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use peat_mesh_testing::{Process, Setup, free_udp_port, secret_text, until};
+use peat_mesh_testing::{Process, Setup, reserve_port, secret_text, until};
 use serde_json::{Value, json};
 
 use super::managing::{SECRET, group, refused, run, until_group, until_has, until_pending, with_line};
@@ -55,7 +55,7 @@ fn truck_has_a_warning_until_a_hub_accepts_it_at_an_address_of_its_group() {
     let truck = first_truck(&fleet, &hub, &hub.entry()).listen();
     until_group(&hub, 1, 0);
     // The truck has a path to this hub, which must not count for another port.
-    let wrong_port = format!("hub@127.0.0.1:{}", free_udp_port());
+    let wrong_port = format!("hub@127.0.0.1:{}", reserve_port());
     for peer in [wrong_port, hub.entry().replace("hub@", "typo@"), other.entry()] {
         command(&hub, &format!("group set trucks --peer {peer} --force"));
         until_warnings(&hub, "truck", &json!(["hubs_unreached"]));
