@@ -6,11 +6,13 @@
 //! does not cancel out a document that is counted twice. The fingerprint is a hash of sum and count.
 //!
 //! The sums of several collections add up. So a session that compares only some collections needs no tree of its own, see
-//! `scoped`. A prefix that rights name is one more tree, see `partitions`.
+//! `scoped`. A prefix that rights name has a small tree that points into that of its collection, see `partitions`.
 //!
 //! Sources: A. Meyer, range-based set reconciliation, arXiv 2212.13567; negentropy, for the sum.
 
+mod packing;
 mod partitions;
+mod prefix_tree;
 mod scoped;
 mod sections;
 #[cfg(test)]
@@ -30,6 +32,9 @@ use crate::id::{DocId, EndpointId};
 use crate::scope::Collections;
 use crate::store::{Store, StoreError};
 
+/// A keyspace, a slash and an id take at most this many bytes, because one byte has the length of each.
+const ADDRESS_BYTES_MAX: usize = 2 * u8::MAX as usize + 1;
+
 /// The first 16 bytes of the BLAKE3 hash of a document's address.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct IdHash(pub u128);
@@ -42,7 +47,11 @@ impl IdHash {
     }
 
     fn of_parts(keyspace: &str, key: &[u8]) -> Self {
-        Self::of_address(&[keyspace.as_bytes(), b"/", key].concat())
+        let (mut address, split) = ([0; ADDRESS_BYTES_MAX], keyspace.len());
+        address[..split].copy_from_slice(keyspace.as_bytes());
+        address[split] = b'/';
+        address[split + 1..][..key.len()].copy_from_slice(key);
+        Self::of_address(&address[..split + 1 + key.len()])
     }
 
     fn of_address(address: &[u8]) -> Self {
@@ -207,7 +216,7 @@ impl FingerprintEntry<'_> {
 
 /// The states of all documents on a node, including deleted ones.
 ///
-/// A document takes some 26 bytes and the length of its id.
+/// A document takes some 26 bytes and the length of its id, and 6 more if rights name its prefix.
 #[derive(Debug, Default)]
 pub struct Fingerprints {
     all: HashSum,
@@ -235,32 +244,9 @@ impl Fingerprints {
     /// # Errors
     /// When the store fails.
     pub fn load(store: &dyn Store) -> Result<Self, StoreError> {
-        let mut fingerprints = Self::default();
+        let mut fingerprints = Self { partitions: Partitions::of_store(), ..Self::default() };
         store.for_each_heads(&mut |doc, heads| fingerprints.set(&doc, &heads))?;
         Ok(fingerprints)
-    }
-
-    /// Appends everything to `bytes`, for [`Fingerprints::unpack`].
-    pub fn pack(&self, bytes: &mut Vec<u8>) {
-        for (name, tree) in &self.collections {
-            bytes.push(name.len() as u8);
-            bytes.extend(name.as_bytes());
-            tree.pack(bytes);
-        }
-    }
-
-    /// Reads the result of [`Fingerprints::pack`]. Returns `None` if the bytes are invalid.
-    #[must_use]
-    pub fn unpack(mut bytes: &[u8]) -> Option<Self> {
-        let mut fingerprints = Self::default();
-        while let Some((len, rest)) = bytes.split_first() {
-            let (name, rest) = rest.split_at_checked(usize::from(*len))?;
-            bytes = rest;
-            let tree = TreeNode::unpack(0, &mut bytes)?;
-            fingerprints.all.add(tree.total());
-            fingerprints.collections.insert(str::from_utf8(name).ok()?.into(), tree);
-        }
-        Some(fingerprints)
     }
 
     /// Sets the heads of a document.
@@ -272,33 +258,34 @@ impl Fingerprints {
         let item = TreeItem { position: IdHash::of(doc), state, key: doc.key().as_bytes() };
         let new = item.sum();
         let keyspace = doc.keyspace();
-        let old = match self.collections.get_mut(keyspace) {
-            Some(tree) => tree.set(keyspace, 0, item, new),
-            None => self.collections.entry(keyspace.into()).or_default().set(keyspace, 0, item, new),
+        let tree = match self.collections.get_mut(keyspace) {
+            Some(tree) => tree,
+            None => self.collections.entry(keyspace.into()).or_default(),
         };
+        let old = tree.set(keyspace, 0, item, new);
         self.all.replace(old, new);
-        if let Some(partition) = self.partitions.of_document(doc) {
-            partition.set(keyspace, 0, item, new);
-        }
+        self.partitions.change((doc, item.position), tree, (old, Some(new)));
     }
 
-    /// Keeps a tree for each prefix in these sets from now on. Reads the ids of their collections once.
+    /// Keeps a tree for each prefix in these sets from now on. If such a prefix has documents, reads the ids of its collection once.
     pub fn add_prefixes<'a>(&mut self, sets: impl IntoIterator<Item = &'a Collections>) {
         self.partitions.add(sets.into_iter().flat_map(Collections::partitions), &self.collections);
     }
 
     /// Forgets a document that has left the store.
     pub fn remove(&mut self, doc: &DocId) {
+        self.remove_at(doc, IdHash::of(doc));
+    }
+
+    fn remove_at(&mut self, doc: &DocId, position: IdHash) {
         let Some(tree) = self.collections.get_mut(doc.keyspace()) else { return };
-        let Some(old) = tree.remove(doc.keyspace(), 0, IdHash::of(doc)) else { return };
+        let Some(old) = tree.remove(doc.keyspace(), 0, position) else { return };
         self.all.remove(old);
+        self.partitions.change((doc, position), tree, (Some(old), None));
         if tree.total().count == 0 {
             self.collections.remove(doc.keyspace());
         }
-        if let Some(partition) = self.partitions.of_document(doc) {
-            partition.remove(doc.keyspace(), 0, IdHash::of(doc));
-        }
-        self.mirrors.values_mut().for_each(|mirror| mirror.documents.remove(doc));
+        self.mirrors.values_mut().for_each(|mirror| mirror.documents.remove_at(doc, position));
     }
 
     /// Returns the state of a document; `None` if the node has never had it.

@@ -224,7 +224,7 @@ impl Driver {
                 debug!(%cause, "Cannot note which writes a hub has");
             }
             if has_all_commits && !state.has_failed_commit {
-                database.keep_fingerprints(engine.fingerprints());
+                database.keep_fingerprints(engine.into_fingerprints());
             }
             drop(saving);
         });

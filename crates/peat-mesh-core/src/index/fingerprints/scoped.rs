@@ -1,6 +1,9 @@
 //! The documents that one session compares.
 
-use super::tree::{HashSum, TreeNode};
+use std::collections::BTreeSet;
+
+use super::prefix_tree::{PrefixIn, PrefixTree};
+use super::tree::{HashSum, TreeItem, TreeNode, has_prefix};
 use super::{Fingerprint, FingerprintEntry, Fingerprints, IdHash, Prefix, Summary, summarize};
 use crate::id::{is_row_keyspace, row_keyspace};
 use crate::latest::SETTINGS;
@@ -16,15 +19,52 @@ pub struct ScopedFingerprints<'a> {
     mirror: Option<&'a Fingerprints>,
     /// Documents of `collections` that are left out, with their present states.
     hidden: Option<&'a Fingerprints>,
+    /// Keyspaces that are left out.
+    left_out: Option<&'a BTreeSet<String>>,
 }
 
-fn all_trees(documents: Option<&Fingerprints>) -> impl Iterator<Item = (&str, &TreeNode)> {
-    documents.into_iter().flat_map(|documents| &documents.collections).map(|(name, tree)| (&**name, tree))
+/// All documents of a keyspace, or those of one prefix.
+#[derive(Clone, Copy)]
+struct ScopedTree<'a> {
+    keyspace: &'a str,
+    whole: &'a TreeNode,
+    part: Option<(&'a str, &'a PrefixTree)>,
+}
+
+impl<'a> ScopedTree<'a> {
+    fn part(self) -> Option<(&'a PrefixTree, PrefixIn<'a>)> {
+        self.part
+            .map(|(prefix, tree)| (tree, PrefixIn { keyspace: self.keyspace, prefix, whole: self.whole }))
+    }
+
+    fn total_of(self, range: Prefix) -> HashSum {
+        match self.part() {
+            Some((tree, of)) => tree.total_of(of, 0, range),
+            None => self.whole.total_of(self.keyspace, 0, range),
+        }
+    }
+
+    fn for_each(self, range: Prefix, visit: &mut dyn FnMut(TreeItem<'_>)) {
+        match self.part() {
+            Some((tree, of)) => tree.for_each(of, 0, range, visit),
+            None => self.whole.for_each(self.keyspace, 0, range, visit),
+        }
+    }
+
+    fn get(self, position: IdHash) -> Option<TreeItem<'a>> {
+        let item = self.whole.get(self.keyspace, 0, position)?;
+        self.part.is_none_or(|(prefix, _)| has_prefix(item.key, prefix)).then_some(item)
+    }
+}
+
+fn all_trees(documents: Option<&Fingerprints>) -> impl Iterator<Item = ScopedTree<'_>> {
+    let trees = documents.into_iter().flat_map(|documents| &documents.collections);
+    trees.map(|(keyspace, whole)| ScopedTree { keyspace, whole, part: None })
 }
 
 impl<'a> ScopedFingerprints<'a> {
     pub(super) fn new(fingerprints: &'a Fingerprints, collections: &'a Collections) -> Self {
-        Self { fingerprints, collections, has_rows: true, mirror: None, hidden: None }
+        Self { fingerprints, collections, has_rows: true, mirror: None, hidden: None, left_out: None }
     }
 
     fn keyspaces(self) -> impl Iterator<Item = (&'a str, &'a TreeNode)> {
@@ -33,16 +73,20 @@ impl<'a> ScopedFingerprints<'a> {
     }
 
     /// Returns the tree of a whole keyspace, or those of its partitions.
-    fn trees_of(self, keyspace: &'a str, whole: &'a TreeNode) -> impl Iterator<Item = &'a TreeNode> {
+    fn trees_of(self, keyspace: &'a str, whole: &'a TreeNode) -> impl Iterator<Item = ScopedTree<'a>> {
         let (partitions, prefixes) = (&self.fingerprints.partitions, self.collections.prefixes(keyspace));
-        let partitions = prefixes.filter_map(move |prefix| partitions.tree(keyspace, prefix));
-        self.collections.has_collection(keyspace).then_some(whole).into_iter().chain(partitions)
+        let parts = prefixes.filter_map(move |prefix| Some((prefix, partitions.tree(keyspace, prefix)?)));
+        let all = self.collections.has_collection(keyspace).then_some(None).into_iter();
+        all.chain(parts.map(Some)).map(move |part| ScopedTree { keyspace, whole, part })
     }
 
-    fn trees(self) -> impl Iterator<Item = (&'a str, &'a TreeNode)> {
-        let own = self.keyspaces();
-        let own = own.flat_map(move |(name, whole)| self.trees_of(name, whole).map(move |tree| (name, tree)));
-        own.chain(all_trees(self.mirror))
+    fn has(self, keyspace: &str) -> bool {
+        self.left_out.is_none_or(|left_out| !left_out.contains(keyspace))
+    }
+
+    fn trees(self) -> impl Iterator<Item = ScopedTree<'a>> {
+        let own = self.keyspaces().flat_map(move |(name, whole)| self.trees_of(name, whole));
+        own.chain(all_trees(self.mirror)).filter(move |tree| self.has(tree.keyspace))
     }
 
     fn shows(self, FingerprintEntry { collection, item }: &FingerprintEntry<'_>) -> bool {
@@ -53,11 +97,12 @@ impl<'a> ScopedFingerprints<'a> {
     /// Returns count and fingerprint of a range in some keyspaces.
     pub(crate) fn total(self, range: Prefix, is_wanted: impl Fn(&str) -> bool) -> Summary {
         let mut total = HashSum::default();
-        for (keyspace, tree) in self.trees().filter(|(keyspace, _)| is_wanted(keyspace)) {
-            total.add(tree.total_of(keyspace, 0, range));
+        for tree in self.trees().filter(|tree| is_wanted(tree.keyspace)) {
+            total.add(tree.total_of(range));
         }
-        for (keyspace, tree) in all_trees(self.hidden).filter(|(keyspace, _)| is_wanted(keyspace)) {
-            total.sub(tree.total_of(keyspace, 0, range));
+        for tree in all_trees(self.hidden).filter(|tree| self.has(tree.keyspace) && is_wanted(tree.keyspace))
+        {
+            total.sub(tree.total_of(range));
         }
         summarize(total)
     }
@@ -65,6 +110,11 @@ impl<'a> ScopedFingerprints<'a> {
     /// Leaves out some documents.
     pub(crate) fn without(self, hidden: &'a Fingerprints) -> Self {
         Self { hidden: Some(hidden), ..self }
+    }
+
+    /// Leaves out some keyspaces.
+    pub(crate) fn without_keyspaces(self, left_out: &'a BTreeSet<String>) -> Self {
+        Self { left_out: Some(left_out).filter(|left_out| !left_out.is_empty()), ..self }
     }
 
     /// Returns the fingerprint of the documents in one keyspace.
@@ -75,8 +125,8 @@ impl<'a> ScopedFingerprints<'a> {
     /// Returns the keyspaces that have had the setting for rows, also those that are empty.
     pub(crate) fn latest_keyspaces(self) -> Vec<String> {
         let mut keyspaces = Vec::new();
-        for (_, tree) in self.trees().filter(|(name, _)| *name == SETTINGS) {
-            tree.for_each(SETTINGS, 0, Prefix::ALL, &mut |item| {
+        for tree in self.trees().filter(|tree| tree.keyspace == SETTINGS) {
+            tree.for_each(Prefix::ALL, &mut |item| {
                 keyspaces.extend(str::from_utf8(item.key).map(row_keyspace));
             });
         }
@@ -100,7 +150,7 @@ impl<'a> ScopedFingerprints<'a> {
     pub fn row_keyspaces(self) -> impl Iterator<Item = (&'a str, Fingerprint)> {
         self.keyspaces().filter(|(name, _)| is_row_keyspace(name)).filter_map(move |(name, whole)| {
             let mut total = HashSum::default();
-            self.trees_of(name, whole).for_each(|tree| total.add(tree.total()));
+            self.trees_of(name, whole).for_each(|tree| total.add(tree.total_of(Prefix::ALL)));
             let mut fingerprint = summarize(total).fingerprint;
             for prefix in self.collections.prefixes(name) {
                 let hash = blake3::hash(&[&fingerprint.0, prefix.as_bytes()].concat());
@@ -113,7 +163,8 @@ impl<'a> ScopedFingerprints<'a> {
     /// Returns count and fingerprint of a range.
     #[must_use]
     pub fn summary(self, range: Prefix) -> Summary {
-        if range == Prefix::ALL && *self.collections == Collections::All && self.has_rows {
+        let has_all = *self.collections == Collections::All && self.has_rows && self.left_out.is_none();
+        if range == Prefix::ALL && has_all {
             return self.fingerprints.summary();
         }
         self.total(range, |_| true)
@@ -122,17 +173,17 @@ impl<'a> ScopedFingerprints<'a> {
     /// Returns the document with this hash.
     #[must_use]
     pub fn at(self, position: IdHash) -> Option<FingerprintEntry<'a>> {
-        self.trees().find_map(|(collection, tree)| {
-            Some(FingerprintEntry { collection, item: tree.get(collection, 0, position)? })
+        self.trees().find_map(|tree| {
+            Some(FingerprintEntry { collection: tree.keyspace, item: tree.get(position)? })
                 .filter(|entry| self.shows(entry))
         })
     }
 
     /// Calls `visit` with every document of a range.
     pub fn for_each(self, range: Prefix, visit: &mut dyn FnMut(FingerprintEntry<'_>)) {
-        for (collection, tree) in self.trees() {
-            tree.for_each(collection, 0, range, &mut |item| {
-                let entry = FingerprintEntry { collection, item };
+        for tree in self.trees() {
+            tree.for_each(range, &mut |item| {
+                let entry = FingerprintEntry { collection: tree.keyspace, item };
                 if self.shows(&entry) {
                     visit(entry);
                 }

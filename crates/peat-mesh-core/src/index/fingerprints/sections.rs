@@ -2,9 +2,10 @@
 
 use std::sync::Arc;
 
-use super::tree::{HashSum, TreeItem, TreeNode};
-use super::{Fingerprints, IdHash};
-use crate::id::{DocId, collection_of, prefix_of};
+use super::prefix_tree::PrefixTree;
+use super::tree::{HashSum, TreeItem, TreeNode, has_prefix};
+use super::{Fingerprints, IdHash, Prefix};
+use crate::id::{DocId, collection_of};
 use crate::scope::Collections;
 
 /// A `keyspace`, or a `keyspace/prefix`.
@@ -75,11 +76,10 @@ impl Fingerprints {
     }
 
     fn section_total(&self, (keyspace, prefix): (&str, Option<&str>)) -> Option<HashSum> {
-        let tree = match prefix {
-            Some(prefix) => self.partitions.tree(keyspace, prefix),
-            None => self.collections.get(keyspace),
-        };
-        tree.map(TreeNode::total)
+        match prefix {
+            Some(prefix) => self.partitions.tree(keyspace, prefix).map(PrefixTree::total),
+            None => self.collections.get(keyspace).map(TreeNode::total),
+        }
     }
 
     /// Returns `None` if the section has no documents, or no tree.
@@ -112,9 +112,11 @@ impl Fingerprints {
 
     fn visit_section(&self, section: &Section, visit: &mut dyn FnMut(TreeItem<'_>)) {
         let (keyspace, prefix) = section.split();
-        let is_wanted = |key: &[u8]| prefix.is_none() || str::from_utf8(key).ok().map(prefix_of) == prefix;
-        if let Some(tree) = self.collections.get(keyspace) {
-            tree.for_each_wanted(keyspace, &is_wanted, visit);
-        }
+        let Some(tree) = self.collections.get(keyspace) else { return };
+        tree.for_each(keyspace, 0, Prefix::ALL, &mut |item| {
+            if prefix.is_none_or(|prefix| has_prefix(item.key, prefix)) {
+                visit(item);
+            }
+        });
     }
 }

@@ -126,3 +126,108 @@ fn documents_whose_hashes_start_alike_stay_apart() {
         assert_eq!(fingerprints.state(&second), Some(HeadsHash::of(&heads(2))));
     }
 }
+
+fn packed(fingerprints: &Fingerprints) -> Vec<u8> {
+    let mut bytes = Vec::new();
+    fingerprints.pack(&mut |piece| bytes.extend(piece));
+    bytes
+}
+
+fn unpacked(mut bytes: &[u8]) -> Fingerprints {
+    Fingerprints::unpack(&mut |buffer| std::io::Read::read_exact(&mut bytes, buffer).is_ok()).unwrap()
+}
+
+fn of_empty_store() -> Fingerprints {
+    Fingerprints::load(&crate::store::MemoryStore::default()).unwrap()
+}
+
+/// Checks that the documents of a set look like fingerprints that have no others.
+fn assert_has_only(fingerprints: &Fingerprints, set: &Collections, model: &BTreeMap<DocId, Heads>) {
+    let mut only = Fingerprints::default();
+    model.iter().filter(|(doc, _)| set.has(doc)).for_each(|(doc, heads)| only.set(doc, heads));
+    let (scoped, only) = (fingerprints.of(set), only.of(&Collections::All));
+    let listed = |documents: ScopedFingerprints<'_>, range| {
+        let mut entries = BTreeMap::new();
+        documents.for_each(range, &mut |it| assert!(entries.insert(it.doc(), it.state()).is_none()));
+        entries
+    };
+    let around =
+        model.keys().take(3).flat_map(|doc| [1, 2, 3, 8, 32].map(|it| Prefix::of(IdHash::of(doc), it)));
+    for range in around.chain([Prefix::ALL]) {
+        assert_eq!(scoped.summary(range), only.summary(range), "{range:?}");
+        assert_eq!(listed(scoped, range), listed(only, range), "{range:?}");
+    }
+    for doc in model.keys() {
+        assert_eq!(scoped.at(IdHash::of(doc)).is_some(), set.has(doc), "{doc}");
+    }
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig::with_cases(24))]
+    #[test]
+    fn prefix_has_its_documents_whenever_it_is_named_and_saved(
+        steps in prop::collection::vec((0usize..4, 0u32..1_000, 0u8..6), 1..4_000),
+        named_at in prop::array::uniform3(0usize..4_000),
+        saved_at in 0usize..4_000,
+    ) {
+        let sets = ["c/a", "c/ab", "c/b"].map(|name| Collections::parse_with_partitions(name).unwrap());
+        let (mut fingerprints, mut model) = (of_empty_store(), BTreeMap::new());
+        for (step, (kind, number, state)) in steps.into_iter().enumerate() {
+            let start = ["c/a", "c~/a", "c~/ab", "c~/b"][kind];
+            let doc: DocId = if number < 9 { start.to_owned() } else { format!("{start}:{number}") }.parse().unwrap();
+            if state == 0 {
+                fingerprints.remove(&doc);
+                model.remove(&doc);
+            } else {
+                fingerprints.set(&doc, &heads(state));
+                model.insert(doc, heads(state));
+            }
+            fingerprints.add_prefixes(sets.iter().zip(named_at).filter(|(_, at)| *at == step).map(|(set, _)| set));
+            if step == saved_at {
+                fingerprints = unpacked(&packed(&fingerprints));
+            }
+        }
+        for set in &sets {
+            fingerprints.add_prefixes([set]);
+            assert_has_only(&fingerprints, set, &model);
+        }
+    }
+}
+
+#[test]
+fn prefix_keeps_documents_apart_whose_hashes_start_alike() {
+    let doc = |number: u32| DocId::new("c", &format!("a:{number}")).unwrap();
+    let mut starts = BTreeMap::new();
+    let earlier = |number| Some([starts.insert(IdHash::of(&doc(number)).0 >> 96, number)?, number]);
+    let pair = (0..1_000_000).find_map(earlier).unwrap().map(doc);
+    let set = Collections::parse_with_partitions("c/a").unwrap();
+    let (mut fingerprints, mut model) = (of_empty_store(), BTreeMap::new());
+    fingerprints.add_prefixes([&set]);
+    for doc in &pair {
+        fingerprints.set(doc, &heads(1));
+        model.insert(doc.clone(), heads(1));
+    }
+    assert_has_only(&fingerprints, &set, &model);
+    fingerprints.remove(&pair[0]);
+    model.remove(&pair[0]);
+    assert_has_only(&fingerprints, &set, &model);
+}
+
+#[test]
+fn prefix_is_found_among_more_others_than_are_remembered_and_in_the_bytes_of_version_0_5() {
+    let (mut fingerprints, mut model) = (of_empty_store(), BTreeMap::new());
+    for number in 0..5_000 {
+        let doc = DocId::new("c", &format!("p{number}:1")).unwrap();
+        fingerprints.set(&doc, &heads(1));
+        model.insert(doc, heads(1));
+    }
+    let mut earlier =
+        packed(&Fingerprints { partitions: Partitions::default(), ..unpacked(&packed(&fingerprints)) });
+    // These bytes end the keyspaces, and say that there are no partitions.
+    assert_eq!(earlier.split_off(earlier.len() - 4), [0; 4]);
+    let set = Collections::parse_with_partitions("c/p4999").unwrap();
+    for mut fingerprints in [fingerprints, unpacked(&earlier)] {
+        fingerprints.add_prefixes([&set]);
+        assert_has_only(&fingerprints, &set, &model);
+    }
+}

@@ -3,14 +3,15 @@
 //!
 //! A leaf keeps only the start of each [`IdHash`], and computes the rest from the id. So methods need the keyspace of the tree.
 
+use super::packing::{BRANCH, Sink, Source};
 use super::{HeadsHash, IdHash, Prefix};
 
 /// A leaf with more documents becomes a branch. So most leaves have enough documents that their own size does not matter.
-const LEAF_DOCUMENTS_MAX: u64 = 64;
-/// Stands for the length of the documents when a node is a branch.
-const BRANCH: u32 = u32::MAX;
+const LEAF_DOCUMENTS_MAX: u64 = 128;
 /// Bytes of the hash of its address that a packed document has.
 const START_BYTES: usize = size_of::<u32>();
+/// The depth at which all documents of a node have the same start. It is never split, so one leaf has all of them.
+const DEPTH_MAX: u8 = 2 * START_BYTES as u8;
 /// Bytes of a packed document before its id: start of the hash of the address, state, and length of the id.
 const HEAD_BYTES: usize = START_BYTES + 16 + 1;
 
@@ -54,6 +55,12 @@ pub(super) struct HashSum {
 }
 
 impl HashSum {
+    pub(super) fn of<'a>(items: impl Iterator<Item = TreeItem<'a>>) -> Self {
+        let mut total = Self::default();
+        items.for_each(|item| total.replace(None, item.sum()));
+        total
+    }
+
     pub(super) fn add(&mut self, other: Self) {
         self.sum.add(other.sum);
         self.count += other.count;
@@ -133,7 +140,7 @@ impl TreeNode {
         self.total.replace(old, new);
         if let TreeBranch::Leaf(leaf) = &mut self.inner
             && self.total.count > LEAF_DOCUMENTS_MAX
-            && depth < Prefix::DEPTH_MAX
+            && depth < DEPTH_MAX
         {
             let leaf = std::mem::take(leaf);
             let mut parts: Box<[Self; 16]> = Box::default();
@@ -167,72 +174,62 @@ impl TreeNode {
             return self.total;
         }
         match &self.inner {
-            TreeBranch::Leaf(leaf) => {
-                let mut total = HashSum::default();
-                for item in leaf.within(keyspace, range) {
-                    total.replace(None, item.sum());
-                }
-                total
-            }
+            TreeBranch::Leaf(leaf) => HashSum::of(leaf.within(keyspace, range)),
             TreeBranch::Branch(parts) => {
                 parts[range.first().nibble(depth)].total_of(keyspace, depth + 1, range)
             }
         }
     }
 
-    /// Appends the node: for a leaf the length of its documents, their total and the documents; for a branch [`BRANCH`] and its
+    /// Writes the node: for a leaf the length of its documents, their total and the documents; for a branch [`BRANCH`] and its
     /// parts.
-    pub(super) fn pack(&self, bytes: &mut Vec<u8>) {
+    pub(super) fn pack(&self, sink: &mut Sink<'_>) {
         match &self.inner {
             TreeBranch::Leaf(Leaf(documents)) => {
-                bytes.extend((documents.len() as u32).to_le_bytes());
-                let words = self.total.sum.0.iter().chain([&self.total.count]);
-                words.for_each(|word| bytes.extend(word.to_le_bytes()));
-                bytes.extend(documents);
+                sink.number(documents.len() as u32);
+                sink.total(self.total);
+                sink.bytes(documents);
             }
             TreeBranch::Branch(parts) => {
-                bytes.extend(BRANCH.to_le_bytes());
-                parts.iter().for_each(|part| part.pack(bytes));
+                sink.number(BRANCH);
+                parts.iter().for_each(|part| part.pack(sink));
             }
         }
     }
 
-    pub(super) fn unpack(depth: u8, bytes: &mut &[u8]) -> Option<Self> {
-        let len = u32::from_le_bytes(take(bytes)?);
+    pub(super) fn unpack(depth: u8, source: &mut Source<'_>) -> Option<Self> {
+        let len = source.number()?;
         if len != BRANCH {
-            let mut total = HashSum::default();
-            for word in total.sum.0.iter_mut().chain([&mut total.count]) {
-                *word = u64::from_le_bytes(take(bytes)?);
-            }
-            let (documents, rest) = bytes.split_at_checked(len as usize)?;
-            *bytes = rest;
-            return Some(Self { total, inner: TreeBranch::Leaf(Leaf(documents.to_vec())) });
+            let total = source.total()?;
+            return Some(Self { total, inner: TreeBranch::Leaf(Leaf(source.bytes(len as usize)?)) });
         }
-        if depth >= Prefix::DEPTH_MAX {
-            return None;
-        }
-        let (mut total, mut parts) = (HashSum::default(), Box::<[Self; 16]>::default());
+        let mut parts: Box<[Self; 16]> = (depth < DEPTH_MAX).then(Box::default)?;
+        let mut total = HashSum::default();
         for part in parts.iter_mut() {
-            *part = Self::unpack(depth + 1, bytes)?;
+            *part = Self::unpack(depth + 1, source)?;
             total.add(part.total);
         }
         Some(Self { total, inner: TreeBranch::Branch(parts) })
     }
 
-    /// Calls `visit` with every document whose id is wanted. The others cost no hash.
-    pub(super) fn for_each_wanted(
-        &self,
-        keyspace: &str,
-        is_wanted: &dyn Fn(&[u8]) -> bool,
-        visit: &mut dyn FnMut(TreeItem<'_>),
-    ) {
+    /// Returns the documents of the whole tree whose hashes have this start.
+    pub(super) fn starting_with(&self, keyspace: &str, wanted: u32) -> impl Iterator<Item = TreeItem<'_>> {
+        let first = IdHash(u128::from(wanted) << (u128::BITS - u32::BITS));
+        let (mut node, mut depth) = (self, 0);
+        let leaf = loop {
+            match &node.inner {
+                TreeBranch::Leaf(leaf) => break leaf,
+                TreeBranch::Branch(parts) => (node, depth) = (&parts[first.nibble(depth)], depth + 1),
+            }
+        };
+        leaf.within(keyspace, Prefix::of(first, DEPTH_MAX))
+    }
+
+    /// Calls `visit` with the start of the hash and the id of each document, in order. That costs no hash.
+    pub(super) fn for_each_key(&self, visit: &mut dyn FnMut(u32, &[u8])) {
         match &self.inner {
-            TreeBranch::Leaf(leaf) => {
-                leaf.items().filter(|item| is_wanted(item.key)).for_each(|item| visit(item.unpack(keyspace)));
-            }
-            TreeBranch::Branch(parts) => {
-                parts.iter().for_each(|part| part.for_each_wanted(keyspace, is_wanted, visit));
-            }
+            TreeBranch::Leaf(leaf) => leaf.items().for_each(|item| visit(item.start, item.key)),
+            TreeBranch::Branch(parts) => parts.iter().for_each(|part| part.for_each_key(visit)),
         }
     }
 
@@ -279,8 +276,18 @@ impl<'a> PackedItem<'a> {
     }
 }
 
-fn start(position: IdHash) -> u32 {
+/// Returns the start of a hash, which a leaf keeps.
+pub(super) fn start(position: IdHash) -> u32 {
     (position.0 >> (u128::BITS - u32::BITS)) as u32
+}
+
+/// Returns the [prefix](crate::id::DocId::prefix) of an id.
+pub(super) fn prefix_in(key: &[u8]) -> &[u8] {
+    key.split(|byte| *byte == b':').next().unwrap_or(key)
+}
+
+pub(super) fn has_prefix(key: &[u8], prefix: &str) -> bool {
+    prefix_in(key) == prefix.as_bytes()
 }
 
 /// Some documents, packed and ordered by the hash of their address.
@@ -299,8 +306,8 @@ impl Leaf {
     }
 
     fn within(&self, keyspace: &str, range: Prefix) -> impl Iterator<Item = TreeItem<'_>> {
-        let starts = start(range.first())..=start(range.last());
-        let near = self.items().filter(move |packed| starts.contains(&packed.start));
+        let (first, last) = (start(range.first()), start(range.last()));
+        let near = self.items().skip_while(move |it| it.start < first).take_while(move |it| it.start <= last);
         near.map(move |packed| packed.unpack(keyspace)).filter(move |item| range.contains(item.position))
     }
 

@@ -44,6 +44,12 @@ impl Engine {
         &self.fingerprints
     }
 
+    /// Ends the engine, and returns the fingerprints for the next start.
+    #[must_use]
+    pub fn into_fingerprints(self) -> Fingerprints {
+        self.fingerprints
+    }
+
     /// Returns the formation as this node sees it.
     #[must_use]
     pub fn topology(&self) -> Topology {

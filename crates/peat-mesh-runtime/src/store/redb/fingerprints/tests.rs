@@ -36,7 +36,7 @@ fn run(before: &TempDir, work: impl FnOnce(&RedbStore)) -> TempDir {
     let store = RedbStore::open(folder.path()).unwrap();
     store.take_fingerprints().unwrap();
     work(&store);
-    store.keep_fingerprints(&Fingerprints::load(&store).unwrap());
+    store.keep_fingerprints(Fingerprints::load(&store).unwrap());
     folder
 }
 
@@ -56,7 +56,7 @@ fn saved_fingerprints_are_used_once() {
     let store = RedbStore::open(folder.path()).unwrap();
     put(&store, "p~/a");
     // These show where the result comes from.
-    store.keep_fingerprints(&Fingerprints::default());
+    store.keep_fingerprints(Fingerprints::default());
     drop(store);
     let store = RedbStore::open(folder.path()).unwrap();
     assert_eq!([(); 2].map(|()| store.take_fingerprints().unwrap().len()), [0, 1]);
@@ -99,7 +99,7 @@ fn checkpoints_for_rows_that_only_the_file_of_version_0_2_has_are_forgotten() {
     let mut content =
         [&MAGIC_0_2[..], &store.id.to_le_bytes(), &3u64.to_le_bytes(), b"q~/a", &last.version.to_bytes()]
             .concat();
-    Fingerprints::load(&store).unwrap().pack(&mut content);
+    Fingerprints::load(&store).unwrap().pack(&mut |piece| content.extend(piece));
     evict(&store, "p~/a");
     store.remember("p~", b"met").unwrap();
     saved_copy::save(&store.folder().join(FILE), content).unwrap();
