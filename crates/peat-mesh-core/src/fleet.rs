@@ -8,6 +8,7 @@ mod causes;
 mod copies;
 mod delivery;
 mod draft;
+mod later;
 mod shards;
 mod stranded;
 #[cfg(test)]
@@ -199,6 +200,12 @@ impl KnownFleet {
 
     pub(crate) fn mark(&self, state: &SectionState) -> Option<u64> {
         self.marks.get(state)?.seq
+    }
+
+    /// Returns the receipts of sections that have a mark, and that mark.
+    pub(crate) fn marked_receipts(&self) -> impl Iterator<Item = (&SectionReceipt, u64)> {
+        let receipts = self.leaves.iter().flat_map(|(_, leaf)| leaf.receipts());
+        receipts.filter_map(|(_, receipt)| Some((&**receipt, self.seq_of(receipt)?)))
     }
 
     fn seq_of(&self, receipt: &SectionReceipt) -> Option<u64> {

@@ -375,6 +375,13 @@ pub trait Store: Send + Sync + std::fmt::Debug {
         direction: Direction,
         limit: usize,
     ) -> Result<Vec<DocId>, StoreError>;
+    /// Returns the metadata of the first `limit` documents in a range of a collection, including deleted ones.
+    fn records_in(
+        &self,
+        collection: &str,
+        range: &IdRange,
+        limit: usize,
+    ) -> Result<Vec<(DocId, DocumentMeta)>, StoreError>;
     /// Announces memory that the reader needs. A view of the store that limits the memory of readers can refuse it.
     fn claim(&self, _claim: MemoryClaim) -> Result<(), StoreError> {
         Ok(())

@@ -16,7 +16,9 @@ use crate::wire::StrandedWrites;
 
 /// The name of the note with the confirmations, the newest first.
 const NOTE: &str = "confirmed";
-/// Most confirmations in that note.
+/// The name of the note with a sequence number up to which no write is stranded, and with the rights and keys for which that holds.
+const CHECKED_NOTE: &str = "unstranded";
+/// Most confirmations in the first note.
 const CONFIRMATIONS_COUNT_MAX: usize = 32;
 /// Changes that are read at a time.
 const PAGE_CHANGES_COUNT: usize = 4_096;
@@ -69,7 +71,8 @@ impl HubConfirmation {
     }
 }
 
-/// Counts the stranded writes of a leaf with this tag and these rights, ordered by collection. Reads the whole list of changes.
+/// Counts the stranded writes of a leaf with this tag and these rights, ordered by collection. Reads the changes since the
+/// last count that found none under the same rights, and notes such a count after many changes.
 ///
 /// # Errors
 /// When the store fails.
@@ -83,10 +86,15 @@ pub fn stranded_writes(
     let mut counts = BTreeMap::<String, u64>::new();
     // Later changes are made under these rights.
     let last_seq = store.last_seq()?;
-    let mut next = Some(0);
+    let asked = format!("{} {} {tags:?}", rights.read, rights.write);
+    let checked: Option<(u64, String)> = serde_json::from_str(&store.note(CHECKED_NOTE)?).ok();
+    let mut next =
+        Some(checked.filter(|(seq, of)| *seq <= last_seq && *of == asked).map_or(0, |(seq, _)| seq));
+    let mut read_count = 0;
     while let Some(after) = next.filter(|after| *after < last_seq) {
         let page = store.changes_since(after, PAGE_CHANGES_COUNT)?;
         next = page.last().map(|change| change.seq);
+        read_count += page.len();
         for change in page.iter().filter(|change| change.seq <= last_seq && !change.is_expired()) {
             let doc = &change.doc;
             if doc.is_setting()
@@ -102,6 +110,10 @@ pub fn stranded_writes(
                 *counts.entry(doc.collection().to_owned()).or_default() += 1;
             }
         }
+    }
+    if counts.is_empty() && read_count >= PAGE_CHANGES_COUNT {
+        // Without the note, the next count only takes longer.
+        let _ = store.set_note(CHECKED_NOTE, &serde_json::to_string(&(last_seq, asked)).unwrap_or_default());
     }
     Ok(counts.into_iter().map(|(collection, documents)| StrandedWrites { collection, documents }).collect())
 }

@@ -1,4 +1,4 @@
-//! The files in a receipt.
+//! The files in a receipt, and the counts of what waits at either end.
 
 use serde_json::json;
 
@@ -45,4 +45,47 @@ fn receipt_covers_the_newest_files_if_many_are_missing_and_many_are_present() {
 fn receipt_of_a_section_that_has_changed_since_its_draft_covers_only_named_files() {
     let expected = (0..100).map(|number| (number >= 68).then_some(true));
     assert_eq!(confirmed(|_| true, 1), Vec::from_iter(expected));
+}
+
+#[test]
+fn list_and_change_index_find_the_same_later_changes() {
+    let store = MemoryStore::default();
+    let mut writer = DocumentWriter::new(&store, [1; 16]).unwrap();
+    let doc = |number: u64| match number % 100 {
+        0 => format!("c/few:{number}"),
+        1 => format!("c/few-more:{number}"),
+        _ => format!("c/many:{number}"),
+    };
+    let puts =
+        (0..6_000).map(doc).chain(["c/few".to_owned()]).map(|doc| (doc, WriteOp::Put(Default::default())));
+    let works = puts.chain([100, 102].map(|number| (doc(number), WriteOp::Delete)));
+    writer.run(&store, works.map(|(doc, work)| WriteRequest::of_client(doc.parse().unwrap(), work)), 0);
+    let changes = store.changes_since(0, usize::MAX).unwrap();
+    let sections = ["c", "c/few", "c/many", "c/none"].map(|name| Section(name.into()));
+    for marks in [[0; 4], [5_900, 10, 3_000, 0], [0, 5_000, 5_990, 6_003], [6_003; 4]] {
+        let found = super::later::later_changes(&store, sections.iter().zip(marks)).unwrap();
+        for (section, mark) in sections.iter().zip(marks) {
+            let later = changes.iter().filter(|it| it.seq > mark && section.has(&it.doc));
+            let live = later.clone().filter(|it| it.action == crate::store::Action::Put);
+            assert_eq!(found[&section.split()].all, Vec::from_iter(later.map(|it| it.seq)));
+            assert_eq!(found[&section.split()].live, Vec::from_iter(live.map(|it| it.seq)));
+        }
+    }
+}
+
+#[test]
+fn count_without_stranded_writes_holds_only_for_its_rights() {
+    let store = MemoryStore::default();
+    let put = |number| {
+        WriteRequest::of_client(format!("c/{number}").parse().unwrap(), WriteOp::Put(Default::default()))
+    };
+    DocumentWriter::new(&store, [1; 16]).unwrap().run(&store, (0..5_000).map(put), 0);
+    let count = |write: &str| {
+        let rights = crate::membership::MemberRights::new("", write).unwrap();
+        let all = super::stranded_writes(&store, crate::id::EndpointId([1; 32]).tag(), &rights).unwrap();
+        all.iter().map(|writes| writes.documents).sum::<u64>()
+    };
+    assert_eq!(count("c"), 0);
+    assert!(store.note("unstranded").unwrap().starts_with("[5000,"));
+    assert_eq!([count("c"), count("d")], [0, 5_000]);
 }

@@ -1,16 +1,15 @@
-//! Counts the documents that a hub has for leaves, in one pass over the change index.
+//! Counts the documents that a hub has for leaves.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::KnownFleet;
 use super::delivery::last_writer;
+use super::later::{SectionChanges, later_changes};
 use crate::id::{EndpointId, NodeTag};
 use crate::index::fingerprints::Section;
 use crate::membership::MemberRights;
-use crate::store::{Action, Store, StoreError};
+use crate::store::{Store, StoreError};
 
-/// Changes that are read at a time.
-const PAGE_CHANGES_COUNT: usize = 4_096;
 /// Most changes of a section that are checked for being the leaf's own. Those follow its last receipt directly.
 const OWN_CHANGES_COUNT_MAX: usize = 1_024;
 
@@ -21,14 +20,6 @@ pub struct WaitingDocuments {
     pub count: u64,
     /// When this hub stored the first one, in milliseconds since 1970.
     pub since_ms: Option<u64>,
-}
-
-/// The sequence numbers of the changes of one section, in order.
-#[derive(Default)]
-struct SectionChanges {
-    all: Vec<u64>,
-    /// Without deletes, which mean nothing to a leaf that has no documents.
-    live: Vec<u64>,
 }
 
 /// Reads single changes, each only once.
@@ -74,7 +65,8 @@ impl KnownFleet {
                 asked.push((key, rights, self.confirmed_seq(key, &section), section));
             }
         }
-        let changes = scan(store, asked.iter().map(|(_, _, seq, section)| (section, seq.unwrap_or(0))))?;
+        let changes =
+            later_changes(store, asked.iter().map(|(_, _, seq, section)| (section, seq.unwrap_or(0))))?;
         let mut lookup = ChangeLookup { store, found: BTreeMap::new() };
         let mut all = BTreeMap::<EndpointId, WaitingDocuments>::new();
         for (key, rights, confirmed, section) in &asked {
@@ -109,37 +101,4 @@ impl KnownFleet {
             None => (!receipt.is_cut).then_some(0),
         }
     }
-}
-
-/// The changes of sections, by keyspace and prefix.
-type ChangesBySection<'a> = BTreeMap<(&'a str, Option<&'a str>), SectionChanges>;
-
-/// Returns the changes of each section after the smallest sequence number that comes with it.
-fn scan<'a>(
-    store: &dyn Store,
-    sections: impl Iterator<Item = (&'a Section, u64)>,
-) -> Result<ChangesBySection<'a>, StoreError> {
-    let mut wanted =
-        Vec::from_iter(sections.map(|(section, seq)| (section.split(), seq, SectionChanges::default())));
-    wanted.sort_unstable_by_key(|(name, seq, _)| (*name, *seq));
-    wanted.dedup_by_key(|(name, ..)| *name);
-    // A document that changes during the pass would count twice.
-    let last_seq = store.last_seq()?;
-    let mut next = wanted.iter().map(|(_, seq, _)| *seq).min();
-    while let Some(after) = next.filter(|after| *after < last_seq) {
-        let page = store.changes_since(after, PAGE_CHANGES_COUNT)?;
-        next = page.last().map(|change| change.seq);
-        for change in page.iter().filter(|change| change.seq <= last_seq && !change.is_expired()) {
-            for prefix in [None, Some(change.doc.prefix())] {
-                let found = wanted.binary_search_by(|(name, ..)| name.cmp(&(change.doc.keyspace(), prefix)));
-                if let Some((_, seq, changes)) = found.ok().and_then(|at| wanted.get_mut(at))
-                    && change.seq > *seq
-                {
-                    changes.all.push(change.seq);
-                    changes.live.extend((change.action == Action::Put).then_some(change.seq));
-                }
-            }
-        }
-    }
-    Ok(wanted.into_iter().map(|(name, _, changes)| (name, changes)).collect())
 }

@@ -391,6 +391,17 @@ impl Store for MemoryStore {
         Ok(std::iter::from_fn(|| direction.next(&mut ids)).take(limit).collect())
     }
 
+    fn records_in(
+        &self,
+        collection: &str,
+        range: &IdRange,
+        limit: usize,
+    ) -> Result<Vec<(DocId, DocumentMeta)>, StoreError> {
+        let (disk, (start, end)) = (self.disk(), range.addresses(collection));
+        let entries = (!range.is_empty()).then(|| disk.documents.range(start..end)).into_iter().flatten();
+        Ok(entries.take(limit).map(|(_, entry)| (entry.doc.clone(), entry.record.clone())).collect())
+    }
+
     fn collections(&self) -> Result<Vec<(String, u64)>, StoreError> {
         let disk = self.disk();
         Ok(disk.live.iter().map(|(name, count)| (name.clone(), *count)).collect())

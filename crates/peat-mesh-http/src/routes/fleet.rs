@@ -213,22 +213,30 @@ pub(crate) async fn list(Caller(node): Caller, params: Params) -> Result<Json<Li
         let known = ORDERS.map(|(name, _)| name).join(", ");
         return Err(ApiError::Malformed(format!("cannot order by {field:?}; the fields are {known}")));
     };
+    // What waits for a device that is off must be counted, which is spared for those that are not returned.
+    let needs_all = ["waiting", "last_in_sync_secs"].contains(&field);
     let list = move || {
-        let fleet = node.fleet();
+        let fleet = if needs_all { node.fleet() } else { node.reported_fleet() };
         let lost_settings = LostSetting::all(&fleet);
-        let mut devices: Vec<FleetDevice> = fleet.into_iter().map(FleetDevice::from).collect();
+        let mut devices =
+            Vec::from_iter(fleet.into_iter().map(|leaf| (FleetDevice::from(leaf.clone()), leaf)));
         let (count, search) = (devices.len(), search.unwrap_or_default().trim().to_lowercase());
-        let connected = devices.iter().filter(|device| device.connected).count();
-        let in_sync = devices.iter().filter(|device| device.in_sync).count();
-        let ahead = devices.iter().filter_map(|device| device.ahead).fold(0, u64::saturating_add);
+        let connected = devices.iter().filter(|(device, _)| device.connected).count();
+        let in_sync = devices.iter().filter(|(device, _)| device.in_sync).count();
+        let ahead = devices.iter().filter_map(|(device, _)| device.ahead).fold(0, u64::saturating_add);
         let mut warnings = BTreeMap::new();
-        for warning in devices.iter().flat_map(|device| &device.warnings) {
+        for warning in devices.iter().flat_map(|(device, _)| &device.warnings) {
             *warnings.entry((*warning).to_owned()).or_default() += 1;
         }
-        devices.retain(|device| device.matches(&search));
-        devices.sort_by(|a, b| if is_reversed { compare(b, a) } else { compare(a, b) });
+        devices.retain(|(device, _)| device.matches(&search));
+        devices.sort_by(|(a, _), (b, _)| if is_reversed { compare(b, a) } else { compare(a, b) });
         let matches = devices.len();
         devices.truncate(limit.map_or(usize::MAX, |limit| limit as usize));
+        let mut leaves = Vec::from_iter(devices.into_iter().map(|(_, leaf)| leaf));
+        if !needs_all {
+            node.add_waiting(&mut leaves);
+        }
+        let devices = leaves.into_iter().map(FleetDevice::from).collect();
         Json(ListedFleet { count, connected, in_sync, ahead, warnings, matches, lost_settings, devices })
     };
     tokio::task::spawn_blocking(list).await.map_err(|_| ApiError::Stopping)

@@ -89,10 +89,15 @@ impl Node {
     /// When the caller cannot see the fleet, or the node stops.
     pub async fn device(&self, name_or_key: &str) -> Result<Option<DeviceStatus>, ReadError> {
         self.check_fleet()?;
-        let node = self.clone();
-        let mut fleet =
-            tokio::task::spawn_blocking(move || node.fleet()).await.map_err(|_| ReadError::Stopped)?;
-        let key = name_or_key.parse().ok();
+        let (node, key, name) = (self.clone(), name_or_key.parse().ok(), name_or_key.to_owned());
+        let namesakes = move || {
+            let mut fleet = node.reported_fleet();
+            let of_key = fleet.iter().find(|leaf| Some(leaf.key) == key).map(|leaf| leaf.name.clone());
+            fleet.retain(|leaf| leaf.name.as_str() == name || Some(&leaf.name) == of_key.as_ref());
+            node.add_waiting(&mut fleet);
+            fleet
+        };
+        let mut fleet = tokio::task::spawn_blocking(namesakes).await.map_err(|_| ReadError::Stopped)?;
         let is_asked = |leaf: &LeafStatus| {
             Some(leaf.key) == key || leaf.name.as_str() == name_or_key && !leaf.is_inactive_key
         };

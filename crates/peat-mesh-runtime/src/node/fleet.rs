@@ -23,7 +23,8 @@ const QUICK_COUNT: Duration = Duration::from_millis(50);
 /// Such a count is used for this many times as long as it took.
 const COUNT_REUSE_FACTOR: u32 = 20;
 
-type WaitingByLeaf = BTreeMap<EndpointId, WaitingDocuments>;
+/// Has `None` for a leaf that may read nothing of what is stored.
+type WaitingByLeaf = BTreeMap<EndpointId, Option<WaitingDocuments>>;
 
 /// The leaves as the driver has last published them.
 #[derive(Debug, Clone, Default)]
@@ -239,38 +240,54 @@ impl Node {
     /// Returns all leaves that are not revoked, and the pending devices, ordered by name. Each hub has the same leaves, and other nodes
     /// an empty list.
     ///
-    /// If a device is off, this reads the list of changes in the store. With many documents, call it on a thread that may block.
+    /// If a device is off, this reads what waits for it from the store. If that can be much, call it on a thread that may block.
     #[must_use]
     pub fn fleet(&self) -> Vec<LeafStatus> {
         let mut fleet = self.reported_fleet();
+        self.add_waiting(&mut fleet);
+        fleet
+    }
+
+    /// Makes some leaves of [`Node::reported_fleet`] what [`Node::fleet`] returns.
+    #[doc(hidden)]
+    pub fn add_waiting(&self, fleet: &mut [LeafStatus]) {
         // If the store fails, the numbers of the last contact stay.
-        let all = self.count_waiting(&fleet).unwrap_or_default();
+        let all = self.count_waiting(fleet).unwrap_or_default();
         let now_ms = self.now_ms().unsigned_abs();
         for leaf in fleet.iter_mut().filter(|leaf| !leaf.is_connected) {
-            let Some(waiting) = all.get(&leaf.key) else { continue };
+            let Some(Some(waiting)) = all.get(&leaf.key) else { continue };
             leaf.documents_waiting = waiting.count;
             // A hub takes a dead device for in sync until it notices the silence.
             let waited =
                 Duration::from_millis(waiting.since_ms.map_or(0, |at_ms| now_ms.saturating_sub(at_ms)));
             leaf.last_in_sync = leaf.last_in_sync.map(|age| age.max(waited));
         }
-        fleet
     }
 
     fn count_waiting(&self, fleet: &[LeafStatus]) -> Option<WaitingByLeaf> {
         let view = self.shared.fleet.borrow().clone();
-        let mut last = view.waiting.lock().unwrap_or_else(PoisonError::into_inner);
-        let begun = Instant::now();
-        if let Some((waiting, _)) = last.as_ref().filter(|(_, until)| begun < *until) {
-            return Some(waiting.clone());
-        }
         let list = self.member_list();
         let off = fleet.iter().filter(|leaf| !leaf.is_connected);
         let off =
             Vec::from_iter(off.filter_map(|leaf| Some((leaf.key, list.invitation(leaf.key)?.rights()))));
-        let waiting = view.known.waiting(&*self.shared.store().ok()?, &off).ok()?;
+        if off.is_empty() {
+            return None;
+        }
+        let mut last = view.waiting.lock().unwrap_or_else(PoisonError::into_inner);
+        let begun = Instant::now();
+        last.take_if(|(_, until)| begun >= *until);
+        if let Some((waiting, _)) =
+            last.as_ref().filter(|(it, _)| off.iter().all(|(key, _)| it.contains_key(key)))
+        {
+            return Some(waiting.clone());
+        }
+        let counted = view.known.waiting(&*self.shared.store().ok()?, &off).ok()?;
+        let waiting = WaitingByLeaf::from_iter(off.iter().map(|(key, _)| (*key, counted.get(key).copied())));
         let took = begun.elapsed();
-        *last = (took > QUICK_COUNT).then(|| (waiting.clone(), begun + took * COUNT_REUSE_FACTOR));
+        if took > QUICK_COUNT {
+            // Two clients can look at different leaves.
+            last.get_or_insert((WaitingByLeaf::new(), begun + took * COUNT_REUSE_FACTOR)).0.extend(&waiting);
+        }
         Some(waiting)
     }
 

@@ -166,6 +166,7 @@ impl Store for MeteredStore<'_> {
         fn index_rows(index: &str, range: &IndexRange, limit: usize) -> Vec<IndexRow>;
         fn index_rows_backward(index: &str, range: &IndexRange, limit: usize) -> Vec<IndexRow>;
         fn ids_in(collection: &str, range: &IdRange, direction: Direction, limit: usize) -> Vec<DocId>;
+        fn records_in(collection: &str, range: &IdRange, limit: usize) -> Vec<(DocId, DocumentMeta)>;
         fn index_states() -> Vec<IndexState>;
         fn build_index(step: &BuildStep) -> ();
     }

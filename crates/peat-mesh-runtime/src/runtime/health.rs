@@ -97,10 +97,10 @@ impl HealthMeter {
         }
     }
 
-    /// The rights of a run are fixed, so the count can only fall.
+    /// The rights of a run are fixed, so the count can only fall. A count of none is repeated so that the next start has little to read.
     fn count_stranded(&self, state: &mut MeterState) {
         let begun = Instant::now();
-        if state.stranded.as_ref().is_some_and(|(found, until)| found.is_empty() || begun < *until) {
+        if state.stranded.as_ref().is_some_and(|(_, until)| begun < *until) {
             return;
         }
         // A leaf in a group still hands in the writes of its former rights.
@@ -118,7 +118,8 @@ impl HealthMeter {
                  invite it with the right to write this collection"
             );
         }
-        state.stranded = Some((found, begun + begun.elapsed() * RECOUNT_FACTOR));
+        let pause = if found.is_empty() { NOTE_EVERY } else { begun.elapsed() * RECOUNT_FACTOR };
+        state.stranded = Some((found, begun + pause));
     }
 
     fn log_expired(&self, state: &mut MeterState) {

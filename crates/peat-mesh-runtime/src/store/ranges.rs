@@ -1,14 +1,14 @@
-//! Live documents in the order of their ids.
+//! Documents in the order of their ids.
 
 use std::ops::Bound;
 
-use ::redb::ReadableDatabase;
+use ::redb::{Database, ReadableDatabase};
 use peat_mesh_core::id::DocId;
-use peat_mesh_core::store::{BatchSize, Direction, IdRange, StoredBatch, StoredPage};
+use peat_mesh_core::store::{BatchSize, Direction, DocumentMeta, IdRange, StoredBatch, StoredPage};
 
 use super::fault::Fault;
 use super::opened::Opened;
-use super::tables::{self, COLLECTIONS, JSON};
+use super::tables::{self, COLLECTIONS, DOCUMENTS, JSON};
 
 /// Returns a page of a collection, and its count as of the same moment.
 pub(super) fn page(
@@ -79,7 +79,26 @@ pub(super) fn ids(
     Ok(ids)
 }
 
-/// Calls `visit` with the address and the packed JSON of each document, until it returns `false`.
+/// Also returns deleted documents.
+pub(super) fn records(
+    database: &Database,
+    collection: &str,
+    range: &IdRange,
+    limit: usize,
+) -> Result<Vec<(DocId, DocumentMeta)>, Fault> {
+    let (mut records, (start, end)) = (Vec::new(), range.addresses(collection));
+    if !range.is_empty() {
+        let table = database.begin_read()?.open_table(DOCUMENTS)?;
+        for entry in table.range(start.as_str()..end.as_str())?.take(limit) {
+            let (key, packed) = entry?;
+            let doc = tables::parse_doc(&DOCUMENTS, key.value())?;
+            records.push((doc, tables::unpack_record(key.value(), packed.value())?));
+        }
+    }
+    Ok(records)
+}
+
+/// Calls `visit` with the address and the packed JSON of each live document, until it returns `false`.
 fn for_each(
     opened: &Opened,
     collection: &str,

@@ -239,6 +239,17 @@ impl Store for RedbStore {
         self.read(&|| format!("list {collection}"), read)
     }
 
+    fn records_in(
+        &self,
+        collection: &str,
+        range: &IdRange,
+        limit: usize,
+    ) -> Result<Vec<(DocId, DocumentMeta)>, StoreError> {
+        self.with(&|| format!("list {collection}"), |database| {
+            ranges::records(database, collection, range, limit)
+        })
+    }
+
     fn collections(&self) -> Result<Vec<(String, u64)>, StoreError> {
         self.with(&|| "list the collections".to_owned(), |database| {
             let table = database.begin_read()?.open_table(COLLECTIONS)?;

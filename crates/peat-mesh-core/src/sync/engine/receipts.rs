@@ -30,6 +30,7 @@ impl Engine {
     /// Marks the new states of the sections of a document, and schedules the receipt of a leaf. `is_received`: it has come from a peer.
     pub(super) fn note_stored(&mut self, now_ms: u64, doc: &DocId, seq: Option<u64>, is_received: bool) {
         self.fleet.changed(doc, seq, &self.fingerprints);
+        seq.into_iter().for_each(|seq| self.fleet.written(doc, seq));
         if self.roster.as_ref().is_some_and(|it| it.rights.is_leaf() && it.rights.may_read_document(doc)) {
             let cause = match (is_received, doc.is_row()) {
                 (true, false) => ReceiptCause::Arrival,

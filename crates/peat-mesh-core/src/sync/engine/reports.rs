@@ -207,6 +207,7 @@ impl Engine {
             }
         }
         self.follow_clock(now_ms);
+        self.fleet.advance_marks(&self.fingerprints, self.drain.has_begun());
         while let Some(key) = self.reporter.as_mut().and_then(|reporter| reporter.doubted.pop()) {
             let conn = self.leaves.wake_key(key, &mut self.sessions);
             if let Some(session) = conn.and_then(|conn| self.sessions.get_mut(&conn)) {

@@ -23,6 +23,7 @@ impl Engine {
     /// When the store fails.
     pub(crate) fn load_sync_checkpoints(&mut self, store: &dyn Store) -> Result<(), StoreError> {
         self.fleet.seq = store.last_seq()?;
+        self.fleet.advanced_seq = self.fleet.seq;
         self.rows.load(store)
     }
 

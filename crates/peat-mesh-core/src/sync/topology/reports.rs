@@ -13,10 +13,13 @@ use crate::limits;
 use crate::membership::Capabilities;
 use crate::sync::session::Session;
 use crate::sync::session::role::SessionRole;
-use crate::wire::LeafReport;
+use crate::wire::{LeafReport, SectionReceipt};
 
 /// Most states in each half of [`PastStates`]. They fit a table with 8,192 places.
 const PAST_STATES_COUNT_MAX: usize = 7_000;
+/// The marks advance after this many changes, and [`ADVANCE_CHANGES_PER_LEAF`] more for each leaf.
+const ADVANCE_CHANGES_MIN: usize = 1_024;
+const ADVANCE_CHANGES_PER_LEAF: usize = 4;
 
 #[derive(Debug, Default)]
 pub(crate) struct FleetReports {
@@ -31,6 +34,11 @@ pub(crate) struct FleetReports {
     failed_seq: u64,
     /// For documents with history, and for rows. So a stream of positions does not displace the states of orders.
     past: [PastStates; 2],
+    /// The changes after `advanced_seq`, without those that only let a row expire.
+    written: Vec<(DocId, u64)>,
+    /// What `seq` was when the marks last advanced, or at the start.
+    pub(crate) advanced_seq: u64,
+    changes_count: usize,
 }
 
 /// The last states that sections have left, each with its last sequence number. A receipt can arrive after the next write.
@@ -100,7 +108,40 @@ impl FleetReports {
             for state in fingerprints.section_states(doc) {
                 self.known.set_mark(state, Some(self.seq));
             }
+            self.changes_count += 1;
+        } else {
+            self.advanced_seq = self.seq;
         }
+    }
+
+    /// Records a change that the readers of a document must get.
+    pub(crate) fn written(&mut self, doc: &DocId, seq: u64) {
+        if self.has_leaves() {
+            self.written.push((doc.clone(), seq));
+        }
+    }
+
+    /// Moves the mark of each section that nobody has written since that mark to the last change, if that is due. So the count of what
+    /// waits for a leaf need not read what other sections have got meanwhile.
+    pub(crate) fn advance_marks(&mut self, fingerprints: &Fingerprints, is_stopping: bool) {
+        let due_count = ADVANCE_CHANGES_MIN + ADVANCE_CHANGES_PER_LEAF * self.known.count();
+        if self.changes_count < if is_stopping { 1 } else { due_count } {
+            return;
+        }
+        let mut last = HashMap::new();
+        for (doc, seq) in &self.written {
+            last.extend([None, Some(doc.prefix())].map(|prefix| ((doc.keyspace(), prefix), *seq)));
+        }
+        let is_unchanged = |(receipt, mark): &(&SectionReceipt, u64)| {
+            *mark >= self.advanced_seq && last.get(&receipt.section.split()).is_none_or(|seq| seq <= mark)
+                || fingerprints.section_state(&receipt.section) == Some(receipt.state)
+        };
+        let states =
+            Vec::from_iter(self.known.marked_receipts().filter(is_unchanged).map(|(it, _)| it.state));
+        for state in states {
+            self.known.set_mark(state, Some(self.seq));
+        }
+        (self.written, self.advanced_seq, self.changes_count) = (Vec::new(), self.seq, 0);
     }
 
     pub(crate) fn commit_failed(&mut self) {

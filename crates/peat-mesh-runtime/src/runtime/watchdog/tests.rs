@@ -88,6 +88,14 @@ impl Store for Hanging {
     fn last_seq(&self) -> Result<u64, StoreError> {
         self.store.last_seq()
     }
+    fn records_in(
+        &self,
+        collection: &str,
+        range: &IdRange,
+        limit: usize,
+    ) -> Result<Vec<(DocId, DocumentMeta)>, StoreError> {
+        self.store.records_in(collection, range, limit)
+    }
     fn for_each_heads(&self, visit: &mut dyn FnMut(DocId, Heads)) -> Result<(), StoreError> {
         self.store.for_each_heads(visit)
     }
