@@ -52,6 +52,8 @@ pub struct NodeSetup {
     pub kept: BTreeSet<EndpointId>,
     /// Most leaves that the node accepts.
     pub leaves_count_max: usize,
+    /// The fewest writes in a keyspace that a leaf sends as a backlog. Simulations have fewer documents than real nodes.
+    pub backlog_count_min: u64,
     /// The configured collections. A list that an admin has set since this one was configured wins.
     pub take: Take,
     /// The time of the engine's clock at which the node begins to catch up, and what it waits for. With `None`, it is ready at once.
@@ -99,6 +101,7 @@ impl NodeSetup {
             link_scopes: LinkScopes::default(),
             kept: BTreeSet::new(),
             leaves_count_max: limits::LEAVES_COUNT_DEFAULT,
+            backlog_count_min: crate::read::BACKLOG_COUNT_MIN,
             take: Take::ALL,
             catch_up: None,
             cache_bytes: limits::DOCUMENT_CACHE_BYTES_MAX,
@@ -201,6 +204,7 @@ pub fn open<C, G>(
     engine.count_withdrawn(setup.present_rights.unwrap_or_else(|| rights.clone()), rights.clone());
     engine.set_take(order);
     engine.load_sync_checkpoints(store)?;
+    engine.load_backlog(store, setup.backlog_count_min)?;
     if let Some(me) = setup.presence {
         engine.report_as(me.name.clone());
         engine.answer_as(me.name.clone());

@@ -3,6 +3,7 @@
 //! Reads run in parallel with the writer and see only committed data, so no change is sent before it is on disk.
 //! If the peer has nothing of a document, it gets the stored chunks, and they are not parsed.
 
+mod backlog;
 mod creator;
 mod markers;
 mod rows;
@@ -14,6 +15,7 @@ use std::collections::HashMap;
 
 use bytes::{Bytes, BytesMut};
 
+pub use backlog::{BACKLOG_COUNT_MIN, BacklogRange, BacklogRead, BacklogSurvey};
 pub use creator::creator;
 pub(crate) use markers::split_cuts;
 pub use rules::RuleCopy;
@@ -63,6 +65,8 @@ pub enum ReadRequest {
         /// The text after which the addresses of the documents sort; empty at the beginning.
         from: String,
     },
+    /// What a leaf has written since its hub's last confirmation. Never mixed with other requests.
+    Backlog(Box<BacklogRange>),
     /// Whether these heads are on disk here, for an ack. Never mixed with other requests.
     Holds {
         /// The number of the peer's request.
@@ -95,7 +99,7 @@ pub enum ReadRequest {
 }
 
 impl ReadRequest {
-    /// Returns the document; `None` for [`ReadRequest::After`].
+    /// Returns the document; `None` for a request for many.
     #[must_use]
     pub fn doc(&self) -> Option<&DocId> {
         match self {
@@ -106,7 +110,7 @@ impl ReadRequest {
             | Self::Offered { doc, .. }
             | Self::Rest { doc, .. } => Some(doc),
             Self::Want(want) | Self::Surplus { want, .. } => Some(&want.doc),
-            Self::After { .. } => None,
+            Self::After { .. } | Self::Backlog(_) => None,
         }
     }
 
@@ -115,7 +119,7 @@ impl ReadRequest {
     #[must_use]
     pub fn bytes(&self) -> usize {
         match self {
-            Self::Whole(_) | Self::Ask(_) | Self::After { .. } => 0,
+            Self::Whole(_) | Self::Ask(_) | Self::After { .. } | Self::Backlog(_) => 0,
             Self::Want(want) | Self::Surplus { want, .. } => {
                 want.doc.as_str().len() + 32 * (want.heads.as_slice().len() + want.have.len())
             }
@@ -152,6 +156,8 @@ pub struct ReadReply {
     pub has_rules: Vec<(DocId, bool)>,
     /// For each [`ReadRequest::Offered`]: the document, the heads, and whether they are on disk.
     pub offered: Vec<(DocId, Heads, bool)>,
+    /// The result of [`ReadRequest::Backlog`].
+    pub backlog: Option<BacklogRead>,
     /// Requests for the next read, including the rest of a document that was read in part.
     pub rest: Vec<ReadRequest>,
     /// Whether the reply continues a document that was sent in part.
@@ -202,6 +208,11 @@ pub fn answer(store: &dyn Store, requests: Vec<ReadRequest>) -> ReadReply {
                 .map_err(AnswerError::from)
                 .and_then(|chunks| whole(doc, chunks, &mut answer)),
             ReadRequest::After { collections, from } => after(store, collections, from, &mut answer),
+            ReadRequest::Backlog(range) => {
+                let rest = backlog::answer(store, range, &mut answer);
+                answer.rest.extend(rest.map(|rest| ReadRequest::Backlog(Box::new(rest))));
+                Ok(())
+            }
             ReadRequest::Surplus { want, may_send, is_dropped, unpurged } => {
                 surplus::answer(store, want, unpurged.as_ref(), (*may_send, *is_dropped), &mut answer)
                     .map(|read| bytes += read)

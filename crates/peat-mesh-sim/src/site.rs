@@ -151,6 +151,7 @@ pub(crate) struct Machine {
     pub(crate) client_rights: MemberRights,
     /// The sizes at which documents change their form.
     pub(crate) thresholds: Thresholds,
+    pub(crate) backlog_count_min: u64,
     /// Collections that peers may send and receive.
     pub(crate) scopes: LinkScopes,
     /// Whether the node sends documents without their rules, like those of version 0.1.
@@ -250,6 +251,7 @@ impl Machine {
             leaves_count_max: self.leaves_count_max,
             catch_up: catches_up.then(|| (now_ms, StartOptions::default())),
             thresholds: self.thresholds,
+            backlog_count_min: self.backlog_count_min,
             omissions: Omissions {
                 rules: self.is_old,
                 vouch: self.omits_vouch,

@@ -129,6 +129,8 @@ pub struct World {
     answer_ms_max: u64,
     max_peers: usize,
     thresholds: Thresholds,
+    /// No scenario has as many writes as a real backlog. So in each third world, one write is enough.
+    backlog_count_min: u64,
     /// The writes of all nodes, by the form of their documents.
     pub(crate) forms: FormCounts,
     /// How often a node has prepared writes beside its writer.
@@ -177,6 +179,7 @@ impl World {
             answer_ms_max: 5,
             max_peers: usize::MAX / 4,
             thresholds: Thresholds::DEFAULT,
+            backlog_count_min: if seed % 3 == 2 { 1 } else { peat_mesh_core::read::BACKLOG_COUNT_MIN },
             forms: FormCounts::default(),
             slow_writes_count: 0,
             retired: BTreeSet::new(),
@@ -245,6 +248,7 @@ impl World {
             rights: MemberRights::ALL,
             client_rights: MemberRights::ALL,
             thresholds: self.thresholds,
+            backlog_count_min: self.backlog_count_min,
             scopes: LinkScopes::default(),
             is_old: false,
             omits_vouch: false,

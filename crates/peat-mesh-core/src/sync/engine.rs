@@ -1,6 +1,7 @@
 //! Routes inputs and timers to the parts that own the state, and collects the effects. Each module has one subject.
 
 mod acks;
+mod backlog;
 mod catch_up;
 mod clocks;
 mod connections;
@@ -25,6 +26,7 @@ mod mirrors;
 mod neighbors;
 mod queries;
 mod receipts;
+mod received;
 #[cfg(test)]
 mod redial_tests;
 mod reports;
@@ -67,20 +69,18 @@ use crate::sync::replication::rows::RowSync;
 use crate::sync::replication::rules::Rules;
 use crate::sync::replication::send_failures::SendFailures;
 use crate::sync::replication::withdrawals::Withdrawals;
+use crate::sync::session::Session;
 use crate::sync::session::far::UrgentDocuments;
 use crate::sync::session::outbox::Encoded;
-use crate::sync::session::reconcile::ReconcileReply;
-use crate::sync::session::{Session, reconcile};
 use crate::sync::topology::leaves::Leaves;
 use crate::sync::topology::neighbors::{NeighborEvent, Neighbors};
 use crate::sync::topology::peers::Peers;
 use crate::sync::topology::presence::{Presence, Published};
 use crate::sync::topology::reporter::Reporter;
-use crate::sync::topology::reports::{FleetReports, shares_reports};
+use crate::sync::topology::reports::FleetReports;
 use crate::sync::topology::roster::{Arrival, Roster};
 use crate::sync::topology::standby::Standby;
 use crate::sync::topology::uplink::Uplink;
-use crate::sync::violations::Violation;
 use crate::wire::Frame;
 use crate::write::Source;
 
@@ -125,6 +125,9 @@ pub struct Engine {
     health: HealthSender,
     /// At a leaf: when it was last equal to a hub, and what that confirms.
     confirmation: Option<(u64, Arc<HubConfirmation>)>,
+    /// At a leaf: the last change that a hub has most likely got. The backlog begins after it.
+    sent_seq: Option<u64>,
+    backlog_count_min: u64,
     urgent: UrgentDocuments,
     /// Number of sessions since the start.
     connections_count: u64,
@@ -169,6 +172,8 @@ impl Engine {
             receipts: ReceiptSender::default(),
             health: HealthSender::default(),
             confirmation: None,
+            sent_seq: None,
+            backlog_count_min: crate::read::BACKLOG_COUNT_MIN,
             urgent: UrgentDocuments::default(),
             connections_count: 0,
             effects: Vec::new(),
@@ -286,6 +291,7 @@ impl Engine {
         self.run_evictions(now_ms);
         self.run_reports(now_ms);
         self.draft_receipt(now_ms);
+        self.run_backlog(now_ms);
         self.due(now_ms);
         self.run_health(now_ms);
         self.run_gossip(now_ms);
@@ -357,6 +363,7 @@ impl Engine {
         self.groups.disconnected(conn);
         self.leaves.remove(conn, &session);
         self.end_withdrawals(conn);
+        self.end_backlog(&session);
         if !session.one_way.is_peer_limited {
             self.fingerprints.mirrors.remove(&session.peer);
         }
@@ -457,138 +464,6 @@ impl Engine {
         if let Some(session) = self.sessions.get_mut(&conn) {
             session.sent(now_ms, bytes);
             self.pump(now_ms, conn);
-        }
-    }
-
-    fn received(&mut self, now_ms: u64, conn: ConnId, frame: Frame) {
-        if let Some(session) = self.sessions.get_mut(&conn) {
-            session.note_limited(now_ms, &frame);
-        }
-        let frame = self.take_offers(now_ms, conn, frame);
-        let (Some(session), Some(frame)) = (self.sessions.get_mut(&conn), frame) else { return };
-        if let Some(reason) = session.allowance.received(&frame, session.scope.is_settled()) {
-            return self.close_broken(now_ms, conn, Violation::Unoffered, reason);
-        }
-        session.received(now_ms, &frame);
-        match frame {
-            Frame::Far(frame) => self.far_frame(now_ms, conn, frame),
-            Frame::Hello(_) => {
-                let reason = "a second hello on one connection".to_owned();
-                self.close_broken(now_ms, conn, Violation::Opening, reason);
-            }
-            Frame::Scope(scope) => self.scope_said(now_ms, conn, &scope),
-            // Sent before the peer received this node's scope. The peer then starts a new reconciliation.
-            Frame::Probe { .. }
-            | Frame::InStep { .. }
-            | Frame::Declined
-            | Frame::Ranges(_)
-            | Frame::Items(_)
-            | Frame::Fetch(_)
-                if !session.scope.is_settled() => {}
-            Frame::Probe { round, all } => {
-                let pending = self.intake.pending(&session.hello.name);
-                let mine = session.summary(&self.fingerprints);
-                let may_differ = session.is_scoped() || self.intake.has_refused(&session.hello.name);
-                if all != mine
-                    && let Some(reason) = session.compared(now_ms, all, pending, may_differ)
-                {
-                    return self.close_broken(now_ms, conn, Violation::Rounds, reason);
-                }
-                session.reconciler.probed(round, all, pending);
-            }
-            Frame::InStep { round } => session.reconciler.confirmed(now_ms, round),
-            Frame::Declined | Frame::Ranges(_) if session.is_standby() => {
-                session.reconciler.difference_found(now_ms)
-            }
-            Frame::Declined => {
-                session.reconciler.difference_found(now_ms);
-                self.reply(now_ms, conn, ReconcileReply::default());
-            }
-            Frame::Ranges(groups) => {
-                session.reconciler.difference_found(now_ms);
-                let documents = session.documents(&self.fingerprints);
-                let reply = reconcile::compare_groups(documents, &groups);
-                self.reply(now_ms, conn, reply);
-            }
-            Frame::Items(ranges) => {
-                session.reconciler.difference_found(now_ms);
-                let documents = session.documents(&self.fingerprints);
-                let mut reply = reconcile::compare_items(documents, &ranges);
-                session.cut(now_ms, &mut self.fingerprints, &ranges, &mut reply);
-                session.spare_requests(&ranges, &mut reply);
-                self.intake.cut(now_ms, &session.hello.name, &ranges, &mut reply);
-                self.reply(now_ms, conn, reply);
-            }
-            Frame::Fetch(positions) => {
-                session.reconciler.difference_found(now_ms);
-                let reply = reconcile::fetch(session.documents(&self.fingerprints), &positions);
-                self.reply(now_ms, conn, reply);
-                self.rules_fetched(conn, &positions);
-            }
-            Frame::Want(wants) => {
-                session.reconciler.difference_found(now_ms);
-                for want in &wants {
-                    self.rule_answered(now_ms, conn, want);
-                }
-                self.take_outlines(now_ms, conn, &wants);
-                self.wanted(now_ms, conn, wants);
-            }
-            Frame::Gossip { is_large, bytes } => {
-                // Gossip does not use this session.
-                if session.is_outside_gossip() {
-                    return;
-                }
-                session.gossip.is_used = true;
-                let peer = session.peer;
-                self.neighbors.happened(NeighborEvent::Received { peer, is_large, bytes });
-            }
-            Frame::Changes(changes) => self.changes_received(now_ms, conn, changes),
-            Frame::MemberHashes(_) | Frame::Members(_) | Frame::MembersEnd => {
-                self.member_frame(now_ms, conn, frame)
-            }
-            Frame::Rows(frame) => self.row_frame(now_ms, conn, frame),
-            Frame::Hubs(frame) => self.hub_frame(now_ms, conn, frame),
-            Frame::Withdrawal(frame) => self.withdrawal_frame(now_ms, conn, frame),
-            Frame::Mirror => session.one_way.peer_has_mirror = true,
-            Frame::Share(state) if self.uplink.is_some() => session.set_share(now_ms, state),
-            Frame::Share(_) => {}
-            Frame::Standing(standing) => self.standing_told(now_ms, conn, standing),
-            Frame::TryHubs(order) => self.trial_ordered(now_ms, &order),
-            Frame::HubsTried(result) => self.trial_reported(now_ms, conn, &result),
-            Frame::Renew { within_ms } => {
-                self.groups
-                    .asking
-                    .iter_mut()
-                    .for_each(|asking| asking.told(now_ms, within_ms, &mut self.rng));
-            }
-            Frame::Unverified { doc, markers } => self.give_up_markers(conn, doc, markers),
-            Frame::Fleet(_) | Frame::FleetWant if !shares_reports(self.roster.as_ref(), conn, session) => {}
-            Frame::Fleet(reports) => self.share_reports(now_ms, Some(conn), reports),
-            Frame::FleetWant => self.send_all_reports(conn),
-            // A leaf says nothing about other nodes.
-            Frame::Bridge if session.is_with_leaf() => {}
-            Frame::Presence(records) if session.is_with_leaf() => {
-                self.leaves.described(now_ms, conn, &records)
-            }
-            Frame::Bridge => self.bridge_opened(now_ms, conn),
-            Frame::PresenceOffer(versions) => self.presence.offered(conn, &versions),
-            Frame::PresenceWant(tags) => self.presence.requested(conn, &tags),
-            Frame::Presence(mut records) => {
-                records.retain(|record| !self.peers.is_revoked(record.origin));
-                let news = self.presence.received(now_ms, conn, records);
-                for member in &news.members {
-                    self.key_reported(now_ms, *member);
-                }
-                self.members_found(now_ms, &news.members);
-                if news.is_refuted {
-                    self.peers.duplicate.may_be_there(now_ms);
-                }
-            }
-            Frame::Confirm { id, doc, heads } => self.ack_requested(now_ms, conn, id, doc, heads),
-            Frame::Confirmed { id } if session.peer_rules.confirmed(id) => {}
-            Frame::Confirmed { id } if self.evictions.confirmed(now_ms, conn, id) => {}
-            Frame::Confirmed { .. } if session.is_with_leaf() => {}
-            Frame::Confirmed { id } => self.acks.confirmed(id, session.peer, &session.hello.name),
         }
     }
 }

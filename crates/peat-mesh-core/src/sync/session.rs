@@ -3,7 +3,9 @@
 
 pub(super) mod ahead;
 pub(super) mod allowance;
+pub(super) mod backlog;
 pub(super) mod clock;
+mod comparison;
 pub(super) mod far;
 pub(super) mod full_store;
 pub(super) mod lineage;
@@ -26,10 +28,10 @@ pub(super) mod share;
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use rand::Rng;
 
 use self::ahead::KeptVersions;
 use self::allowance::Allowance;
+use self::backlog::SessionBacklog;
 use self::far::{FarLink, LanePlace, UrgentDocuments, is_setting};
 use self::full_store::FullStore;
 use self::lineage::SessionLineage;
@@ -39,23 +41,21 @@ use self::mirror::OneWay;
 use self::outbox::{Encoded, FrameRole, Outbox};
 use self::owed_acks::OwedAcks;
 use self::peer_rules::PeerRules;
-use self::reconcile::{ReconcileReply, compare_all};
 use self::reconciler::Reconciler;
 use self::repairs::Repairs;
 use self::role::{GossipUse, SessionRole, SiteReports};
 use self::rows::PeerRows;
 use self::rule_checks::RuleChecks;
 use self::scope::AgreedScope;
-use crate::heads::Heads;
 use crate::id::{ConnId, Distance, DocId, EndpointId, collection_of};
-use crate::index::fingerprints::{Fingerprints, HeadsHash, Prefix, ScopedFingerprints, Summary};
+use crate::index::fingerprints::{Fingerprints, Prefix, ScopedFingerprints, Summary};
 use crate::limits;
 use crate::membership::Capabilities;
 use crate::read::{ReadRequest, RuleCopy};
 use crate::scope::Collections;
 use crate::sync::view::{PeerView, WhyUnknown};
 use crate::sync::violations::Violation;
-use crate::wire::{ChangesFrame, Frame, Hello, Want};
+use crate::wire::{ChangesFrame, Frame, Hello};
 
 #[derive(Debug)]
 pub(crate) struct Session {
@@ -72,6 +72,7 @@ pub(crate) struct Session {
     pub(crate) ahead: Option<Box<KeptVersions>>,
     /// What such a leaf has last reported to be ahead by, at both ends.
     pub(crate) told_ahead: Option<Summary>,
+    pub(crate) backlog: SessionBacklog,
     pub(crate) lineage: SessionLineage,
     pub(crate) settings: SessionSettings,
     pub(crate) markers: SessionMarkers,
@@ -132,6 +133,7 @@ impl Session {
             one_way: OneWay::default(),
             ahead: None,
             told_ahead: None,
+            backlog: SessionBacklog::default(),
             lineage: SessionLineage::default(),
             settings: SessionSettings::default(),
             markers: SessionMarkers::default(),
@@ -405,12 +407,6 @@ impl Session {
             || self.far.as_ref().is_some_and(|far| far.bulk_bytes() > 0)
     }
 
-    /// Returns whether a reconciliation must wait. On a far connection, large changes do not delay it.
-    fn is_busy(&mut self, now_ms: u64, is_catching_up: bool) -> bool {
-        let Some(far) = &mut self.far else { return self.is_answering() };
-        self.site.theirs.is_none() || is_catching_up || self.repairs.is_busy() || !far.is_calm(now_ms)
-    }
-
     /// Schedules the next reconciliation early, because a caller waits until both sides are in sync.
     pub(crate) fn hurry(&mut self, now_ms: u64, pending: PendingChanges) {
         if !self.is_answering() && pending.is_empty() && self.outbox.has_room_for(1) {
@@ -459,135 +455,6 @@ impl Session {
         if changes.repair {
             self.reconciler.difference_found(now_ms);
         }
-    }
-
-    /// Records a probe of the peer that found a difference. Returns the cause if there were too many without progress.
-    pub(crate) fn compared(
-        &mut self,
-        now_ms: u64,
-        theirs: Summary,
-        pending: PendingChanges,
-        may_differ: bool,
-    ) -> Option<String> {
-        // On a far connection or with a full store, differences last long, and this node declines probes that come too early.
-        let declines = self.far.is_some() || self.full_store.is_paused(now_ms);
-        if !pending.is_empty() || declines || self.rows.clock.is_skewed() {
-            self.allowance.moved();
-        }
-        self.allowance.compared(now_ms, theirs, may_differ)
-    }
-
-    /// Returns the next probe if it is due.
-    pub(crate) fn probe(
-        &mut self,
-        now_ms: u64,
-        fingerprints: &Fingerprints,
-        pending: PendingChanges,
-        is_catching_up: bool,
-        rng: &mut impl Rng,
-    ) -> Option<ReconcileReply> {
-        if self.reconciler.is_early(now_ms) || !self.reconciler.is_due(now_ms, self.summary(fingerprints)) {
-            return None;
-        }
-        let is_busy = self.full_store.is_paused(now_ms) || self.is_busy(now_ms, is_catching_up);
-        if !self.reconciler.is_ready(now_ms, pending, is_busy) {
-            return None;
-        }
-        let all = self.summary(fingerprints);
-        self.reconciling(now_ms, all);
-        Some(ReconcileReply::frame(self.reconciler.probe(now_ms, all, rng)))
-    }
-
-    fn reconciling(&mut self, now_ms: u64, all: Summary) {
-        if let Some(far) = &mut self.far {
-            far.reconciling();
-            self.reconciler.rest(now_ms, all);
-        }
-    }
-
-    /// Returns the answer to the peer's probe, once all changes received before it are committed.
-    pub(crate) fn answer_probe(
-        &mut self,
-        now_ms: u64,
-        fingerprints: &Fingerprints,
-        pending: PendingChanges,
-        is_catching_up: bool,
-    ) -> Option<ReconcileReply> {
-        let (round, theirs) = self.reconciler.take_probe(pending)?;
-        let all = self.summary(fingerprints);
-        let is_paused = self.full_store.is_paused(now_ms);
-        if (self.far.is_some() || is_paused) && all != theirs {
-            let declined = Some(ReconcileReply::frame(Frame::Declined));
-            if is_paused || self.is_standby() || self.reconciler.goes_first() {
-                return declined;
-            }
-            if self.is_busy(now_ms, is_catching_up) {
-                // The peer's summary lacks what is on its way. This node sends a probe when that has arrived.
-                self.reconciler.wake();
-                return declined;
-            }
-        }
-        self.reconciling(now_ms, all);
-        let reply = compare_all(self.documents(fingerprints), round, theirs);
-        if !reply.moves() {
-            self.reconciler.answered_equal(now_ms, theirs);
-        }
-        Some(reply)
-    }
-
-    /// Queues the documents of a reply, and returns its frames. `rests`: a read of a document in this state would fail again.
-    pub(crate) fn queue_reply(
-        &mut self,
-        now_ms: u64,
-        reply: ReconcileReply,
-        fingerprints: &mut Fingerprints,
-        urgent: &UrgentDocuments,
-        rests: impl Fn(&DocId, Option<HeadsHash>) -> bool,
-    ) -> Vec<Frame> {
-        if reply.moves() {
-            self.reconciler.difference_found(now_ms);
-        }
-        let ReconcileReply { mut whole, mut asks, mut frames, .. } = reply;
-        let is_streamed = reply.is_everything && self.can_stream();
-        if reply.is_everything && !is_streamed {
-            self.documents(fingerprints).for_each(Prefix::ALL, &mut |entry| whole.push(entry.doc()));
-        }
-        if self.note_lacked(fingerprints, &whole) {
-            frames.insert(0, Frame::Mirror);
-        }
-        if self.one_way.peer_has_mirror && !reply.is_fetched {
-            asks.extend(whole.extract_if(.., |doc| self.scope.is_only_sent(doc)));
-        }
-        for doc in whole.iter().chain(&asks) {
-            self.review(now_ms, doc);
-        }
-        whole.retain(|doc| self.may_send(doc) || self.follows(doc) || self.peer_had(doc, 0));
-        // Sorted by id, so that the peer's store can append the documents.
-        whole.sort_unstable();
-        if is_streamed {
-            let collections = self.scope.sent();
-            let count = fingerprints.of(&collections).with_rows(self.has_rows()).summary(Prefix::ALL).count;
-            self.repairs.push_everything(collections, count);
-            if self.far.is_some() {
-                // Every scope has the settings.
-                fingerprints
-                    .of(&Collections::none())
-                    .for_each(Prefix::ALL, &mut |entry| whole.push(entry.doc()));
-                whole.extend(urgent.newest().filter(|doc| self.may_send(doc)).cloned());
-            }
-        }
-        for doc in asks {
-            self.request(ReadRequest::Ask(doc), urgent);
-        }
-        for doc in whole {
-            if self.follows(&doc) && !doc.is_row() {
-                let want = Want::first(doc, Heads::none());
-                self.request(self.surplus_request(fingerprints, want, None), urgent);
-            } else if !rests(&doc, fingerprints.state(&doc)) {
-                self.request(ReadRequest::Whole(doc), urgent);
-            }
-        }
-        frames
     }
 
     /// Returns when to close the connection; `None` while this node needs it.

@@ -17,7 +17,7 @@ use crate::latest::Lineage;
 use crate::limits;
 use crate::required::{REQUIRED_SETTINGS_COUNT_MAX, RequiredSetting};
 
-pub(super) const KINDS: RangeInclusive<u8> = 36..=43;
+pub(super) const KINDS: RangeInclusive<u8> = 36..=44;
 /// Most runs in a lineage. The oldest one is dropped first.
 pub(crate) const RUNS_COUNT_MAX: usize = 4096;
 
@@ -56,11 +56,23 @@ pub enum HubFrame {
     },
     /// Kind 43, from a leaf with [`Capabilities::HEALTH`](crate::membership::Capabilities::HEALTH). `health`
     Health(Arc<LeafHealth>),
+    /// Kind 44, with [`Capabilities::BACKLOG`](crate::membership::Capabilities::BACKLOG): the keyspaces that the sender leaves out of
+    /// its ranges from now on. A hub replies with the same ones. `n: var, n × keyspace: text`
+    LeftOut(BTreeSet<String>),
 }
 
 pub(super) fn name(kind: u8) -> &'static str {
-    ["lineage", "anchors", "reached", "ahead", "drop-ahead", "settings", "delivery-receipt", "health"]
-        [usize::from(kind - KINDS.start())]
+    [
+        "lineage",
+        "anchors",
+        "reached",
+        "ahead",
+        "drop-ahead",
+        "settings",
+        "delivery-receipt",
+        "health",
+        "left-out",
+    ][usize::from(kind - KINDS.start())]
 }
 
 fn put_lineage(out: &mut BytesMut, runs: &Lineage) {
@@ -92,6 +104,7 @@ impl HubFrame {
             Self::Settings(_) => 41,
             Self::Receipt { .. } => 42,
             Self::Health(_) => 43,
+            Self::LeftOut(_) => 44,
         }
     }
 
@@ -120,6 +133,10 @@ impl HubFrame {
                 receipt.put(out);
             }
             Self::Health(health) => health.put(out),
+            Self::LeftOut(keyspaces) => {
+                put_var(out, keyspaces.len() as u64);
+                keyspaces.iter().for_each(|keyspace| put_text(out, keyspace));
+            }
         }
     }
 }
@@ -142,6 +159,12 @@ impl FrameBody {
                 receipt: self.delivery_receipt()?,
             },
             43 => HubFrame::Health(Arc::new(self.leaf_health()?)),
+            44 => HubFrame::LeftOut(BTreeSet::from_iter(self.list(
+                "keyspaces",
+                KEYSPACE_PRINTS_COUNT_MAX,
+                1,
+                Self::keyspace,
+            )?)),
             _ => HubFrame::Settings(BTreeSet::from_iter(self.settings(REQUIRED_SETTINGS_COUNT_MAX)?)),
         })
     }

@@ -136,6 +136,7 @@ fn examples() -> Vec<(Frame, &'static str)> {
              027437 026830 0133 05 ac02 01 02 03 04 09 01 07 02 026830 01 02 00 00 00 026830 01 02 03 07 0178 \
              01 0102 0300 0405 01 01 0173 0178 01 0163 06 01 06 2a3d6c617a79 00 00",
         ),
+        (Frame::Hubs(HubFrame::LeftOut(["p~".to_owned()].into())), "2c0000000004 01 02707e"),
         (Frame::Hubs(HubFrame::Reached([].into())), "260000000001 00"),
         (Frame::Hubs(HubFrame::Ahead(Summary::EMPTY)), "27000000000d 00 000000000000000000000000"),
         (Frame::Hubs(HubFrame::DropAhead(Summary::EMPTY)), "28000000000d 00 000000000000000000000000"),

@@ -8,6 +8,7 @@ mod hubs;
 mod lost_settings;
 mod pending;
 mod purges;
+mod readings;
 mod removals;
 mod restores;
 mod shares;

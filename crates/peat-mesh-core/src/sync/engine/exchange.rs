@@ -63,6 +63,12 @@ impl Engine {
     }
 
     pub(super) fn answered(&mut self, now_ms: u64, conn: ConnId, mut answer: ReadReply) {
+        if let Some(read) = answer.backlog.take() {
+            let bytes = answer.changes.iter().map(|(doc, chunks)| doc.as_str().len() + chunks.len()).sum();
+            if self.backlog_read(now_ms, conn, read, bytes) {
+                return;
+            }
+        }
         self.markers_read(now_ms, conn, &answer);
         if !answer.offered.is_empty() {
             let Some(session) = self.sessions.get_mut(&conn) else { return };

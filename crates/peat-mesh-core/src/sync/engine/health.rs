@@ -78,6 +78,7 @@ impl Engine {
                 false if session.reconciler.is_equal_with_probe() => session.rows.probed_seq,
                 false => continue,
             };
+            self.sent_seq = self.sent_seq.max(Some(seq));
             self.confirmation = Some((equal_ms, Arc::new(HubConfirmation { covered, seq })));
         }
     }

@@ -8,6 +8,7 @@ use crate::index::fingerprints::{Fingerprint, IdHash, Prefix, Summary};
 use crate::limits;
 use crate::store::{Action, MemoryStore};
 use crate::sync::rig::{Release, Rig, RigLink, RigMember};
+use crate::sync::violations::Violation;
 use crate::wire::{Digest, Hello, RangeGroup, RangeItems, Want, WantStage};
 use crate::write::{Committed, WriteOutcome};
 

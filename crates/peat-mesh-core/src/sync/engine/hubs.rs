@@ -104,6 +104,9 @@ impl Engine {
                 self.receipt_received(now_ms, conn, is_update, receipt);
             }
             (HubFrame::Health(health), SessionRole::ToLeaf) => self.health_received(now_ms, conn, health),
+            (HubFrame::LeftOut(keyspaces), SessionRole::ToLeaf | SessionRole::ToHub) => {
+                self.left_out_said(now_ms, conn, keyspaces);
+            }
             (HubFrame::Ahead(ahead), SessionRole::ToLeaf) => session.told_ahead = Some(ahead),
             (HubFrame::DropAhead(order), SessionRole::ToHub) => {
                 let is_obeyed = session.ahead.as_mut().is_some_and(|ahead| ahead.drop_all(order));

@@ -8,6 +8,7 @@ use crate::limits;
 use crate::store::{MemoryStore, Store};
 use crate::sync::rig::{Rig, RigLink, plant, store_of};
 use crate::sync::view::PeerState;
+use crate::sync::violations::Violation;
 use crate::write::Chunks;
 
 /// Returns a site with a corrupt copy and other documents, a site with a valid copy, and an empty site.

@@ -106,6 +106,7 @@ impl Engine {
             self.hub_found(now_ms, conn);
             self.tell_standing(now_ms, conn);
             self.begin_health(conn);
+            self.count_backlog(conn);
         }
         if let Some(record) = record {
             self.say(now_ms, conn, &Frame::Presence(vec![record]));

@@ -12,7 +12,7 @@ use crate::id::{DocId, NodeName};
 use crate::index::fingerprints::{IdHash, ScopedFingerprints};
 use crate::limits;
 use crate::sync::session::PendingChanges;
-use crate::sync::session::reconcile::ReconcileReply;
+use crate::sync::session::reconcile::{ReconcileReply, UNKNOWN_PART};
 use crate::sync::violations::Quarantined;
 use crate::wire::{ChangesFrame, Digest, Frame, RangeItems};
 use crate::write::{Chunks, Committed, WriteError};
@@ -321,7 +321,7 @@ fn claim(frame: &mut Frame, at: IdHash, is_wanted: bool) -> bool {
                 return false;
             }
             if is_wanted {
-                *part = Some([0xff; 4]);
+                *part = Some(UNKNOWN_PART);
             }
             true
         }

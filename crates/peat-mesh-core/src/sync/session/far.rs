@@ -206,6 +206,16 @@ impl FarLink {
         (has_room, has_room && self.lanes.flow_bytes(Lane::Backlog, &Flow::Repairs) < REPAIR_BYTES_MIN)
     }
 
+    /// Returns whether small documents that were read for the peer wait.
+    pub(crate) fn has_repairs(&self) -> bool {
+        self.lanes.flow_bytes(Lane::Backlog, &Flow::Repairs) > 0
+    }
+
+    /// Returns whether nothing waits, and the peer has sent receipts for all that has left.
+    pub(crate) fn is_received(&self) -> bool {
+        self.queued_bytes() + self.bulk_bytes() == 0 && self.window.awaited_bytes() == 0
+    }
+
     /// Drops the backlog and large changes, because another connection carries them.
     pub(crate) fn stand_by(&mut self) {
         self.lanes.clear(Lane::Backlog);

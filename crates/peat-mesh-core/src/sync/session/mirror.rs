@@ -2,7 +2,8 @@
 //! need a *mirror*: the receiver compares only the versions that the sender is known to have, and that are on its own disk.
 //!
 //! - The mirror for a device with limited rights begins empty, and outlasts its connections. So the device never hears of the
-//!   documents of others.
+//!   documents of others. Where the device names the fingerprint of all that this node has in a range, the mirror gets that range. So
+//!   a device that is the only writer of its prefix lists next to nothing for a new mirror.
 //! - A leaf has none if its hub knows [`ahead`](super::ahead).
 //! - Any other mirror begins as a copy of the receiver's fingerprints, when the first lasting difference appears.
 //!
@@ -13,7 +14,7 @@
 use std::collections::HashMap;
 
 use super::Session;
-use super::reconcile::{ReconcileReply, single_ranges};
+use super::reconcile::{ReconcileReply, compare_groups, single_ranges};
 use super::scope::AgreedScope;
 use crate::heads::{Heads, Version};
 use crate::id::{DocId, EndpointId};
@@ -21,7 +22,7 @@ use crate::index::fingerprints::{Fingerprints, HeadsHash, IdHash, Mirror, Prefix
 use crate::limits;
 use crate::membership::Capabilities;
 use crate::read::{ReadReply, ReadRequest};
-use crate::wire::{Digest, Frame, RangeItems, Want};
+use crate::wire::{Digest, Frame, RangeGroup, RangeItems, Want};
 use crate::write::{Committed, WriteFate};
 
 /// Most offers of a peer that are being looked up in the store. The next reconciliation finds further ones again.
@@ -107,6 +108,36 @@ impl Session {
             .mirrors
             .insert(self.peer, Mirror { scope: self.scope.hash(), documents, ..Mirror::default() });
         true
+    }
+
+    /// Returns whether the mirror can lack many documents that both ends have.
+    pub(crate) fn asks_for_parts(&self) -> bool {
+        self.one_way.has_mirror && self.one_way.is_peer_limited && self.reconciler.equal_at_ms().is_none()
+    }
+
+    /// Answers the fingerprints of split ranges. First adds those to the mirror in which the peer has all that this node has.
+    pub(crate) fn compare_groups(
+        &self,
+        fingerprints: &mut Fingerprints,
+        groups: &[RangeGroup],
+    ) -> ReconcileReply {
+        for group in groups.iter().filter(|_| self.asks_for_parts()) {
+            for (number, theirs) in group.parts.iter().enumerate().filter(|(_, theirs)| theirs.is_some()) {
+                let (range, mut proved) = (group.prefix.part(number), Vec::new());
+                let stored = fingerprints.of(self.scope.compared()).with_rows(self.has_rows());
+                let stored = stored.without_keyspaces(&self.backlog.own);
+                let is_equal =
+                    |it: ScopedFingerprints<'_>| it.summary(range).through(group.window) == *theirs;
+                if !is_equal(self.in_ranges(fingerprints)) && is_equal(stored) {
+                    stored.for_each(range, &mut |entry| proved.push((entry.doc(), entry.state())));
+                }
+                proved.retain(|(doc, _)| self.is_mirrored(doc));
+                if let Some(mirror) = self.mirror(fingerprints) {
+                    proved.iter().for_each(|(doc, state)| mirror.set_state(doc, *state));
+                }
+            }
+        }
+        compare_groups(self.in_ranges(fingerprints), groups, self.asks_for_parts())
     }
 
     /// Records documents that the peer lacks. Returns whether it must be told of a new mirror.

@@ -10,6 +10,11 @@ use crate::index::fingerprints::{IdHash, Prefix, ScopedFingerprints, Summary};
 use crate::limits;
 use crate::wire::{Frame, RangeGroup, RangeItems, WINDOWS, Want};
 
+/// Stands for a part that differs from any of the peer, and is not empty.
+pub(crate) const UNKNOWN_PART: [u8; 4] = [0xff; 4];
+/// A peer with more documents than this in a range has some in each of its parts, as a rule.
+const DENSE_COUNT_MIN: u64 = 64;
+
 /// The answer to a reconciliation frame.
 #[derive(Debug, Default)]
 pub(crate) struct ReconcileReply {
@@ -42,6 +47,9 @@ impl ReconcileReply {
 struct Difference {
     /// Selects the part of each fingerprint that is sent.
     window: u8,
+    /// Whether this node splits a range that it could list, and calls no part empty. The peer then sends finer fingerprints, and not its
+    /// documents.
+    asks_for_parts: bool,
     groups: Vec<RangeGroup>,
     items: Vec<RangeItems>,
     whole: Vec<DocId>,
@@ -49,7 +57,7 @@ struct Difference {
 
 impl Difference {
     fn new(window: u8) -> Self {
-        Self { window, groups: Vec::new(), items: Vec::new(), whole: Vec::new() }
+        Self { window, asks_for_parts: false, groups: Vec::new(), items: Vec::new(), whole: Vec::new() }
     }
 
     /// Adds what this node has in a range that differs.
@@ -60,15 +68,19 @@ impl Difference {
         mine: Summary,
         is_theirs_empty: bool,
     ) {
+        let is_small = mine.count <= limits::RANGE_ITEMS_MAX as u64 && !self.asks_for_parts;
         if is_theirs_empty {
             documents.for_each(range, &mut |entry| self.whole.push(entry.doc()));
-        } else if mine.count <= limits::RANGE_ITEMS_MAX as u64 || range.depth() == Prefix::DEPTH_MAX {
+        } else if is_small || range.depth() == Prefix::DEPTH_MAX {
             let mut items = Vec::with_capacity(mine.count as usize);
             documents.for_each(range, &mut |entry| items.push((entry.position(), entry.digest())));
             self.items.push(RangeItems { prefix: range, items });
         } else {
             let window = self.window;
-            let parts = std::array::from_fn(|number| documents.summary(range.part(number)).through(window));
+            let unknown = self.asks_for_parts.then_some(UNKNOWN_PART);
+            let parts = std::array::from_fn(|number| {
+                documents.summary(range.part(number)).through(window).or(unknown)
+            });
             self.groups.push(RangeGroup { prefix: range, window, parts });
         }
     }
@@ -81,8 +93,20 @@ impl Difference {
     }
 }
 
-/// Answers a probe.
-pub(crate) fn compare_all(documents: ScopedFingerprints<'_>, round: u32, theirs: Summary) -> ReconcileReply {
+/// Begins a reconciliation without a probe, which cannot find both ends equal.
+pub(crate) fn describe_all(documents: ScopedFingerprints<'_>) -> ReconcileReply {
+    let mut difference = Difference::new(0);
+    difference.tell(documents, Prefix::ALL, documents.summary(Prefix::ALL), false);
+    difference.into_reply()
+}
+
+/// Answers a probe. `asks_for_parts`: this node can have many documents of the peer that `documents` lack.
+pub(crate) fn compare_all(
+    documents: ScopedFingerprints<'_>,
+    round: u32,
+    theirs: Summary,
+    asks_for_parts: bool,
+) -> ReconcileReply {
     let mine = documents.summary(Prefix::ALL);
     if mine == theirs {
         return ReconcileReply::frame(Frame::InStep { round });
@@ -91,14 +115,20 @@ pub(crate) fn compare_all(documents: ScopedFingerprints<'_>, round: u32, theirs:
         return ReconcileReply { is_everything: true, ..ReconcileReply::default() };
     }
     let mut difference = Difference::new((round % u32::from(WINDOWS)) as u8);
+    difference.asks_for_parts = asks_for_parts && theirs.count > mine.count + DENSE_COUNT_MIN;
     difference.tell(documents, Prefix::ALL, mine, false);
     difference.into_reply()
 }
 
-/// Answers the fingerprints of split ranges.
-pub(crate) fn compare_groups(documents: ScopedFingerprints<'_>, groups: &[RangeGroup]) -> ReconcileReply {
+/// Answers the fingerprints of split ranges. `asks_for_parts` is that of [`compare_all`].
+pub(crate) fn compare_groups(
+    documents: ScopedFingerprints<'_>,
+    groups: &[RangeGroup],
+    asks_for_parts: bool,
+) -> ReconcileReply {
     let mut difference = Difference::new(groups.first().map_or(0, |group| group.window));
     for group in groups {
+        difference.asks_for_parts = asks_for_parts && group.parts.iter().all(Option::is_some);
         for (number, theirs) in group.parts.iter().enumerate() {
             let range = group.prefix.part(number);
             let mine = documents.summary(range);

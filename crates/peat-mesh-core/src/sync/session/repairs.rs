@@ -8,7 +8,6 @@ use std::collections::{HashMap, VecDeque};
 use crate::id::DocId;
 use crate::limits;
 use crate::read::ReadRequest;
-use crate::scope::Collections;
 use crate::wire::Want;
 
 /// Most requests whose repetition is recognized.
@@ -38,11 +37,24 @@ impl Repairs {
         if is_urgent { self.urgent.push(request) } else { self.queue.push(request) }
     }
 
-    /// Sends all `count` documents of these collections.
-    pub(crate) fn push_everything(&mut self, collections: Collections, count: u64) {
+    /// Sends about `count` documents, by a request of which each read returns the rest.
+    pub(crate) fn push_stream(&mut self, first: ReadRequest, count: u64) {
+        let has_all = matches!(first, ReadRequest::After { .. });
         if count > 0 {
-            self.queue.push_everything(collections, count as usize);
+            self.queue.stream.get_or_insert(RepairStream {
+                next: Some(first),
+                left_count: count as usize,
+                has_all,
+            });
         }
+    }
+
+    pub(crate) fn is_streaming(&self) -> bool {
+        self.queue.stream.is_some()
+    }
+
+    pub(crate) fn end_stream(&mut self) {
+        self.queue.stream.take_if(|stream| !stream.has_all);
     }
 
     /// Forgets what the peer has requested, because other documents are compared from now on.
@@ -126,33 +138,31 @@ struct RepairQueue {
     reading: Option<DocId>,
     /// Bytes that large documents are ahead of all others.
     ahead_bytes: usize,
-    everything: Option<Everything>,
+    stream: Option<RepairStream>,
 }
 
-/// Sends all documents to a peer that has none, in the order of their ids. So no list of them is needed, and the peer's store
-/// only appends.
+/// Sends all documents to a peer that has none, or the backlog of a leaf. Both have an order, so no list is needed, and the peer's
+/// store only appends.
 #[derive(Debug)]
-struct Everything {
+struct RepairStream {
     /// The next read; `None` while one is running.
     next: Option<ReadRequest>,
     /// The approximate number of documents that are left.
     left_count: usize,
+    /// Whether it has every document.
+    has_all: bool,
 }
 
 impl RepairQueue {
     fn len(&self) -> usize {
-        self.requests.len() + self.everything.as_ref().map_or(0, |everything| everything.left_count.max(1))
-    }
-
-    fn push_everything(&mut self, collections: Collections, count: usize) {
-        let next = Some(ReadRequest::After { collections, from: String::new() });
-        self.everything.get_or_insert(Everything { next, left_count: count });
+        self.requests.len() + self.stream.as_ref().map_or(0, |stream| stream.left_count.max(1))
     }
 
     /// Adds a request, unless the queue is full.
     fn push(&mut self, request: ReadRequest) {
         let Some(doc) = request.doc() else { return };
-        let is_coming = self.everything.is_some() && matches!(request, ReadRequest::Whole(_));
+        let is_coming = self.stream.as_ref().is_some_and(|stream| stream.has_all)
+            && matches!(request, ReadRequest::Whole(_));
         if is_coming || self.reading.as_ref() == Some(doc) {
             return;
         }
@@ -190,8 +200,8 @@ impl RepairQueue {
     /// Puts unanswered requests back after an answer with this number of documents and bytes. `is_begun`: the answer was part of a
     /// large document.
     fn put_back(&mut self, requests: Vec<ReadRequest>, is_begun: bool, (count, bytes): (usize, usize)) {
-        if let Some(everything) = &mut self.everything {
-            everything.left_count = everything.left_count.saturating_sub(count);
+        if let Some(stream) = &mut self.stream {
+            stream.left_count = stream.left_count.saturating_sub(count);
         }
         if is_begun {
             self.reading = None;
@@ -201,7 +211,7 @@ impl RepairQueue {
         }
         for request in requests.into_iter().rev() {
             let Some(doc) = request.doc().cloned() else {
-                self.everything.iter_mut().for_each(|everything| everything.next = Some(request.clone()));
+                self.stream.iter_mut().for_each(|stream| stream.next = Some(request.clone()));
                 continue;
             };
             let is_rest = matches!(request, ReadRequest::Rest { .. });
@@ -224,10 +234,10 @@ impl RepairQueue {
     /// Returns the documents of the next read.
     fn take(&mut self) -> Vec<ReadRequest> {
         let may_begin = self.reading.is_none() && !self.begun.is_empty();
-        let is_everything_next = self.everything.as_ref().is_some_and(|everything| everything.next.is_some());
-        let is_begun = may_begin && (self.ahead_bytes == 0 || self.order.is_empty() && !is_everything_next);
+        let is_stream_next = self.stream.as_ref().is_some_and(|stream| stream.next.is_some());
+        let is_begun = may_begin && (self.ahead_bytes == 0 || self.order.is_empty() && !is_stream_next);
         if !is_begun && self.order.is_empty() {
-            return self.everything.iter_mut().filter_map(|everything| everything.next.take()).collect();
+            return self.stream.iter_mut().filter_map(|stream| stream.next.take()).collect();
         }
         let docs: Vec<DocId> = if is_begun {
             self.begun.pop_front().into_iter().collect()
@@ -251,13 +261,13 @@ impl RepairQueue {
     fn is_ready(&self) -> bool {
         !self.order.is_empty()
             || self.reading.is_none() && !self.begun.is_empty()
-            || self.everything.as_ref().is_some_and(|everything| everything.next.is_some())
+            || self.stream.as_ref().is_some_and(|stream| stream.next.is_some())
     }
 
     /// Marks all reads as finished, even if they failed.
     fn nothing_is_read(&mut self) {
         self.reading = None;
-        self.everything.take_if(|everything| everything.next.is_none());
+        self.stream.take_if(|stream| stream.next.is_none());
     }
 }
 

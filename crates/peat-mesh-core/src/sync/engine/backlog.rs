@@ -1,0 +1,180 @@
+//! The steps of a [backlog](crate::sync::session::backlog): the leaf counts it, sends it if its hub differs, and then compares.
+
+use std::collections::BTreeSet;
+
+use super::Engine;
+use crate::fleet::HubConfirmation;
+use crate::heads::Heads;
+use crate::id::ConnId;
+use crate::latest::SKEW_MS_MAX;
+use crate::membership::Capabilities;
+use crate::read::{BacklogRange, BacklogRead, ReadRequest};
+use crate::store::{Store, StoreError};
+use crate::sync::io::Effect;
+use crate::sync::replication::clocks::Clocks;
+use crate::sync::session::backlog::{BacklogState, has_ranges};
+use crate::sync::session::{Session, reconcile};
+use crate::wire::{Frame, HubFrame, Want};
+
+/// Returns whether writes of a leaf must stay here for a reason that can last. The reconciliation knows what may cross meanwhile.
+fn is_held(session: &Session, clocks: &Clocks) -> bool {
+    let is_dated_soon = clocks.is_dating() && !clocks.is_stalled();
+    session.share.is_limited() || !is_dated_soon && (clocks.holds_rows() || session.rows.clock.is_skewed())
+}
+
+impl Engine {
+    /// Reads where the backlog of a leaf begins.
+    ///
+    /// # Errors
+    /// When the store fails.
+    pub(crate) fn load_backlog(&mut self, store: &dyn Store, count_min: u64) -> Result<(), StoreError> {
+        self.backlog_count_min = count_min;
+        self.sent_seq = HubConfirmation::read_all(store)?.first().map(|newest| newest.seq);
+        Ok(())
+    }
+
+    /// Counts the backlog of this leaf for a new session. Without any confirmation, the hub can have everything or nothing.
+    pub(super) fn count_backlog(&mut self, conn: ConnId) {
+        let count_min = self.backlog_count_min;
+        let Some((session, after_seq)) = self.sessions.get_mut(&conn).zip(self.sent_seq) else { return };
+        if session.capabilities.has(Capabilities::BACKLOG) && self.fleet.seq >= after_seq + count_min {
+            let (last_seq, sent, clock_ms) = (self.fleet.seq, session.scope.sent(), self.clocks.now_ms());
+            let range = BacklogRange { after_seq, last_seq, sent, keyspaces: None, count_min, clock_ms };
+            let requests = vec![ReadRequest::Backlog(Box::new(range.clone()))];
+            session.backlog.state = Some(Box::new(BacklogState::Counting(range)));
+            self.effects.push(Effect::Read { conn, requests });
+        }
+    }
+
+    /// Records a read of the backlog with this many bytes. Returns whether it was the survey, which has nothing to send.
+    pub(super) fn backlog_read(
+        &mut self,
+        now_ms: u64,
+        conn: ConnId,
+        read: BacklogRead,
+        bytes: usize,
+    ) -> bool {
+        let is_survey = matches!(read, BacklogRead::Survey(_));
+        let Some(session) = self.sessions.get_mut(&conn) else { return is_survey };
+        match (read, session.backlog.state.as_deref_mut()) {
+            (BacklogRead::Survey(survey), Some(BacklogState::Counting(range))) => {
+                let range = BacklogRange { keyspaces: Some(survey.keyspaces.clone()), ..range.clone() };
+                session.backlog.state =
+                    (survey.count > 0).then(|| Box::new(BacklogState::Ready(range, survey)));
+                session.reconciler.compare_now(now_ms);
+            }
+            (BacklogRead::UpTo(seq), Some(BacklogState::Sending(reads))) => reads.push((seq, bytes)),
+            _ => {}
+        }
+        is_survey
+    }
+
+    /// Returns a received frame, unless it has ranges that this node must not answer. The first ones start the backlog: the hub has sent
+    /// its clock, its anchors and its pauses before them.
+    pub(super) fn pass_ranges(&mut self, now_ms: u64, conn: ConnId, frame: Frame) -> Option<Frame> {
+        let Some(session) = self.sessions.get_mut(&conn).filter(|_| has_ranges(&frame)) else {
+            return Some(frame);
+        };
+        let backlog = &session.backlog;
+        let (Some(BacklogState::Ready(_, survey)), true) = (backlog.state.as_deref(), backlog.own.is_empty())
+        else {
+            return (backlog.own == backlog.theirs).then_some(frame);
+        };
+        if is_held(session, &self.clocks) {
+            session.backlog.state = None;
+            return Some(frame);
+        }
+        let keyspaces = survey.keyspaces.clone();
+        session.reconciler.difference_found(now_ms);
+        self.leave_out(now_ms, conn, keyspaces);
+        let reply = reconcile::describe_all(self.sessions.get(&conn)?.in_ranges(&self.fingerprints));
+        self.reply(now_ms, conn, reply);
+        None
+    }
+
+    fn leave_out(&mut self, now_ms: u64, conn: ConnId, keyspaces: BTreeSet<String>) {
+        if let Some(session) = self.sessions.get_mut(&conn) {
+            session.backlog.own.clone_from(&keyspaces);
+            self.say(now_ms, conn, &Frame::Hubs(HubFrame::LeftOut(keyspaces)));
+        }
+    }
+
+    /// Records which keyspaces the peer leaves out. A hub does the same.
+    pub(super) fn left_out_said(&mut self, now_ms: u64, conn: ConnId, keyspaces: BTreeSet<String>) {
+        let Some(session) = self.sessions.get_mut(&conn) else { return };
+        session.backlog.theirs.clone_from(&keyspaces);
+        if session.is_with_leaf() && !session.outbox.is_full() {
+            self.leave_out(now_ms, conn, keyspaces);
+        }
+    }
+
+    /// Takes the next step of the backlog of this leaf.
+    pub(super) fn run_backlog(&mut self, now_ms: u64) {
+        if self.uplink.is_none() {
+            return;
+        }
+        for conn in self.conns() {
+            self.follow_pushes(conn);
+            let Some(session) = self.sessions.get_mut(&conn) else { continue };
+            let is_unsettled = self.clocks.is_dating() || session.rows.has_undated_reads;
+            match session.backlog.state.as_deref() {
+                Some(BacklogState::Ready(..)) if session.reconciler.is_equal() => {
+                    session.backlog.state = None
+                }
+                None | Some(BacklogState::Counting(_)) => {}
+                Some(_) if is_held(session, &self.clocks) => {
+                    session.repairs.end_stream();
+                    session.backlog.state = None;
+                }
+                Some(BacklogState::Ready(..)) if session.backlog.own.is_empty() || is_unsettled => {}
+                Some(BacklogState::Ready(..)) => self.send_backlog(now_ms, conn),
+                Some(BacklogState::Sending(_))
+                    if session.repairs.is_streaming() || !session.has_sent_backlog() => {}
+                Some(BacklogState::Sending(_)) => {
+                    self.sent_seq = self.sent_seq.max(session.backlog.begun_seq(0));
+                    session.backlog.state = None;
+                }
+            }
+            if let Some(session) = self.sessions.get_mut(&conn)
+                && session.backlog.state.is_none()
+                && session.backlog.is_open()
+            {
+                session.reconciler.compare_at_once(now_ms);
+                self.leave_out(now_ms, conn, BTreeSet::new());
+            }
+        }
+    }
+
+    fn send_backlog(&mut self, now_ms: u64, conn: ConnId) {
+        let Some(session) = self.sessions.get_mut(&conn) else { return };
+        let ready = session.backlog.state.replace(Box::new(BacklogState::Sending(Vec::new())));
+        let Some(BacklogState::Ready(mut range, survey)) = ready.map(|state| *state) else { return };
+        let counted_ms =
+            std::mem::replace(&mut range.clock_ms, session.rows.later_clock_ms(self.clocks.now_ms()));
+        // With another time, the survey can have named rows that are too old.
+        let is_same_time = range.clock_ms.abs_diff(counted_ms) < SKEW_MS_MAX / 2;
+        let has_lanes = session.far.is_some();
+        for doc in survey.newest.into_iter().filter(|doc| is_same_time && has_lanes && self.urgent.has(doc)) {
+            session.request(ReadRequest::Want(Want::first(doc, Heads::none())), &self.urgent);
+        }
+        session.repairs.push_stream(ReadRequest::Backlog(Box::new(range)), survey.count);
+        self.pump(now_ms, conn);
+    }
+
+    /// Notes that the hub has received all pushed writes. Only a far connection has receipts.
+    fn follow_pushes(&mut self, conn: ConnId) {
+        if let Some(session) = self.sessions.get(&conn)
+            && session.reconciler.is_equal()
+            && !session.share.is_limited()
+            && !self.clocks.holds_rows()
+            && session.far.as_ref().is_some_and(|far| far.is_received())
+        {
+            self.sent_seq = self.sent_seq.max(Some(self.fleet.seq));
+        }
+    }
+
+    /// Notes how far the backlog of a session has got.
+    pub(super) fn end_backlog(&mut self, session: &Session) {
+        self.sent_seq = self.sent_seq.max(session.backlog.begun_seq(session.unsent_bytes()));
+    }
+}
