@@ -60,6 +60,7 @@ pub mod latest;
 pub mod membership;
 pub mod moves;
 pub mod open;
+mod packing;
 pub mod parts;
 pub mod presence;
 pub mod query;

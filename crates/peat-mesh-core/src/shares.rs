@@ -1,18 +1,21 @@
 //! The share of each leaf in the store of a hub.
 //!
 //! - `authors`: which leaves have written which bytes of a document.
-//! - `ledger`: what each leaf uses, and whether its next write fits.
+//! - `ledger`: what each leaf uses, and whether its next write fits. `parts` has its entries, and `saved` its bytes for the next start.
 //!
 //! The writer keeps the ledger (`write/shares.rs`), and tells the engine which leaves must wait (`sync/engine/shares.rs`).
 
 mod authors;
 mod ledger;
+mod parts;
+mod saved;
 
 use std::collections::BTreeSet;
 
 pub(crate) use authors::LeafNames;
 pub use authors::{default_share, file_author};
 pub(crate) use ledger::{Booking, ShareLedger, ShareUse};
+pub use saved::SavedShares;
 
 use crate::id::NodeName;
 

@@ -285,7 +285,7 @@ impl DocumentWriter {
             }
         }
         self.failed_after = None;
-        self.shares.count_after(after);
+        self.shares.uncounted.add_changes(after);
         self.review_gaps(store, &BTreeSet::new());
         Ok(found)
     }

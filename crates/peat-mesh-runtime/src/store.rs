@@ -4,7 +4,7 @@
 //! pages, changes, heads and rows of indexes, each read in a transaction of its own. The contract is that of
 //! [`peat_mesh_core::store`]. `docs/internals/store.md` shows the tables.
 //!
-//! - `redb`: the [`RedbStore`] and its reads, its `limit`, its `health`, its saved `fingerprints`, and when its file can `shrink`.
+//! - `redb`: the [`RedbStore`] and its reads, its `limit`, its `health`, the files `saved` for the next start, and when its file can `shrink`.
 //! - `remains`: which removed content the files can still have. `redb::scrub` removes it, and `redb::fold` compresses histories.
 //! - `dense_copy`: the smaller file; `tally` notes the changes that it must repeat, and the free space.
 //! - `opened`: the open database and its log: the way of a commit. `view`: what reads see.

@@ -41,7 +41,7 @@ pub(crate) struct LeafNames {
     list: Arc<MemberList>,
     by_tag: BTreeMap<NodeTag, NodeName>,
     /// The collections that any leaf may write; `None` for all.
-    written: Option<BTreeSet<String>>,
+    pub(crate) written: Option<BTreeSet<String>>,
 }
 
 fn is_leaf(list: &MemberList, name: &NodeName) -> bool {
@@ -75,19 +75,9 @@ impl LeafNames {
         is_leaf(&self.list, name)
     }
 
-    pub(crate) fn write_nothing(&self) -> bool {
-        self.written.as_ref().is_some_and(BTreeSet::is_empty)
-    }
-
     /// Returns whether any leaf may write the collection of a document.
     pub(crate) fn may_write(&self, doc: &DocId) -> bool {
         !doc.is_setting() && self.written.as_ref().is_none_or(|names| names.contains(doc.collection()))
-    }
-
-    /// Returns whether leaves may write a collection that they could not write before.
-    pub(crate) fn write_more_than(&self, earlier: &Self) -> bool {
-        let Some(before) = &earlier.written else { return false };
-        self.written.as_ref().is_none_or(|now| !now.is_subset(before))
     }
 
     /// Returns the fraction of some chunks that each leaf has written. A changed program can name any node in its changes, so only

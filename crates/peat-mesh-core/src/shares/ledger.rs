@@ -3,11 +3,10 @@
 //! What a write adds to a document counts for its authors. When a document shrinks, each part shrinks by the same factor.
 
 use std::collections::BTreeMap;
-use std::ops::RangeInclusive;
 
-use super::{LeafNames, ShareNews};
+use super::parts::{PartsKey, ShareParts};
+use super::{LeafNames, SavedShares, ShareNews};
 use crate::id::{DocId, NodeName};
-use crate::index::fingerprints::IdHash;
 
 /// A delete that adds at most this many bytes always fits. Each document needs only one.
 const TOMBSTONE_BYTES_MAX: u64 = 512;
@@ -47,35 +46,42 @@ struct LeafAccount {
     resume_bytes: Option<u64>,
 }
 
+impl LeafAccount {
+    fn new(name: NodeName) -> Self {
+        Self { name, used_bytes: 0, is_full: false, resume_bytes: None }
+    }
+}
+
 #[derive(Debug)]
 pub(crate) struct ShareLedger {
     pub(crate) share_bytes: u64,
     pub(crate) leaves: LeafNames,
     accounts: Vec<LeafAccount>,
     places: BTreeMap<NodeName, usize>,
-    /// Bytes by the hash of a document and the place of an account.
-    parts: BTreeMap<(u64, usize), u64>,
+    parts: ShareParts,
     pub(crate) news: Vec<ShareNews>,
 }
 
-fn key(doc: &DocId) -> u64 {
-    IdHash::of(doc).0 as u64
-}
-
-fn parts_of(key: u64) -> RangeInclusive<(u64, usize)> {
-    (key, 0)..=(key, usize::MAX)
-}
-
 impl ShareLedger {
-    pub(crate) fn new(share_bytes: u64, leaves: LeafNames) -> Self {
-        Self {
-            share_bytes,
-            leaves,
-            accounts: Vec::new(),
-            places: BTreeMap::new(),
-            parts: BTreeMap::new(),
-            news: Vec::new(),
+    pub(crate) fn new(share_bytes: u64, leaves: LeafNames, saved: SavedShares) -> Self {
+        let places = saved.accounts.iter().cloned().zip(0..).collect();
+        let mut accounts = Vec::from_iter(saved.accounts.into_iter().map(LeafAccount::new));
+        for (place, bytes) in saved.parts.all() {
+            accounts[place].used_bytes += bytes;
         }
+        let mut ledger = Self { share_bytes, leaves, accounts, places, parts: saved.parts, news: Vec::new() };
+        for place in 0..ledger.accounts.len() {
+            if ledger.leaves.has(&ledger.accounts[place].name) {
+                ledger.review(place);
+            }
+        }
+        ledger
+    }
+
+    /// Ends a ledger that has counted all stored documents.
+    pub(crate) fn into_saved(self) -> SavedShares {
+        let accounts = self.accounts.into_iter().map(|account| account.name).collect();
+        SavedShares { accounts, counted: self.leaves.written, parts: self.parts }
     }
 
     /// Changes the share, and lets all leaves try again that have space then.
@@ -90,7 +96,14 @@ impl ShareLedger {
 
     /// Returns whether any part of a document counts for a leaf.
     pub(crate) fn has(&self, doc: &DocId) -> bool {
-        self.parts.range(parts_of(key(doc))).next().is_some()
+        self.parts.of(PartsKey::of(doc)).next().is_some()
+    }
+
+    /// Returns whether a part of a document counts for this leaf.
+    pub(crate) fn counts_for(&self, doc: &DocId, leaf: &NodeName) -> bool {
+        self.places
+            .get(leaf)
+            .is_some_and(|own| self.parts.of(PartsKey::of(doc)).any(|(place, _)| place == *own))
     }
 
     pub(crate) fn used_bytes(&self, leaf: &NodeName) -> u64 {
@@ -99,12 +112,7 @@ impl ShareLedger {
 
     fn place(&mut self, leaf: &NodeName) -> usize {
         *self.places.entry(leaf.clone()).or_insert_with(|| {
-            self.accounts.push(LeafAccount {
-                name: leaf.clone(),
-                used_bytes: 0,
-                is_full: false,
-                resume_bytes: None,
-            });
+            self.accounts.push(LeafAccount::new(leaf.clone()));
             self.accounts.len() - 1
         })
     }
@@ -131,9 +139,8 @@ impl ShareLedger {
     }
 
     pub(crate) fn book(&mut self, Booking { doc, before_bytes, after_bytes, authors }: &Booking) {
-        let key = key(doc);
-        let old = self.parts.range(parts_of(key));
-        let mut parts: BTreeMap<usize, u64> = old.map(|((_, place), bytes)| (*place, *bytes)).collect();
+        let key = PartsKey::of(doc);
+        let mut parts = BTreeMap::from_iter(self.parts.of(key));
         for bytes in parts.values_mut() {
             // A count from the store begins at 0, and replaces all parts.
             let kept = u128::from(*bytes) * u128::from(*after_bytes.min(before_bytes));
@@ -144,12 +151,11 @@ impl ShareLedger {
             *parts.entry(self.place(leaf)).or_default() += (growth * fraction) as u64;
         }
         for (place, bytes) in parts {
-            let old = match bytes {
-                0 => self.parts.remove(&(key, place)),
-                _ => self.parts.insert((key, place), bytes),
-            };
+            // The limits of a history are far lower.
+            let bytes = u32::try_from(bytes).unwrap_or(u32::MAX);
+            let old = self.parts.set(key, place, bytes);
             let account = &mut self.accounts[place];
-            account.used_bytes = account.used_bytes + bytes - old.unwrap_or(0);
+            account.used_bytes = account.used_bytes + u64::from(bytes) - u64::from(old);
             self.review(place);
         }
     }

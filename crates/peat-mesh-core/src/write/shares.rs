@@ -1,50 +1,48 @@
 //! Keeps the writes of a leaf out of their commit if they exceed its [share](crate::shares), and counts all others.
 //!
-//! The ledger is only in memory. After a start, the writer reads the stored documents between its commits.
+//! The ledger is in memory, and a stop saves it. After a crash, `counting` reads the stored documents between commits.
+
+mod counting;
+#[cfg(test)]
+mod tests;
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use bytes::Bytes;
 
+use self::counting::UncountedDocuments;
 use super::{Committed, DocumentWriter, Source, WriteError, WriteRequest};
 use crate::document::{Marks, chunk_headers};
 use crate::id::{DocId, NodeName};
 use crate::membership::MemberList;
-use crate::shares::{Booking, LeafNames, ShareLedger, ShareNews, ShareUse};
-use crate::store::{ChunkWrite, DocWrite, DocumentChange, Origin, Store, StoreError};
+use crate::shares::{Booking, LeafNames, SavedShares, ShareLedger, ShareNews, ShareUse};
+use crate::store::{ChunkWrite, DocWrite, DocumentChange, Store, StoreError};
 
 /// About the size of the keys and metadata of a document, in bytes.
 const RECORD_BYTES: u64 = 256;
 /// Most growth of a [`ShareUse::Update`], in bytes.
 const UPDATE_BYTES_MAX: u64 = 64;
-/// Most documents in one step of the count. Writes wait for a step.
-const STEP_DOCUMENTS_COUNT_MAX: usize = 256;
-/// A step ends after this many bytes.
-const STEP_BYTES_TARGET: u64 = 1024 * 1024;
 
 /// The ledger of a writer, which the threads of deferred writes use, too.
 #[derive(Debug, Clone, Default)]
 pub(super) struct WriterShares {
     /// `None` if this node limits no leaf.
     ledger: Option<Arc<Mutex<ShareLedger>>>,
-    /// The documents that have changed after this sequence number must be read from the store.
-    uncounted_after: Option<u64>,
+    pub(super) uncounted: UncountedDocuments,
+}
+
+fn locked(ledger: &Mutex<ShareLedger>) -> MutexGuard<'_, ShareLedger> {
+    ledger.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 impl WriterShares {
     fn ledger(&self) -> Option<MutexGuard<'_, ShareLedger>> {
-        Some(self.ledger.as_ref()?.lock().unwrap_or_else(PoisonError::into_inner))
+        self.ledger.as_deref().map(locked)
     }
 
     pub(super) fn draft(&self) -> DraftShares {
         DraftShares { shares: self.clone(), ..DraftShares::default() }
-    }
-
-    pub(super) fn count_after(&mut self, seq: u64) {
-        if self.ledger().is_some_and(|ledger| !ledger.leaves.write_nothing()) {
-            self.uncounted_after = Some(self.uncounted_after.map_or(seq, |earlier| earlier.min(seq)));
-        }
     }
 
     pub(super) fn removed(&self, docs: &[DocId]) {
@@ -52,24 +50,6 @@ impl WriterShares {
         for doc in docs {
             ledger.book(&Booking { doc: doc.clone(), before_bytes: 0, after_bytes: 0, authors: Vec::new() });
         }
-    }
-
-    /// Reads what a document counts for. `origin` has sent its last change. Returns the bytes that were read.
-    fn count(&self, store: &dyn Store, doc: &DocId, origin: &Origin) -> Result<u64, StoreError> {
-        let Some(mut ledger) = self.ledger().filter(|ledger| ledger.leaves.may_write(doc)) else {
-            return Ok(0);
-        };
-        let mut authors = ledger.leaves.fractions(doc, &store.chunks(doc)?);
-        // A changed program can name any node in its changes.
-        if let Origin::Peer(sender) = origin
-            && authors.iter().all(|(author, _)| author != sender)
-            && ledger.leaves.has(sender)
-        {
-            authors = vec![(sender.clone(), 1.0)];
-        }
-        let after_bytes = StoredSize::read(store, doc)?.bytes();
-        ledger.book(&Booking { doc: doc.clone(), before_bytes: 0, after_bytes, authors });
-        Ok(after_bytes)
     }
 }
 
@@ -213,55 +193,57 @@ impl DraftShares {
 }
 
 impl DocumentWriter {
-    /// Limits the documents of each leaf in a member list to `share_bytes`.
-    pub(super) fn limit_leaves(&mut self, share_bytes: u64, list: &Arc<MemberList>) {
-        let mut must_count = self.shares.ledger.is_none();
-        let new = || Arc::new(Mutex::new(ShareLedger::new(share_bytes, LeafNames::new(list))));
-        self.shares.ledger.get_or_insert_with(new);
-        if let Some(mut ledger) = self.shares.ledger() {
-            if !ledger.leaves.is_of(list) {
-                let earlier = std::mem::replace(&mut ledger.leaves, LeafNames::new(list));
-                must_count |= ledger.leaves.write_more_than(&earlier);
-            }
-            if ledger.share_bytes != share_bytes {
-                ledger.resize(share_bytes);
-            }
+    /// Limits the documents of each leaf in a member list to `share_bytes`. The first call continues from `saved`.
+    pub(super) fn limit_leaves(
+        &mut self,
+        share_bytes: u64,
+        list: &Arc<MemberList>,
+        saved: Option<SavedShares>,
+    ) {
+        let WriterShares { ledger, uncounted } = &mut self.shares;
+        let ledger = ledger.get_or_insert_with(|| {
+            let (leaves, saved) = (LeafNames::new(list), saved.unwrap_or_default());
+            uncounted.widen(saved.counted.as_ref(), &leaves);
+            Arc::new(Mutex::new(ShareLedger::new(share_bytes, leaves, saved)))
+        });
+        let mut ledger = locked(ledger);
+        if !ledger.leaves.is_of(list) {
+            let earlier = std::mem::replace(&mut ledger.leaves, LeafNames::new(list));
+            uncounted.widen(earlier.written.as_ref(), &ledger.leaves);
         }
-        if must_count {
-            self.shares.count_after(0);
+        if ledger.share_bytes != share_bytes {
+            ledger.resize(share_bytes);
         }
     }
 
     /// Counts some of the documents that were stored before. Returns whether more of them can be counted at once.
     pub(super) fn count_shares(&mut self, store: &dyn Store) -> bool {
-        let Some(seq) = self.shares.uncounted_after else { return false };
+        let WriterShares { ledger: Some(ledger), uncounted } = &mut self.shares else { return false };
         // The store reports its own failure, and the next call tries again.
-        let Ok(changes) = store.changes_since(seq, STEP_DOCUMENTS_COUNT_MAX) else { return false };
-        let mut bytes = 0;
-        for change in &changes {
-            if bytes >= STEP_BYTES_TARGET {
-                return true;
-            }
-            // One corrupt document must not hide all later ones.
-            bytes += self.shares.count(store, &change.doc, &change.origin).unwrap_or_default();
-            self.shares.uncounted_after = Some(change.seq);
-        }
-        self.shares.uncounted_after.take_if(|_| changes.len() < STEP_DOCUMENTS_COUNT_MAX).is_none()
+        !uncounted.is_empty() && uncounted.step(store, &mut locked(ledger)).is_ok() && !uncounted.is_empty()
     }
 
     /// Counts the documents of these changes again, because their histories were folded.
     pub(super) fn recount_shares(&mut self, store: &dyn Store, changes: &[DocumentChange]) {
+        let Some(mut ledger) = self.shares.ledger() else { return };
         for change in changes {
-            // After an error, the larger size counts until the next start.
-            let _ = self.shares.count(store, &change.doc, &change.origin);
+            // After an error, the larger size goes on counting.
+            let _ = counting::count_change(store, &mut ledger, change);
         }
     }
 
     pub(super) fn share_used_bytes(&self, leaf: &NodeName) -> Option<u64> {
         self.shares
             .ledger()
-            .filter(|_| self.shares.uncounted_after.is_none())
+            .filter(|_| self.shares.uncounted.is_empty())
             .map(|ledger| ledger.used_bytes(leaf))
+    }
+
+    /// Ends the limits, and returns the ledger if it has exactly the stored documents.
+    pub(super) fn take_shares(&mut self) -> Option<SavedShares> {
+        let WriterShares { ledger, uncounted } = std::mem::take(&mut self.shares);
+        let ledger = Arc::into_inner(ledger?)?.into_inner().ok()?;
+        (uncounted.is_empty() && !self.has_failed_commit()).then(|| ledger.into_saved())
     }
 
     /// Returns the news for [`Input::Share`](crate::sync::io::Input::Share), once.

@@ -11,7 +11,7 @@ use tokio::time::{sleep, timeout};
 use super::{LeafStatus, Node, WriterCommand};
 use crate::error::ReadError;
 
-/// Longest wait for the count of a share. A large store takes longer after the first question.
+/// Longest wait for the count of a share. A large store takes longer after a crash.
 const SHARE_WAIT: Duration = Duration::from_secs(1);
 /// Time between two questions during that wait.
 const SHARE_PAUSE: Duration = Duration::from_millis(50);

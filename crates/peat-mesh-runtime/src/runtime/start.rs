@@ -94,7 +94,7 @@ pub(super) async fn start(
         Arc::clone(&changes),
         Handle::current(),
     );
-    writer.share = StoreShare::new(&config, database.path(), members.subscribe());
+    writer.share = StoreShare::new(&config, Arc::clone(&database), members.subscribe());
     writer.problem = probes.store_problem();
     writer.host.progress = probes.writer();
     writer.on_indexed = Box::new(move |indexed| references.record_references(indexed));

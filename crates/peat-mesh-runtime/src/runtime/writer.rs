@@ -225,8 +225,7 @@ impl WriterThread {
             WriterCommand::Take(command) => self.take = Some(command),
             WriterCommand::Step(step) => self.steps.push(step),
             WriterCommand::Share(leaf, reply) => {
-                if let Some(share) = &mut self.share {
-                    share.count_always();
+                if self.share.is_some() {
                     self.share_questions.push((leaf, reply));
                 }
             }
@@ -298,6 +297,7 @@ impl WriterThread {
         }
         if has_ended {
             self.queue.note_stop(&*self.store);
+            self.share.iter().for_each(|share| share.save(&mut self.queue));
         }
         self.host.progress.rest();
         !has_ended

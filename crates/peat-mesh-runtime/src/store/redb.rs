@@ -14,6 +14,7 @@ mod full_disk;
 mod health;
 mod limit;
 mod reopen;
+mod saved;
 mod scrub;
 mod shrink;
 #[cfg(test)]
@@ -69,7 +70,7 @@ pub struct RedbStore {
     /// Replaced together with the file.
     durable: Mutex<Arc<Durable>>,
     health: Arc<health::StoreHealth>,
-    saved: fingerprints::SavedFingerprints,
+    saved: saved::SavedFiles,
     reserve: Reserve,
     full_disk: full_disk::FullDisk,
     copy_limit: Option<copy_space::FolderLimit>,
@@ -116,7 +117,7 @@ impl RedbStore {
         let durable = Arc::default();
         let opened = open::open(folder, &durable, progress)?;
         // Version 0.4 can have saved fingerprints with rows that an amendment has just removed.
-        let saved = fingerprints::SavedFingerprints::new(state.filter(|_| !opened.was_amended));
+        let saved = saved::SavedFiles::new(state.filter(|_| !opened.was_amended));
         let id = opened.log().store();
         let (path, full_disk) = (folder.join(file::FILE), full_disk::FullDisk::default());
         full_disk.note_opened(&opened, &path);
@@ -497,7 +498,7 @@ impl Store for RedbStore {
             && let Some(opened) = Arc::into_inner(opened)
             && let Some(closed) = opened.close(self.folder())
         {
-            self.save_fingerprints(&closed);
+            self.save_for_start(&closed);
         }
         // A panic of a helper is in the log already.
         helpers.into_iter().for_each(|helper| _ = helper.join());

@@ -132,7 +132,7 @@ impl World {
         let Some(process) = machine.process.as_mut() else { return };
         machine.disk.store.set_failing(machine.is_disk_failing);
         if let Some((bytes, list)) = machine.leaf_share_bytes.zip(process.engine.members()) {
-            process.queue.limit_leaves(bytes, list);
+            process.queue.limit_leaves(bytes, list, None);
         }
         loop {
             let machine = &mut self.machines[site.0];

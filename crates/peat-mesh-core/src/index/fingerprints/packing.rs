@@ -1,80 +1,25 @@
-//! The bytes of saved fingerprints. They are written and read in small pieces, so that no second copy is in memory.
+//! The bytes of saved fingerprints.
 //!
 //! Each keyspace has its name and its tree. An empty name ends them, and the [partitions](super::partitions) follow. Up to version 0.5,
-//! the bytes end after the last keyspace. Numbers are little endian.
+//! the bytes end after the last keyspace.
 
 use super::Fingerprints;
 use super::partitions::Partitions;
 use super::tree::{HashSum, TreeNode};
+use crate::packing::{Sink, Source};
 
 /// Stands for the length of a leaf when a node is a branch.
 pub(super) const BRANCH: u32 = u32::MAX;
-/// Most bytes of one leaf or list. No valid one comes near that.
-const PIECE_BYTES_MAX: usize = 1024 * 1024;
 
-pub(super) struct Sink<'a>(&'a mut dyn FnMut(&[u8]));
-
-impl Sink<'_> {
-    pub(super) fn bytes(&mut self, bytes: &[u8]) {
-        self.0(bytes);
+impl HashSum {
+    pub(super) fn pack(self, sink: &mut Sink<'_>) {
+        self.sum.0.iter().chain([&self.count]).for_each(|word| sink.bytes(&word.to_le_bytes()));
     }
 
-    pub(super) fn number(&mut self, number: u32) {
-        self.0(&number.to_le_bytes());
-    }
-
-    /// Writes a count, and the numbers.
-    pub(super) fn numbers(&mut self, numbers: &[u32]) {
-        self.number(numbers.len() as u32);
-        numbers.iter().for_each(|number| self.number(*number));
-    }
-
-    pub(super) fn name(&mut self, name: &str) {
-        self.0(&[u8::try_from(name.len()).expect("limits.rs keeps names and ids short")]);
-        self.0(name.as_bytes());
-    }
-
-    pub(super) fn total(&mut self, total: HashSum) {
-        total.sum.0.iter().chain([&total.count]).for_each(|word| self.0(&word.to_le_bytes()));
-    }
-}
-
-/// Each method returns `None` at the end of the bytes, or if they are invalid.
-pub(super) struct Source<'a>(&'a mut dyn FnMut(&mut [u8]) -> bool);
-
-impl Source<'_> {
-    pub(super) fn array<const N: usize>(&mut self) -> Option<[u8; N]> {
-        let mut bytes = [0; N];
-        self.0(&mut bytes).then_some(bytes)
-    }
-
-    pub(super) fn bytes(&mut self, count: usize) -> Option<Vec<u8>> {
-        let mut bytes = (count <= PIECE_BYTES_MAX).then(|| vec![0; count])?;
-        self.0(&mut bytes).then_some(bytes)
-    }
-
-    pub(super) fn number(&mut self) -> Option<u32> {
-        self.array().map(u32::from_le_bytes)
-    }
-
-    pub(super) fn numbers(&mut self, count: u32) -> Option<Vec<u32>> {
-        let bytes = self.bytes((count as usize).checked_mul(size_of::<u32>())?)?;
-        Some(bytes.as_chunks().0.iter().copied().map(u32::from_le_bytes).collect())
-    }
-
-    pub(super) fn name(&mut self) -> Option<Box<str>> {
-        let [len] = self.array()?;
-        self.text(len)
-    }
-
-    fn text(&mut self, len: u8) -> Option<Box<str>> {
-        Some(String::from_utf8(self.bytes(len.into())?).ok()?.into())
-    }
-
-    pub(super) fn total(&mut self) -> Option<HashSum> {
-        let mut total = HashSum::default();
+    pub(super) fn unpack(source: &mut Source<'_>) -> Option<Self> {
+        let mut total = Self::default();
         for word in total.sum.0.iter_mut().chain([&mut total.count]) {
-            *word = u64::from_le_bytes(self.array()?);
+            *word = u64::from_le_bytes(source.array()?);
         }
         Some(total)
     }

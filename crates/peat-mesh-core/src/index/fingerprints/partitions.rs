@@ -6,10 +6,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::IdHash;
-use super::packing::{Sink, Source};
 use super::prefix_tree::{PrefixIn, PrefixTree};
 use super::tree::{Sum, TreeNode, prefix_in, start};
 use crate::id::{DocId, collection_of, is_row_keyspace, row_keyspace};
+use crate::packing::{Sink, Source};
 
 /// Most hashes of other prefixes in a collection. With this many, each new prefix needs a pass over its ids.
 const OTHERS_COUNT_MAX: usize = 4_096;

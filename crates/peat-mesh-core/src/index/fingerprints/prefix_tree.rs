@@ -2,8 +2,9 @@
 //! by which the tree of the keyspace finds it.
 
 use super::Prefix;
-use super::packing::{BRANCH, Sink, Source};
+use super::packing::BRANCH;
 use super::tree::{HashSum, Sum, TreeItem, TreeNode, has_prefix, start};
+use crate::packing::{Sink, Source};
 
 /// A leaf with more documents becomes a branch. The sum of a part of a leaf needs a search for each of its documents.
 const LEAF_DOCUMENTS_MAX: usize = 256;
@@ -143,7 +144,7 @@ impl PrefixTree {
         match &self.inner {
             PrefixBranch::Leaf(starts) => {
                 sink.numbers(starts);
-                sink.total(self.total);
+                self.total.pack(sink);
             }
             PrefixBranch::Branch(parts) => {
                 sink.number(BRANCH);
@@ -156,7 +157,7 @@ impl PrefixTree {
         let count = source.number()?;
         if count != BRANCH {
             let inner = PrefixBranch::Leaf(source.numbers(count)?);
-            return Some(Self { total: source.total()?, inner });
+            return Some(Self { total: HashSum::unpack(source)?, inner });
         }
         let mut parts: Box<[Self; 16]> = (depth < DEPTH_MAX).then(Box::default)?;
         for part in parts.iter_mut() {

@@ -3,8 +3,9 @@
 //!
 //! A leaf keeps only the start of each [`IdHash`], and computes the rest from the id. So methods need the keyspace of the tree.
 
-use super::packing::{BRANCH, Sink, Source};
+use super::packing::BRANCH;
 use super::{HeadsHash, IdHash, Prefix};
+use crate::packing::{Sink, Source};
 
 /// A leaf with more documents becomes a branch. So most leaves have enough documents that their own size does not matter.
 const LEAF_DOCUMENTS_MAX: u64 = 128;
@@ -187,7 +188,7 @@ impl TreeNode {
         match &self.inner {
             TreeBranch::Leaf(Leaf(documents)) => {
                 sink.number(documents.len() as u32);
-                sink.total(self.total);
+                self.total.pack(sink);
                 sink.bytes(documents);
             }
             TreeBranch::Branch(parts) => {
@@ -200,7 +201,7 @@ impl TreeNode {
     pub(super) fn unpack(depth: u8, source: &mut Source<'_>) -> Option<Self> {
         let len = source.number()?;
         if len != BRANCH {
-            let total = source.total()?;
+            let total = HashSum::unpack(source)?;
             return Some(Self { total, inner: TreeBranch::Leaf(Leaf(source.bytes(len as usize)?)) });
         }
         let mut parts: Box<[Self; 16]> = (depth < DEPTH_MAX).then(Box::default)?;

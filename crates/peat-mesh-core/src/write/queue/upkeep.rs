@@ -8,6 +8,7 @@ use super::{QueueRule, StepContext, TurnStep, WriteQueue};
 use crate::id::NodeName;
 use crate::latest::RowNote;
 use crate::membership::MemberList;
+use crate::shares::SavedShares;
 use crate::store::{DocumentChange, Store, StoreError};
 use crate::take::{EvictStep, Take};
 use crate::write::{CommitReport, DocumentWriter, Upkeep, WriteOutcome, WriterNews};
@@ -159,9 +160,15 @@ impl<C, G> WriteQueue<C, G> {
 
 /// What the caller orders between two turns.
 impl<C, G> WriteQueue<C, G> {
-    /// Limits the documents of each leaf in a member list to `share_bytes`, from the next turn on.
-    pub fn limit_leaves(&mut self, share_bytes: u64, list: &Arc<MemberList>) {
-        self.writer.limit_leaves(share_bytes, list);
+    /// Limits the documents of each leaf in a member list to `share_bytes`, from the next turn on. Before the first turn, `saved` can
+    /// be the result of [`take_shares`](Self::take_shares) for the same state of the store.
+    pub fn limit_leaves(&mut self, share_bytes: u64, list: &Arc<MemberList>, saved: Option<SavedShares>) {
+        self.writer.limit_leaves(share_bytes, list, saved);
+    }
+
+    /// Returns what the leaves use of their shares, after the last turn; `None` if the next start must count it.
+    pub fn take_shares(&mut self) -> Option<SavedShares> {
+        self.writer.take_shares()
     }
 
     /// Returns the bytes that count for the share of a leaf; `None` until all stored documents are counted.

@@ -1,20 +1,17 @@
 //! Gives the writer of a hub the share and the names of its leaves, and logs which of them must wait.
 
-use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use peat_mesh_core::NodeName;
 use peat_mesh_core::membership::MemberList;
-use peat_mesh_core::shares::ShareNews;
+use peat_mesh_core::shares::{SavedShares, ShareNews};
 use peat_mesh_core::wire::SpaceUse;
 use tokio::sync::watch;
 use tracing::{info, warn};
 
 use crate::config::{Config, LeafShare};
 use crate::node::NodeQueue;
-
-/// More than one commit adds to the store, in bytes.
-const COMMIT_BYTES_MAX: u64 = 64 * 1024 * 1024;
+use crate::store::RedbStore;
 
 /// The share of each leaf in the store of this hub.
 pub(in crate::runtime) struct StoreShare {
@@ -22,20 +19,22 @@ pub(in crate::runtime) struct StoreShare {
     /// The share among the members that were seen last.
     bytes: u64,
     members: watch::Receiver<Arc<MemberList>>,
-    /// The file of the store, as long as it is far smaller than one share. Until then, nothing needs to be counted.
-    small_file: Option<PathBuf>,
+    database: Arc<RedbStore>,
+    /// The count of the last run, until the first turn.
+    saved: Option<SavedShares>,
 }
 
 impl StoreShare {
     /// Returns `None` for a node that can be no hub.
     pub(in crate::runtime) fn new(
         config: &Config,
-        file: &Path,
+        database: Arc<RedbStore>,
         mut members: watch::Receiver<Arc<MemberList>>,
     ) -> Option<Self> {
-        let rule = LeafShare::new(config.leaf_store_bytes_max, config.store_bytes_max, file);
+        let rule = LeafShare::new(config.leaf_store_bytes_max, config.store_bytes_max, database.path());
         let bytes = rule.bytes(&members.borrow_and_update());
-        config.secret.can_sign().then(|| Self { rule, bytes, members, small_file: Some(file.to_owned()) })
+        let saved = database.take_shares();
+        config.secret.can_sign().then(|| Self { rule, bytes, members, database, saved })
     }
 
     /// Gives the queue the newest member list, for its next turn.
@@ -46,20 +45,17 @@ impl StoreShare {
         if has_changed {
             self.bytes = self.rule.bytes(&list);
         }
-        if list.records().next().is_none() {
-            return;
-        }
-        let is_small =
-            |file: &Path| file.metadata().is_ok_and(|file| file.len() + COMMIT_BYTES_MAX < self.bytes / 2);
-        if !self.small_file.as_deref().is_some_and(is_small) {
-            self.small_file = None;
-            queue.limit_leaves(self.bytes, &list);
+        let saved = self.saved.take();
+        if list.records().next().is_some() {
+            queue.limit_leaves(self.bytes, &list, saved);
         }
     }
 
-    /// Counts from the next turn on, however small the store is.
-    pub(super) fn count_always(&mut self) {
-        self.small_file = None;
+    /// Gives the store the count for the next start, after the last turn.
+    pub(super) fn save(&self, queue: &mut NodeQueue) {
+        if let Some(shares) = queue.take_shares() {
+            self.database.keep_shares(shares);
+        }
     }
 
     /// Returns what a leaf uses of its share; `None` until all stored documents are counted.
