@@ -19,6 +19,7 @@ mod violations;
 pub use engine::Engine;
 pub use replication::acks::ReplicaState;
 pub use replication::catch_up::{StartOptions, StartProgress, StartReport};
+pub use replication::gathering::GATHERING_FRAMES_COUNT_MIN;
 #[doc(hidden)]
 pub use session::far::LaneReader;
 pub use topology::reporter::REPORT_EVERY_MS;

@@ -6,7 +6,7 @@ use peat_mesh_core::DocId;
 use peat_mesh_core::document::MarkerKind;
 use peat_mesh_core::retention::RetentionProgress;
 use peat_mesh_core::store::MemoryStore;
-use peat_mesh_core::write::{WriteOp, WriteRequest};
+use peat_mesh_core::write::{PeerWrites, WriteOp, WriteRequest};
 use serde_json::{Map, Value};
 
 use crate::ledger::Mark;
@@ -24,7 +24,7 @@ pub(crate) enum Ask {
     /// A page of the walk of retention.
     Retention { jobs: Vec<(Op, WriteRequest)>, progress: RetentionProgress },
     /// Changes of a peer.
-    Frame(Vec<WriteRequest>),
+    Frame(PeerWrites),
 }
 
 /// What the ledger needs to know about a client's write.
@@ -88,7 +88,7 @@ impl Process {
             };
             match ask {
                 _ if is_held => left.push_back(ask),
-                Ask::Frame(jobs) => self.queue.push_frame(jobs.into()),
+                Ask::Frame(frame) => self.queue.push_frame(frame),
                 Ask::Unplanned(job) => {
                     unknown.insert(job.doc.clone());
                     self.queue.push(job, None);

@@ -12,6 +12,7 @@ mod far;
 mod flow_tests;
 #[cfg(test)]
 mod foreign_tests;
+mod gathering;
 mod groups;
 mod health;
 #[cfg(test)]
@@ -60,6 +61,7 @@ use crate::sync::replication::catch_up::CatchUp;
 use crate::sync::replication::clocks::Clocks;
 use crate::sync::replication::drain::Drain;
 use crate::sync::replication::evictions::Evictions;
+use crate::sync::replication::gathering::{GATHERING_FRAMES_COUNT_MIN, Gathering};
 use crate::sync::replication::health::HealthSender;
 use crate::sync::replication::intake::Intake;
 use crate::sync::replication::known_settings::KnownSettings;
@@ -93,6 +95,7 @@ pub struct Engine {
     neighbors: Neighbors,
     pub(super) sessions: BTreeMap<ConnId, Session>,
     intake: Intake,
+    gathering: Gathering,
     /// `None` once this node has caught up after its start.
     catch_up: Option<CatchUp>,
     awaits_apply: bool,
@@ -146,6 +149,7 @@ impl Engine {
             neighbors: Neighbors::default(),
             sessions: BTreeMap::new(),
             intake: Intake::default(),
+            gathering: Gathering::new(GATHERING_FRAMES_COUNT_MIN),
             catch_up: None,
             awaits_apply: false,
             drain: Drain::default(),
@@ -205,6 +209,7 @@ impl Engine {
         let input = self.screen(now_ms, input);
         self.neighbors.note(&input);
         self.ask_if_refused(now_ms, &input);
+        self.review_gathered(now_ms, &input);
         match input {
             Input::Tick | Input::Members(_) | Input::Admitted { .. } => {}
             Input::Discovered { peer, name, addresses } => {
@@ -316,6 +321,7 @@ impl Engine {
             self.standby.next_wakeup(),
             self.evictions_wakeup(),
             self.clocks.next_wakeup(),
+            self.gathering.next_wakeup(),
             self.receipts.next_wakeup(),
             self.health.next_wakeup(),
             self.rows.lineages.next_wakeup(),

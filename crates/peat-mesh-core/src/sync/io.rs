@@ -318,7 +318,11 @@ pub enum Effect {
         one_way: HashSet<DocId>,
         /// The changes to commit.
         changes: ChangesFrame,
+        /// Whether the changes wait for the next commit, at the latest that of [`Effect::Commit`].
+        may_wait: bool,
     },
+    /// Commit the changes that wait: pass [`PeerWrites::default`](crate::write::PeerWrites) on, in the order of [`Effect::Merge`].
+    Commit,
     /// Give documents of this leaf the version of its hub, in the order of [`Effect::Merge`]. The result is [`Input::Committed`].
     Replace(Vec<WriteRequest>),
     /// Read documents from the store for a peer. The result is [`Input::ReadDone`].

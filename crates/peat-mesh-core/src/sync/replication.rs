@@ -8,6 +8,7 @@ pub(super) mod clocks;
 pub(super) mod drain;
 pub(super) mod evictions;
 pub(super) mod fanout;
+pub(super) mod gathering;
 pub(super) mod health;
 pub(super) mod intake;
 pub(super) mod known_settings;

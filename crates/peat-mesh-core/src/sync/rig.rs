@@ -266,7 +266,9 @@ impl Rig {
                     self.sites[at].closes.push((other, reason));
                 }
             }
-            Effect::Merge { conn, from, met, is_authority, one_way, changes } => {
+            // The simulator gathers writes.
+            Effect::Commit => {}
+            Effect::Merge { conn, from, met, is_authority, one_way, changes, .. } => {
                 let jobs = merge_requests(conn, from, met, is_authority, &one_way, changes);
                 site.merged.extend(jobs.iter().map(|job| job.doc.clone()));
                 site.queue.push_frame(jobs.into());

@@ -186,7 +186,8 @@ impl<C, G> WriteQueue<C, G> {
         if self.has_waiting_writes() || self.upkeep.has_work(&self.writer) {
             return Some(0);
         }
-        let aging_ms = self.writer.aging_in_ms(clock.at(reading).now_ms);
+        let aging_ms =
+            self.writer.aging_in_ms(clock.at(reading).now_ms).filter(|_| !self.frames.is_gathering());
         let aging_ms = aging_ms.map(|ms| ms.min(aging_ms_max).max(self.upkeep.pause_ms(reading.running_ms)));
         let others = [self.health.next_wakeup(), self.writer.timeline.note_due_ms()].into_iter().flatten();
         others.map(|at_ms| at_ms.saturating_sub(reading.running_ms)).chain(aging_ms).min()
@@ -195,7 +196,7 @@ impl<C, G> WriteQueue<C, G> {
     /// Returns whether the next turn has writes to commit.
     #[must_use]
     pub fn has_waiting_writes(&self) -> bool {
-        self.has_clients() || !self.frames.is_empty() || !self.prepared.is_empty()
+        self.has_clients() || self.frames.is_due() || !self.prepared.is_empty()
     }
 
     fn has_clients(&self) -> bool {

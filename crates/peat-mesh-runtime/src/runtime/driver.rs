@@ -358,10 +358,13 @@ impl Driver {
                 }
                 Effect::Send { conn, frame } => self.send(conn, frame),
                 Effect::Close { conn, reason } => self.network.close(conn, &reason),
-                Effect::Merge { conn, from, met, is_authority, one_way, changes } => {
+                Effect::Merge { conn, from, met, is_authority, one_way, changes, may_wait } => {
                     let jobs = merge_requests(conn, from, met, is_authority, &one_way, changes);
-                    let merge =
-                        PeerWrites { jobs, permit: permit.take().map(|permit| Box::new(permit) as _) };
+                    let merge = PeerWrites {
+                        jobs,
+                        permit: permit.take().map(|permit| Box::new(permit) as _),
+                        may_wait,
+                    };
                     state.merges.push(merge, self.engine.fingerprints());
                     // Pass changes on now if the writer has room. Otherwise, the loop waits for room.
                     if state.merges.has_ready()
@@ -371,6 +374,7 @@ impl Driver {
                         slot.send(merge);
                     }
                 }
+                Effect::Commit => state.merges.push(PeerWrites::default(), self.engine.fingerprints()),
                 Effect::Answer { id, answer } => self.network.answer(id, answer),
                 Effect::Ask { hub, addresses } => {
                     _ = self.keeper.as_ref().map(|it| it.questions.try_send((hub, addresses)))

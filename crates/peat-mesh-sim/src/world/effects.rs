@@ -5,6 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use peat_mesh_core::sync::io::{Disconnect, Distance, Effect, Event as NodeEvent, merge_requests};
 use peat_mesh_core::wire::{ChangesFrame, Frame, HEADER_BYTES};
+use peat_mesh_core::write::PeerWrites;
 use peat_mesh_core::{ConnId, DocId, EndpointId, NodeName, limits};
 use peat_mesh_gossip::Topic;
 use rand::RngExt;
@@ -38,18 +39,17 @@ impl World {
                 let plan = self.net.close(&mut self.rng, now_ms, conn, Some(said));
                 self.plan(plan);
             }
-            Effect::Merge { conn, from, met, is_authority, one_way, changes } => {
+            Effect::Merge { conn, from, met, is_authority, one_way, changes, may_wait } => {
                 let met = if self.omitted == Some(OmittedRule::Rebirth) { Arc::default() } else { met };
                 self.count_merged(site, conn, &from, &changes);
-                self.enqueue(
-                    site,
-                    Ask::Frame(merge_requests(conn, from, met, is_authority, &one_way, changes)),
-                );
+                let jobs = merge_requests(conn, from, met, is_authority, &one_way, changes);
+                self.enqueue(site, Ask::Frame(PeerWrites { jobs, permit: None, may_wait }));
             }
+            Effect::Commit => self.enqueue(site, Ask::Frame(PeerWrites::default())),
             Effect::TryHubs(order) => self.plan_trial(site, order),
             Effect::Ask { hub, addresses } => self.ask_hub(site, hub, &addresses),
             Effect::Answer { answer, .. } => self.last_answer = Some(answer),
-            Effect::Replace(jobs) => self.enqueue(site, Ask::Frame(jobs)),
+            Effect::Replace(jobs) => self.enqueue(site, Ask::Frame(jobs.into())),
             Effect::Clock(state) => self.clock_decided(site, state),
             Effect::Read { conn, requests } => {
                 let after_ms = self.rng.random_range(0..=self.answer_ms_max);

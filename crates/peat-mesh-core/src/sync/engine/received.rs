@@ -20,6 +20,7 @@ impl Engine {
             return self.close_broken(now_ms, conn, Violation::Unoffered, reason);
         }
         session.received(now_ms, &frame);
+        self.commit_for(conn, &frame);
         let frame = self.pass_ranges(now_ms, conn, frame);
         let (Some(session), Some(frame)) = (self.sessions.get_mut(&conn), frame) else { return };
         let has_ranges = has_ranges(&frame);

@@ -80,10 +80,15 @@ impl Engine {
                 self.intake.dropped(&session.hello.name, count);
             }
         }
-        self.merge(conn, changes);
+        let may_wait = self.gathers(now_ms, conn, &changes);
+        self.pass_to_writer(conn, changes, may_wait);
     }
 
     pub(super) fn merge(&mut self, conn: ConnId, changes: ChangesFrame) {
+        self.pass_to_writer(conn, changes, false);
+    }
+
+    fn pass_to_writer(&mut self, conn: ConnId, changes: ChangesFrame, may_wait: bool) {
         if let Some(session) = self.sessions.get(&conn)
             && !changes.documents.is_empty()
         {
@@ -91,7 +96,11 @@ impl Engine {
             let met = Arc::clone(&session.rows.shared);
             let is_authority = self.is_authority(conn, session, &changes);
             let one_way = session.marked_one_way(&changes.documents);
-            self.effects.push(Effect::Merge { conn, from, met, is_authority, one_way, changes });
+            self.effects.push(Effect::Merge { conn, from, met, is_authority, one_way, changes, may_wait });
+            if !may_wait {
+                // Their commit takes the gathered writes along.
+                self.gathering.end();
+            }
         }
     }
 

@@ -24,17 +24,19 @@ const PEERS_WORK_MAX: Duration = Duration::from_millis(10);
 pub type FramePermit = Box<dyn Debug + Send + Sync>;
 
 /// The changes in a frame from a peer.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct PeerWrites {
     /// One request for each document.
     pub jobs: Vec<WriteRequest>,
     /// `None` if the memory of the frame is not limited.
     pub permit: Option<FramePermit>,
+    /// Whether the frame begins no commit. The next write of a client takes it along, or the next other frame, which can be empty.
+    pub may_wait: bool,
 }
 
 impl From<Vec<WriteRequest>> for PeerWrites {
     fn from(jobs: Vec<WriteRequest>) -> Self {
-        Self { jobs, permit: None }
+        Self { jobs, ..Self::default() }
     }
 }
 
@@ -43,13 +45,25 @@ impl From<Vec<WriteRequest>> for PeerWrites {
 pub(super) struct WaitingFrames {
     frames: VecDeque<PeerWrites>,
     jobs_count: usize,
+    /// Whether a frame has come that must not wait, since the last time without frames.
+    is_urgent: bool,
     /// The running time until which commits stay small, in milliseconds.
     clients_until_ms: u64,
 }
 
 impl WaitingFrames {
-    pub(super) fn is_empty(&self) -> bool {
+    fn is_empty(&self) -> bool {
         self.frames.is_empty()
+    }
+
+    /// Returns whether the frames need a commit now. Without room, the frame that ends their wait could not come.
+    pub(super) fn is_due(&self) -> bool {
+        !self.is_empty() && (self.is_urgent || !self.has_room(0))
+    }
+
+    /// Returns whether frames wait for more of them.
+    pub(super) fn is_gathering(&self) -> bool {
+        !self.is_empty() && !self.is_due()
     }
 
     /// Returns whether a commit beside this many writes of clients could take more changes than wait here.
@@ -58,8 +72,9 @@ impl WaitingFrames {
     }
 
     pub(super) fn push(&mut self, frame: PeerWrites) {
+        self.is_urgent = self.is_due() || !frame.may_wait;
         self.jobs_count += frame.jobs.len();
-        self.frames.push_back(frame);
+        self.frames.extend(Some(frame).filter(|frame| !frame.jobs.is_empty()));
     }
 
     /// Adds the share of the peers to a batch, in a turn with `clients_count` writes of clients. `fitting_count` returns for how many
@@ -73,8 +88,9 @@ impl WaitingFrames {
     ) {
         if clients_count > 0 {
             self.clients_until_ms = running_ms + CLIENTS_EXPECTED_MS;
+            self.is_urgent = true;
         }
-        if self.is_empty() {
+        if !self.is_due() {
             return;
         }
         let (has_clients, fitting_count) = (running_ms < self.clients_until_ms, fitting_count());
@@ -102,6 +118,7 @@ impl WaitingFrames {
     /// Takes back the changes that [`in_time`] has left. They come first in the next commit.
     pub(super) fn put_back(&mut self, jobs: Vec<WriteRequest>) {
         if !jobs.is_empty() {
+            self.is_urgent = true;
             self.jobs_count += jobs.len();
             self.frames.push_front(jobs.into());
         }

@@ -87,7 +87,7 @@ impl<C, G> WriteQueue<C, G> {
 
     /// Adds expired rows to the batch of a turn, if that makes a commit anyway.
     pub(super) fn join_expiries(&mut self, cx: &StepContext<'_>, batch: &mut WriteBatch<C>) {
-        let has_commit = !batch.requests.is_empty() || !self.frames.is_empty();
+        let has_commit = !batch.requests.is_empty() || self.frames.is_due();
         // On a full disk, they must not take the space of a delete. Their own step also reports a store that cannot be read.
         if has_commit
             && self.health.takes_writes()
@@ -100,7 +100,11 @@ impl<C, G> WriteQueue<C, G> {
 
     pub(super) fn expire_rows(&mut self, cx: &mut StepContext<'_>) -> Option<CommitReport<C, G>> {
         self.writer.note_clock(cx.store);
-        if self.writer.aging_in_ms(cx.now_ms) != Some(0) || self.upkeep.pause_ms(cx.running_ms) > 0 {
+        // Expired rows join the commit of gathered frames, or they would fill the log in their place.
+        if self.frames.is_gathering()
+            || self.writer.aging_in_ms(cx.now_ms) != Some(0)
+            || self.upkeep.pause_ms(cx.running_ms) > 0
+        {
             return None;
         }
         cx.host.tick();
