@@ -423,6 +423,10 @@ pub trait Store: Send + Sync + std::fmt::Debug {
     fn remove(&self, removals: &[Removal]) -> Result<(), StoreError>;
     /// Returns the largest sequence number of a removed document in one collection, or in any; 0 if there was none.
     fn removed_seq(&self, collection: Option<&str>) -> Result<u64, StoreError>;
+    /// Returns the sequence number up to which the expiries in the change index are only kept for readers that continue.
+    fn long_ended_seq(&self) -> Result<u64, StoreError> {
+        Ok(0)
+    }
     /// Durably keeps content for the operator, before a commit replaces it by the version of a hub. Does nothing for an empty list.
     fn keep_replaced(&self, _documents: &[StoredDocument]) -> Result<(), StoreError> {
         Ok(())

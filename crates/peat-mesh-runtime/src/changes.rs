@@ -19,6 +19,7 @@ use std::future::IntoFuture;
 use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
+use peat_mesh_core::gaps::ReadPosition;
 use peat_mesh_core::latest::newest_author;
 use peat_mesh_core::store::{Action, DocumentChange, Store, StoreError, StoredDocument};
 use peat_mesh_core::write::JsonSnapshot;
@@ -350,16 +351,21 @@ struct AllChanges {
 impl Subscription for AllChanges {
     type Item = StreamedChange;
 
-    async fn past(&mut self, node: &Node, after: u64) -> Result<PastPage<Self::Item>, ReadError> {
+    async fn past(&mut self, node: &Node, after: ReadPosition) -> Result<PastPage<Self::Item>, ReadError> {
         // The index has all changes that wait in the broadcast.
         self.present = self.present.resubscribe();
         let collection = self.collection.clone();
         let publisher = Arc::clone(&node.shared().changes);
         node.read(move |store| {
-            let mut changes = store.changes_since(after, PAGE_CHANGES_COUNT)?;
-            let end = changes.last().map_or(after, |change| change.seq);
+            let mut changes = store.changes_since(after.seq, PAGE_CHANGES_COUNT)?;
+            let end = changes.last().map_or(after.seq, |change| change.seq);
             let is_last = changes.len() < PAGE_CHANGES_COUNT;
             changes.retain(|change| collection.as_ref().is_none_or(|name| name == change.doc.collection()));
+            if after.seq < after.began_seq {
+                // A first copy has never had these documents, and they can be millions.
+                let unneeded_seq = store.long_ended_seq()?.min(after.began_seq);
+                changes.retain(|change| change.seq > unneeded_seq || !change.is_expired());
+            }
             let item = |change: DocumentChange| {
                 let (content, by) = (JsonSnapshot::Large(change.version.clone()), author_of(store, &change)?);
                 let is_erased =

@@ -9,6 +9,7 @@
 //! - `dense_copy`: the smaller file; `tally` notes the changes that it must repeat, and the free space.
 //! - `opened`: the open database and its log: the way of a commit. `view`: what reads see.
 //! - `commit`: writes documents to the tables.
+//! - `ended`: the changes of expired rows that stay for readers. `redb::expiries` decides how much space they get.
 //! - `index`: rows of indexes, read by ranges, and built in steps.
 //! - `tables`: the tables, and the bytes of their values.
 //! - `migrations`: changes files of older formats.
@@ -63,6 +64,7 @@ mod dense_copy;
 #[cfg(test)]
 mod disk;
 mod durable;
+mod ended;
 mod error;
 mod fault;
 mod file;

@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 
 use peat_mesh_core::Author;
 use peat_mesh_core::access::Rule;
+use peat_mesh_core::gaps::ReadPosition;
 use peat_mesh_core::limits::SMALL_READ_BYTES_MAX;
 use peat_mesh_core::query::{self, LiveAction, MayContinue, Selection};
 use peat_mesh_core::store::{MemoryClaim, Store, StoredDocument};
@@ -95,7 +96,11 @@ impl Subscription for MatchingChanges {
     type Item = (LiveEvent, Option<Author>);
 
     /// Reads for a short time only, so that other queries of the client get their turn.
-    async fn past(&mut self, node: &Node, at: u64) -> Result<PastPage<Self::Item>, ReadError> {
+    async fn past(
+        &mut self,
+        node: &Node,
+        ReadPosition { seq: at, .. }: ReadPosition,
+    ) -> Result<PastPage<Self::Item>, ReadError> {
         let (selection, sight) = match self.sight.timed.as_ref().map(|timed| timed.at(node.now_ms())) {
             Some((rule, selection)) => (selection, Arc::new(self.sight.under(rule))),
             None => (self.selection.clone(), Arc::clone(&self.sight)),

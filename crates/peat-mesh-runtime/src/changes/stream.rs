@@ -25,8 +25,8 @@ pub(super) const PAGE_CHANGES_COUNT: usize = 256;
 pub(super) trait Subscription {
     type Item;
 
-    /// Reads a page of the change index after a sequence number.
-    async fn past(&mut self, node: &Node, after: u64) -> Result<PastPage<Self::Item>, ReadError>;
+    /// Reads a page of the change index after a position.
+    async fn past(&mut self, node: &Node, after: ReadPosition) -> Result<PastPage<Self::Item>, ReadError>;
 
     /// Waits for the next change and its sequence number. `None`: changes were missed.
     async fn present(&mut self, node: &Node) -> Option<(u64, Self::Item)>;
@@ -164,7 +164,7 @@ impl<S: Subscription> ChangeStream<S> {
             if let Some(streamed) = self.next_in_memory().await {
                 return Ok(streamed);
             }
-            let page = self.subscription.past(&self.node, self.at.seq).await?;
+            let page = self.subscription.past(&self.node, self.at).await?;
             if self.has_lost(self.at)? {
                 self.begin_again()?;
                 return Ok(Streamed::Lost);

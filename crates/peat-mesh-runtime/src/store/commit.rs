@@ -5,14 +5,15 @@
 
 use std::collections::BTreeMap;
 
-use ::redb::{ReadableTable, ReadableTableMetadata, Table, WriteTransaction};
+use ::redb::{ReadableTable, Table, WriteTransaction};
 use peat_mesh_core::id::DocId;
 use peat_mesh_core::store::{
     Action, ChunkWrite, DocWrite, DocumentChange, DocumentMeta, IndexChanges, Removal, StoreError,
 };
 
+use super::ended::{self, OlderLimit};
 use super::fault::Fault;
-use super::rows::{self, DUE, ENDED, ENDED_COUNT_MAX};
+use super::rows::{self, DUE};
 use super::tables::{self, CHANGES, CHUNKS, COLLECTIONS, DOCUMENTS, JSON, META, PLAIN};
 use super::tally::{TalliedTable, Tally};
 
@@ -200,26 +201,15 @@ impl<'txn> TableWriter<'txn> {
         })
     }
 
-    /// Keeps the changes of rows that have ended, for readers that are behind. Returns the oldest ones, for which there is no room.
-    fn keep_ended(&mut self, seqs: &[u64]) -> Result<Vec<(DocId, u64)>, Fault> {
-        let (mut ended, mut oldest) = (self.tally.open(self.transaction, ENDED)?, Vec::new());
-        for seq in seqs {
-            ended.insert(*seq, ())?;
-        }
-        while ended.len()? > ENDED_COUNT_MAX {
-            let Some(seq) = ended.first()?.map(|(seq, _)| seq.value()) else { break };
-            ended.remove(seq)?;
-            if let Some(packed) = self.changes.get(seq)? {
-                oldest.push((tables::unpack_change(seq, packed.value())?.doc, seq));
-            }
-        }
-        Ok(oldest)
+    /// Keeps the changes of rows that have ended, for readers that are behind, and drops some for which there is no room.
+    pub(super) fn keep_ended(&mut self, seqs: &[u64], limit: OlderLimit) -> Result<(), Fault> {
+        let dropped =
+            ended::keep((self.transaction, self.tally), &*self.documents, &*self.changes, seqs, limit)?;
+        self.drop_changes(&dropped)
     }
 
-    /// Removes documents. The last change stays because of its sequence number: reads skip it, and a later removal drops it.
-    pub(super) fn remove(&mut self, removals: &[Removal]) -> Result<(), Fault> {
-        let mut meta = self.transaction.open_table(META)?;
-        let mut seqs = vec![tables::number(&meta, &tables::removed_key(None))?];
+    /// Removes documents.
+    pub(super) fn remove(&mut self, removals: &[Removal], limit: OlderLimit) -> Result<(), Fault> {
         let (mut ended, mut dropped) = (Vec::new(), Vec::new());
         for Removal { doc, .. } in removals {
             let key = doc.as_str();
@@ -243,11 +233,16 @@ impl<'txn> TableWriter<'txn> {
             }
             dropped.push((doc.clone(), record.seq));
         }
-        if !ended.is_empty() {
-            dropped.extend(self.keep_ended(&ended)?);
-        }
+        self.drop_changes(&dropped)?;
+        if ended.is_empty() { Ok(()) } else { self.keep_ended(&ended, limit) }
+    }
+
+    /// Removes changes. The last one stays because of its sequence number: reads skip it, and a later removal drops it.
+    fn drop_changes(&mut self, dropped: &[(DocId, u64)]) -> Result<(), Fault> {
+        let mut meta = self.transaction.open_table(META)?;
+        let mut seqs = vec![tables::number(&meta, &tables::removed_key(None))?];
         let mut newest = BTreeMap::new();
-        for (doc, removed) in &dropped {
+        for (doc, removed) in dropped {
             seqs.push(*removed);
             for collection in [None, Some(doc.keyspace())] {
                 let seq = newest.entry(collection).or_default();
@@ -267,7 +262,7 @@ impl<'txn> TableWriter<'txn> {
     }
 
     /// Removes deleted or expired rows, each only if it still has its sequence number.
-    pub(super) fn end(&mut self, rows: &[(DocId, u64)]) -> Result<(), Fault> {
+    pub(super) fn end(&mut self, rows: &[(DocId, u64)], limit: OlderLimit) -> Result<(), Fault> {
         let mut removals = Vec::with_capacity(rows.len());
         for (doc, seq) in rows {
             let key = doc.as_str();
@@ -280,7 +275,7 @@ impl<'txn> TableWriter<'txn> {
                 removals.push(Removal { doc: doc.clone(), index: IndexChanges::default() });
             }
         }
-        self.remove(&removals)
+        self.remove(&removals, limit)
     }
 
     /// Replaces the chunks of a document by a snapshot of them, if `change` is still its last one.

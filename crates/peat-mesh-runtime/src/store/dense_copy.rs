@@ -14,11 +14,12 @@ use ::redb::{
 };
 
 use super::checked_file::CheckedFile;
+use super::ended::ENDED;
 use super::fault::Fault;
 use super::opened::Opened;
 use super::purged_blobs::PURGED_BLOBS;
 use super::remains::{self, ERASED, ERASED_BLOBS};
-use super::rows::{DUE, ENDED, SYNC_CHECKPOINTS};
+use super::rows::{DUE, SYNC_CHECKPOINTS};
 use super::tables::{
     CHANGES, CHUNKS, COLLECTIONS, DOCUMENTS, INDEX_CHANGES, INDEX_ROWS, INDEXES, JSON, META, PLAIN,
 };

@@ -5,7 +5,7 @@
 
 use std::io;
 use std::path::Path;
-use std::sync::atomic::{AtomicU32, Ordering};
+use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
 use ::redb::{Database, Durability, WriteTransaction};
@@ -16,6 +16,7 @@ use peat_mesh_core::store::{DocWrite, Removal, check_order};
 use super::checked_file::CheckedFile;
 use super::commit::{TableWriter, replaces};
 use super::durable::Durable;
+use super::ended::OlderLimit;
 use super::fault::Fault;
 use super::index::RecentRows;
 use super::log::{Amendment, Log, LogGuard, Replay};
@@ -44,6 +45,8 @@ pub(super) struct Opened {
     recent: RwLock<RecentRows>,
     pub(super) tally: Arc<Tally>,
     format: AtomicU32,
+    /// Most bytes of the [older changes](super::ended) of ended rows, as of the last removal.
+    pub(super) older_bytes_max: AtomicU64,
     /// Whether the log had amendments, which change rows without a new sequence number.
     pub(super) was_amended: bool,
 }
@@ -73,6 +76,7 @@ impl Opened {
             recent,
             tally,
             format,
+            older_bytes_max: AtomicU64::new(u64::MAX),
             was_amended,
         };
         opened.logged().add(replay.commits.into_iter().flatten().map(Arc::new));
@@ -152,11 +156,15 @@ impl Opened {
             }
             Amendment::Ended(rows) => {
                 let mut batch = TableWriter::new(transaction, &self.tally)?;
-                batch.end(rows)?;
+                batch.end(rows, self.older_limit())?;
                 batch.finish()?;
                 remains::note_removed(transaction)
             }
         }
+    }
+
+    fn older_limit(&self) -> OlderLimit {
+        OlderLimit::now(self.older_bytes_max.load(Ordering::Relaxed))
     }
 
     /// Commits a transaction after which the database has all amendments of the log.
@@ -249,7 +257,7 @@ impl Opened {
         self.staged.release().map_err(Fault::Disk)?;
         let transaction = self.transaction()?;
         let mut batch = TableWriter::new(&transaction, &self.tally)?;
-        batch.remove(removals)?;
+        batch.remove(removals, self.older_limit())?;
         batch.finish()?;
         remains::note_removed(&transaction)?;
         let index_changes = || removals.iter().map(|removal| (&removal.doc, &removal.index));

@@ -8,6 +8,7 @@
 
 mod calls;
 mod copy_space;
+mod expiries;
 mod fingerprints;
 mod fold;
 mod full_disk;
@@ -336,15 +337,15 @@ impl Store for RedbStore {
     }
 
     fn admit(&self, writes: &[DocWrite], taken_bytes: i64) -> Result<i64, StoreError> {
-        self.check_disk(writes)?;
-        self.check_limit(writes, taken_bytes)
+        self.giving_way(|| self.check_disk(writes).and_then(|()| self.check_limit(writes, taken_bytes)))
+            .inspect_err(|error| self.note_refusal(error))
     }
 
     fn commit(&self, writes: &[DocWrite]) -> Result<(), StoreError> {
         if writes.is_empty() {
             return Ok(());
         }
-        self.commit_writes(writes, false)
+        self.giving_way(|| self.commit_writes(writes, false))
     }
 
     fn commit_essential(&self, writes: &[DocWrite]) -> Result<(), StoreError> {
@@ -355,10 +356,11 @@ impl Store for RedbStore {
         if removals.is_empty() {
             return Ok(());
         }
-        let operation = || format!("remove {} documents", removals.len());
-        self.write_logged(&operation, (CommitPurpose::Relief, removals.len()), |opened, may_log| {
-            opened.remove(removals, may_log)
-        })
+        self.remove_documents(removals)
+    }
+
+    fn long_ended_seq(&self) -> Result<u64, StoreError> {
+        Ok(self.older_changes()?.last_seq)
     }
 
     fn removed_seq(&self, collection: Option<&str>) -> Result<u64, StoreError> {

@@ -17,13 +17,9 @@ use super::tables::{self, DOCUMENTS, JSON, corrupt};
 
 /// Whether a row is live, when it expires or ends, and its address.
 pub(super) const DUE: TableDefinition<(bool, u64, &str), ()> = TableDefinition::new("due_v1");
-/// The sequence numbers of changes whose rows have ended.
-pub(super) const ENDED: TableDefinition<u64, ()> = TableDefinition::new("ended_v1");
 /// Keyspace → when this node had the same rows as its peers.
 pub(super) const SYNC_CHECKPOINTS: TableDefinition<&str, &[u8]> = TableDefinition::new("meetings_v1");
 
-/// Most changes that stay after their rows have ended. A reader that has missed an older one begins again.
-pub(super) const ENDED_COUNT_MAX: u64 = if cfg!(test) { 4 } else { 20_000 };
 /// The first byte of the record of a row.
 pub(super) const LAYOUT: u8 = 2;
 const FIXED_BYTES: usize = 54;

@@ -57,6 +57,19 @@ pub(super) fn number(
     Ok(u64::from_le_bytes(value.value().try_into().map_err(|_| corrupt(&META, key, "is no number"))?))
 }
 
+/// Reads a value of [`META`] with several numbers; empty if it is missing.
+pub(super) fn numbers(
+    meta: &impl ReadableTable<&'static str, &'static [u8]>,
+    key: &str,
+) -> Result<Vec<u64>, Fault> {
+    let Some(value) = meta.get(key)? else { return Ok(Vec::new()) };
+    Ok(value.value().as_chunks().0.iter().copied().map(u64::from_le_bytes).collect())
+}
+
+pub(super) fn pack_numbers(numbers: &[u64]) -> Vec<u8> {
+    numbers.iter().flat_map(|number| number.to_le_bytes()).collect()
+}
+
 /// The key in [`META`] of the number of the last [amendment](super::log::Amendment) that the database has.
 pub(super) const AMENDED: &str = "amended";
 

@@ -108,9 +108,7 @@ impl RedbStore {
         let unused_bytes = taken_bytes(&self.path).saturating_sub(pages_bytes);
         // Reads wait meanwhile, so this must be worth it.
         if (room_bytes..room_bytes + unused_bytes).contains(&copy_bytes) {
-            let mut turn = self.reserve.turn();
-            self.give_back_free_pages();
-            turn.refill(self.reserve.disk());
+            self.refill_from_free_pages();
         }
         self.check_copy(copy_bytes, self.folder_room_bytes())
     }

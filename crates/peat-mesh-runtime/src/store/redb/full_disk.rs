@@ -229,10 +229,15 @@ impl RedbStore {
         // New rows lower the number.
         let seen_bytes = self.full_disk.seen_free_bytes.fetch_min(free_bytes, Ordering::Relaxed);
         if free_bytes >= seen_bytes + FULL_BYTES && self.refused().may_check(Instant::now()) {
-            let mut turn = self.reserve.turn();
-            self.give_back_free_pages();
-            turn.refill(self.reserve.disk());
+            self.refill_from_free_pages();
         }
+    }
+
+    /// Gives the free pages back, first to the reserve.
+    pub(super) fn refill_from_free_pages(&self) {
+        let mut turn = self.reserve.turn();
+        self.give_back_free_pages();
+        turn.refill(self.reserve.disk());
     }
 
     /// Opens the database again, because only its check shows which pages are free. Does nothing during a long read, such as a backup.

@@ -94,7 +94,7 @@ impl RedbStore {
 
     /// Refuses writes for which the limit leaves no space, see [`Store::admit`].
     pub(super) fn check_limit(&self, writes: &[DocWrite], taken_bytes: i64) -> Result<i64, StoreError> {
-        let Some(limit @ SizeLimit { bytes_max, counted_bytes }) = &self.limit else { return Ok(0) };
+        let Some(limit @ SizeLimit { bytes_max, .. }) = &self.limit else { return Ok(0) };
         let operation = || "measure its size".to_owned();
         let reserve_bytes = limit.reserve_bytes();
         let with_taken = |bytes: i64| u64::try_from(taken_bytes + bytes).unwrap_or(0);
@@ -132,14 +132,22 @@ impl RedbStore {
         {
             return Ok(all);
         }
-        let error = StoreError::Limit { bytes, bytes_max: *bytes_max, reserve_bytes };
+        Err(StoreError::Limit { bytes, bytes_max: *bytes_max, reserve_bytes })
+    }
+
+    /// Logs that the limit refuses writes, once for each size of the file.
+    pub(super) fn note_refusal(&self, error: &StoreError) {
+        let (Some(SizeLimit { counted_bytes, .. }), &StoreError::Limit { bytes, reserve_bytes, .. }) =
+            (&self.limit, error)
+        else {
+            return;
+        };
         // While a backup or another long read runs, commits cannot use free pages. No removed row shows these pages.
         if bytes.abs_diff(counted_bytes.load(Ordering::Relaxed)) > reserve_bytes {
             counted_bytes.store(bytes, Ordering::Relaxed);
             tracing::warn!("Writes are refused: {error}");
             self.count_free_pages();
         }
-        Err(error)
     }
 
     /// Compares writes with the rows that they replace. An update without history that stays within [`SLACK_BYTES`] adds nothing.

@@ -8,7 +8,6 @@ use peat_mesh_core::write::{
 };
 use serde_json::Map;
 
-use super::ENDED_COUNT_MAX;
 use crate::store::RedbStore;
 use crate::store::redb::tests::{killed, opened};
 
@@ -87,19 +86,6 @@ fn ended_rows_need_no_checkpoint_and_a_crash_removes_no_later_row_with_their_id(
     writer.run(&store, [again], later_ms).remove(0).result.unwrap();
     let copy = killed(&store);
     assert_eq!(addresses(&RedbStore::open(copy.path()).unwrap(), ""), ["p~/again"]);
-}
-
-#[test]
-fn only_the_newest_changes_of_ended_rows_stay() {
-    let folder = tempfile::tempdir().unwrap();
-    let store = RedbStore::open(folder.path()).unwrap();
-    for number in 0..20 {
-        write(&store, &format!("p~/{number}"), expiring(1), CLOCK_MS_MIN + number * 20_000).unwrap();
-    }
-    let changes = store.changes_since(0, 99).unwrap();
-    assert_eq!((addresses(&store, "").len(), changes.len() as u64), (1, ENDED_COUNT_MAX + 1));
-    assert_eq!(store.removed_seq(Some("p~")).unwrap(), changes[0].seq - 2);
-    store.for_each_due(false, &mut |_, doc| panic!("{doc} has ended")).unwrap();
 }
 
 #[test]
