@@ -80,6 +80,19 @@ pub struct StoredPage {
     pub next: Option<String>,
 }
 
+/// What a store takes on its disk, in bytes.
+#[derive(Debug, Clone, Default)]
+pub struct StoreSizes {
+    /// The documents of each keyspace with their histories and metadata, also deleted ones. Indexes and free pages do not count.
+    pub keyspaces: Vec<(String, u64)>,
+    /// The files of the store.
+    pub bytes: u64,
+    /// The limit of these files; `None` if there is none.
+    pub bytes_max: Option<u64>,
+    /// What is left of the disk; `None` if it does not tell.
+    pub free_bytes: Option<u64>,
+}
+
 /// Memory that a reader is about to use, apart from what the store has just returned. See [`Store::claim`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum MemoryClaim {
@@ -388,6 +401,10 @@ pub trait Store: Send + Sync + std::fmt::Debug {
     }
     /// Returns the collections that have live documents, and the number of these, ordered by name.
     fn collections(&self) -> Result<Vec<(String, u64)>, StoreError>;
+    /// Returns what the store takes on its disk. Reads no document.
+    fn sizes(&self) -> Result<StoreSizes, StoreError> {
+        Ok(StoreSizes::default())
+    }
     /// Returns up to `limit` entries of the change index with a sequence number above `seq`, in order.
     fn changes_since(&self, seq: u64, limit: usize) -> Result<Vec<DocumentChange>, StoreError>;
     /// Returns the largest sequence number that was ever committed; 0 for a new store.

@@ -167,6 +167,11 @@ impl Auth {
         }
     }
 
+    /// Returns whether a permitted request for metrics can only be from an operator. By default, anyone gets them.
+    pub(crate) fn trusts_with_metrics(&self, headers: &HeaderMap) -> bool {
+        self.settings.metrics_token.is_some() || self.is_open(headers)
+    }
+
     /// Waits until a client can have a request sent to a provider.
     pub(crate) async fn provider_permit(&self, client: &str) -> Result<Permit, ApiError> {
         let limit = Duration::from_secs(provider::RESPONSE_SECS_MAX);

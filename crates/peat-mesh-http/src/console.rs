@@ -33,7 +33,7 @@ static FILES: &[File] = &files! {
     "members.js" "mesh.js" "node.js" "nodes.js" "parts.js" "preact.js" "risks.js" "search.js" "session.js" "settings.js"
     "sso.js" "style.css" "tables.js" "values.js" "world.json"
     "replaced.js"
-    "move.js" "prefix.js" "schema.js" "device.js" "revoke.js"
+    "move.js" "prefix.js" "schema.js" "device.js" "revoke.js" "space.js"
     "enrollment.js" "groups.js" "paged.js" "placing.js" "preview.js" "rights.js"
 };
 

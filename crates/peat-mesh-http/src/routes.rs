@@ -38,6 +38,7 @@ mod retention;
 mod rules;
 mod schemas;
 mod sign_on;
+mod space;
 mod status;
 mod take;
 mod timeline;
@@ -94,6 +95,7 @@ pub(crate) fn all() -> OpenApiRouter<AppState> {
         .routes(routes!(bulk::tables::preview))
         .routes(routes!(bulk::export::export))
         .routes(routes!(backup::save, backup::merge))
+        .routes(routes!(space::read))
         .routes(routes!(compact::read, compact::start))
         .routes(routes!(take::read, take::write))
         .routes(routes!(indexes::list))

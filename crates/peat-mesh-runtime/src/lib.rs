@@ -81,6 +81,7 @@ pub use crate::files::text::{TextError, decode_text};
 pub use crate::identity::{FormationSecret, Identity, RelayKeys, RelayKeysError};
 pub use crate::node::compaction::{Compaction, CompactionPhase, CompactionStatus};
 pub use crate::node::erasures::{DroppedWriteInfo, DroppedWrites};
+pub use crate::node::space::{CollectionSpace, ResourceSpace, SpaceResource, SpaceStatus};
 pub use crate::node::take::TakeStatus;
 pub use crate::node::{
     AffectedEnrollment, ChosenDevice, ClockStatus, DeviceChoice, DeviceConnection, DeviceStatus,

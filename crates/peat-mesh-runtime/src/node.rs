@@ -23,12 +23,14 @@ mod metered;
 pub(crate) mod names;
 pub(crate) mod older_nodes;
 mod prefixes;
+pub(crate) mod process_memory;
 pub(crate) mod publisher;
 pub(crate) mod reads;
 mod retention;
 mod revoked_lines;
 mod running;
 pub(crate) mod schemas;
+pub(crate) mod space;
 mod stored_identity;
 mod sync;
 pub(crate) mod take;
@@ -158,6 +160,7 @@ pub(crate) struct Shared {
     pub(crate) changes: Arc<Publisher>,
     pub(crate) live: Arc<Dispatcher>,
     pub(crate) turns: Turns,
+    pub(crate) growth: Mutex<space::SpaceGrowth>,
     pub(crate) retention: retention::RetentionState,
     /// Whether this node has caught up with a hub that sends all collections, at any time since its start.
     pub(crate) has_met_hub: AtomicBool,

@@ -230,6 +230,7 @@ impl Rig {
             changes,
             live: Arc::default(),
             turns: Default::default(),
+            growth: Mutex::default(),
             retention: Default::default(),
             has_met_hub: Default::default(),
             reads: Arc::default(),

@@ -21,7 +21,6 @@ mod fleet_files;
 mod folder;
 mod health;
 mod member_file;
-mod memory_limit;
 mod network;
 mod opening;
 mod parts;

@@ -8,7 +8,7 @@
 //! - `remains`: which removed content the files can still have. `redb::scrub` removes it, and `redb::fold` compresses histories.
 //! - `dense_copy`: the smaller file; `tally` notes the changes that it must repeat, and the free space.
 //! - `opened`: the open database and its log: the way of a commit. `view`: what reads see.
-//! - `commit`: writes documents to the tables.
+//! - `commit`: writes documents to the tables. `sizes`: the bytes of each collection.
 //! - `ended`: the changes of expired rows that stay for readers. `redb::expiries` decides how much space they get.
 //! - `index`: rows of indexes, read by ranges, and built in steps.
 //! - `tables`: the tables, and the bytes of their values.
@@ -84,6 +84,7 @@ mod remains;
 mod replaced;
 mod reserve;
 mod rows;
+mod sizes;
 mod space;
 mod staged_file;
 mod tables;

@@ -1,5 +1,7 @@
 //! The commands that show the state of the mesh: `status`, `peers` and `topology`.
 
+mod space;
+
 use std::process::ExitCode;
 
 use clap::Subcommand;
@@ -13,7 +15,7 @@ const BLOBS_COUNT_MAX: usize = 5;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum OverviewCommand {
-    /// Show whether a node is ready, who is connected, and what is not in sync and why
+    /// Show whether a node is ready, who is connected, what is not in sync and why, and how full it is
     #[command(after_help = client::AFTER_HELP)]
     Status(Options),
     /// List the peers of a node
@@ -74,11 +76,12 @@ async fn status(client: &Client, output: Format) -> Result<(), ClientError> {
     // A node that is not ready answers with an error status and the same JSON.
     let ready: Value = client.get("/ready").await?.json().await?;
     let (sync, topology) = (read(client, "/sync").await?, read(client, "/topology").await?);
+    // An older node lacks the route. If the store fails, a check says so.
+    let space = read(client, "/space").await.unwrap_or_default();
     let is_ready = ready["ready"] == true;
     let formation = &topology["formation"];
     if output != Format::Table {
-        let mut all =
-            json!({ "ready": is_ready, "checks": ready["checks"], "sync": sync, "formation": formation });
+        let mut all = json!({ "ready": is_ready, "checks": ready["checks"], "sync": sync, "formation": formation, "space": space });
         for name in ["relay_problem", "identity_problem"] {
             if let Some(problem) = ready.get(name) {
                 all[name] = problem.clone();
@@ -115,6 +118,7 @@ async fn status(client: &Client, output: Format) -> Result<(), ClientError> {
         print(b"\n")?;
         table.print()?;
     }
+    space::print_all(&space)?;
     if let Some(problem) = ready["relay_problem"].as_str() {
         // The text can quote a relay.
         print(format!("\nRelay: {}\n", problem.replace(char::is_control, " ")).as_bytes())?;

@@ -89,6 +89,7 @@ const ROUTES: &[(&str, &str, &str, &str, Needs)] = &[
     ),
     ("get", "/api/v1/collections/{collection}/sync", "/api/v1/collections/airports/sync", "", Read),
     ("post", "/api/v1/collections/{collection}/adopt", "/api/v1/collections/notes/adopt", "", Admin),
+    ("get", "/api/v1/space", "", "", Admin),
     ("get", "/api/v1/compact", "", "", Admin),
     ("post", "/api/v1/compact", "?wait=false", "", Admin),
     ("get", "/api/v1/take", "", "", Admin),

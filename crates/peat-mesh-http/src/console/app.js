@@ -5,6 +5,7 @@ import { usePoll } from "./hooks.js";
 import { Action, Problem, moment } from "./parts.js";
 import { risks } from "./risks.js";
 import { Session, useRenewal, useSession } from "./session.js";
+import { SpaceWarnings } from "./space.js";
 import { Login, LoginLink, logIn, takeLinkedToken } from "./login.js";
 import { finishSignOn } from "./sso.js";
 import { Access } from "./access.js";
@@ -67,6 +68,7 @@ function Frame({ exchanged, warning, leave }) {
         ${who.isAdmin && html`<a href=${nodeUrl("/api/docs")}>API</a>`}</span></header>
     <main id="main" tabindex="-1"><${Problem} error=${error} />
       ${!who.rights && html`<p class="notice" role="alert">Ask an admin, because ${warning ?? "this login has no rights: PEAT_ROLES has none of its roles"}.</p>`}
+      ${who.isAdmin && html`<${SpaceWarnings} />`}
       ${exchanged && html`<details class="panel"><summary>Log in your phone, too</summary><${LoginLink} name=${who.name} token=${exchanged} /></details>`}
       <${views[view][1]} path=${view === wanted ? rest : []} state=${state} /></main>`;
 }

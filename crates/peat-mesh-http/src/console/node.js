@@ -3,6 +3,7 @@ import { html, useRef } from "./preact.js";
 import { text } from "./api.js";
 import { usePoll } from "./hooks.js";
 import { Command, Problem, span } from "./parts.js";
+import { Space } from "./space.js";
 
 /** Returns the values of metrics without labels, and their descriptions. */
 function read(metrics) {
@@ -34,6 +35,7 @@ export function NodeView() {
   };
   return html`<h1>${node?.node_id ?? "Node"}</h1><${Problem} error=${error} />
     ${ready && html`<section><h2>${ready.ready ? "Ready" : "Not ready"}</h2><ul class="checks">${ready.checks.map(check => html`<li key=${check.name} class=${check.ok ? "" : "behind"}><b>${check.ok ? "✓" : "✗"} ${check.name}</b> ${check.detail}</li>`)}</ul></section>`}
+    <${Space} />
     ${node && html`<section><h2>Identity</h2><dl><dt>Version</dt><dd>${node.version}</dd><dt>Running for</dt><dd>${span(node.uptime_secs)}</dd><dt>Endpoint id</dt><dd><code>${node.endpoint_id}</code></dd>
       <dt>Device id</dt><dd><code>${node.device_id}</code></dd><dt>UDP addresses</dt><dd>${node.addresses.join(", ")}</dd></dl></section>`}
     <section><h2>Log</h2><pre class="log" tabindex="0" role="log" aria-label="Newest lines of the log">${[...(log?.lines ?? [])].reverse().join("\n")}</pre></section>
@@ -42,5 +44,5 @@ export function NodeView() {
     <section><h2>Measurements</h2><${Problem} error=${metricsError} />
       <div class="scroll" tabindex="0" role="region" aria-label="Measurements"><table><thead><tr><th>metric</th><th>value</th><th>per second</th></tr></thead><tbody>
       ${Object.entries(found).map(([name, value]) => html`<tr key=${name}><td title=${help[name] ?? help[name.replace(/_total$/, "")]}><code>${name}</code></td><td>${value.toLocaleString()}</td><td>${name.endsWith("_total") ? rate(name).toFixed(1) : ""}</td></tr>`)}</tbody></table></div></section>
-    <${Command} path="/ready" /><${Command} path="/node" /><${Command} path="/metrics" /><${Command} path="/log" /><${Command} path="/settings" />`;
+    <${Command} path="/ready" /><${Command} path="/space" /><${Command} path="/node" /><${Command} path="/metrics" /><${Command} path="/log" /><${Command} path="/settings" />`;
 }

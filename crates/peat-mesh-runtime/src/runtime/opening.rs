@@ -15,11 +15,11 @@ use peat_mesh_gossip::gossip_for;
 use tokio::sync::oneshot;
 use tracing::{debug, warn};
 
-use super::{StartError, member_file, memory_limit, presence, sources};
+use super::{StartError, member_file, presence, sources};
 use crate::config::Config;
 use crate::identity::Identity;
-use crate::node::NodeClock;
 use crate::node::lives::Lives;
+use crate::node::{NodeClock, process_memory};
 use crate::store::{RedbStore, StartupProgress};
 
 const STORE_FOLDER: &str = "automerge";
@@ -79,7 +79,7 @@ pub(super) fn open(
 ) -> Result<OpenedFolder, StartError> {
     let store_folder = folder.join(STORE_FOLDER);
     let list = member_file::load(folder, config.secret.keyring()).map_err(StartError::Members)?;
-    if let Some(bytes) = memory_limit::read() {
+    if let Some(bytes) = process_memory::limit_bytes() {
         peat_mesh_core::memory::set_process_limit(bytes);
     }
     let (node, clock) = (identity.endpoint_id(), Arc::new(NodeClock::default()));

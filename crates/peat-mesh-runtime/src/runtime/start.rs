@@ -140,6 +140,7 @@ pub(super) async fn start(
         changes,
         live: Arc::default(),
         turns: Default::default(),
+        growth: Mutex::default(),
         retention: Default::default(),
         has_met_hub: Default::default(),
         reads: Arc::default(),
@@ -233,6 +234,7 @@ pub(super) async fn start(
     }
     node.add_server(node.clone().keep_names());
     node.add_server(node.clone().note_first_hub());
+    node.add_server(node.clone().watch_space());
     node.add_server(node.clone().keep_retention());
     node.add_server(node.clone().log_dropped_writes());
     node.add_server(node.clone().share_revoked_names());

@@ -14,6 +14,7 @@ use peat_mesh_core::store::{
 use super::ended::{self, OlderLimit};
 use super::fault::Fault;
 use super::rows::{self, DUE};
+use super::sizes::{self, SizeChanges};
 use super::tables::{self, CHANGES, CHUNKS, COLLECTIONS, DOCUMENTS, JSON, META, PLAIN};
 use super::tally::{TalliedTable, Tally};
 
@@ -35,6 +36,7 @@ pub(super) struct TableWriter<'txn> {
     due: Option<TalliedTable<'txn, (bool, u64, &'static str), ()>>,
     /// For each collection, how many more live documents it has.
     counted: BTreeMap<String, i64>,
+    sizes: SizeChanges,
     /// The packed changes of the writes, by their sequence numbers.
     new_changes: BTreeMap<u64, Vec<u8>>,
 }
@@ -52,6 +54,7 @@ impl<'txn> TableWriter<'txn> {
             plain: None,
             due: None,
             counted: BTreeMap::new(),
+            sizes: SizeChanges::default(),
             new_changes: BTreeMap::new(),
         })
     }
@@ -94,10 +97,11 @@ impl<'txn> TableWriter<'txn> {
         let mut records = Vec::with_capacity(writes.len());
         for write in writes {
             let doc = write.doc.as_str();
+            let record = record_after(write, None);
+            self.resize(&write.doc, None, Some(&record));
             let record = if write.doc.is_row() {
                 rows::pack_record(write)
             } else {
-                let record = record_after(write, None);
                 self.write_plain(write, &record, true)?;
                 tables::pack_record(&record)
             };
@@ -108,9 +112,11 @@ impl<'txn> TableWriter<'txn> {
             self.note(write, false);
         }
         self.documents.insert_sorted(records.into_iter())?;
-        self.json.insert_sorted(
-            writes.iter().filter_map(|write| Some((write.doc.as_str(), packed_json(write)?))),
-        )?;
+        self.json.insert_sorted(writes.iter().filter_map(|write| {
+            let json = packed_json(write)?;
+            self.sizes.change_json(&write.doc, 0, json.len());
+            Some((write.doc.as_str(), json))
+        }))?;
         let with_history = writes.iter().filter(|write| !write.doc.is_row());
         self.chunks.insert_sorted(with_history.map(|write| ((write.doc.as_str(), 0), write.chunk.bytes())))
     }
@@ -126,11 +132,17 @@ impl<'txn> TableWriter<'txn> {
             self.changes.remove(before.seq)?;
         }
         let was_live = before.is_some_and(|before| !before.deleted);
-        if let Some(json) = packed_json(write) {
-            self.json.insert(doc, json.as_slice())?;
-        } else if was_live {
-            self.json.remove(doc)?;
-        }
+        let json = packed_json(write);
+        let replaced = match &json {
+            Some(json) => self.json.insert(doc, json.as_slice())?,
+            None if was_live => self.json.remove(doc)?,
+            None => None,
+        };
+        self.sizes.change_json(
+            &write.doc,
+            replaced.map_or(0, |it| it.value().len()),
+            json.map_or(0, |it| it.len()),
+        );
         self.note(write, was_live);
         Ok(())
     }
@@ -147,6 +159,11 @@ impl<'txn> TableWriter<'txn> {
         };
         self.new_changes.insert(write.seq, tables::pack_change(&change));
         self.count(&write.doc, i64::from(is_live) - i64::from(was_live));
+    }
+
+    fn resize(&mut self, doc: &DocId, before: Option<&DocumentMeta>, after: Option<&DocumentMeta>) {
+        let [before, after] = [before, after].map(|record| record.map_or(0, |it| sizes::of_record(doc, it)));
+        self.sizes.add(doc, after - before);
     }
 
     fn count(&mut self, doc: &DocId, difference: i64) {
@@ -173,6 +190,7 @@ impl<'txn> TableWriter<'txn> {
         }
         let record = self.write_chunk(last, record.as_ref())?;
         self.documents.insert(doc, tables::pack_record(&record).as_slice())?;
+        self.resize(&last.doc, before.as_ref(), Some(&record));
         Ok(before)
     }
 
@@ -191,6 +209,7 @@ impl<'txn> TableWriter<'txn> {
         if let Some(due) = rows::due_key(doc, &record) {
             self.due()?.insert(due, ())?;
         }
+        self.resize(&write.doc, before.as_ref(), Some(&record_after(write, None)));
         Ok(before)
     }
 
@@ -222,13 +241,16 @@ impl<'txn> TableWriter<'txn> {
             if let Some(due) = due {
                 self.due()?.remove(due)?;
             }
+            self.resize(doc, Some(&record), None);
             if doc.is_row() && record.deleted {
                 ended.push(record.seq);
                 continue;
             }
             self.chunks.remove_range(key, 0..=record.increments_count)?;
             self.plain()?.remove(key)?;
-            if self.json.remove(key)?.is_some() {
+            let json_bytes = self.json.remove(key)?.map(|json| json.value().len());
+            if let Some(bytes) = json_bytes {
+                self.sizes.change_json(doc, bytes, 0);
                 self.count(doc, -1);
             }
             dropped.push((doc.clone(), record.seq));
@@ -291,8 +313,9 @@ impl<'txn> TableWriter<'txn> {
             snapshot_bytes: snapshot.len() as u64,
             increments_bytes: 0,
             increments_count: 0,
-            ..before
+            ..before.clone()
         };
+        self.resize(&change.doc, Some(&before), Some(&record));
         self.documents.insert(doc, tables::pack_record(&record).as_slice())?;
         Ok(())
     }
@@ -337,9 +360,11 @@ impl<'txn> TableWriter<'txn> {
         Ok(())
     }
 
-    /// Writes the changes and the counts of the collections.
+    /// Writes the changes, and the counts and sizes of the collections.
     pub(super) fn finish(mut self) -> Result<(), Fault> {
         self.changes.insert_sorted(self.new_changes.into_iter())?;
+        self.sizes
+            .write(self.transaction, &sizes::state(&*self.changes, &*self.documents, &*self.chunks)?)?;
         for (collection, difference) in self.counted {
             let name = collection.as_str();
             let before = self.collections.get(name)?.map_or(0, |count| count.value());

@@ -24,6 +24,7 @@ use super::logged::{Logged, detached};
 use super::migrations::{self, FORMAT_ROWS};
 use super::remains;
 use super::rows::{self, SYNC_CHECKPOINTS};
+use super::sizes;
 use super::space;
 use super::staged_file::StagedFile;
 use super::tables;
@@ -59,6 +60,7 @@ impl Opened {
         log: Log,
         replay: Replay,
     ) -> Result<Self, Fault> {
+        sizes::renew(&database)?;
         let (log, recent) = (Mutex::new(log), RwLock::new(RecentRows::load(&database)?));
         let (logged, applying, view) = Default::default();
         let tally = Arc::new(Tally::load(&database)?);

@@ -39,8 +39,8 @@ use peat_mesh_core::index::{blob_refs, conflict_files};
 use peat_mesh_core::limits;
 use peat_mesh_core::store::{
     BatchSize, BuildStep, Direction, DocWrite, DocumentChange, DocumentMeta, ErasedBlob, IdRange, IndexRange,
-    IndexRow, IndexState, Purge, Removal, SavedDocument, Store, StoreError, StoredBatch, StoredDocument,
-    StoredPage, StoredPlain, StoredRow,
+    IndexRow, IndexState, Purge, Removal, SavedDocument, Store, StoreError, StoreSizes, StoredBatch,
+    StoredDocument, StoredPage, StoredPlain, StoredRow,
 };
 
 use self::health::corrupt;
@@ -57,6 +57,7 @@ use super::ranges;
 use super::replaced::ReplacedFile;
 use super::reserve::{CommitPurpose, Reserve};
 use super::rows;
+use super::sizes;
 use super::tables::{self, CHANGES, COLLECTIONS, DOCUMENTS, JSON, META};
 use super::view::ViewDepth;
 
@@ -262,6 +263,14 @@ impl Store for RedbStore {
             }
             Ok(all)
         })
+    }
+
+    fn sizes(&self) -> Result<StoreSizes, StoreError> {
+        let keyspaces =
+            self.with(&|| "read its sizes".to_owned(), |database| sizes::read(&database.begin_read()?))?;
+        let (used, disk) = (self.space_use(), self.reserve.disk());
+        let free_bytes = (disk.bytes > 0).then_some(disk.free_bytes);
+        Ok(StoreSizes { keyspaces, bytes: used.bytes, bytes_max: used.bytes_max, free_bytes })
     }
 
     fn changes_since(&self, seq: u64, limit: usize) -> Result<Vec<DocumentChange>, StoreError> {

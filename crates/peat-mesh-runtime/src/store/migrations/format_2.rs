@@ -232,6 +232,8 @@ fn finish<'a>(
         batch.apply(&[write])?;
     }
     batch.finish()?;
+    // The sizes lack the copied documents.
+    transaction.open_table(META)?.remove(crate::store::sizes::STATE)?;
     // Clients continue their change streams with this number.
     super::set_number(&transaction, super::STORE_KEY, store)?;
     transaction.commit()?;

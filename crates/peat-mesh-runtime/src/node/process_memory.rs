@@ -1,10 +1,26 @@
-//! Finds the memory limit that a container or a systemd unit has set for this process.
+//! What Linux says about the memory of this process. Each function returns `None` if the system does not tell.
 
 use std::fs;
 use std::path::Path;
 
-/// Returns the limit in bytes; `None` if there is none, or if the system does not tell.
-pub(super) fn read() -> Option<u64> {
+/// Returns the memory that the system cannot take back without swap space.
+pub(super) fn used_bytes() -> Option<u64> {
+    listed_bytes("/proc/self/status", "RssAnon:")
+}
+
+/// Returns the memory that the machine can still give to any process.
+pub(super) fn available_bytes() -> Option<u64> {
+    listed_bytes("/proc/meminfo", "MemAvailable:")
+}
+
+fn listed_bytes(path: &str, name: &str) -> Option<u64> {
+    let text = fs::read_to_string(path).ok()?;
+    let value = text.lines().find_map(|line| line.strip_prefix(name))?;
+    Some(value.strip_suffix("kB")?.trim().parse::<u64>().ok()? * 1024)
+}
+
+/// Returns the limit that a container or a systemd unit has set.
+pub(crate) fn limit_bytes() -> Option<u64> {
     lowest(Path::new("/sys/fs/cgroup"), &fs::read_to_string("/proc/self/cgroup").ok()?)
 }
 

@@ -1,0 +1,115 @@
+//! The route and the metrics that say how full this node is.
+
+use axum::Json;
+use peat_mesh_runtime::{CollectionSpace, ResourceSpace, SpaceStatus};
+use prometheus_client::encoding::EncodeLabelSet;
+use prometheus_client::metrics::family::Family;
+use prometheus_client::metrics::gauge::Gauge;
+use prometheus_client::registry::{Registry, Unit};
+use serde::Serialize;
+use utoipa::ToSchema;
+
+use crate::auth::Caller;
+use crate::error::ApiError;
+use crate::request::Params;
+
+/// Most collections that a metric names. The smaller ones count as [`OTHER_COLLECTIONS`].
+const COLLECTIONS_COUNT_MAX: usize = 100;
+/// No collection can have this name.
+const OTHER_COLLECTIONS: &str = "*";
+
+#[derive(Serialize, ToSchema)]
+pub(crate) struct NodeSpace {
+    resources: Vec<ListedResource>,
+    /// The largest first.
+    collections: Vec<CollectionSize>,
+}
+
+#[derive(Serialize, ToSchema)]
+struct ListedResource {
+    /// `memory`, `disk`, or with `PEAT_STORE_MAX_BYTES` also `store`.
+    name: &'static str,
+    /// What this node uses.
+    bytes: u64,
+    /// The most that it can use.
+    bytes_max: u64,
+    /// About when the rest is used up. Null if the data does not grow, and for 20 minutes after the start.
+    full_in_secs: Option<u64>,
+    /// Why an operator should act now, and the remedy.
+    warning: Option<String>,
+}
+
+#[derive(Serialize, ToSchema)]
+struct CollectionSize {
+    name: String,
+    documents: u64,
+    /// With histories and deleted documents, and without indexes and blobs.
+    bytes: u64,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Hash, EncodeLabelSet)]
+struct ResourceLabel {
+    resource: &'static str,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Hash, EncodeLabelSet)]
+struct CollectionLabel {
+    collection: String,
+}
+
+/// Reports how full the memory and the disk of this node are, and the size of each collection.
+#[utoipa::path(
+    get, path = "/api/v1/space", tag = "Status", operation_id = "get_space",
+    responses((status = 200, description = "The use of space", body = NodeSpace)),
+)]
+pub(crate) async fn read(Caller(node): Caller, params: Params) -> Result<Json<NodeSpace>, ApiError> {
+    let [] = params.only([])?;
+    let space = node.space().await?;
+    let resource = |ResourceSpace { resource, bytes, bytes_max, full_in, warning, .. }| {
+        let full_in_secs = full_in.map(|time| time.as_secs());
+        ListedResource { name: resource.as_str(), bytes, bytes_max, full_in_secs, warning }
+    };
+    let collection =
+        |CollectionSpace { name, documents, bytes, .. }| CollectionSize { name, documents, bytes };
+    Ok(Json(NodeSpace {
+        resources: space.resources.into_iter().map(resource).collect(),
+        collections: space.collections.into_iter().map(collection).collect(),
+    }))
+}
+
+/// Adds the metrics. Unless `is_trusted`, they name no collection.
+pub(super) fn register(space: &SpaceStatus, is_trusted: bool, registry: &mut Registry) {
+    let gauge = |number: u64| i64::try_from(number).unwrap_or(i64::MAX);
+    let [used, max, full_in, warned]: [Family<ResourceLabel, Gauge>; 4] = Default::default();
+    for one in &space.resources {
+        let label = ResourceLabel { resource: one.resource.as_str() };
+        used.get_or_create(&label).set(gauge(one.bytes));
+        max.get_or_create(&label).set(gauge(one.bytes_max));
+        warned.get_or_create(&label).set(one.warning.is_some().into());
+        one.full_in.inspect(|time| _ = full_in.get_or_create(&label).set(gauge(time.as_secs())));
+    }
+    registry.register_with_unit("space_used", "Memory or disk space that this node uses", Unit::Bytes, used);
+    registry.register_with_unit("space_max", "Most memory or disk space that it can use", Unit::Bytes, max);
+    registry.register_with_unit(
+        "space_full_in",
+        "Time until growing data has used it up",
+        Unit::Seconds,
+        full_in,
+    );
+    registry.register("space_warning", "1 if the node is running out of it, else 0", warned);
+
+    let [documents, bytes]: [Family<CollectionLabel, Gauge>; 2] = Default::default();
+    for (place, one) in space.collections.iter().enumerate() {
+        let name = if is_trusted && place < COLLECTIONS_COUNT_MAX { &one.name } else { OTHER_COLLECTIONS };
+        let label = CollectionLabel { collection: name.to_owned() };
+        documents.get_or_create(&label).inc_by(gauge(one.documents));
+        bytes.get_or_create(&label).inc_by(gauge(one.bytes));
+    }
+    registry.register("collection_documents", "Documents in each collection", documents);
+    registry.register_with_unit(
+        "collection_stored",
+        "Size of each collection in the store",
+        Unit::Bytes,
+        bytes,
+    );
+}

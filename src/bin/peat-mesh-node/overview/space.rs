@@ -1,0 +1,49 @@
+//! The part of `status` that shows how full a node is.
+
+use std::time::Duration;
+
+use indicatif::{DecimalBytes, HumanDuration};
+use serde_json::{Value, json};
+
+use super::{list, text};
+use crate::client::{ClientError, Format, PrintedTable, print};
+
+/// Most collections in the table.
+const COLLECTIONS_COUNT_MAX: usize = 20;
+
+fn size(value: &Value, name: &str) -> String {
+    DecimalBytes(value[name].as_u64().unwrap_or_default()).to_string()
+}
+
+/// Prints the answer of `/space`.
+pub(super) fn print_all(space: &Value) -> Result<(), ClientError> {
+    let mut table = PrintedTable::new(["collection", "documents", "size"], Format::Table);
+    for one in list(space, "collections").take(COLLECTIONS_COUNT_MAX) {
+        table.row([one["name"].clone(), one["documents"].clone(), json!(size(one, "bytes"))]);
+    }
+    let count = list(space, "collections").count();
+    if count > 0 {
+        print(b"\n")?;
+        table.print()?;
+    }
+    let mut screen = String::new();
+    if count > COLLECTIONS_COUNT_MAX {
+        screen += &format!("These are the largest of {count} collections; --output json names all\n");
+    }
+    for (place, one) in list(space, "resources").enumerate() {
+        let gap = if place == 0 { "\n" } else { "" };
+        let full_in = one["full_in_secs"].as_u64().map(Duration::from_secs);
+        let full_in =
+            full_in.map(|time| format!(", full in about {}", HumanDuration(time))).unwrap_or_default();
+        screen += &format!(
+            "{gap}{}: {} of {}{full_in}\n",
+            text(one, "name"),
+            size(one, "bytes"),
+            size(one, "bytes_max")
+        );
+    }
+    for warning in list(space, "resources").filter_map(|one| one["warning"].as_str()) {
+        screen += &format!("\nRunning out of space: {warning}\n");
+    }
+    print(screen.as_bytes())
+}
