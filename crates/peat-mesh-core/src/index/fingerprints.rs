@@ -10,6 +10,7 @@
 //!
 //! Sources: A. Meyer, range-based set reconciliation, arXiv 2212.13567; negentropy, for the sum.
 
+mod key;
 mod packing;
 mod partitions;
 mod prefix_tree;
@@ -22,10 +23,11 @@ mod tree;
 use std::collections::BTreeMap;
 use std::fmt;
 
+use key::TreeKey;
 use partitions::Partitions;
 pub use scoped::ScopedFingerprints;
 pub use sections::{Section, SectionState};
-use tree::{HashSum, TreeItem, TreeNode};
+use tree::{HashSum, TreeItem, TreeNode, UnsortedTree};
 
 use crate::heads::Heads;
 use crate::id::{DocId, EndpointId};
@@ -46,12 +48,12 @@ impl IdHash {
         Self::of_address(doc.as_str().as_bytes())
     }
 
-    fn of_parts(keyspace: &str, key: &[u8]) -> Self {
+    fn of_parts(keyspace: &str, key: TreeKey<'_>) -> Self {
         let (mut address, split) = ([0; ADDRESS_BYTES_MAX], keyspace.len());
         address[..split].copy_from_slice(keyspace.as_bytes());
         address[split] = b'/';
-        address[split + 1..][..key.len()].copy_from_slice(key);
-        Self::of_address(&address[..split + 1 + key.len()])
+        let key_bytes = key.unpack(&mut address[split + 1..]).len();
+        Self::of_address(&address[..split + 1 + key_bytes])
     }
 
     fn of_address(address: &[u8]) -> Self {
@@ -191,8 +193,7 @@ impl FingerprintEntry<'_> {
     /// Returns the address.
     #[must_use]
     pub fn doc(&self) -> DocId {
-        let key = str::from_utf8(self.item.key).expect("ids are made from text");
-        DocId::from_checked(self.collection, key)
+        self.item.key.with_text(|key| DocId::from_checked(self.collection, key))
     }
 
     /// Returns the hash of the address.
@@ -216,7 +217,7 @@ impl FingerprintEntry<'_> {
 
 /// The states of all documents on a node, including deleted ones.
 ///
-/// A document takes some 26 bytes and the length of its id, and 6 more if rights name its prefix.
+/// A document takes some 26 bytes and its packed id, and 6 more if rights name its prefix.
 #[derive(Debug, Default)]
 pub struct Fingerprints {
     all: HashSum,
@@ -244,8 +245,21 @@ impl Fingerprints {
     /// # Errors
     /// When the store fails.
     pub fn load(store: &dyn Store) -> Result<Self, StoreError> {
-        let mut fingerprints = Self { partitions: Partitions::of_store(), ..Self::default() };
-        store.for_each_heads(&mut |doc, heads| fingerprints.set(&doc, &heads))?;
+        let mut trees = BTreeMap::<Box<str>, UnsortedTree>::new();
+        store.for_each_heads(&mut |doc, heads| {
+            let tree = match trees.get_mut(doc.keyspace()) {
+                Some(tree) => tree,
+                None => trees.entry(doc.keyspace().into()).or_default(),
+            };
+            tree.push(TreeItem::new(&doc, HeadsHash::of(&heads)));
+        })?;
+        let mut fingerprints = Self::default();
+        for (keyspace, tree) in trees {
+            let tree = tree.sort(&keyspace);
+            fingerprints.all.add(tree.total());
+            fingerprints.collections.insert(keyspace, tree);
+        }
+        fingerprints.partitions = Partitions::of_trees(&fingerprints.collections);
         Ok(fingerprints)
     }
 
@@ -255,7 +269,7 @@ impl Fingerprints {
     }
 
     pub(crate) fn set_state(&mut self, doc: &DocId, state: HeadsHash) {
-        let item = TreeItem { position: IdHash::of(doc), state, key: doc.key().as_bytes() };
+        let item = TreeItem::new(doc, state);
         let new = item.sum();
         let keyspace = doc.keyspace();
         let tree = match self.collections.get_mut(keyspace) {

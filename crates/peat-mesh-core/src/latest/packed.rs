@@ -112,6 +112,14 @@ impl<'a> Row<'a> {
         json
     }
 
+    /// Returns the node that has written a packed row, if it knows of no other one. Reads no field.
+    pub(crate) fn only_writer(bytes: &[u8]) -> Option<NodeTag> {
+        let reader = &mut RowReader(bytes);
+        let (stamp, node) = (reader.lifetime()?.stamp, NodeTag(reader.array()?));
+        reader.text().and(reader.stamp(stamp))?;
+        reader.known(stamp)?.writers.iter().all(|(writer, _)| *writer == node).then_some(node)
+    }
+
     /// Reads a row and its JSON from bytes that [`Row::check`] has accepted, or that this node has made.
     #[must_use]
     pub fn unpack(bytes: &'a [u8]) -> Option<(Self, &'a str)> {

@@ -157,6 +157,9 @@ fn changes_in(snapshot: &[u8]) -> Option<Vec<Bytes>> {
 }
 
 fn for_each_field(packed: &[u8], visit: &mut dyn FnMut(&[NodeTag], &[u8])) {
+    if let Some(node) = Row::only_writer(packed) {
+        return visit(&[node], packed);
+    }
     let Some((row, _)) = Row::unpack(packed) else { return };
     if row.fields.is_empty() {
         return visit(&[row.newest.node], packed);

@@ -39,6 +39,17 @@ enum StagedWrite {
     Sync,
 }
 
+impl StagedWrite {
+    /// Returns whether the step changes nothing from this offset on.
+    fn is_before(&self, offset: u64) -> bool {
+        match self {
+            Self::Write(at, data) => at + data.len() as u64 <= offset,
+            Self::SetLen(_) => false,
+            Self::Sync => true,
+        }
+    }
+}
+
 impl StagedFile {
     /// `durable` follows what this file writes and syncs.
     pub(super) fn over(under: impl StorageBackend, durable: Arc<Durable>) -> Self {
@@ -185,6 +196,10 @@ impl StorageBackend for StagedFile {
             return self.0.under.read(offset, out);
         }
         let staged = self.staged();
+        // The check after a crash reads each page, and the length of the file would cost two more calls for each.
+        if staged.iter().all(|step| step.is_before(offset)) {
+            return self.0.under.read(offset, out);
+        }
         if offset.saturating_add(out.len() as u64) > staged_len(&staged, &*self.0.under)? {
             return Err(io::ErrorKind::UnexpectedEof.into());
         }

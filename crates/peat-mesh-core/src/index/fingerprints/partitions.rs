@@ -6,8 +6,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::IdHash;
+use super::key::{TreeKey, prefix_in};
 use super::prefix_tree::{PrefixIn, PrefixTree};
-use super::tree::{Sum, TreeNode, prefix_in, start};
+use super::tree::{Sum, TreeNode, start};
 use crate::id::{DocId, collection_of, is_row_keyspace, row_keyspace};
 use crate::packing::{Sink, Source};
 
@@ -39,11 +40,6 @@ fn note_other(others: &mut BTreeSet<u32>, key: &[u8]) {
 }
 
 impl Partitions {
-    /// Returns the partitions of a whole store, which is still empty.
-    pub(super) fn of_store() -> Self {
-        Self { others: Some(BTreeMap::new()), ..Self::default() }
-    }
-
     pub(super) fn tree(&self, keyspace: &str, prefix: &str) -> Option<&PrefixTree> {
         Some(&self.named.get(collection_of(keyspace))?.get(prefix)?[usize::from(is_row_keyspace(keyspace))])
     }
@@ -119,7 +115,8 @@ impl Partitions {
             } else {
                 // An id without a colon is its own prefix.
                 for (starts, prefix) in starts.iter_mut().zip(prefixes) {
-                    let found = whole.get(keyspace, 0, IdHash::of_parts(keyspace, prefix.as_bytes()));
+                    let found =
+                        whole.get(keyspace, 0, IdHash::of_parts(keyspace, TreeKey(prefix.as_bytes())));
                     starts.extend(found.map(|item| start(item.position)));
                 }
             }

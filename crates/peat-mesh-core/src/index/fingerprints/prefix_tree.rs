@@ -3,7 +3,7 @@
 
 use super::Prefix;
 use super::packing::BRANCH;
-use super::tree::{HashSum, Sum, TreeItem, TreeNode, has_prefix, start};
+use super::tree::{HashSum, Sum, TreeItem, TreeNode, start};
 use crate::packing::{Sink, Source};
 
 /// A leaf with more documents becomes a branch. The sum of a part of a leaf needs a search for each of its documents.
@@ -28,7 +28,7 @@ impl<'a> PrefixIn<'a> {
         // Two documents can have the same start.
         let starts = starts.chunk_by(u32::eq).map(|same| same[0]).filter(move |start| near.contains(start));
         let items = starts.flat_map(move |start| self.whole.starting_with(self.keyspace, start));
-        items.filter(move |item| has_prefix(item.key, self.prefix) && range.contains(item.position))
+        items.filter(move |item| item.key.has_prefix(self.prefix) && range.contains(item.position))
     }
 }
 

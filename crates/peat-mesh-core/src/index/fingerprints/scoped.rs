@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::prefix_tree::{PrefixIn, PrefixTree};
-use super::tree::{HashSum, TreeItem, TreeNode, has_prefix};
+use super::tree::{HashSum, TreeItem, TreeNode};
 use super::{Fingerprint, FingerprintEntry, Fingerprints, IdHash, Prefix, Summary, summarize};
 use crate::id::{is_row_keyspace, row_keyspace};
 use crate::latest::SETTINGS;
@@ -53,7 +53,7 @@ impl<'a> ScopedTree<'a> {
 
     fn get(self, position: IdHash) -> Option<TreeItem<'a>> {
         let item = self.whole.get(self.keyspace, 0, position)?;
-        self.part.is_none_or(|(prefix, _)| has_prefix(item.key, prefix)).then_some(item)
+        self.part.is_none_or(|(prefix, _)| item.key.has_prefix(prefix)).then_some(item)
     }
 }
 
@@ -127,7 +127,7 @@ impl<'a> ScopedFingerprints<'a> {
         let mut keyspaces = Vec::new();
         for tree in self.trees().filter(|tree| tree.keyspace == SETTINGS) {
             tree.for_each(Prefix::ALL, &mut |item| {
-                keyspaces.extend(str::from_utf8(item.key).map(row_keyspace));
+                keyspaces.push(item.key.with_text(row_keyspace));
             });
         }
         keyspaces.retain(|keyspace| self.collections.has_part(keyspace));

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use super::prefix_tree::PrefixTree;
-use super::tree::{HashSum, TreeItem, TreeNode, has_prefix};
+use super::tree::{HashSum, TreeItem, TreeNode};
 use super::{Fingerprints, IdHash, Prefix};
 use crate::id::{DocId, collection_of};
 use crate::scope::Collections;
@@ -114,7 +114,7 @@ impl Fingerprints {
         let (keyspace, prefix) = section.split();
         let Some(tree) = self.collections.get(keyspace) else { return };
         tree.for_each(keyspace, 0, Prefix::ALL, &mut |item| {
-            if prefix.is_none_or(|prefix| has_prefix(item.key, prefix)) {
+            if prefix.is_none_or(|prefix| item.key.has_prefix(prefix)) {
                 visit(item);
             }
         });

@@ -231,3 +231,21 @@ fn prefix_is_found_among_more_others_than_are_remembered_and_in_the_bytes_of_ver
         assert_has_only(&fingerprints, &set, &model);
     }
 }
+
+#[test]
+fn loaded_fingerprints_are_those_of_single_writes() {
+    use crate::write::{DocumentWriter, WriteOp, WriteRequest};
+    let store = crate::store::MemoryStore::default();
+    let docs = (0..3_000)
+        .map(|number| format!("{}/v{}:{number}", if number < 50 { "few" } else { "c~" }, number % 13));
+    let puts =
+        docs.map(|doc| WriteRequest::of_client(doc.parse().unwrap(), WriteOp::Put(Default::default())));
+    let written =
+        DocumentWriter::new(&store, [1; 16]).unwrap().run(&store, puts, crate::latest::CLOCK_MS_MIN);
+    let model = BTreeMap::from_iter(written.into_iter().map(|it| (it.doc, it.result.unwrap().heads)));
+    let mut loaded = Fingerprints::load(&store).unwrap();
+    for set in [Collections::All, Collections::parse_with_partitions("c/v12,few/v1").unwrap()] {
+        loaded.add_prefixes([&set]);
+        assert_has_only(&loaded, &set, &model);
+    }
+}

@@ -3,8 +3,10 @@
 //!
 //! A leaf keeps only the start of each [`IdHash`], and computes the rest from the id. So methods need the keyspace of the tree.
 
+use super::key::{EMPTY_BUFFER, TreeKey};
 use super::packing::BRANCH;
 use super::{HeadsHash, IdHash, Prefix};
+use crate::id::DocId;
 use crate::packing::{Sink, Source};
 
 /// A leaf with more documents becomes a branch. So most leaves have enough documents that their own size does not matter.
@@ -95,10 +97,14 @@ pub(super) struct TreeItem<'a> {
     pub(super) position: IdHash,
     pub(super) state: HeadsHash,
     /// The id of the document in its collection.
-    pub(super) key: &'a [u8],
+    pub(super) key: TreeKey<'a>,
 }
 
-impl TreeItem<'_> {
+impl<'a> TreeItem<'a> {
+    pub(super) fn new(doc: &'a DocId, state: HeadsHash) -> Self {
+        Self { position: IdHash::of(doc), state, key: TreeKey(doc.key().as_bytes()) }
+    }
+
     pub(super) fn sum(&self) -> Sum {
         Sum::of(&self.state.hash_at(self.position))
     }
@@ -122,7 +128,56 @@ impl Default for TreeBranch {
     }
 }
 
+/// The documents of a new tree, by their first branch. To insert them one by one would move each leaf to a larger block again and again,
+/// which is slow, and leaves gaps in the memory.
+#[derive(Debug, Default)]
+pub(super) struct UnsortedTree {
+    parts: [Leaf; 16],
+    count: u64,
+}
+
+impl UnsortedTree {
+    /// Adds a document that the tree does not have yet.
+    pub(super) fn push(&mut self, item: TreeItem<'_>) {
+        self.parts[item.position.nibble(0)].push(item, Vec::reserve);
+        self.count += 1;
+    }
+
+    pub(super) fn sort(self, keyspace: &str) -> TreeNode {
+        let sorted = |depth, parts: &[Leaf]| {
+            let mut items =
+                Vec::from_iter(parts.iter().flat_map(Leaf::items).map(|item| item.unpack(keyspace)));
+            items.sort_unstable_by_key(|item| item.position);
+            TreeNode::of_sorted(depth, &items)
+        };
+        if self.count <= LEAF_DOCUMENTS_MAX {
+            return sorted(0, &self.parts);
+        }
+        TreeNode::branch(Box::new(self.parts.map(|part| sorted(1, &[part]))))
+    }
+}
+
 impl TreeNode {
+    fn of_sorted(depth: u8, items: &[TreeItem<'_>]) -> Self {
+        if items.len() as u64 <= LEAF_DOCUMENTS_MAX || depth >= DEPTH_MAX {
+            let mut leaf =
+                Leaf(Vec::with_capacity(items.iter().map(|item| HEAD_BYTES + item.key.0.len()).sum()));
+            items.iter().for_each(|item| leaf.push(*item, Vec::reserve_exact));
+            return Self { total: HashSum::of(items.iter().copied()), inner: TreeBranch::Leaf(leaf) };
+        }
+        let mut parts: Box<[Self; 16]> = Box::default();
+        for part in items.chunk_by(|a, b| a.position.nibble(depth) == b.position.nibble(depth)) {
+            parts[part[0].position.nibble(depth)] = Self::of_sorted(depth + 1, part);
+        }
+        Self::branch(parts)
+    }
+
+    fn branch(parts: Box<[Self; 16]>) -> Self {
+        let mut total = HashSum::default();
+        parts.iter().for_each(|part| total.add(part.total));
+        Self { total, inner: TreeBranch::Branch(parts) }
+    }
+
     pub(super) fn get(&self, keyspace: &str, depth: u8, position: IdHash) -> Option<TreeItem<'_>> {
         match &self.inner {
             TreeBranch::Leaf(leaf) => leaf.find(keyspace, position).ok().map(|(_, item)| item),
@@ -144,11 +199,7 @@ impl TreeNode {
             && depth < DEPTH_MAX
         {
             let leaf = std::mem::take(leaf);
-            let mut parts: Box<[Self; 16]> = Box::default();
-            for item in leaf.within(keyspace, Prefix::ALL) {
-                parts[item.position.nibble(depth)].set(keyspace, depth + 1, item, item.sum());
-            }
-            self.inner = TreeBranch::Branch(parts);
+            *self = Self::of_sorted(depth, &Vec::from_iter(leaf.within(keyspace, Prefix::ALL)));
         }
         old
     }
@@ -205,12 +256,10 @@ impl TreeNode {
             return Some(Self { total, inner: TreeBranch::Leaf(Leaf(source.bytes(len as usize)?)) });
         }
         let mut parts: Box<[Self; 16]> = (depth < DEPTH_MAX).then(Box::default)?;
-        let mut total = HashSum::default();
         for part in parts.iter_mut() {
             *part = Self::unpack(depth + 1, source)?;
-            total.add(part.total);
         }
-        Some(Self { total, inner: TreeBranch::Branch(parts) })
+        Some(Self::branch(parts))
     }
 
     /// Returns the documents of the whole tree whose hashes have this start.
@@ -229,7 +278,10 @@ impl TreeNode {
     /// Calls `visit` with the start of the hash and the id of each document, in order. That costs no hash.
     pub(super) fn for_each_key(&self, visit: &mut dyn FnMut(u32, &[u8])) {
         match &self.inner {
-            TreeBranch::Leaf(leaf) => leaf.items().for_each(|item| visit(item.start, item.key)),
+            TreeBranch::Leaf(leaf) => {
+                let mut buffer = EMPTY_BUFFER;
+                leaf.items().for_each(|item| visit(item.start, item.key.unpack(&mut buffer)));
+            }
             TreeBranch::Branch(parts) => parts.iter().for_each(|part| part.for_each_key(visit)),
         }
     }
@@ -268,7 +320,7 @@ struct PackedItem<'a> {
     offset: usize,
     start: u32,
     state: HeadsHash,
-    key: &'a [u8],
+    key: TreeKey<'a>,
 }
 
 impl<'a> PackedItem<'a> {
@@ -282,27 +334,29 @@ pub(super) fn start(position: IdHash) -> u32 {
     (position.0 >> (u128::BITS - u32::BITS)) as u32
 }
 
-/// Returns the [prefix](crate::id::DocId::prefix) of an id.
-pub(super) fn prefix_in(key: &[u8]) -> &[u8] {
-    key.split(|byte| *byte == b':').next().unwrap_or(key)
-}
-
-pub(super) fn has_prefix(key: &[u8], prefix: &str) -> bool {
-    prefix_in(key) == prefix.as_bytes()
-}
-
 /// Some documents, packed and ordered by the hash of their address.
 #[derive(Debug, Default)]
 struct Leaf(Vec<u8>);
 
 impl Leaf {
+    /// Adds a document at the end. `reserve` makes room for its bytes.
+    fn push(&mut self, item: TreeItem<'_>, reserve: fn(&mut Vec<u8>, usize)) {
+        let mut buffer = EMPTY_BUFFER;
+        let key = item.key.pack(&mut buffer);
+        reserve(&mut self.0, HEAD_BYTES + key.len());
+        self.0.extend(start(item.position).to_be_bytes());
+        self.0.extend(item.state.0);
+        self.0.push(key.len() as u8);
+        self.0.extend(key);
+    }
+
     fn items(&self) -> impl Iterator<Item = PackedItem<'_>> {
         let mut rest = &self.0[..];
         std::iter::from_fn(move || {
             let offset = self.0.len() - rest.len();
             let start = u32::from_be_bytes(take(&mut rest)?);
             let (state, [len]) = (HeadsHash(take(&mut rest)?), take(&mut rest)?);
-            Some(PackedItem { offset, start, state, key: rest.split_off(..usize::from(len))? })
+            Some(PackedItem { offset, start, state, key: TreeKey(rest.split_off(..usize::from(len))?) })
         })
     }
 
@@ -328,7 +382,7 @@ impl Leaf {
     /// Removes a document. Returns the hash that the document had.
     fn remove(&mut self, keyspace: &str, position: IdHash) -> Option<Sum> {
         let (at, item) = self.find(keyspace, position).ok()?;
-        let (old, end) = (item.sum(), at + HEAD_BYTES + item.key.len());
+        let (old, end) = (item.sum(), at + HEAD_BYTES + item.key.0.len());
         self.0.drain(at..end);
         self.0.shrink_to_fit();
         Some(old)
@@ -343,14 +397,9 @@ impl Leaf {
                 Some(old)
             }
             Err(at) => {
-                let len = u8::try_from(item.key.len()).expect("limits.rs keeps ids short");
                 let old_len = self.0.len();
                 // Vectors that double their capacity would waste a quarter of the memory.
-                self.0.reserve_exact(HEAD_BYTES + item.key.len());
-                self.0.extend(start(item.position).to_be_bytes());
-                self.0.extend(item.state.0);
-                self.0.push(len);
-                self.0.extend(item.key);
+                self.push(item, Vec::reserve_exact);
                 self.0[at..].rotate_left(old_len - at);
                 None
             }
