@@ -237,6 +237,8 @@ pub(crate) struct Mirror {
     pub(crate) gets_markers: bool,
     /// Whether a marker was committed after the lookups of offers that are under way began.
     pub(crate) has_stale_checks: bool,
+    /// How many groups of ranges the peer has named to fill this mirror, or an earlier one.
+    pub(crate) groups_count: usize,
 }
 
 impl Fingerprints {

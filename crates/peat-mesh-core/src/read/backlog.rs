@@ -20,6 +20,8 @@ const NEWEST_COUNT: usize = 32;
 const EDITED_BYTES_MAX: u64 = 1024;
 /// Most bytes of a history without increments, which is most likely new.
 const CREATED_BYTES_MAX: u64 = 16 * 1024;
+/// A read ends after this many bytes. After a broken link, the backlog continues with a whole read.
+const READ_BYTES_TARGET: usize = 32 * 1024;
 /// Changes that a survey reads at a time.
 const PAGE_CHANGES_COUNT: usize = 4_096;
 
@@ -118,7 +120,7 @@ pub(super) fn answer(store: &dyn Store, range: &BacklogRange, reply: &mut ReadRe
     let page = store.changes_since(range.after_seq, limits::ANSWER_BATCH_DOCUMENTS_MAX).ok()?;
     let (mut after_seq, mut bytes) = (None, 0);
     for change in page.iter().take_while(|change| change.seq <= range.last_seq) {
-        if bytes >= limits::CHANGES_FRAME_BYTES_TARGET {
+        if bytes >= READ_BYTES_TARGET {
             break;
         }
         after_seq = Some(change.seq);

@@ -469,6 +469,7 @@ impl Engine {
     fn sent(&mut self, now_ms: u64, conn: ConnId, bytes: usize) {
         if let Some(session) = self.sessions.get_mut(&conn) {
             session.sent(now_ms, bytes);
+            self.follow_left_out(now_ms, conn);
             self.pump(now_ms, conn);
         }
     }

@@ -63,33 +63,40 @@ impl Engine {
                     (survey.count > 0).then(|| Box::new(BacklogState::Ready(range, survey)));
                 session.reconciler.compare_now(now_ms);
             }
-            (BacklogRead::UpTo(seq), Some(BacklogState::Sending(reads))) => reads.push((seq, bytes)),
+            (BacklogRead::UpTo(seq), Some(BacklogState::Sending)) => session.backlog.reads.push((seq, bytes)),
             _ => {}
         }
         is_survey
     }
 
-    /// Returns a received frame, unless it has ranges that this node must not answer. The first ones start the backlog: the hub has sent
-    /// its clock, its anchors and its pauses before them.
+    /// Returns a received frame, unless it has ranges that this node must not answer.
     pub(super) fn pass_ranges(&mut self, now_ms: u64, conn: ConnId, frame: Frame) -> Option<Frame> {
-        let Some(session) = self.sessions.get_mut(&conn).filter(|_| has_ranges(&frame)) else {
-            return Some(frame);
-        };
-        let backlog = &session.backlog;
-        let (Some(BacklogState::Ready(_, survey)), true) = (backlog.state.as_deref(), backlog.own.is_empty())
-        else {
-            return (backlog.own == backlog.theirs).then_some(frame);
-        };
-        if is_held(session, &self.clocks) {
-            session.backlog.state = None;
+        if !has_ranges(&frame) {
             return Some(frame);
         }
+        self.begin_backlog(now_ms, conn);
+        let backlog = &self.sessions.get(&conn)?.backlog;
+        (backlog.own == backlog.theirs).then_some(frame)
+    }
+
+    /// Begins the backlog at the first ranges of the hub, which follow its clock, its pauses, and its answer to the anchors of this leaf.
+    /// A probe of the hub can come before that answer.
+    fn begin_backlog(&mut self, now_ms: u64, conn: ConnId) {
+        let Some(session) = self.sessions.get_mut(&conn) else { return };
+        let Some(BacklogState::Ready(_, survey)) = session.backlog.state.as_deref() else { return };
+        if !session.backlog.own.is_empty() || !session.scope.is_settled() {
+            return;
+        }
+        if is_held(session, &self.clocks) {
+            session.backlog.state = None;
+            return;
+        }
         let keyspaces = survey.keyspaces.clone();
+        let reply =
+            reconcile::describe_all(session.documents(&self.fingerprints).without_keyspaces(&keyspaces));
         session.reconciler.difference_found(now_ms);
         self.leave_out(now_ms, conn, keyspaces);
-        let reply = reconcile::describe_all(self.sessions.get(&conn)?.in_ranges(&self.fingerprints));
         self.reply(now_ms, conn, reply);
-        None
     }
 
     fn leave_out(&mut self, now_ms: u64, conn: ConnId, keyspaces: BTreeSet<String>) {
@@ -102,9 +109,23 @@ impl Engine {
     /// Records which keyspaces the peer leaves out. A hub does the same.
     pub(super) fn left_out_said(&mut self, now_ms: u64, conn: ConnId, keyspaces: BTreeSet<String>) {
         let Some(session) = self.sessions.get_mut(&conn) else { return };
-        session.backlog.theirs.clone_from(&keyspaces);
-        if session.is_with_leaf() && !session.outbox.is_full() {
-            self.leave_out(now_ms, conn, keyspaces);
+        if keyspaces.is_empty() {
+            // The hub answers a frame that has followed the backlog.
+            self.sent_seq = self.sent_seq.max(session.backlog.reads.last().map(|(seq, _)| *seq));
+            session.backlog.reads = Vec::new();
+        }
+        session.backlog.theirs = keyspaces;
+        self.follow_left_out(now_ms, conn);
+    }
+
+    /// Leaves out what a leaf does, as soon as there is room to tell it.
+    pub(super) fn follow_left_out(&mut self, now_ms: u64, conn: ConnId) {
+        if let Some(session) = self.sessions.get(&conn)
+            && session.is_with_leaf()
+            && session.backlog.own != session.backlog.theirs
+            && !session.outbox.is_full()
+        {
+            self.leave_out(now_ms, conn, session.backlog.theirs.clone());
         }
     }
 
@@ -124,16 +145,13 @@ impl Engine {
                 None | Some(BacklogState::Counting(_)) => {}
                 Some(_) if is_held(session, &self.clocks) => {
                     session.repairs.end_stream();
-                    session.backlog.state = None;
+                    (session.backlog.state, session.backlog.reads) = (None, Vec::new());
                 }
                 Some(BacklogState::Ready(..)) if session.backlog.own.is_empty() || is_unsettled => {}
                 Some(BacklogState::Ready(..)) => self.send_backlog(now_ms, conn),
-                Some(BacklogState::Sending(_))
+                Some(BacklogState::Sending)
                     if session.repairs.is_streaming() || !session.has_sent_backlog() => {}
-                Some(BacklogState::Sending(_)) => {
-                    self.sent_seq = self.sent_seq.max(session.backlog.begun_seq(0));
-                    session.backlog.state = None;
-                }
+                Some(BacklogState::Sending) => session.backlog.state = None,
             }
             if let Some(session) = self.sessions.get_mut(&conn)
                 && session.backlog.state.is_none()
@@ -147,7 +165,7 @@ impl Engine {
 
     fn send_backlog(&mut self, now_ms: u64, conn: ConnId) {
         let Some(session) = self.sessions.get_mut(&conn) else { return };
-        let ready = session.backlog.state.replace(Box::new(BacklogState::Sending(Vec::new())));
+        let ready = session.backlog.state.replace(Box::new(BacklogState::Sending));
         let Some(BacklogState::Ready(mut range, survey)) = ready.map(|state| *state) else { return };
         let counted_ms =
             std::mem::replace(&mut range.clock_ms, session.rows.later_clock_ms(self.clocks.now_ms()));
@@ -175,6 +193,40 @@ impl Engine {
 
     /// Notes how far the backlog of a session has got.
     pub(super) fn end_backlog(&mut self, session: &Session) {
-        self.sent_seq = self.sent_seq.max(session.backlog.begun_seq(session.unsent_bytes()));
+        self.sent_seq = self.sent_seq.max(session.backlog.reached_seq(session.unreceived_bytes()));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::limits::SEND_WINDOW_BYTES;
+    use crate::membership::MemberRights;
+    use crate::store::MemoryStore;
+    use crate::sync::io::Input;
+    use crate::sync::rig::{Rig, RigLink};
+
+    #[test]
+    fn hub_compares_again_if_the_backlog_has_ended_while_its_window_was_full() {
+        let mut rig = Rig::default();
+        let [hub, leaf] = ["hub", "leaf"].map(|name| rig.site(name, MemoryStore::default()));
+        rig.link(hub, leaf, RigLink::Leaf(MemberRights::new("r", "r").unwrap()));
+        rig.run_for(1_000);
+        let (conn, now_ms) = (rig.connections(hub)[0].0, rig.now_ms);
+        let engine = &mut rig.sites[hub].engine;
+        let is_open_after = |engine: &mut Engine, input| {
+            engine.handle(now_ms, input);
+            engine.leaves.wake_all(&mut engine.sessions);
+            engine.sessions[&conn].backlog.is_open()
+        };
+        let left_out = |keyspaces| Input::Received { conn, frame: Frame::Hubs(HubFrame::LeftOut(keyspaces)) };
+        assert!(is_open_after(engine, left_out(["r".to_owned()].into())));
+        engine.say(
+            now_ms,
+            conn,
+            &Frame::Gossip { is_large: false, bytes: vec![0; SEND_WINDOW_BYTES].into() },
+        );
+        assert!(is_open_after(engine, left_out([].into())));
+        assert!(!is_open_after(engine, Input::Sent { conn, bytes: SEND_WINDOW_BYTES }));
     }
 }

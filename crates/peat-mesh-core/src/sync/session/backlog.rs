@@ -11,6 +11,7 @@ use std::collections::BTreeSet;
 
 use super::Session;
 use crate::index::fingerprints::{Fingerprints, Prefix, ScopedFingerprints};
+use crate::limits::BLOCK_BYTES_MAX;
 use crate::read::{BacklogRange, BacklogSurvey};
 use crate::wire::Frame;
 
@@ -18,6 +19,8 @@ use crate::wire::Frame;
 pub(crate) struct SessionBacklog {
     /// `None` at a hub, and at a leaf without a backlog.
     pub(crate) state: Option<Box<BacklogState>>,
+    /// For each read: the sequence number that it has reached, and its bytes. Empty again when the hub has got all.
+    pub(crate) reads: Vec<(u64, usize)>,
     /// The keyspaces that this node leaves out.
     pub(crate) own: BTreeSet<String>,
     /// Those that the peer has last named.
@@ -30,8 +33,7 @@ pub(crate) enum BacklogState {
     Counting(BacklogRange),
     /// The hub has not said yet whether it differs.
     Ready(BacklogRange, BacklogSurvey),
-    /// For each read: the sequence number that it has reached, and its bytes.
-    Sending(Vec<(u64, usize)>),
+    Sending,
 }
 
 impl SessionBacklog {
@@ -40,16 +42,21 @@ impl SessionBacklog {
         !self.own.is_empty() || matches!(self.state.as_deref(), Some(BacklogState::Counting(_)))
     }
 
-    /// Returns the last sequence number of which the hub can have got anything, if this many bytes have not left. The rest of a begun
-    /// read is left to the reconciliation. Otherwise, a link that always breaks early would get the same documents each time.
-    pub(crate) fn begun_seq(&self, unsent_bytes: usize) -> Option<u64> {
-        let Some(BacklogState::Sending(reads)) = self.state.as_deref() else { return None };
-        let mut later_bytes = 0;
-        let is_begun = |(_, bytes): &&(u64, usize)| {
-            later_bytes += bytes;
-            later_bytes > unsent_bytes
-        };
-        reads.iter().rev().find(is_begun).map(|(seq, _)| *seq)
+    /// Returns the sequence number after which the next session continues, if the last `lost_bytes` have no receipt.
+    ///
+    /// The hub can use only whole blocks, so one more is repeated: that costs less than to find its documents by a reconciliation. But
+    /// the first read is passed if it has a receipt. Otherwise, a link that always breaks early would get the same documents each time.
+    pub(crate) fn reached_seq(&self, lost_bytes: usize) -> Option<u64> {
+        let all_bytes: usize = self.reads.iter().map(|(_, bytes)| bytes).sum();
+        let (mut sent_bytes, mut reached) = (0, None);
+        for (seq, bytes) in &self.reads {
+            sent_bytes += bytes;
+            if sent_bytes + lost_bytes + reached.map_or(0, |_| BLOCK_BYTES_MAX) > all_bytes {
+                break;
+            }
+            reached = Some(*seq);
+        }
+        reached
     }
 }
 
@@ -73,9 +80,9 @@ impl Session {
         !self.outbox.has_waiting() && self.far.as_ref().is_none_or(|far| !far.has_repairs())
     }
 
-    /// Returns the bytes of documents that wait for the connection.
-    pub(crate) fn unsent_bytes(&self) -> usize {
-        self.outbox.total_bytes() + self.far.as_ref().map_or(0, |far| far.bulk_bytes())
+    /// Returns about the bytes of the documents that wait for the connection, or are on their way.
+    pub(crate) fn unreceived_bytes(&self) -> usize {
+        self.outbox.total_bytes() + self.far.as_ref().map_or(0, |far| far.unreceived_bytes())
     }
 }
 
@@ -84,10 +91,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn next_session_continues_after_the_last_read_that_has_begun_to_leave() {
-        let state = BacklogState::Sending(vec![(10, 100), (20, 100), (30, 100)]);
-        let backlog = SessionBacklog { state: Some(Box::new(state)), ..SessionBacklog::default() };
-        let begun = [0, 99, 100, 299, 300].map(|unsent_bytes| backlog.begun_seq(unsent_bytes));
-        assert_eq!(begun, [Some(30), Some(30), Some(20), Some(10), None]);
+    fn next_session_continues_after_the_last_read_that_has_arrived() {
+        let reads = Vec::from_iter((1..=4).map(|seq| (seq, BLOCK_BYTES_MAX)));
+        let backlog = SessionBacklog { reads, ..SessionBacklog::default() };
+        let reached = [0, 1, 2, 3, 4].map(|lost_count| backlog.reached_seq(lost_count * BLOCK_BYTES_MAX));
+        assert_eq!(reached, [Some(3), Some(2), Some(1), Some(1), None]);
     }
 }

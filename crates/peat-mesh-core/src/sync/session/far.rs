@@ -338,6 +338,11 @@ impl FarLink {
         self.lanes.bytes(&[Lane::Backlog, Lane::Large, Lane::History]) + self.large.unsent_bytes()
     }
 
+    /// Returns about their size together with that of all pieces without a receipt, before the compression.
+    pub(crate) fn unreceived_bytes(&self) -> usize {
+        self.bulk_bytes() + self.lanes.plain_bytes(self.window.flight_bytes())
+    }
+
     pub(crate) fn large_count(&self) -> usize {
         self.large.documents_count()
     }

@@ -27,6 +27,9 @@ use crate::write::{Committed, WriteFate};
 
 /// Most offers of a peer that are being looked up in the store. The next reconciliation finds further ones again.
 const CHECKS_COUNT_MAX: usize = 4 * limits::ITEMS_PER_FRAME_MAX;
+/// Most groups of ranges with which one peer can fill its mirrors. The fingerprint of a part has only 32 bits, so a device that could
+/// guess without a limit would get the ids of others into its mirror.
+const FILLING_GROUPS_COUNT_MAX: usize = 4_096;
 
 /// What one session knows about mirrors.
 #[derive(Debug, Default)]
@@ -121,7 +124,12 @@ impl Session {
         fingerprints: &mut Fingerprints,
         groups: &[RangeGroup],
     ) -> ReconcileReply {
-        for group in groups.iter().filter(|_| self.asks_for_parts()) {
+        let mirror = fingerprints.mirrors.get_mut(&self.peer).filter(|_| self.asks_for_parts());
+        let is_filling = mirror.is_some_and(|mirror| {
+            mirror.groups_count = mirror.groups_count.saturating_add(groups.len());
+            mirror.groups_count <= FILLING_GROUPS_COUNT_MAX
+        });
+        for group in groups.iter().filter(|_| is_filling) {
             for (number, theirs) in group.parts.iter().enumerate().filter(|(_, theirs)| theirs.is_some()) {
                 let (range, mut proved) = (group.prefix.part(number), Vec::new());
                 let stored = fingerprints.of(self.scope.compared()).with_rows(self.has_rows());
@@ -137,7 +145,7 @@ impl Session {
                 }
             }
         }
-        compare_groups(self.in_ranges(fingerprints), groups, self.asks_for_parts())
+        compare_groups(self.in_ranges(fingerprints), groups, is_filling)
     }
 
     /// Records documents that the peer lacks. Returns whether it must be told of a new mirror.
@@ -274,7 +282,8 @@ impl Session {
         let mirrors = &mut fingerprints.mirrors;
         if mirrors.get(&self.peer).is_none_or(|mirror| mirror.scope != scope) {
             let gets_markers = self.knows_markers() && !has_own_limits;
-            mirrors.insert(self.peer, Mirror { scope, gets_markers, ..Mirror::default() });
+            let groups_count = mirrors.get(&self.peer).map_or(0, |mirror| mirror.groups_count);
+            mirrors.insert(self.peer, Mirror { scope, gets_markers, groups_count, ..Mirror::default() });
         }
         self.one_way.has_mirror = true;
         true

@@ -128,7 +128,9 @@ pub(crate) fn compare_groups(
 ) -> ReconcileReply {
     let mut difference = Difference::new(groups.first().map_or(0, |group| group.window));
     for group in groups {
-        difference.asks_for_parts = asks_for_parts && group.parts.iter().all(Option::is_some);
+        // The peer can ask for parts, too. Both ends would then split empty ranges without an end.
+        let is_dense = group.parts.iter().all(|part| part.is_some_and(|part| part != UNKNOWN_PART));
+        difference.asks_for_parts = asks_for_parts && is_dense;
         for (number, theirs) in group.parts.iter().enumerate() {
             let range = group.prefix.part(number);
             let mine = documents.summary(range);
@@ -200,4 +202,27 @@ fn chunked<T>(mut items: Vec<T>, size: usize) -> impl Iterator<Item = Vec<T>> {
         let rest = items.split_off(size.min(items.len()));
         Some(std::mem::replace(&mut items, rest))
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::heads::Heads;
+    use crate::index::fingerprints::Fingerprints;
+    use crate::scope::Collections;
+
+    #[test]
+    fn two_ends_that_both_ask_for_parts_come_to_lists() {
+        let mut ends = [Fingerprints::default(), Fingerprints::default()];
+        (0..500).for_each(|number| ends[0].set(&format!("c/{number}").parse().unwrap(), &Heads::none()));
+        let mut frames = compare_all(ends[1].of(&Collections::All), 0, ends[0].summary(), true).frames;
+        for end in ends.iter().cycle().take(4) {
+            let answer = |frame: &Frame| match frame {
+                Frame::Ranges(groups) => compare_groups(end.of(&Collections::All), groups, true).frames,
+                _ => Vec::new(),
+            };
+            frames = frames.iter().flat_map(answer).collect();
+        }
+        assert!(!frames.iter().any(|frame| matches!(frame, Frame::Ranges(_))));
+    }
 }

@@ -20,6 +20,8 @@ fn van(read: &str, count: u32) -> (FleetWorld, Site, Site) {
     settle(&mut fleet);
     write(&mut fleet, van, 0..count);
     settle(&mut fleet);
+    // A real leaf does that within 15 minutes.
+    fleet.world.keep_confirmation(van);
     (fleet, hub, van)
 }
 
@@ -52,17 +54,17 @@ fn arrived(fleet: &FleetWorld) -> Vec<String> {
 #[test]
 fn readings_of_a_dead_zone_arrive_in_order_and_cost_the_same_after_many_earlier_ones() {
     for read in ["p/van", ""] {
-        let [first, later] = [0, 2_000].map(|count| {
+        let [first, later] = [600, 4_000].map(|count| {
             let (mut fleet, _, van) = van(read, count);
-            write_in_dead_zone(&mut fleet, van, count..count + 300);
+            write_in_dead_zone(&mut fleet, van, 5_000..5_300);
             // The van finds its backlog in its store.
             fleet.world.crash(van);
             fleet.world.restart(van);
             let bytes = meet(&mut fleet, van);
-            assert_eq!(arrived(&fleet)[count as usize..], Vec::from_iter((count..count + 300).map(reading)));
+            assert_eq!(arrived(&fleet)[count as usize..], Vec::from_iter((5_000..5_300).map(reading)));
             bytes
         });
-        assert!(later < first * 13 / 10, "reads {read:?}: {first} bytes at first, {later} later");
+        assert!(later < first * 11 / 10, "reads {read:?}: {first} bytes at first, {later} later");
     }
 }
 
@@ -97,16 +99,20 @@ fn order_of_the_hub_and_last_reading_pass_a_long_backlog() {
 #[test]
 fn backlog_continues_on_a_link_that_keeps_breaking() {
     let (mut fleet, hub, van) = van("p/van", 20);
-    write_in_dead_zone(&mut fleet, van, 20..2_000);
+    write_in_dead_zone(&mut fleet, van, 20..4_000);
     fleet.world.set_thin_links(1, 50);
     fleet.world.heal_all();
-    for _ in 0..120 {
-        fleet.world.run_for(6_000);
-        if arrived(&fleet).len() < 2_000 {
+    let mut breaks_count = 0;
+    for _ in 0..60 {
+        // Enough for a block, and not for all.
+        fleet.world.run_for(12_000);
+        if arrived(&fleet).len() < 4_000 {
+            breaks_count += 1;
             fleet.world.break_connections(hub, van);
         }
     }
-    assert_eq!(arrived(&fleet).len(), 2_000);
+    assert!(breaks_count > 2, "{breaks_count}");
+    assert_eq!(arrived(&fleet).len(), 4_000);
 }
 
 #[test]

@@ -117,6 +117,13 @@ impl LaneWriter {
         bytes.saturating_mul(after).checked_div(before).unwrap_or(bytes)
     }
 
+    /// Returns about the size that the last pieces and the rest of their blocks had before the compression.
+    pub(super) fn plain_bytes(&self, pieces_bytes: u64) -> usize {
+        let [before, after] = self.recent_bytes;
+        let bytes = pieces_bytes + self.lanes.iter().map(|queue| queue.block.len() as u64).sum::<u64>();
+        bytes.saturating_mul(before).checked_div(after).unwrap_or(bytes) as usize
+    }
+
     /// Returns the next piece, and records it in the window. `None` if no frame waits.
     pub(super) fn next(&mut self, now_ms: u64, window: &mut FlightWindow) -> Option<LanePiece> {
         let is_waiting = |(lane, _): &(Lane, u64)| self.bytes(&[*lane]) > 0;

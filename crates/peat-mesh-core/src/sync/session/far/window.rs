@@ -119,6 +119,10 @@ impl FlightWindow {
         });
     }
 
+    pub(super) fn flight_bytes(&self) -> u64 {
+        self.flight_bytes
+    }
+
     /// Returns the bytes for which a receipt is due.
     pub(super) fn awaited_bytes(&self) -> u64 {
         self.awaited.iter().map(|receipt| receipt.bytes).sum()
