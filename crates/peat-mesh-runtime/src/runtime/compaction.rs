@@ -137,11 +137,12 @@ impl Compactor {
         self.node.between_commits(move || store.set_compacting(is_compacting)).await;
     }
 
-    /// Folds idle documents. Returns whether a whole compaction is due. Writes nothing if nothing has changed.
+    /// Drops old expiries, and folds idle documents. Returns whether a whole compaction is due. Writes nothing if there are none.
     async fn look(&mut self) -> Result<bool, StoreError> {
         self.schedule.note_look(Instant::now());
         let last_seq = self.read(RedbStore::last_seq).await?;
         let idle_seq = std::mem::replace(&mut self.idle_seq, last_seq);
+        while self.step(RedbStore::age_expiries).await? {}
         self.fold(idle_seq).await?;
         let remains = self.read(RedbStore::remains).await?;
         if self.schedule.is_removal_due(remains.removed_at, Instant::now(), SystemTime::now()) {

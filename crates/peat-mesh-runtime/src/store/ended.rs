@@ -21,7 +21,7 @@ pub(super) const ENDED: TableDefinition<u64, ()> = TableDefinition::new("ended_v
 pub(super) const ENDED_COUNT_MAX: u64 = if cfg!(test) { 4 } else { 20_000 };
 /// The key of [`OlderChanges`] in [`META`]. The value has the fields in their order, each number as a u64.
 const KEY: &str = "ended/older";
-/// Older changes stay for this many hours in which rows end. So a stop or a jump of the clock takes only one of them.
+/// Older changes stay for this many hours in which the node runs. So a stop or a jump of the clock takes only one of them.
 const HOURS_COUNT: usize = 24;
 /// What a change takes beside its value, in bytes.
 const KEY_BYTES: u64 = 12;
@@ -70,14 +70,22 @@ impl OlderChanges {
         )
     }
 
+    fn set_hour(&mut self, hour: u64) {
+        if self.bytes > 0 && std::mem::replace(&mut self.hour, hour) != hour {
+            self.hourly_seqs.truncate(HOURS_COUNT);
+            self.hourly_seqs.insert(0, self.last_seq);
+        }
+    }
+
+    /// Returns whether [`keep`] has work without new changes.
+    pub(super) fn has_work(&self, limit: OlderLimit) -> bool {
+        self.bytes > 0 && self.hour != limit.hour || self.is_due(self.after_seq + 1, limit)
+    }
+
     /// Adds a change. Returns `false` if the walk has passed it.
     fn add(&mut self, seq: u64, bytes: u64, hour: u64) -> bool {
         if self.bytes == 0 {
             *self = Self { after_seq: seq - 1, hour, ..Self::default() };
-        }
-        if std::mem::replace(&mut self.hour, hour) != hour {
-            self.hourly_seqs.truncate(HOURS_COUNT);
-            self.hourly_seqs.insert(0, self.last_seq);
         }
         if seq > self.after_seq {
             (self.bytes, self.last_seq) = (self.bytes + bytes, self.last_seq.max(seq));
@@ -103,6 +111,7 @@ pub(super) fn keep(
     let (mut ended, mut meta) = (tally.open(transaction, ENDED)?, transaction.open_table(META)?);
     let before = OlderChanges::read(&meta)?;
     let (mut older, mut dropped) = (before.clone(), Vec::new());
+    older.set_hour(limit.hour);
     for seq in seqs {
         ended.insert(*seq, ())?;
     }
@@ -123,6 +132,8 @@ pub(super) fn keep(
             break;
         };
         if !older.is_due(seq, limit) {
+            // Sequence numbers have gaps.
+            older.after_seq = seq - 1;
             break;
         }
         older.after_seq = seq;

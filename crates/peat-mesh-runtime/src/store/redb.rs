@@ -346,15 +346,17 @@ impl Store for RedbStore {
     }
 
     fn admit(&self, writes: &[DocWrite], taken_bytes: i64) -> Result<i64, StoreError> {
-        self.giving_way(|| self.check_disk(writes).and_then(|()| self.check_limit(writes, taken_bytes)))
-            .inspect_err(|error| self.note_refusal(error))
+        self.giving_way(writes, || {
+            self.check_disk(writes).and_then(|()| self.check_limit(writes, taken_bytes))
+        })
+        .inspect_err(|error| self.note_refusal(error))
     }
 
     fn commit(&self, writes: &[DocWrite]) -> Result<(), StoreError> {
         if writes.is_empty() {
             return Ok(());
         }
-        self.giving_way(|| self.commit_writes(writes, false))
+        self.giving_way(writes, || self.commit_writes(writes, false))
     }
 
     fn commit_essential(&self, writes: &[DocWrite]) -> Result<(), StoreError> {

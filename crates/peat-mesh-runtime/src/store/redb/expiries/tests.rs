@@ -9,7 +9,7 @@ use serde_json::Map;
 
 use super::*;
 use crate::store::ended::ENDED_COUNT_MAX;
-use crate::store::redb::tests::{killed, opened};
+use crate::store::redb::tests::{killed, opened, put};
 
 const NEWEST_COUNT: usize = ENDED_COUNT_MAX as usize;
 
@@ -63,6 +63,10 @@ fn expiries_stay_for_a_day_in_which_a_jump_of_the_clock_is_one_hour() {
         assert_eq!(kept.len(), (10 * (step as usize + 1)).min(250 + NEWEST_COUNT), "{step}");
         assert_eq!(store.removed_seq(Some("p~")).unwrap(), if step < 25 { 0 } else { kept[0] - 1 });
     }
+    for hour in 40..65 {
+        while store.drop_older_changes(OlderLimit { bytes_max: u64::MAX, hour }).unwrap() {}
+    }
+    assert_eq!(expiries(&store).len(), NEWEST_COUNT, "they also age while no rows end");
 }
 
 #[test]
@@ -70,6 +74,7 @@ fn limit_drops_the_oldest_expiries_and_no_change_of_a_stored_row() {
     let folder = tempfile::tempdir().unwrap();
     let store = RedbStore::open(folder.path()).unwrap();
     store.remove(&expire(&store, 0..50)).unwrap();
+    store.durable_bytes().unwrap();
     // These have their records still, and ids of ended rows.
     let late = expire(&store, 0..1);
     assert!(write(&store, ["p~/00001".to_owned()], 1, None));
@@ -95,11 +100,14 @@ fn expiries_give_way_before_the_limit_of_the_store_refuses_a_write() {
     for step in 0..10 {
         store.remove(&expire(&store, step * 500..step * 500 + 500)).unwrap();
     }
+    let mut huge = put("q/huge", u64::MAX);
+    huge.json = Some("x".repeat(5 << 20));
+    assert!(store.admit(&[huge], 0).is_err());
     let mut kept_counts = vec![expiries(&store).len()];
     while write(&store, [format!("q~/{}", kept_counts.len())], 30_000, None) {
         kept_counts.push(expiries(&store).len());
     }
     kept_counts.dedup();
     assert!(kept_counts[0] == 5_000 && kept_counts.len() > 2, "{kept_counts:?}");
-    assert_eq!(expiries(&store).len(), NEWEST_COUNT);
+    assert!(store.older_changes().unwrap().bytes < 31_000);
 }
