@@ -4,9 +4,9 @@
 /// Most bytes of one piece. No valid one comes near that.
 const PIECE_BYTES_MAX: usize = 1024 * 1024;
 
-pub(crate) struct Sink<'a>(pub(crate) &'a mut dyn FnMut(&[u8]));
+pub(crate) struct PackSink<'a>(pub(crate) &'a mut dyn FnMut(&[u8]));
 
-impl Sink<'_> {
+impl PackSink<'_> {
     pub(crate) fn bytes(&mut self, bytes: &[u8]) {
         self.0(bytes);
     }
@@ -28,9 +28,9 @@ impl Sink<'_> {
 }
 
 /// Each method returns `None` at the end of the bytes, or if they are invalid.
-pub(crate) struct Source<'a>(pub(crate) &'a mut dyn FnMut(&mut [u8]) -> bool);
+pub(crate) struct PackSource<'a>(pub(crate) &'a mut dyn FnMut(&mut [u8]) -> bool);
 
-impl Source<'_> {
+impl PackSource<'_> {
     pub(crate) fn array<const N: usize>(&mut self) -> Option<[u8; N]> {
         let mut bytes = [0; N];
         self.0(&mut bytes).then_some(bytes)

@@ -4,7 +4,7 @@ use std::ops::Range;
 
 use crate::id::DocId;
 use crate::index::fingerprints::IdHash;
-use crate::packing::{Sink, Source};
+use crate::packing::{PackSink, PackSource};
 
 /// The number of sorted lists. An insertion moves half of one.
 const LISTS_COUNT: usize = 4_096;
@@ -88,7 +88,7 @@ impl ShareParts {
         }
     }
 
-    pub(super) fn pack(&self, sink: &mut Sink<'_>) {
+    pub(super) fn pack(&self, sink: &mut PackSink<'_>) {
         for list in &self.0 {
             sink.number(list.len() as u32);
             for part in list {
@@ -98,7 +98,7 @@ impl ShareParts {
         }
     }
 
-    pub(super) fn unpack(source: &mut Source<'_>) -> Option<Self> {
+    pub(super) fn unpack(source: &mut PackSource<'_>) -> Option<Self> {
         let (mut parts, mut read) = (Self::default(), Vec::new());
         for list in &mut parts.0 {
             read.clear();

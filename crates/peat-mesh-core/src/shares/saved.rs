@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 
 use super::parts::ShareParts;
 use crate::id::NodeName;
-use crate::packing::{Sink, Source};
+use crate::packing::{PackSink, PackSource};
 
 /// Stands for the number of counted collections if all are counted.
 const ALL: u32 = u32::MAX;
@@ -31,7 +31,7 @@ impl Default for SavedShares {
 impl SavedShares {
     /// Passes the bytes for [`SavedShares::unpack`] to `write`, in small pieces.
     pub fn pack(&self, write: &mut dyn FnMut(&[u8])) {
-        let sink = &mut Sink(write);
+        let sink = &mut PackSink(write);
         sink.number(self.accounts.len() as u32);
         self.accounts.iter().for_each(|name| sink.name(name.as_str()));
         sink.number(self.counted.as_ref().map_or(ALL, |names| names.len() as u32));
@@ -43,7 +43,7 @@ impl SavedShares {
     /// if there are too few.
     #[must_use]
     pub fn unpack(read: &mut dyn FnMut(&mut [u8]) -> bool) -> Option<Self> {
-        let source = &mut Source(read);
+        let source = &mut PackSource(read);
         let accounts: Vec<_> =
             (0..source.number()?).map(|_| NodeName::new(&source.name()?).ok()).collect::<Option<_>>()?;
         let counted = match source.number()? {

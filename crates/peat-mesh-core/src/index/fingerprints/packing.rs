@@ -6,17 +6,17 @@
 use super::Fingerprints;
 use super::partitions::Partitions;
 use super::tree::{HashSum, TreeNode};
-use crate::packing::{Sink, Source};
+use crate::packing::{PackSink, PackSource};
 
 /// Stands for the length of a leaf when a node is a branch.
 pub(super) const BRANCH: u32 = u32::MAX;
 
 impl HashSum {
-    pub(super) fn pack(self, sink: &mut Sink<'_>) {
+    pub(super) fn pack(self, sink: &mut PackSink<'_>) {
         self.sum.0.iter().chain([&self.count]).for_each(|word| sink.bytes(&word.to_le_bytes()));
     }
 
-    pub(super) fn unpack(source: &mut Source<'_>) -> Option<Self> {
+    pub(super) fn unpack(source: &mut PackSource<'_>) -> Option<Self> {
         let mut total = Self::default();
         for word in total.sum.0.iter_mut().chain([&mut total.count]) {
             *word = u64::from_le_bytes(source.array()?);
@@ -28,7 +28,7 @@ impl HashSum {
 impl Fingerprints {
     /// Passes the bytes for [`Fingerprints::unpack`] to `write`, in small pieces.
     pub fn pack(&self, write: &mut dyn FnMut(&[u8])) {
-        let sink = &mut Sink(write);
+        let sink = &mut PackSink(write);
         for (name, tree) in &self.collections {
             sink.name(name);
             tree.pack(sink);
@@ -41,7 +41,7 @@ impl Fingerprints {
     /// and returns false if there are too few. The caller must have checked that no bytes are missing.
     #[must_use]
     pub fn unpack(read: &mut dyn FnMut(&mut [u8]) -> bool) -> Option<Self> {
-        let (source, mut fingerprints) = (&mut Source(read), Self::default());
+        let (source, mut fingerprints) = (&mut PackSource(read), Self::default());
         fingerprints.partitions = loop {
             let name = match source.array() {
                 None => break Partitions::of_trees(&fingerprints.collections),

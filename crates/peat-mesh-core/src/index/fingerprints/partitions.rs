@@ -10,7 +10,7 @@ use super::key::{TreeKey, prefix_in};
 use super::prefix_tree::{PrefixIn, PrefixTree};
 use super::tree::{Sum, TreeNode, start};
 use crate::id::{DocId, collection_of, is_row_keyspace, row_keyspace};
-use crate::packing::{Sink, Source};
+use crate::packing::{PackSink, PackSource};
 
 /// Most hashes of other prefixes in a collection. With this many, each new prefix needs a pass over its ids.
 const OTHERS_COUNT_MAX: usize = 4_096;
@@ -131,7 +131,7 @@ impl Partitions {
     }
 
     /// Writes all prefixes that have documents.
-    pub(super) fn pack(&self, sink: &mut Sink<'_>) {
+    pub(super) fn pack(&self, sink: &mut PackSink<'_>) {
         let has_documents = |trees: &Trees| trees.iter().any(|tree| tree.total().count > 0);
         for (collection, prefixes) in &self.named {
             for (prefix, trees) in prefixes.iter().filter(|(_, trees)| has_documents(trees)) {
@@ -149,7 +149,7 @@ impl Partitions {
         sink.name("");
     }
 
-    pub(super) fn unpack(source: &mut Source<'_>) -> Option<Self> {
+    pub(super) fn unpack(source: &mut PackSource<'_>) -> Option<Self> {
         let mut partitions = Self::default();
         while let Some(collection) = Some(source.name()?).filter(|name| !name.is_empty()) {
             let prefix = source.name()?;

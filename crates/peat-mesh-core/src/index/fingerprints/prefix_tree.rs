@@ -4,7 +4,7 @@
 use super::Prefix;
 use super::packing::BRANCH;
 use super::tree::{HashSum, Sum, TreeItem, TreeNode, start};
-use crate::packing::{Sink, Source};
+use crate::packing::{PackSink, PackSource};
 
 /// A leaf with more documents becomes a branch. The sum of a part of a leaf needs a search for each of its documents.
 const LEAF_DOCUMENTS_MAX: usize = 256;
@@ -140,7 +140,7 @@ impl PrefixTree {
     }
 
     /// Writes the node: for a leaf its starts and their total; for a branch [`BRANCH`] and its parts.
-    pub(super) fn pack(&self, sink: &mut Sink<'_>) {
+    pub(super) fn pack(&self, sink: &mut PackSink<'_>) {
         match &self.inner {
             PrefixBranch::Leaf(starts) => {
                 sink.numbers(starts);
@@ -153,7 +153,7 @@ impl PrefixTree {
         }
     }
 
-    pub(super) fn unpack(depth: u8, source: &mut Source<'_>) -> Option<Self> {
+    pub(super) fn unpack(depth: u8, source: &mut PackSource<'_>) -> Option<Self> {
         let count = source.number()?;
         if count != BRANCH {
             let inner = PrefixBranch::Leaf(source.numbers(count)?);

@@ -7,7 +7,7 @@ use super::key::{EMPTY_BUFFER, TreeKey};
 use super::packing::BRANCH;
 use super::{HeadsHash, IdHash, Prefix};
 use crate::id::DocId;
-use crate::packing::{Sink, Source};
+use crate::packing::{PackSink, PackSource};
 
 /// A leaf with more documents becomes a branch. So most leaves have enough documents that their own size does not matter.
 const LEAF_DOCUMENTS_MAX: u64 = 128;
@@ -235,7 +235,7 @@ impl TreeNode {
 
     /// Writes the node: for a leaf the length of its documents, their total and the documents; for a branch [`BRANCH`] and its
     /// parts.
-    pub(super) fn pack(&self, sink: &mut Sink<'_>) {
+    pub(super) fn pack(&self, sink: &mut PackSink<'_>) {
         match &self.inner {
             TreeBranch::Leaf(Leaf(documents)) => {
                 sink.number(documents.len() as u32);
@@ -249,7 +249,7 @@ impl TreeNode {
         }
     }
 
-    pub(super) fn unpack(depth: u8, source: &mut Source<'_>) -> Option<Self> {
+    pub(super) fn unpack(depth: u8, source: &mut PackSource<'_>) -> Option<Self> {
         let len = source.number()?;
         if len != BRANCH {
             let total = HashSum::unpack(source)?;

@@ -143,7 +143,10 @@ pub(super) fn count_change(
     ledger: &mut ShareLedger,
     change: &DocumentChange,
 ) -> Result<u64, StoreError> {
-    if !ledger.leaves.may_write(&change.doc) {
+    // The change of an ended row stays, and its id can be in use again.
+    if !ledger.leaves.may_write(&change.doc)
+        || store.record(&change.doc)?.is_some_and(|it| it.seq != change.seq)
+    {
         return Ok(0);
     }
     let sender = sending_leaf(ledger, change);
