@@ -15,6 +15,7 @@ mod retention;
 mod secrets;
 mod shares;
 mod slips;
+mod space;
 mod tokens;
 mod unsent;
 

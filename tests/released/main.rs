@@ -25,6 +25,7 @@ mod merges;
 mod migration;
 mod positions;
 mod purges;
+mod readings;
 mod rules;
 mod schemas;
 mod spellings;

@@ -2,6 +2,7 @@
 
 mod cost;
 mod deliveries;
+mod gathering;
 mod groups;
 mod health;
 mod hubs;
