@@ -52,8 +52,6 @@ const NEW_FILE: &str = "documents.wal.new";
 pub(super) const FILE_BYTES: usize = 1024 * 1024;
 /// Largest record, in bytes. Larger commits go directly to the database.
 const RECORD_BYTES_MAX: usize = 128 * 1024;
-/// Size of the log at which a checkpoint is due, in bytes. Until then, each record fits.
-const CHECKPOINT_BYTES: usize = FILE_BYTES - RECORD_BYTES_MAX;
 pub(super) const BLOCK_BYTES: usize = 4096;
 pub(super) const MAGIC: &[u8; 4] = b"PMLG";
 const AMENDMENT_MAGIC: &[u8; 4] = b"PMLA";
@@ -89,6 +87,8 @@ pub(super) struct Log {
     pub(super) last_seq: u64,
     /// The number of writes in all records.
     writes_count: u64,
+    /// The size of the largest commit among them, in bytes.
+    largest_bytes: usize,
     /// Whether a checkpoint must come before the next record.
     is_closed: bool,
     #[cfg(test)]
@@ -162,6 +162,7 @@ impl Log {
             has_failed_record: false,
             last_seq,
             writes_count: 0,
+            largest_bytes: 0,
             is_closed,
             #[cfg(test)]
             failing: false,
@@ -217,6 +218,7 @@ impl Log {
             return false;
         }
         self.end += bytes.len();
+        self.largest_bytes = self.largest_bytes.max(bytes.len());
         self.writes_count += writes.len() as u64;
         self.last_seq = writes.last().map_or(self.last_seq, |write| write.seq);
         true
@@ -282,7 +284,7 @@ impl Log {
 
     /// Starts again at the beginning of the file, because the database is durable with all commits.
     pub(super) fn restart(&mut self) {
-        (self.end, self.amended_at, self.writes_count) = (0, FILE_BYTES, 0);
+        (self.end, self.amended_at, self.writes_count, self.largest_bytes) = (0, FILE_BYTES, 0, 0);
         (self.is_closed, self.has_failed_record) = (false, false);
     }
 
@@ -302,9 +304,9 @@ impl Log {
         self.writes_count
     }
 
-    /// Returns whether a checkpoint is due.
+    /// Returns whether a checkpoint is due, because one of the next records may not fit. Its commit would wait for the checkpoint.
     pub(super) fn wants_checkpoint(&self) -> bool {
-        self.bytes() >= CHECKPOINT_BYTES as u64
+        self.amended_at - self.end <= (2 * self.largest_bytes).clamp(2 * BLOCK_BYTES, RECORD_BYTES_MAX)
     }
 
     /// Makes every write fail because the disk is full.

@@ -8,10 +8,14 @@ use peat_mesh_core::id::DocId;
 use peat_mesh_core::index::conflict_files;
 use peat_mesh_core::store::{ChunkWrite, DocWrite, Origin};
 
+use super::log::Amendment;
+
 /// Most documents whose writes wait. The next write or query can have to wait until the database has them.
 const DOCUMENTS_COUNT_MAX: usize = if cfg!(test) { 16 } else { 2_048 };
-/// Most changes of peers that wait. A backlog comes in long runs, and must not hold up the clients of this node.
+/// Most changes of a peer's backlog that wait. It comes in long runs, and must not hold up the clients of this node.
 const OF_PEERS_COUNT_MAX: usize = 256;
+/// A commit with fewer changes of peers has no backlog. These are often of many leaves, whose pages should change only once.
+const BACKLOG_COUNT_MIN: usize = 64;
 
 /// The writes in the order of their commits. The size of the log limits them.
 #[derive(Debug, Default)]
@@ -24,17 +28,23 @@ pub(super) struct Logged {
     of_peers_count: usize,
     has_delete: bool,
     has_conflict_files: bool,
+    /// Sync checkpoints, each with its number. They can describe the writes, so the database gets them after these.
+    pub(super) amendments: Vec<(u64, Arc<Amendment>)>,
 }
 
 impl Logged {
     pub(super) fn add(&mut self, writes: impl IntoIterator<Item = Arc<DocWrite>>) {
+        let mut of_peers_count = 0;
         for write in writes {
             self.earlier.push(self.docs.insert(write.doc.clone(), self.writes.len()));
-            self.of_peers_count += usize::from(write.origin != Origin::Local);
+            of_peers_count += usize::from(write.origin != Origin::Local);
             self.has_delete |= write.json.is_none();
             let mut keys = write.index.added.iter().chain(&write.index.removed);
             self.has_conflict_files |= keys.any(|key| *key.index == *conflict_files::NAME);
             self.writes.push(write);
+        }
+        if of_peers_count >= BACKLOG_COUNT_MIN {
+            self.of_peers_count += of_peers_count;
         }
     }
 

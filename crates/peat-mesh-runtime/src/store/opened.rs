@@ -89,7 +89,7 @@ impl Opened {
             for (_, amendment) in amendments {
                 opened.apply_amendment(&transaction, amendment)?;
             }
-            opened.commit_amended(transaction, &opened.log(), Durability::None)?;
+            opened.commit_amended(transaction, opened.log().amendment_number, Durability::None)?;
         }
         Ok(opened)
     }
@@ -130,7 +130,18 @@ impl Opened {
         }
         // An eviction removes the value of the keyspace itself, which voids the others. No log may bring that one back.
         let may_log = may_log && key.contains('/');
-        self.amend(&Amendment::Checkpoints { key: key.to_owned(), value: value.to_vec() }, may_log)
+        let amendment = Amendment::Checkpoints { key: key.to_owned(), value: value.to_vec() };
+        if may_log {
+            let mut log = self.log();
+            self.staged.release().map_err(Fault::Disk)?;
+            // A busy hub has one each second. A transaction for each would change the pages of all its leaves again and again.
+            if log.amend(&amendment) {
+                self.durable.amend(log.amendment_number);
+                self.logged().amendments.push((log.amendment_number, Arc::new(amendment)));
+                return Ok(());
+            }
+        }
+        self.amend(&amendment, false)
     }
 
     /// Makes a change without a sequence number durable: in the log if possible, else with a checkpoint.
@@ -141,9 +152,9 @@ impl Opened {
         let transaction = self.transaction()?;
         self.apply_amendment(&transaction, amendment)?;
         if may_log && log.amend(amendment) {
-            self.commit_amended(transaction, &log, Durability::None)?;
+            self.commit_amended(transaction, log.amendment_number, Durability::None)?;
         } else {
-            self.commit_amended(transaction, &log, Durability::Immediate)?;
+            self.commit_amended(transaction, log.amendment_number, Durability::Immediate)?;
             log.restart();
         }
         self.durable.amend(log.amendment_number);
@@ -169,16 +180,14 @@ impl Opened {
         OlderLimit::now(self.older_bytes_max.load(Ordering::Relaxed))
     }
 
-    /// Commits a transaction after which the database has all amendments of the log.
+    /// Commits a transaction after which the database has all amendments up to this number.
     fn commit_amended(
         &self,
         mut transaction: WriteTransaction,
-        log: &Log,
+        number: u64,
         durability: Durability,
     ) -> Result<(), Fault> {
-        transaction
-            .open_table(tables::META)?
-            .insert(tables::AMENDED, &log.amendment_number.to_le_bytes()[..])?;
+        transaction.open_table(tables::META)?.insert(tables::AMENDED, &number.to_le_bytes()[..])?;
         self.tally.save(&transaction)?;
         transaction.set_durability(durability)?;
         transaction.commit()?;
@@ -307,14 +316,22 @@ impl Opened {
         }
     }
 
-    /// Writes all commits that only the log has to the database. This needs no sync.
+    /// Writes all commits and amendments that only the log has to the database. This needs no sync.
     fn apply_logged(&self) -> Result<(), Fault> {
         // Other threads that need these commits wait here, and then find them in the database.
         let _turn = self.applying.lock().unwrap_or_else(PoisonError::into_inner);
-        let writes = self.logged().writes().to_vec();
+        let logged = self.logged();
+        let (writes, amendments) = (logged.writes().to_vec(), logged.amendments.clone());
+        drop(logged);
         if !writes.is_empty() {
             self.write(&Vec::from_iter(writes.iter().map(Arc::as_ref)), Durability::None)?;
             self.logged().forget(writes.len());
+        }
+        if let Some((number, _)) = amendments.last() {
+            let transaction = self.begin_write()?;
+            amendments.iter().try_for_each(|(_, amendment)| self.apply_amendment(&transaction, amendment))?;
+            self.commit_amended(transaction, *number, Durability::None)?;
+            self.logged().amendments.drain(..amendments.len());
         }
         Ok(())
     }

@@ -9,6 +9,9 @@ use super::super::RedbStore;
 use super::super::redb::tests::{fail_log, fill_disk, killed, many, opened, put};
 use super::*;
 
+/// The number of small commits after which a checkpoint is due.
+const DUE_COUNT: u64 = (FILE_BYTES / BLOCK_BYTES - 2) as u64;
+
 /// Opens a store, and makes a small commit for each of these numbers.
 fn with(folder: &TempDir, seqs: std::ops::Range<u64>) -> RedbStore {
     let store = RedbStore::open(folder.path()).unwrap();
@@ -70,7 +73,7 @@ fn a_killed_store_opens_with_all_small_commits() {
             let again = RedbStore::open(killed(&reopened).path()).unwrap();
             assert_eq!(again.changes_since(0, 1000).unwrap().len() as u64, seq + 3);
         }
-        if seq % 230 == 0 {
+        if seq % DUE_COUNT == 0 {
             store.checkpoint().unwrap();
             assert_eq!(without_log(&store), seq);
         }
@@ -80,13 +83,12 @@ fn a_killed_store_opens_with_all_small_commits() {
 #[test]
 fn a_checkpoint_needs_enough_records() {
     let folder = tempfile::tempdir().unwrap();
-    let due = (CHECKPOINT_BYTES / BLOCK_BYTES) as u64;
-    let store = with(&folder, 1..due);
+    let store = with(&folder, 1..DUE_COUNT);
     store.checkpoint().unwrap();
     assert_eq!(without_log(&store), 0);
-    one_by_one(&store, due..due + 1);
+    one_by_one(&store, DUE_COUNT..DUE_COUNT + 1);
     store.checkpoint().unwrap();
-    assert_eq!(without_log(&store), due);
+    assert_eq!(without_log(&store), DUE_COUNT);
 }
 
 #[test]
@@ -95,8 +97,9 @@ fn larger_records_fill_the_log_before_a_checkpoint() {
     let store = with(&folder, 1..1);
     let log_bytes = || opened(&store).log().bytes();
     for first in (1..).step_by(100) {
+        let before_bytes = log_bytes();
         store.commit(&many(first..first + 100)).unwrap();
-        let is_due = log_bytes() >= CHECKPOINT_BYTES as u64;
+        let is_due = log_bytes() + 2 * (log_bytes() - before_bytes) >= FILE_BYTES as u64;
         store.checkpoint().unwrap();
         assert_eq!(log_bytes() == 0, is_due, "after {first}");
         if is_due {
@@ -169,9 +172,10 @@ fn a_log_without_its_database_is_refused() {
     let folder = tempfile::tempdir().unwrap();
     let store = with(&folder, 1..6);
     let before = killed(&store);
-    one_by_one(&store, 6..230);
+    one_by_one(&store, 6..DUE_COUNT + 1);
     store.checkpoint().unwrap();
-    one_by_one(&store, 230..232);
+    assert_eq!(without_log(&store), DUE_COUNT);
+    one_by_one(&store, DUE_COUNT + 1..DUE_COUNT + 3);
 
     let other = tempfile::tempdir().unwrap();
     drop(with(&other, 1..6));
@@ -359,4 +363,20 @@ fn decoded_amendments_equal_the_encoded_ones() {
         let bytes = amendment.encode(5).unwrap();
         assert_eq!((Amendment::number(&bytes), Amendment::decode(&bytes)), (Some(5), Some(amendment)));
     }
+}
+
+#[test]
+fn small_commits_of_peers_and_anchors_change_no_page_before_a_read_needs_them() {
+    let folder = tempfile::tempdir().unwrap();
+    let store = RedbStore::open(folder.path()).unwrap();
+    let origin = Origin::Peer(NodeName::new("van").unwrap());
+    for first in (1..400).step_by(10) {
+        let writes = (first..first + 10).map(|seq| DocWrite { origin: origin.clone(), ..put("a/1", seq) });
+        store.commit(&Vec::from_iter(writes)).unwrap();
+        store.remember(ANCHORS, &first.to_le_bytes()).unwrap();
+    }
+    let is_in_tables = || opened(&store).tables().unwrap().json.get("a/1").unwrap().is_some();
+    assert!(!is_in_tables());
+    assert_eq!(store.sync_checkpoints().unwrap(), [(ANCHORS.to_owned(), 391_u64.to_le_bytes().to_vec())]);
+    assert!(is_in_tables());
 }
