@@ -112,7 +112,10 @@ fn count_authors(
         next.is_none()
     })?;
     for (doc, chunks) in documents {
-        count(store, ledger, doc, &chunks, None)?;
+        let authors = ledger.leaves.fractions(&doc, &chunks);
+        if !authors.is_empty() {
+            book(store, ledger, doc, &chunks, authors)?;
+        }
     }
     Ok(next)
 }
@@ -149,22 +152,25 @@ pub(super) fn count_change(
     {
         return Ok(0);
     }
-    let sender = sending_leaf(ledger, change);
-    count(store, ledger, change.doc.clone(), &store.chunks(&change.doc)?, sender)
+    let chunks = store.chunks(&change.doc)?;
+    let mut authors = ledger.leaves.fractions(&change.doc, &chunks);
+    // A changed program can name any node in its changes.
+    if let Some(sender) = sending_leaf(ledger, change)
+        && authors.iter().all(|(author, _)| author != sender)
+    {
+        authors = vec![(sender.clone(), 1.0)];
+    }
+    book(store, ledger, change.doc.clone(), &chunks, authors)
 }
 
-fn count(
+/// Replaces the parts of a document. Returns its bytes.
+fn book(
     store: &dyn Store,
     ledger: &mut ShareLedger,
     doc: DocId,
     chunks: &[Bytes],
-    sender: Option<&NodeName>,
+    authors: Vec<(NodeName, f64)>,
 ) -> Result<u64, StoreError> {
-    let mut authors = ledger.leaves.fractions(&doc, chunks);
-    // A changed program can name any node in its changes.
-    if let Some(sender) = sender.filter(|sender| authors.iter().all(|(author, _)| author != *sender)) {
-        authors = vec![(sender.clone(), 1.0)];
-    }
     let after_bytes = match chunks {
         [row] if doc.is_row() => RECORD_BYTES + row.len() as u64,
         _ => StoredSize::read(store, &doc)?.bytes(),
