@@ -460,6 +460,12 @@ spec:
           labels: {severity: warning}
           annotations:
             summary: 'The clocks of {{ $labels.pod }} and a peer differ by {{ $value | humanizeDuration }}. Its /api/v1/sync names the peer.'
+        - alert: PeatMeshSpaceLow
+          expr: peat_space_warning{namespace="default", pod=~"peat-mesh-[0-9]+"} > 0
+          for: 15m
+          labels: {severity: warning}
+          annotations:
+            summary: 'The {{ $labels.resource }} of {{ $labels.pod }} is filling up. `peat-mesh-node status` names the remedy.'
         - alert: PeatMeshDeviceOverShare
           expr: max by (namespace, device) (peat_fleet_over_share{namespace="default", pod=~"peat-mesh-[0-9]+"}) > 0
           for: 5m

@@ -85,9 +85,11 @@ pub struct StoredPage {
 pub struct StoreSizes {
     /// The documents of each keyspace with their histories and metadata, also deleted ones. Indexes and free pages do not count.
     pub keyspaces: Vec<(String, u64)>,
+    /// See [`Store::collections`].
+    pub counts: Vec<(String, u64)>,
     /// The files of the store.
     pub bytes: u64,
-    /// The limit of these files; `None` if there is none.
+    /// The size of these files at which writes are refused; `None` without a limit.
     pub bytes_max: Option<u64>,
     /// What is left of the disk; `None` if it does not tell.
     pub free_bytes: Option<u64>,
@@ -401,9 +403,10 @@ pub trait Store: Send + Sync + std::fmt::Debug {
     }
     /// Returns the collections that have live documents, and the number of these, ordered by name.
     fn collections(&self) -> Result<Vec<(String, u64)>, StoreError>;
-    /// Returns what the store takes on its disk. Reads no document.
-    fn sizes(&self) -> Result<StoreSizes, StoreError> {
-        Ok(StoreSizes::default())
+    /// Returns what the store takes on its disk. Reads no document. If `may_lag`, the result can lack the last small commits, which
+    /// saves writes to the disk.
+    fn sizes(&self, _may_lag: bool) -> Result<StoreSizes, StoreError> {
+        Ok(StoreSizes { counts: self.collections()?, ..StoreSizes::default() })
     }
     /// Returns up to `limit` entries of the change index with a sequence number above `seq`, in order.
     fn changes_since(&self, seq: u64, limit: usize) -> Result<Vec<DocumentChange>, StoreError>;

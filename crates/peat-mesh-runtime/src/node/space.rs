@@ -11,7 +11,7 @@ use std::sync::{MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use peat_mesh_core::id::collection_of;
-use peat_mesh_core::store::{Store, StoreError, StoreSizes};
+use peat_mesh_core::store::StoreSizes;
 use tracing::warn;
 
 pub(crate) use self::growth::SpaceGrowth;
@@ -40,7 +40,7 @@ pub enum SpaceResource {
     Memory,
     /// Documents and blobs, up to what their disk has left.
     Disk,
-    /// The store of the documents, up to its configured limit.
+    /// The store of the documents, up to the size at which its configured limit refuses writes.
     Store,
 }
 
@@ -88,25 +88,24 @@ pub struct CollectionSpace {
 #[derive(Debug, Default)]
 struct SpaceReading {
     sizes: StoreSizes,
-    counts: Vec<(String, u64)>,
     blobs_bytes: u64,
     /// The used bytes, and the most.
     memory: Option<(u64, u64)>,
 }
 
 impl SpaceReading {
-    fn read(store: &dyn Store, blobs_bytes: u64) -> Result<Self, StoreError> {
+    fn new(sizes: StoreSizes, blobs_bytes: u64) -> Self {
         let memory = process_memory::used_bytes().and_then(|bytes| {
             let of_machine = process_memory::available_bytes().map(|left| bytes + left);
             Some((bytes, of_machine.into_iter().chain(process_memory::limit_bytes()).min()?))
         });
-        Ok(Self { sizes: store.sizes()?, counts: store.collections()?, blobs_bytes, memory })
+        Self { sizes, blobs_bytes, memory }
     }
 
     fn amounts(&self) -> StoredAmounts {
         let sum = |all: &[(String, u64)]| all.iter().map(|(_, number)| number).sum();
         StoredAmounts {
-            documents_count: sum(&self.counts),
+            documents_count: sum(&self.sizes.counts),
             documents_bytes: sum(&self.sizes.keyspaces),
             blobs_bytes: self.blobs_bytes,
         }
@@ -114,7 +113,7 @@ impl SpaceReading {
 
     fn collections(&self) -> Vec<CollectionSpace> {
         let mut all = BTreeMap::<&str, CollectionSpace>::new();
-        for (keyspace, count) in &self.counts {
+        for (keyspace, count) in &self.sizes.counts {
             all.entry(collection_of(keyspace)).or_default().documents += count;
         }
         for (keyspace, bytes) in &self.sizes.keyspaces {
@@ -155,13 +154,13 @@ impl Node {
     /// When the caller is no admin, the store fails, or the node stops.
     pub async fn space(&self) -> Result<SpaceStatus, ReadError> {
         self.check_admin()?;
-        let reading = self.read_space().await?;
+        let reading = self.read_space(false).await?;
         Ok(reading.status(&self.growth()))
     }
 
-    async fn read_space(&self) -> Result<SpaceReading, ReadError> {
+    async fn read_space(&self, may_lag: bool) -> Result<SpaceReading, ReadError> {
         let blobs_bytes = self.blobs().counts().bytes;
-        self.read(move |store| SpaceReading::read(store, blobs_bytes)).await
+        self.read(move |store| Ok(SpaceReading::new(store.sizes(may_lag)?, blobs_bytes))).await
     }
 
     fn growth(&self) -> MutexGuard<'_, SpaceGrowth> {
@@ -173,7 +172,7 @@ impl Node {
         let mut logged = BTreeMap::<SpaceResource, Instant>::new();
         while self.shared.stopping.run_until_cancelled(tokio::time::sleep(SAMPLE_EVERY)).await.is_some() {
             // `/ready` reports a store that cannot be read.
-            let Ok(reading) = self.read_space().await else { continue };
+            let Ok(reading) = self.read_space(true).await else { continue };
             self.growth().add(reading.amounts());
             logged.retain(|_, at| at.elapsed() < LOG_EVERY);
             let status = reading.status(&self.growth());

@@ -58,7 +58,7 @@ use super::replaced::ReplacedFile;
 use super::reserve::{CommitPurpose, Reserve};
 use super::rows;
 use super::sizes;
-use super::tables::{self, CHANGES, COLLECTIONS, DOCUMENTS, JSON, META};
+use super::tables::{self, CHANGES, DOCUMENTS, JSON, META};
 use super::view::ViewDepth;
 
 /// A store of documents in a redb file.
@@ -254,23 +254,26 @@ impl Store for RedbStore {
     }
 
     fn collections(&self) -> Result<Vec<(String, u64)>, StoreError> {
-        self.with(&|| "list the collections".to_owned(), |database| {
-            let table = database.begin_read()?.open_table(COLLECTIONS)?;
-            let mut all = Vec::new();
-            for entry in table.iter()? {
-                let (name, count) = entry?;
-                all.push((name.value().to_owned(), count.value()));
-            }
-            Ok(all)
-        })
+        self.with(&|| "list the collections".to_owned(), |database| sizes::counts(&database.begin_read()?))
     }
 
-    fn sizes(&self) -> Result<StoreSizes, StoreError> {
-        let keyspaces =
-            self.with(&|| "read its sizes".to_owned(), |database| sizes::read(&database.begin_read()?))?;
+    fn sizes(&self, may_lag: bool) -> Result<StoreSizes, StoreError> {
+        let (keyspaces, counts) = self.read(&|| "read its sizes".to_owned(), |opened| {
+            if !may_lag {
+                opened.database()?;
+            }
+            let tables = opened.tables()?;
+            Ok((sizes::read(&tables.transaction)?, sizes::counts(&tables.transaction)?))
+        })?;
         let (used, disk) = (self.space_use(), self.reserve.disk());
         let free_bytes = (disk.bytes > 0).then_some(disk.free_bytes);
-        Ok(StoreSizes { keyspaces, bytes: used.bytes, bytes_max: used.bytes_max, free_bytes })
+        Ok(StoreSizes {
+            counts,
+            keyspaces,
+            bytes: used.bytes,
+            bytes_max: self.limit.as_ref().map(limit::SizeLimit::usable_bytes),
+            free_bytes,
+        })
     }
 
     fn changes_since(&self, seq: u64, limit: usize) -> Result<Vec<DocumentChange>, StoreError> {

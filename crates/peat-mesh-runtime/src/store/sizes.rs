@@ -13,7 +13,7 @@ use peat_mesh_core::id::{DocId, is_row_keyspace};
 use peat_mesh_core::store::DocumentMeta;
 
 use super::fault::Fault;
-use super::tables::{self, CHANGES, CHUNKS, DOCUMENTS, JSON, META};
+use super::tables::{self, CHANGES, CHUNKS, COLLECTIONS, DOCUMENTS, JSON, META};
 
 /// The keys of the sizes have a keyspace after this.
 const KEYS: std::ops::Range<&str> = "bytes/".."bytes0";
@@ -84,6 +84,16 @@ pub(super) fn read(transaction: &ReadTransaction) -> Result<Vec<(String, u64)>, 
     Ok(sizes)
 }
 
+/// Returns the number of live documents in each keyspace that has any.
+pub(super) fn counts(transaction: &ReadTransaction) -> Result<Vec<(String, u64)>, Fault> {
+    let mut counts = Vec::new();
+    for entry in transaction.open_table(COLLECTIONS)?.iter()? {
+        let (name, count) = entry?;
+        counts.push((name.value().to_owned(), count.value()));
+    }
+    Ok(counts)
+}
+
 /// Counts all documents if an older version has changed any. The next checkpoint makes the result durable.
 pub(super) fn renew(database: &Database) -> Result<(), Fault> {
     let before = database.begin_read()?;
@@ -150,13 +160,13 @@ mod tests {
                 store.commit_folds(&folds).unwrap();
             }
         }
-        let sizes = store.sizes().unwrap().keyspaces;
+        let sizes = store.sizes(false).unwrap().keyspaces;
         assert!(folded_count > 0 && sizes.len() == 3, "{sizes:?}");
         opened(&store).set_meta("bytes/evicted", &[1; 8]).unwrap();
         opened(&store).set_meta(STATE, &[]).unwrap();
         let copy = killed(&store);
-        assert_eq!(RedbStore::open(copy.path()).unwrap().sizes().unwrap().keyspaces, sizes);
+        assert_eq!(RedbStore::open(copy.path()).unwrap().sizes(false).unwrap().keyspaces, sizes);
         writer.remove(&store, (0..30).map(doc).collect()).unwrap();
-        assert!(store.sizes().unwrap().keyspaces.iter().all(|(name, _)| name == "evicted"));
+        assert!(store.sizes(false).unwrap().keyspaces.iter().all(|(name, _)| name == "evicted"));
     }
 }

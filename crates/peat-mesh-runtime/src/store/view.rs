@@ -21,7 +21,7 @@ pub(super) struct ReadTables {
     plain: Option<ReadOnlyTable<&'static str, &'static [u8]>>,
     /// Open when the first query needs them.
     for_queries: OnceLock<Arc<QueryTables>>,
-    transaction: ReadTransaction,
+    pub(super) transaction: ReadTransaction,
 }
 
 /// The tables that each query reads several times.

@@ -14,8 +14,8 @@ const SAMPLES_COUNT_MIN: usize = 20;
 const SAMPLES_COUNT_MAX: usize = 3 * 24 * 60 + 1;
 /// The samples are divided into this many periods, and their median counts. So one import or one delete is no trend.
 const PERIODS_COUNT: usize = 3;
-/// About the memory of a document that a leaf has written, in bytes.
-const DOCUMENT_MEMORY_BYTES: u64 = 70;
+/// About the memory of a document that a leaf has written, with the gaps that a growing node leaves, in bytes.
+const DOCUMENT_MEMORY_BYTES: u64 = 90;
 
 #[derive(Debug, Clone, Copy)]
 pub(super) struct StoredAmounts {

@@ -9,10 +9,15 @@ fn hub(readings_count: u64) -> SpaceReading {
         650 * readings_count,
     );
     SpaceReading {
-        sizes: StoreSizes { keyspaces, bytes, bytes_max: None, free_bytes: Some((1 << 30) - bytes) },
-        counts: vec![named("_rules", 1), named("readings~", readings_count)],
+        sizes: StoreSizes {
+            keyspaces,
+            counts: vec![named("_rules", 1), named("readings~", readings_count)],
+            bytes,
+            bytes_max: None,
+            free_bytes: Some((1 << 30) - bytes),
+        },
         blobs_bytes: 0,
-        memory: Some((50_000_000 + 70 * readings_count, 256 << 20)),
+        memory: Some((50_000_000 + 90 * readings_count, 256 << 20)),
     }
 }
 
@@ -32,10 +37,10 @@ fn hub_of_300_vans_says_after_20_minutes_when_it_will_be_full() {
     assert_eq!(
         warnings((1..=20).map(|minute| 1_800 * minute)),
         [
-            "the node uses 19 % of its 268 MB of memory, and at the present growth all of it in 28 hours; give it more memory, or \
-             keep fewer documents in readings: shorten their ttl, or put several readings into one",
-            "the node uses 2 % of its 1073 MB of disk space, and at the present growth all of it in 14 hours; give it more disk \
-             space, or keep less in readings: shorten its ttl, or set a retention"
+            "the node uses 19 % of its memory, and has 215 MB left for 22 hours at the present growth; give it more memory, or \
+             keep fewer documents in readings: remove old ones, and put several readings into one",
+            "the node uses 2 % of its disk space, and has 1050 MB left for 14 hours at the present growth; give it more disk \
+             space, or keep less in readings: delete documents, and set a ttl for new ones, or with history a retention"
         ]
     );
 }
@@ -50,10 +55,7 @@ fn import_slow_growth_and_growth_that_expiry_has_ended_get_no_warning() {
 #[test]
 fn disk_without_space_for_a_compaction_gets_a_warning_at_once() {
     let [warning] = &warnings([1_100_000])[..] else { panic!() };
-    assert!(
-        warning.contains("66 % of its 1073 MB of disk space; the rest is too small for a compaction"),
-        "{warning}"
-    );
+    assert!(warning.contains("358 MB left; the rest is too small for a compaction"), "{warning}");
 }
 
 #[test]

@@ -6,7 +6,7 @@ use super::growth::StoredAmounts;
 use super::{CollectionSpace, ResourceSpace, SpaceResource};
 use crate::status::lag::count;
 
-/// A resource gets a warning from this use on, in percent. The store refuses writes from 87.5 on.
+/// A resource gets a warning from this use on, in percent.
 const USED_PERCENT_MIN: u64 = 75;
 /// It also gets one if it will be full within this time, which is longer than a holiday weekend.
 const NOTICE: Duration = Duration::from_secs(7 * 24 * 60 * 60);
@@ -17,7 +17,7 @@ pub(super) fn of(
     stored: StoredAmounts,
 ) -> Option<String> {
     let ResourceSpace { resource, bytes, bytes_max, full_in, .. } = *space;
-    let percent = bytes.saturating_mul(100) / bytes_max.max(1);
+    let percent = bytes.min(bytes_max).saturating_mul(100) / bytes_max.max(1);
     let soon = full_in.filter(|time| *time < NOTICE);
     let lacks_copy = resource == SpaceResource::Disk && bytes_max - bytes < stored.documents_bytes;
     if percent < USED_PERCENT_MIN && soon.is_none() && !lacks_copy {
@@ -28,9 +28,12 @@ pub(super) fn of(
         SpaceResource::Disk => ("disk space", "give it more disk space"),
         SpaceResource::Store => ("space for documents", "raise PEAT_STORE_MAX_BYTES"),
     };
-    let mut text = format!("the node uses {percent} % of its {} MB of {what}", bytes_max / 1_000_000);
+    let mut text = format!(
+        "the node uses {percent} % of its {what}, and has {} MB left",
+        bytes_max.saturating_sub(bytes) / 1_000_000
+    );
     if let Some(time) = soon {
-        text += &format!(", and at the present growth all of it in {}", rounded(time));
+        text += &format!(" for {} at the present growth", rounded(time));
     }
     if lacks_copy {
         text += "; the rest is too small for a compaction, so erased and expired content stays on the disk";
@@ -39,20 +42,23 @@ pub(super) fn of(
     Some(format!("{text}; {larger}{}", smaller.unwrap_or_default()))
 }
 
-/// Returns how to need less of a resource; `None` if the data takes little of it.
+/// Returns how to need less of a resource; `None` if something else than the data takes it.
 fn smaller(space: &ResourceSpace, collections: &[CollectionSpace], stored: StoredAmounts) -> Option<String> {
     if space.full_in.is_none_or(|time| time >= NOTICE) && stored.bytes(space.resource) < space.bytes / 4 {
-        return None;
+        return (space.resource != SpaceResource::Memory).then(|| "run `peat-mesh-node compact`".to_owned());
     }
     Some(match space.resource {
         SpaceResource::Memory => {
             let name = &collections.iter().max_by_key(|collection| collection.documents)?.name;
-            format!("keep fewer documents in {name}: shorten their ttl, or put several readings into one")
+            format!("keep fewer documents in {name}: remove old ones, and put several readings into one")
         }
         SpaceResource::Disk if stored.blobs_bytes > stored.documents_bytes => {
             "keep fewer files: PEAT_BLOB_MAX_BYTES limits them".to_owned()
         }
-        _ => format!("keep less in {}: shorten its ttl, or set a retention", collections.first()?.name),
+        _ => format!(
+            "keep less in {}: delete documents, and set a ttl for new ones, or with history a retention",
+            collections.first()?.name
+        ),
     })
 }
 

@@ -5,6 +5,7 @@ use std::sync::atomic::Ordering;
 
 use ::redb::ReadableDatabase;
 use peat_mesh_core::store::{DocWrite, Removal, StoreError};
+use tracing::info;
 
 use super::{RedbStore, limit};
 use crate::store::commit::TableWriter;
@@ -18,6 +19,8 @@ const OLDER_BYTES_MAX: u64 = 256 * 1024 * 1024;
 const FREE_PARTS: u64 = 8;
 /// Steps of their walk in a commit of their own. The pages of these steps fit into the reserve of a small disk.
 const STEPS_COUNT: usize = 4;
+const GAVE_WAY: &str =
+    "Forgot old expiries to make space for a write; a reader that has missed them gets a reset";
 
 impl RedbStore {
     pub(super) fn older_changes(&self) -> Result<OlderChanges, StoreError> {
@@ -51,10 +54,13 @@ impl RedbStore {
         let drop_some = || self.drop_older_changes(OlderLimit::now(0)).unwrap_or(false);
         loop {
             match attempt() {
-                Err(StoreError::Limit { .. }) if self.can_make_room_for(writes) && drop_some() => {}
+                Err(StoreError::Limit { .. }) if self.can_make_room_for(writes) && drop_some() => {
+                    info!("{GAVE_WAY}")
+                }
                 // Each failure makes the store check its whole file, so all of them go at once.
                 Err(StoreError::Full { .. }) if self.is_short_of_space() && drop_some() => {
                     while drop_some() {}
+                    info!("{GAVE_WAY}");
                     self.refill_from_free_pages();
                     return attempt();
                 }

@@ -45,6 +45,11 @@ impl SizeLimit {
         self.counted_bytes.store(0, Ordering::Relaxed);
     }
 
+    /// Returns the part of the limit that all writes can use.
+    pub(super) fn usable_bytes(&self) -> u64 {
+        self.bytes_max - self.reserve_bytes()
+    }
+
     fn reserve_bytes(&self) -> u64 {
         RESERVE_BYTES_MAX.min(self.bytes_max / RESERVE_PARTS)
     }
