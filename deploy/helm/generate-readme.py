@@ -27,6 +27,10 @@ Runs `peat-mesh-node` as a StatefulSet, which syncs JSON documents and files bet
 
 [docs/kubernetes.md](../../../docs/kubernetes.md) describes how to check, scale, upgrade and repair it. Helm refuses
 values that are not listed here.
+
+As the hub of 300 devices, a pod holds about 1.5 million small documents, such as single readings, in its default 256 MiB of memory,
+and 0.9 million on its default volume of 1 GiB. With a reading every 10 s from each device, the volume lasts for 8 hours.
+So [gather readings](../../../docs/guides/sensor-data.md), and [size your hubs](../../../docs/reference/sizing.md#how-much-a-hub-holds).
 """
 
 
