@@ -11,6 +11,9 @@
 //! no right to make. The receiver adds them to the mirror if it has them, and requests the changes otherwise. A mirror only ever gets
 //! versions that its node has on disk, or that its purge markers remove. So a wrong one costs bytes, and loses nothing.
 
+#[cfg(test)]
+mod tests;
+
 use std::collections::HashMap;
 
 use super::Session;

@@ -8,7 +8,7 @@ use super::*;
 use crate::id::ConnId;
 use crate::latest::CLOCK_MS_MIN;
 use crate::membership::{Keyring, MemberRights};
-use crate::store::MemoryStore;
+use crate::store::{MemoryStore, Origin};
 use crate::write::{WriteOp, actor};
 
 fn peer() -> Source {
@@ -48,7 +48,7 @@ fn filled(store: &MemoryStore) -> DocumentWriter {
             WriteOp::Put(Map::from_iter([("n".to_owned(), 1.into())])),
         )
     };
-    hub.run(store, ["a/office", "b/office"].map(put), CLOCK_MS_MIN);
+    hub.run(store, ["b/office", "a/office"].map(put), CLOCK_MS_MIN);
     let own = actor([2; 8], list("").0.records().next().unwrap().key().tag());
     for actor in [own, [3; 16]] {
         let docs =
@@ -93,4 +93,16 @@ fn saved_ledger_never_stands_for_documents_that_it_has_not_counted() {
     let mut narrow = start(&store, "a", None);
     assert!(count(&mut narrow, &store).0 < bytes);
     assert_eq!(count(&mut start(&store, "a,c", stop(narrow)), &store), (bytes, true));
+}
+
+#[test]
+fn leaf_does_not_pay_for_a_later_document_with_the_id_of_its_change() {
+    let store = MemoryStore::default();
+    let mut hub = filled(&store);
+    let before = count(&mut hub, &store);
+    let of_office = store.changes_since(1, 1).unwrap().remove(0);
+    let ended = DocumentChange { seq: of_office.seq - 1, origin: Origin::Peer(list("").1), ..of_office };
+    assert_eq!(ended.doc.as_str(), "a/office");
+    counting::count_change(&store, &mut hub.shares.ledger().unwrap(), &ended).unwrap();
+    assert_eq!(count(&mut hub, &store), before);
 }
