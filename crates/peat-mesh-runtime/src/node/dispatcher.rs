@@ -117,6 +117,8 @@ struct Registry {
     /// Numbers of streams that have ended.
     removed: Vec<u64>,
     clients: HashMap<Option<Arc<str>>, Weak<LiveClient>>,
+    /// Less memory for delayed changes, for a test of that limit. Other tests need all of it: a busy machine can delay any client.
+    delayed_bytes_max: Option<usize>,
 }
 
 /// A client with live queries.
@@ -235,7 +237,8 @@ impl Registry {
 
 /// Checks all changes until the node stops.
 async fn run(dispatcher: Arc<Dispatcher>, node: Node, changes: broadcast::Receiver<CommittedChange>) {
-    let (delayed, stopping) = (Arc::new(Delayed::default()), node.stopping());
+    let delayed = Arc::new(Delayed::new(dispatcher.registry().delayed_bytes_max));
+    let stopping = node.stopping();
     let (later, stops) = (Arc::clone(&delayed), stopping.clone());
     let thread = tokio::task::spawn_blocking(move || later.run(&stops));
     // The thread ends with the checker.

@@ -16,7 +16,7 @@ const TURN_MS: u64 = 100;
 /// queries applies.
 const CHECK_MS_MAX: u64 = 1_000;
 /// Most memory for changes that wait, in bytes. Then the client with the most of them begins again.
-const WAITING_BYTES_MAX: usize = if cfg!(test) { 64 * 1024 } else { 32 * 1024 * 1024 };
+const WAITING_BYTES_MAX: usize = 32 * 1024 * 1024;
 /// Memory that a waiting change needs apart from its content, in bytes (approximate).
 const JOB_BYTES: usize = 512;
 
@@ -96,9 +96,15 @@ struct DelayedState {
 pub(super) struct Delayed {
     state: Mutex<DelayedState>,
     has_changed: Condvar,
+    /// Replaces [`WAITING_BYTES_MAX`].
+    bytes_max: Option<usize>,
 }
 
 impl Delayed {
+    pub(super) fn new(bytes_max: Option<usize>) -> Self {
+        Self { bytes_max, ..Self::default() }
+    }
+
     fn state(&self) -> MutexGuard<'_, DelayedState> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -120,7 +126,8 @@ impl Delayed {
         let queue = &mut state.queues[index];
         queue.bytes += job.bytes;
         queue.jobs.push_back(job);
-        if state.queues.iter().map(|queue| queue.bytes).sum::<usize>() > WAITING_BYTES_MAX
+        if state.queues.iter().map(|queue| queue.bytes).sum::<usize>()
+            > self.bytes_max.unwrap_or(WAITING_BYTES_MAX)
             && let Some(most) = state.queues.iter_mut().max_by_key(|queue| queue.bytes)
         {
             let missed = most.jobs.drain(..).inspect(|job| most.bytes -= job.bytes);

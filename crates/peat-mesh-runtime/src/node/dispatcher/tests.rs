@@ -1,5 +1,7 @@
 //! Tests that the live queries of one client do not delay others, and that none loses an event.
 
+use std::sync::atomic::Ordering;
+
 use futures_util::FutureExt;
 use serde_json::{Value, json};
 
@@ -67,6 +69,7 @@ async fn expensive_live_queries_of_one_client_delay_no_other() {
 #[tokio::test]
 async fn stream_with_too_many_waiting_changes_misses_no_document() {
     let rig = Rig::new();
+    rig.node().shared().live.registry().delayed_bytes_max = Some(64 * 1024);
     let greedy = rig.node().for_client("greedy");
     let mut streams = [watch(&greedy, &expensive()).await, watch(&greedy, &expensive()).await];
     // Together, they are larger than what can wait.
@@ -79,4 +82,14 @@ async fn stream_with_too_many_waiting_changes_misses_no_document() {
             assert_eq!(next_id(stream).await, *id);
         }
     }
+}
+
+#[tokio::test]
+async fn delayed_client_keeps_its_registration_with_a_large_document() {
+    let rig = Rig::new();
+    let mut stream = watch(&rig.node(), "has(doc.text)").await;
+    rig.node().shared().live.registry().client(None).is_delayed.store(true, Ordering::Relaxed);
+    put(&rig.node(), "large", 20_000).await;
+    // From the change index, it would come as an update.
+    assert!(matches!(within(stream.next()).await.unwrap(), Some(LiveEvent::Enter(..))));
 }
