@@ -32,7 +32,7 @@ pub(super) fn print_all(space: &Value) -> Result<(), ClientError> {
     }
     for (place, one) in list(space, "resources").enumerate() {
         let gap = if place == 0 { "\n" } else { "" };
-        let full_in = one["full_in_secs"].as_u64().map(Duration::from_secs);
+        let full_in = one["full_in_secs"].as_u64().map(rounded_down);
         let full_in =
             full_in.map(|time| format!(", full in about {}", HumanDuration(time))).unwrap_or_default();
         screen += &format!(
@@ -46,4 +46,24 @@ pub(super) fn print_all(space: &Value) -> Result<(), ClientError> {
         screen += &format!("\nRunning out of space: {warning}\n");
     }
     print(screen.as_bytes())
+}
+
+/// Rounds as the warning of the node does, so that one screen does not have two times.
+fn rounded_down(secs: u64) -> Duration {
+    match secs / 3_600 {
+        0 => Duration::from_secs(secs),
+        hours @ ..48 => Duration::from_hours(hours),
+        hours => Duration::from_hours(hours - hours % 24),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn time_until_full_is_that_of_the_warning() {
+        let texts = [600, 82_576, 340_000].map(|secs| HumanDuration(rounded_down(secs)).to_string());
+        assert_eq!(texts, ["10 minutes", "22 hours", "3 days"]);
+    }
 }
