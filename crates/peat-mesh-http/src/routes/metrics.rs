@@ -93,7 +93,10 @@ pub(crate) async fn metrics(State(app): State<AppState>, headers: HeaderMap) -> 
     store.register("documents", "Documents in the store", ConstGauge::new(documents as i64));
     let changes = ConstCounter::new(node.changes().await?.count());
     store.register("changes", "Changes since the store was created", changes);
-    super::space::register(&node.space().await?, app.auth.trusts_with_metrics(&headers), registry);
+    // A program can serve a handle with limited rights.
+    if node.check_admin().is_ok() {
+        super::space::register(&node.space().await?, app.auth.trusts_with_metrics(&headers), registry);
+    }
     peers(&status, registry.sub_registry_with_prefix("peer"));
     clock(&node.clock(), &status, registry.sub_registry_with_prefix("clock"));
     let quarantined = ConstGauge::new(status.quarantined.len() as i64);

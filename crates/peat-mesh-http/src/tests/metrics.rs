@@ -1,6 +1,7 @@
 //! Metrics in the text formats of Prometheus and OpenMetrics.
 
 use axum::http::{Request, StatusCode};
+use peat_mesh_runtime::Token;
 
 use super::rig::Rig;
 
@@ -74,4 +75,15 @@ async fn metrics_include_every_name_in_the_chart() {
         count += 1;
     }
     assert!(count >= 10, "only {count} metrics were found in the templates");
+}
+
+#[tokio::test]
+async fn server_on_a_limited_handle_has_its_metrics_without_the_space() {
+    let mut rig = Rig::new();
+    let reader = Token::new("anna", "read=c".parse().unwrap()).unwrap().principal();
+    rig.app.node = rig.node().on_behalf_of(reader.into());
+    rig.put("secret/x", 1).await;
+    let reply = rig.get("/metrics").await;
+    assert_eq!(reply.status, StatusCode::OK);
+    assert!(!reply.text.contains("peat_collection_"), "{}", reply.text);
 }
