@@ -68,6 +68,7 @@ fn rows_survive_a_crash_and_leave_at_their_end() {
     }
     assert!(store.changes_since(0, 9).unwrap()[4].is_expired());
     assert_eq!(store.removed_seq(None).unwrap(), 0);
+    store.for_each_due(false, &mut |_, doc| panic!("{doc} has ended")).unwrap();
 }
 
 #[test]
