@@ -27,20 +27,26 @@ fn expire(hub: &Process, numbers: Range<usize>) {
     post(hub, "/compact", "");
 }
 
-/// Returns the number of expiries after a position, and the cursor at their end.
-fn read(hub: &Process, since: &str, last_id: &str) -> (usize, String) {
-    put(hub, &format!("marks/{last_id}"), &json!({}));
+/// Returns the number of expiries in a stream of events, and its last event.
+fn count_expiries(hub: &Process, query: &str, is_last: impl Fn(&Value) -> bool) -> (usize, Value) {
     let (mut stream, mut count) = (hub.http(), 0);
-    stream.send_head("GET", &format!("/api/v1/events?since={since}"), "").unwrap();
+    stream.send_head("GET", &format!("/api/v1/events?{query}"), "").unwrap();
     assert_eq!(stream.answer_head().unwrap().0, 200);
     loop {
         let event: Value =
             serde_json::from_str(stream.line().unwrap().strip_prefix("data:").unwrap_or("0")).unwrap();
         count += usize::from(event["expired"] == true);
-        if event["id"] == last_id {
-            return (count, event["cursor"].as_str().unwrap().to_owned());
+        if is_last(&event) {
+            return (count, event);
         }
     }
+}
+
+/// Returns the number of expiries after a position, and the cursor at their end.
+fn read(hub: &Process, since: &str, last_id: &str) -> (usize, String) {
+    put(hub, &format!("marks/{last_id}"), &json!({}));
+    let (count, last) = count_expiries(hub, &format!("since={since}"), |event| event["id"] == last_id);
+    (count, last["cursor"].as_str().unwrap().to_owned())
 }
 
 /// Returns the bytes of the van's share, and of the orders.
@@ -75,6 +81,11 @@ fn fifth_release_expires_erases_and_compacts_the_store_of_a_hub() {
         [read(&hub, &cursor, "resumed").0, read(&hub, "start", "new").0],
         [KEPT_COUNT + 500, KEPT_COUNT]
     );
+    let of_live_query = |since| {
+        let query = format!("collection=readings&filter=true&since={since}");
+        count_expiries(&hub, &query, |event| event["action"] == "live").0
+    };
+    assert_eq!([&cursor, "start"].map(of_live_query), [KEPT_COUNT + 500, KEPT_COUNT]);
     assert!(sizes(&hub).iter().all(|bytes| *bytes > 13_000));
     hub.stop();
 

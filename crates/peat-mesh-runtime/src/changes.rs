@@ -27,7 +27,7 @@ use peat_mesh_core::{Author, Version};
 use tokio::sync::broadcast;
 
 pub use self::live::{Live, LiveDocument, LiveEvent, LiveRequest};
-use self::stream::{ChangeStream, PAGE_CHANGES_COUNT, PastPage, Streamed, Subscription};
+use self::stream::{ChangeStream, PAGE_CHANGES_COUNT, PastPage, Streamed, Subscription, needed_after};
 use crate::collection::{Collection, Document};
 use crate::error::ReadError;
 use crate::node::Node;
@@ -361,11 +361,7 @@ impl Subscription for AllChanges {
             let end = changes.last().map_or(after.seq, |change| change.seq);
             let is_last = changes.len() < PAGE_CHANGES_COUNT;
             changes.retain(|change| collection.as_ref().is_none_or(|name| name == change.doc.collection()));
-            if after.seq < after.began_seq {
-                // A first copy has never had these documents, and they can be millions.
-                let unneeded_seq = store.long_ended_seq()?.min(after.began_seq);
-                changes.retain(|change| change.seq > unneeded_seq || !change.is_expired());
-            }
+            changes.retain(needed_after(store, after)?);
             let item = |change: DocumentChange| {
                 let (content, by) = (JsonSnapshot::Large(change.version.clone()), author_of(store, &change)?);
                 let is_erased =

@@ -12,7 +12,7 @@ use peat_mesh_core::query::{self, LiveAction, MayContinue, Selection};
 use peat_mesh_core::store::{MemoryClaim, Store, StoredDocument};
 
 use super::departures::{DepartureProgress, Departures, Sight, SightRead};
-use super::stream::{PAGE_CHANGES_COUNT, PastPage, Subscription};
+use super::stream::{PAGE_CHANGES_COUNT, PastPage, Subscription, needed_after};
 use super::{LiveDocument, LiveEvent, author_of};
 use crate::collection::both;
 use crate::error::ReadError;
@@ -96,22 +96,19 @@ impl Subscription for MatchingChanges {
     type Item = (LiveEvent, Option<Author>);
 
     /// Reads for a short time only, so that other queries of the client get their turn.
-    async fn past(
-        &mut self,
-        node: &Node,
-        ReadPosition { seq: at, .. }: ReadPosition,
-    ) -> Result<PastPage<Self::Item>, ReadError> {
+    async fn past(&mut self, node: &Node, after: ReadPosition) -> Result<PastPage<Self::Item>, ReadError> {
         let (selection, sight) = match self.sight.timed.as_ref().map(|timed| timed.at(node.now_ms())) {
             Some((rule, selection)) => (selection, Arc::new(self.sight.under(rule))),
             None => (self.selection.clone(), Arc::clone(&self.sight)),
         };
-        let departures = self.departures;
+        let (at, departures) = (after.seq, self.departures);
         let rule = Rule::address(&selection.collection).ok().filter(|_| sight.readable.is_some());
         let has_rows = node.shared().changes.has_rows(&selection.collection);
         let publisher = Arc::clone(&node.shared().changes);
         let read = move |store: &dyn Store, may_continue: MayContinue<'_>| {
             let until = Instant::now() + Duration::from_millis(INDEX_MS_TARGET);
             let changes = store.changes_since(at, PAGE_CHANGES_COUNT)?;
+            let is_needed = needed_after(store, after)?;
             let (mut is_last, mut last, mut found) = (changes.len() < PAGE_CHANGES_COUNT, at, Vec::new());
             let may_continue = RefCell::new(may_continue);
             let may_continue = || may_continue.borrow_mut()(0);
@@ -129,7 +126,7 @@ impl Subscription for MatchingChanges {
                 }
                 let before = std::mem::replace(&mut last, change.seq);
                 let is_told = sight.by_address(&read, &change.doc);
-                if is_told == Some(false) {
+                if is_told == Some(false) || !is_needed(&change) {
                     continue;
                 }
                 let stored = store.document(&change.doc)?;

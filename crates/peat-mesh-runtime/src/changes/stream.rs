@@ -12,6 +12,7 @@ use std::sync::Arc;
 
 use futures_util::FutureExt;
 use peat_mesh_core::gaps::{Gaps, ReadPosition};
+use peat_mesh_core::store::{DocumentChange, Store, StoreError};
 use tokio::sync::watch;
 
 use crate::error::ReadError;
@@ -20,6 +21,16 @@ use crate::node::lives::{Cursor, Resume};
 
 /// Changes read from the index at a time.
 pub(super) const PAGE_CHANGES_COUNT: usize = 256;
+
+/// Returns a test for the past changes that a reader needs. A first copy has never had the documents that expired long before it
+/// began, and they can be millions.
+pub(super) fn needed_after(
+    store: &dyn Store,
+    at: ReadPosition,
+) -> Result<impl Fn(&DocumentChange) -> bool, StoreError> {
+    let unneeded_seq = if at.seq < at.began_seq { store.long_ended_seq()?.min(at.began_seq) } else { 0 };
+    Ok(move |change: &DocumentChange| change.seq > unneeded_seq || !change.is_expired())
+}
 
 /// Selects the changes for one reader. Both methods must be cancel safe.
 pub(super) trait Subscription {

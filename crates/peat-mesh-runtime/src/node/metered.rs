@@ -155,6 +155,7 @@ impl Store for MeteredStore<'_> {
         fn commit(writes: &[DocWrite]) -> ();
         fn remove(removals: &[Removal]) -> ();
         fn removed_seq(collection: Option<&str>) -> u64;
+        fn long_ended_seq() -> u64;
         fn keep_replaced(documents: &[StoredDocument]) -> ();
         fn note(name: &str) -> String;
         fn set_note(name: &str, text: &str) -> ();
