@@ -11,7 +11,8 @@ import { type Link, pathOf } from './link.js';
 import { refresh } from './lookup.js';
 import { partOf } from './prefixes.js';
 import { type Edit, type Row, contentOf, newId } from './row.js';
-import { type Collection, type Delivery, type Doc, Offline, type PastEdit } from './types.js';
+import { sortingOf } from './sorting.js';
+import { type Collection, type Delivery, type Doc, type Index, Offline, type PastEdit } from './types.js';
 import { argumentsFrom, contentFrom, forApp, withoutKnownNulls } from './values.js';
 import { hasMoved, lookUpDetails } from './versions.js';
 import { Bell, within } from './waiting.js';
@@ -85,8 +86,9 @@ export function openCollection<T extends object>(name: string, copy: Copy, conne
     get: async (id) => read(docOf(id, await copy.get('row', addressOf(id)))),
     watch(query, show) {
       const { where } = query;
+      const sorting = sortingOf(query as Index, hasDates);
       const adapted = hasDates && where ? { ...query, where: (document: Doc<T>) => where(read(document)) } : query;
-      return stoppable((signal) => watch(copy, name, adapted, (page) => show({ ...page, documents: page.documents.map(read) }), signal));
+      return stoppable((signal) => watch(copy, name, adapted, sorting, (page) => show({ ...page, documents: page.documents.map(read) }), signal));
     },
     watchOne: (id, show, { optimistic } = {}) => stoppable((signal) => watchOne<T>(copy, addressOf(id), (document) => show(read(document)), signal, optimistic ? previews : undefined)),
     async create(document: T, options?: { prefix?: string }) {

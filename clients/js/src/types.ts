@@ -16,6 +16,13 @@ export interface Options {
   conflicts?: boolean;
   /** Whether a `Date` is stored as a `$timestamp`, and each `$timestamp` is read as a `Date`. Without it, a `Date` is stored as a text. */
   dates?: boolean;
+  /**
+   * By collection, the orders of its long lists, each as in its query: `{ parts: [{ sort: 'name' }] }`.
+   * A watch with such an order, a `limit` and no `where` reads only its page.
+   */
+  indexes?: Record<string, Index[]>;
+  /** Whether consecutive updates of a document that have never been sent go as one. Rules and the history then see only their result. */
+  joinEdits?: boolean;
   /** The database in a browser, or the folder in Node. Default: `peat-mesh`. */
   name?: string;
   /**
@@ -24,6 +31,8 @@ export interface Options {
    */
   catchUpMs?: number;
 }
+
+export type Index = Pick<Query<Record<string, unknown>>, 'sort' | 'descending' | 'order'>;
 
 /** With `exchange` and a `refreshToken`, the node renews the login. */
 export type Credentials = string | { token: string; refreshToken?: string };
@@ -68,6 +77,27 @@ export interface Status {
   refused: RefusedEdit[];
   /** The same edits with one entry for each document, so that a person is asked once. */
   refusedDocuments: RefusedDocument[];
+  /** The collections that are catching up with the node. Missing if there are none, as are the next two. */
+  syncing?: SyncProgress[];
+  /** The files that wait for a node. */
+  uploads?: UploadProgress[];
+  /** The kept collections that this device has never had, and that the connected node lacks. */
+  missing?: string[];
+}
+
+export interface SyncProgress {
+  collection: string;
+  /** The number of documents that are checked or received. */
+  done: number;
+  /** `null` if the node has not told how many documents will come. */
+  total: number | null;
+}
+
+export interface UploadProgress {
+  collection: string;
+  file: File;
+  /** How many bytes of `file.size` the connected node has. */
+  sent: number;
 }
 
 /** The README explains each code. Later versions can add some. */
@@ -84,7 +114,7 @@ export interface RefusedField {
   value: unknown;
 }
 
-/** All refused edits of one document, or one refused file. `code` and `reason` are those of the last edit. */
+/** All refused edits of one document, or one refused file. `code` and `reason` are those of the edit that has caused the refusal. */
 export interface RefusedDocument extends Pick<RefusedEdit, 'collection' | 'id' | 'action' | 'code' | 'reason'> {
   /** The last value of each field. */
   fields: RefusedField[];
@@ -93,6 +123,8 @@ export interface RefusedDocument extends Pick<RefusedEdit, 'collection' | 'id' |
   edits: RefusedEdit[];
   /** Makes all edits again, in their order. */
   retry(): Promise<void>;
+  /** Like `retry`, with other values for some fields, which can be new ones. Missing for a file, a removal and an erased document. */
+  correct?(fields: RefusedField[]): Promise<void>;
   discard(): Promise<void>;
 }
 
@@ -153,6 +185,8 @@ export type Doc<T> = T & {
   readonly $ahead?: true;
   /** With the option `conflicts`: whether `conflicts(id)` has entries. Missing until a node of version 0.4 has told. */
   readonly $hasConflicts?: boolean;
+  /** The deadline at which nodes remove the document, in RFC 3339. An offline device keeps it, because its clock can be wrong. Needs a node of version 0.6. */
+  readonly $expiresAt?: string;
 };
 
 /** A merge patch: objects merge, and `null` removes a field. */
@@ -169,6 +203,8 @@ export interface Query<T> {
   /** Default: the id. Ids of `create` sort by prefix, and then by time. Documents without the field are last. */
   sort?: keyof T;
   descending?: boolean;
+  /** Instead of `sort` and `descending`, sorts exactly as a node does: `'doc.depot,-timestamp(doc.due)'`. Takes fields, `id` and `timestamp()`. */
+  order?: string;
   skip?: number;
   limit?: number;
 }

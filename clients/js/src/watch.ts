@@ -1,15 +1,14 @@
 // Live lists of the copy.
 
 import { type Copy, split } from './copy.js';
-import { type Json, field, namesOf, overlaid, same } from './json.js';
+import { type Json, namesOf, overlaid, same } from './json.js';
 import { type Row, contentOf } from './row.js';
+import type { Sorting } from './sorting.js';
 import type { Doc, Page, Query } from './types.js';
 import { coalesced } from './waiting.js';
 
 /** With more changed rows, one read of the whole collection is faster. */
 const CHANGED_COUNT_MAX = 5_000;
-
-const collator = new Intl.Collator(undefined, { numeric: true });
 
 export const conflictMark = ($hasConflicts?: boolean | null) => $hasConflicts != null && { $hasConflicts };
 
@@ -67,9 +66,8 @@ export function watchOne<T>(copy: Copy, address: string, show: (document: Doc<T>
 type Match<T> = [document: Doc<T>, key: unknown];
 
 /** Shows a page until `signal` aborts. After the first page, it reads and sorts only the rows that have changed. */
-export function watch<T>(copy: Copy, collection: string, query: Query<T>, show: (page: Page<T>) => void, signal: AbortSignal) {
+export function watch<T>(copy: Copy, collection: string, query: Query<T>, { compare, keyOf }: Sorting, show: (page: Page<T>) => void, signal: AbortSignal) {
   const { skip = 0, limit = Infinity } = query;
-  const compare = comparator(query);
   let matching = new Map<string, Match<T>>();
   let order: Match<T>[] = [];
   let changed: Set<string> | undefined;
@@ -78,7 +76,7 @@ export function watch<T>(copy: Copy, collection: string, query: Query<T>, show: 
   function matchOf(address: string, row: Row | undefined): Match<T> | undefined {
     const [document, old] = [docOf<T>(split(address)[1], row), matching.get(address)];
     if (!document || !matches(query, document)) return;
-    return same(document, old?.[0]) ? old : [document, keyOf(query, document)];
+    return same(document, old?.[0]) ? old : [document, keyOf(document)];
   }
 
   function replace(address: string, row: Row | undefined) {
@@ -129,19 +127,4 @@ function matches<T>({ where }: Query<T>, document: Doc<T>) {
     console.error(error);
     return false;
   }
-}
-
-function keyOf<T>({ sort }: Query<T>, document: Doc<T>) {
-  const value = sort && document[sort];
-  const time = field(value, '$timestamp');
-  return time ? Date.parse(time as string) : (field(value, '$counter') ?? field(value, '$text') ?? value);
-}
-
-function comparator<T>({ descending }: Query<T>) {
-  const compare = (one: unknown, other: unknown) =>
-    one === other ? 0 : typeof one === 'number' && typeof other === 'number' ? one - other : collator.compare(`${one}`, `${other}`);
-  return ([one, oneKey]: Match<T>, [other, otherKey]: Match<T>) => {
-    const order = compare(oneKey, otherKey) || (one.$id < other.$id ? -1 : 1);
-    return +(oneKey == null) - +(otherKey == null) || (descending ? -order : order);
-  };
 }
