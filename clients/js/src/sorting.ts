@@ -1,6 +1,8 @@
 // The order of a list.
 
 import { type Json, field } from './json.js';
+import { nodeSorting } from './order.js';
+import { timeOf } from './time-text.js';
 import type { Index } from './types.js';
 
 /** A document as it is stored, and the value by which it is sorted. */
@@ -14,18 +16,37 @@ export interface Sorting {
   compare(one: Keyed, other: Keyed): number;
 }
 
-const collator = new Intl.Collator(undefined, { numeric: true });
+let sharedCollator: Intl.Collator | undefined;
+
+/** Returns the collator. Creating it loads the data of the locale, which an app without `sort` does not need. */
+const collator = (): Intl.Collator => (sharedCollator ??= new Intl.Collator(undefined, { numeric: true }));
+
+const isNegative = (key: unknown): boolean => typeof key === 'number' && key < 0;
 
 /** Returns the order of a query. Throws a `TypeError` for a mistake in it. */
-export function sortingOf({ sort, descending }: Index, hasDates?: boolean): Sorting {
-  const compare = (one: unknown, other: unknown) =>
-    one === other ? 0 : typeof one === 'number' && typeof other === 'number' ? one - other : collator.compare(`${one}`, `${other}`);
+export function sortingOf({ sort, descending, order }: Index, hasDates?: boolean): Sorting {
+  if (order != null) {
+    if (sort || descending) throw new TypeError('a query with order takes no sort or descending; use only order, as in -doc.a');
+    return nodeSorting(order);
+  }
+
+  function compare(one: unknown, other: unknown): number {
+    if (one === other) return 0;
+    if (typeof one === 'number' && typeof other === 'number') return one - other;
+    // Times before 1970 are negative, and the collator has them in reverse. A text between two of them would make a cycle.
+    return (hasDates && +isNegative(other) - +isNegative(one)) || collator().compare(`${one}`, `${other}`);
+  }
+
   return {
-    name: JSON.stringify([sort, !!descending, !!hasDates, collator.resolvedOptions().locale]),
+    get name() {
+      return JSON.stringify([sort, !!descending, !!hasDates, sort && collator().resolvedOptions().locale]);
+    },
     keyOf(document) {
       const value = sort && document[sort];
       const time = field(value, '$timestamp');
-      return time ? Date.parse(time as string) : (field(value, '$counter') ?? field(value, '$text') ?? value);
+      const key = time ? Date.parse(time as string) : (field(value, '$counter') ?? field(value, '$text') ?? value);
+      const text = time ?? key;
+      return hasDates && typeof text === 'string' ? (timeOf(text) ?? key) : key;
     },
     compare([one, oneKey], [other, otherKey]) {
       const order = compare(oneKey, otherKey) || (one.$id < other.$id ? -1 : 1);
