@@ -4,14 +4,12 @@
 
 import type { Schemas } from './api.js';
 
-/** Most parts in one request. */
-const PARTS_COUNT_MAX = 512;
-/** Most parts of one size that are worth their requests, each of which costs the node as much as a snapshot. */
-const UNEQUAL_COUNT_MAX = 8 * PARTS_COUNT_MAX;
-/** With more unequal parts for each row, a snapshot costs less. */
-const UNEQUAL_SHARE_MAX = 1 / 8;
+/** Fewest parts in a request while more wait. Each request costs the node as much as a snapshot. */
+const PARTS_COUNT_MIN = 16;
 
-export type Compare = (parts: string[], seed: number) => Promise<Schemas['Comparison']['parts'] | undefined>;
+/** The version is missing if the row must differ. */
+type Own = [id: string, version: string | undefined][];
+export type Answers = Schemas['Comparison']['parts'];
 
 function hashOf(seed: number, text: string) {
   let hash = seed;
@@ -20,35 +18,47 @@ function hashOf(seed: number, text: string) {
   return (hash ^ (hash >>> 13)) >>> 0;
 }
 
-/** Returns the version at the node for each id that differs, and '' if the result lacks it. Returns nothing if a snapshot must follow. */
-export async function differences(own: [id: string, version: string | undefined][], compare: Compare) {
-  const [seed, found] = [(Math.random() * 2 ** 32) >>> 0, new Map<string, string>()];
-  let unequal = [{ part: '', rows: own }];
-  while (unequal.length) {
-    const smaller: typeof unequal = [];
-    while (unequal.length) {
-      const page = unequal.splice(0, PARTS_COUNT_MAX);
-      const answers = await compare(page.map(({ part }) => part), seed);
-      if (!answers) return;
-      page.forEach(({ part, rows }, at) => {
-        const { versions, digests } = answers[at]!;
-        if (digests) {
-          const groups = digests.map((): typeof own => []);
-          for (const row of rows) groups[(hashOf(seed, row[0]) >>> (28 - 4 * part.length)) & 15]!.push(row);
-          return groups.forEach((group, digit) => {
-            const digest = group.reduce((sum, row) => (sum + hashOf(seed, row.join('/'))) >>> 0, 0);
-            if (digest !== digests[digit]) smaller.push({ part: part + digit.toString(16), rows: group });
-          });
-        }
-        for (const entry of Object.entries(versions!)) found.set(...entry);
-        for (const [id, version] of rows) {
-          if (!found.has(id)) found.set(id, '');
-          else if (found.get(id) === version) found.delete(id);
-        }
-      });
-    }
-    if (smaller.length > Math.min(own.length * UNEQUAL_SHARE_MAX, UNEQUAL_COUNT_MAX)) return;
-    unequal = smaller;
+/** Asks for the smallest parts first. So the first differences are known early, and a connection that breaks has repaired some. */
+export class Comparison {
+  readonly seed = (Math.random() * 2 ** 32) >>> 0;
+  /** An estimate of the number of differences, which grows with the depth of the parts. */
+  unequalCount = 0;
+  /** `weight` is the number of unequal parts of this size for which this one is a sample. */
+  #unequal: { part: string; rows: Own; weight: number }[];
+
+  constructor(own: Own) {
+    this.#unequal = [{ part: '', rows: own, weight: 1 }];
   }
-  return found;
+
+  get isDone(): boolean {
+    return !this.#unequal.length;
+  }
+
+  /** Compares about `count` parts. Returns the version at the node for each id that differs, and '' if the result lacks it; nothing if the node refuses. */
+  async step(count: number, ask: (parts: string[]) => Promise<Answers | undefined>): Promise<Map<string, string> | undefined> {
+    const [{ seed }, found] = [this, new Map<string, string>()];
+    const countBefore = this.#unequal.length;
+    const page = this.#unequal.splice(-Math.max(count, PARTS_COUNT_MIN));
+    const answers = await ask(page.map(({ part }) => part));
+    if (!answers) return;
+    this.unequalCount = 0;
+    page.forEach(({ part, rows, weight: sampled }, at) => {
+      const { versions, digests } = answers[at]!;
+      if (digests) {
+        const [groups, weight] = [digests.map((): Own => []), (sampled * countBefore) / page.length];
+        for (const row of rows) groups[(hashOf(seed, row[0]) >>> (28 - 4 * part.length)) & 15]!.push(row);
+        return groups.forEach((group, digit) => {
+          if (group.reduce((sum, row) => (sum + hashOf(seed, row.join('/'))) >>> 0, 0) === digests[digit]) return;
+          this.#unequal.push({ part: part + digit.toString(16), rows: group, weight });
+          this.unequalCount += weight;
+        });
+      }
+      for (const entry of Object.entries(versions!)) found.set(...entry);
+      for (const [id, version] of rows) {
+        if (!found.has(id)) found.set(id, '');
+        else if (found.get(id) === version) found.delete(id);
+      }
+    });
+    return found;
+  }
 }

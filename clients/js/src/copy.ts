@@ -3,6 +3,7 @@
 // The address of a document is `collection/id`.
 
 import { makeRoom } from './cache.js';
+import type { Scan } from './catch-up.js';
 import { collapsed } from './collapse.js';
 import { type Json, accumulates, difference, hasFields, patched, same } from './json.js';
 import { momentOf } from './moment.js';
@@ -53,8 +54,11 @@ interface Tables {
   bytes: Uint8Array<ArrayBuffer>;
   /** `refusals` has the time of the last refusal by the URL of its node, and `since` that of the first one. `by` is as in an edit. */
   upload: { collection: string; file: File; refusals?: Record<string, number>; since?: number; reason?: string; by?: string };
-  /** By collection. A cursor is valid for one `scope`: node, client and filter. `at` is the time of its snapshot. */
-  cursor: { cursor: string; scope: string; at: number };
+  /**
+   * By collection. A cursor is valid for one `scope`: node, client and filter. `at` is the time of its snapshot.
+   * Without a cursor, the collection is catching up; it `wasComplete` if it has had a cursor before.
+   */
+  cursor: { cursor: string; scope: string; at: number; scan?: Scan; wasComplete?: boolean };
   /** `accepted`, `offered` for a token that no node has checked, and `signer/…` for the last token with this header. */
   login: StoredLogin;
   /**

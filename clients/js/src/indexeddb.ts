@@ -3,6 +3,8 @@
 import { type Storage, withoutTable } from './platform.js';
 
 const STORE = 'values';
+/** From this many keys with one prefix on, a read first tries their range. Each request has a fixed cost. */
+const RANGE_COUNT_MIN = 64;
 
 const done = <T>(request: IDBRequest<T>) =>
   new Promise<T>((resolve, reject) => {
@@ -53,7 +55,22 @@ export async function openIndexedDb(name: string): Promise<Storage> {
     const [keys, values] = await Promise.all([done(store.getAllKeys(range)), done(store.getAll(range))]);
     return keys.map((key, at) => [withoutTable(key as string), values[at]]);
   }
-  const read = (store: IDBObjectStore, keys: string[]) => Promise.all(keys.map((key) => (key.endsWith('/') ? list(store, key) : done(store.get(key)))));
+  /** Returns the values of those keys that exist, unless other keys lie between them. */
+  async function readRange(store: IDBObjectStore, keys: string[]) {
+    const [wanted, sorted] = [new Set(keys), [...keys].sort()];
+    const range = IDBKeyRange.bound(sorted[0], sorted.at(-1));
+    const found = (await done(store.getAllKeys(range, keys.length + 1))) as string[];
+    if (!found.every((key) => wanted.has(key))) return;
+    const values = found.length ? await done(store.getAll(range)) : [];
+    return new Map(found.map((key, at) => [key, values[at]]));
+  }
+  async function read(store: IDBObjectStore, keys: string[]) {
+    const prefix = keys[keys.length >> 1]!.replace(/[^/]*$/, '');
+    const isMany = (key: string) => key.startsWith(prefix) && !key.endsWith('/');
+    const many = keys.filter(isMany);
+    const known = many.length >= RANGE_COUNT_MIN && (await readRange(store, many));
+    return Promise.all(keys.map((key) => (known && isMany(key) ? known.get(key) : key.endsWith('/') ? list(store, key) : done(store.get(key)))));
+  }
 
   const storage: Storage = {
     read: (keys) => run('readonly', (store) => read(store, keys)),

@@ -8,10 +8,11 @@ import { hasMore } from './erasures.js';
 import { same } from './json.js';
 import type { Link } from './link.js';
 import { OWN_MS_MAX, giveUp, isLost } from './losses.js';
+import { paceOf, paced, speedUp } from './pace.js';
 import { covers, partOf } from './prefixes.js';
 import { repairs } from './repair.js';
 import { type Edit, type Row, emptyRow, markersOf, rowOf, seenElsewhere } from './row.js';
-import { DOCUMENTS_COUNT_MAX, ask, seenOf } from './versions.js';
+import { ask, seenOf } from './versions.js';
 import { isOverdue } from './waiting.js';
 
 /** Updates rows of one collection. Returns the addresses for which the node is behind, and those outside its prefixes. */
@@ -24,10 +25,11 @@ export async function refresh(link: Link, all: string[]): Promise<string[]> {
   const behind = all.filter((address) => !covers(prefixes, address));
   const addresses = all.filter((address) => covers(prefixes, address));
   for (let done = 0; done < addresses.length; ) {
-    const page = addresses.slice(done, done + DOCUMENTS_COUNT_MAX);
+    const page = addresses.slice(done, done + paceOf(link.api));
     const rows = (await link.copy.read('row', page)).map((row, at): [string, Row] => [page[at]!, row ?? emptyRow()]);
     const results = new Map<string, { asked: Row; found: Schemas['LookupResult']; edits: Edit[] }>();
-    for (const [at, found] of (await ask(link, rows.map(([address, row]) => [address, seenOf(row, reported.get(address))]), link.keep.get(collection) ?? 'true', conflicts)).entries()) {
+    const answer = ask(link, rows.map(([address, row]) => [address, seenOf(row, reported.get(address))]), link.keep.get(collection) ?? 'true', conflicts);
+    for (const [at, found] of (await paced(link.api, answer)).entries()) {
       const [address, asked] = rows[at]!;
       if (reported.get(address) === '' && found.document && found.version === asked.version) found.behind = true;
       // A replaced value that has won can also take the document out of the filter.
@@ -60,6 +62,7 @@ export async function refresh(link: Link, all: string[]): Promise<string[]> {
       if (isOverdue(asked.aheadSince, OWN_MS_MAX) && !seenElsewhere(asked, node).length) reported.delete(address);
     }
     done += results.size;
+    speedUp(link.api);
   }
   return behind;
 }

@@ -11,6 +11,7 @@ import { hasUnsent, isForeign } from './owner.js';
 import type { Platform } from './platform.js';
 import { statusOf, withoutStorage } from './status.js';
 import { type Connection, type Settings, Sync } from './sync.js';
+import { Tasks } from './tasks.js';
 import { errorCodeOf, observed } from './trouble.js';
 import { type Collection, type Mesh, Offline, type Options, type Status } from './types.js';
 import { Bell, coalesced, within } from './waiting.js';
@@ -64,6 +65,7 @@ export async function start(settings: Settings, platform: Platform): Promise<Mes
     if (!now) copy.changed(['epoch/shown']);
   });
   const copy = new Copy(storage, tell);
+  const tasks = new Tasks(copy, signal);
   const sync = new Sync(settings, platform, copy, (now) => {
     if (turn?.aborted || same(now, connection)) return;
     setConnection(now);
@@ -145,7 +147,7 @@ export async function start(settings: Settings, platform: Platform): Promise<Mes
   await sync.open(signal);
   await followLink();
   const prefixOf = await openPrefixes(copy, settings.nodes[0]!, connected, signal);
-  const clock = setInterval(() => setConnection(connection), STATUS_EVERY_MS);
+  const clock = setInterval(() => (tasks.forget(), setConnection(connection)), STATUS_EVERY_MS);
   globalThis.addEventListener?.('hashchange', followLink, { signal });
   const leading = platform.lead(signal, (ended) => sync.run((turn = ended))).catch((error) => setConnection({ error: reasonOf(error), errorCode: errorCodeOf(error) }));
 
@@ -173,7 +175,7 @@ export async function start(settings: Settings, platform: Platform): Promise<Mes
         show(status);
       };
       const read = coalesced(async () => {
-        last = await statusOf(copy, await current(), settings.dates);
+        last = await statusOf(copy, tasks, await current(), settings.dates);
         report();
       }, watching.signal);
       // A failure is reported without a read, which may never end.
@@ -191,8 +193,9 @@ export async function start(settings: Settings, platform: Platform): Promise<Mes
     },
     async close({ forget = false } = {}) {
       if (forget) {
+        tasks.forget();
         // The status leaves hidden refusals out.
-        const [[{ waiting }], refused] = [await statusOf(copy, connection), await copy.list('refused')];
+        const [[{ waiting }], refused] = [await statusOf(copy, tasks, connection), await copy.list('refused')];
         if (waiting || refused.length) throw new Error(`cannot forget the copy: ${waiting} edits wait, and ${refused.length} are refused`);
         if ((await copy.list('parked')).some(([, parked]) => hasUnsent(parked))) throw new Error('cannot forget the copy: it has edits of a person who is logged out');
       }

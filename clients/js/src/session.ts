@@ -13,9 +13,11 @@ import { emptyRow } from './row.js';
 import { LONE_HUB, STANDING_EVERY_MS, standingOf } from './standing.js';
 import { NO_CURSOR, Subscription } from './subscription.js';
 import { sweepAll, sweepUnsent } from './sweep.js';
-import type { Settings } from './sync.js';
+import type { Connection, Settings } from './sync.js';
+import { Tasks } from './tasks.js';
 import { NoWebSocket } from './trouble.js';
 import { type ErrorCode, Offline } from './types.js';
+import { sentBytesOf } from './uploads.js';
 import { Bell, isWithin } from './waiting.js';
 
 /** Interval of pings, and of new attempts at queries that have failed and rows that are ahead, in milliseconds. */
@@ -71,6 +73,11 @@ export class Session {
   async isLacking() {
     const uploads = await this.link.copy.list('upload');
     return this.#outbox.needsOtherNode || uploads.some(([, { refusals }]) => refusals?.[this.link.api.url]);
+  }
+
+  get progress(): Pick<Connection, 'syncing' | 'missing' | 'sentBytes'> {
+    const all = [...this.#subscriptions];
+    return { syncing: all.flatMap(([, { progress }]) => progress ?? []), missing: all.flatMap(([name, { isMissing }]) => (isMissing ? name : [])), sentBytes: sentBytesOf(this.link) };
   }
 
   #may(right: 'read' | 'write', collection: string) {
@@ -131,15 +138,17 @@ export class Session {
   async #sync(report: Report) {
     const { signal } = this.ended;
     const all = [...this.#subscriptions.values()];
+    const known = new Tasks(this.link.copy, signal);
     this.link.copy.listen(['task/', 'upload/'], signal, this.#work.ring);
     report(false);
     for (let tickMs = 0; !signal.aborted; ) {
       if (!isWithin(TICK_MS, tickMs)) {
         tickMs = Date.now();
         this.#ahead.clear();
+        known.forget();
         for (const subscription of all) await subscription.open();
       }
-      const tasks = (await this.link.copy.list('task')).sort(([, one], [, other]) => (one.first < other.first ? -1 : 1));
+      const tasks = (await known.read()).sort(([, one], [, other]) => (one.first < other.first ? -1 : 1));
       await this.#refresh(tasks.flatMap(([address, { edits }]) => (edits || this.#ahead.has(address) ? [] : address)));
       for (const subscription of all) await subscription.store();
       const waiting = tasks.flatMap(([address, { edits }]) => (edits ? address : []));
@@ -147,7 +156,7 @@ export class Session {
       const hasSent = await this.#outbox.send(allowed);
       const error = this.#denial ?? all.find(({ error }) => error)?.error;
       report(!this.#denial && all.every(({ isLive }) => isLive), error ? [error, this.#denial ? 'denied' : 'collection'] : this.#outbox.trouble, allowed.length < waiting.length);
-      if (!hasSent) await this.#work.wait(Math.min(tickMs + TICK_MS, this.#outbox.dueMs) - Date.now(), signal);
+      if (!hasSent && !all.some(({ isBusy }) => isBusy)) await this.#work.wait(Math.min(tickMs + TICK_MS, this.#outbox.dueMs) - Date.now(), signal);
     }
   }
 
@@ -198,7 +207,12 @@ export class Session {
     const [bell, { signal }] = [new Bell(), this.ended];
     this.link.copy.listen(['upload/'], signal, bell.ring);
     await sweepUnsent(this.link);
-    const sendNew = () => uploadNext(this.link, this.settings.nodes, this.#needsLogin);
+    const sendNew = async () => {
+      const hasSent = await uploadNext(this.link, this.settings.nodes, this.#needsLogin);
+      // The other loop reports the progress.
+      if (hasSent) this.#work.ring();
+      return hasSent;
+    };
     let standing: number | undefined;
     for (let offeredMs = 0; !signal.aborted; ) {
       if (await sendNew()) continue;

@@ -5,16 +5,17 @@ import { claimsOf } from './login.js';
 import { authorOf } from './owner.js';
 import { byDocument, refusedEditOf } from './refusals.js';
 import type { Connection } from './sync.js';
+import type { Tasks } from './tasks.js';
 import type { Status } from './types.js';
 
 /** The share of the lifetime of a token from which the status warns. A token that renews does that earlier. */
 const WARNING_SHARE = 3 / 4;
 
 /** Returns the status, and the keys of its refused edits. */
-export async function statusOf(copy: Copy, connection: Connection, hasDates?: boolean): Promise<[Status, string[]]> {
-  const { at, live = false, upToDate = false, needsLogin = false, error, errorCode = 'other' } = connection;
+export async function statusOf(copy: Copy, known: Tasks, connection: Connection, hasDates?: boolean): Promise<[Status, string[]]> {
+  const { at, live = false, upToDate = false, needsLogin = false, error, errorCode = 'other', syncing, missing, sentBytes } = connection;
   const [tasks, uploads, all, denied, user = null, login] = await Promise.all([
-    copy.list('task'),
+    known.read(),
     copy.list('upload'),
     copy.list('refused'),
     copy.list('denied'),
@@ -32,6 +33,10 @@ export async function statusOf(copy: Copy, connection: Connection, hasDates?: bo
   const reason = error ?? uploads.find(([, upload]) => upload.reason)?.[1].reason ?? null;
   const status: Status = { node: at?.url ?? null, live, upToDate, user, needsLogin, loginEnds, error: reason, waiting, refused, refusedDocuments: byDocument(refused) };
   if (reason) status.errorCode = error ? errorCode : 'elsewhere';
+  if (syncing?.length) status.syncing = syncing;
+  if (missing?.length) status.missing = missing;
+  const own = uploads.filter(([, { collection, by = user }]) => !isDenied(collection) && by === user);
+  if (own.length) status.uploads = own.map(([hash, { collection, file }]) => ({ collection, file, sent: sentBytes?.[hash] ?? 0 }));
   return [status, refusals.map(([key]) => key)];
 }
 

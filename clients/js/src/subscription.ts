@@ -1,23 +1,22 @@
 // The live query of one kept collection: turns its events into rows.
 
 import type { Schemas } from './api.js';
-import { differences } from './comparison.js';
-import { split } from './copy.js';
+import { type Ask, type Scan, type Steps, afterSnapshot, catchUp } from './catch-up.js';
 import type { Json } from './json.js';
 import type { Link } from './link.js';
 import { refresh } from './lookup.js';
-import { markedVersion, reviewMarks, withoutMark } from './marks.js';
-import { covers, partOf } from './prefixes.js';
-import { emptyRow, rowOf } from './row.js';
+import { reviewMarks } from './marks.js';
+import { paceOf } from './pace.js';
+import { partOf } from './prefixes.js';
+import { rowOf } from './row.js';
+import type { SyncProgress } from './types.js';
 import { checkErasures } from './versions.js';
 import { DAY_MS } from './waiting.js';
 
-/** Most changes that the node sends before they are stored here. */
-const WINDOW_COUNT = 500;
+/** Fewest changes that the node may send before they are stored here. The window cannot grow during a connection. */
+const WINDOW_COUNT_MIN = 4;
 /** Age of a snapshot after which a new connection compares the copy. Filters with `now()` need that at a node of 0.5, which sends no `reset` for them. */
 const SNAPSHOT_MS_MAX = DAY_MS;
-/** How long the row of an absent document stays. */
-const ABSENT_MS_MAX = 30 * DAY_MS;
 
 /** Shows that the copy has rows of a collection, and fits no scope. */
 export const NO_CURSOR = { cursor: '', scope: '', at: 0 };
@@ -27,7 +26,7 @@ export type QueryEvent = Schemas['LiveChange'] & { document?: Json };
 export interface Socket {
   send(message: Schemas['ClientMessage']): void;
   /** Sends a message, and waits for the answer with the same `query`. */
-  ask(message: Schemas['ClientMessage']): Promise<Partial<Schemas['Comparison']>>;
+  ask: Ask;
 }
 
 export class Subscription {
@@ -36,6 +35,15 @@ export class Subscription {
   isLive = false;
   /** Why the node has ended the query. */
   error?: string;
+  /** Whether the node lacks the collection, and this device has never had it. */
+  isMissing = false;
+  #progress: SyncProgress;
+  /** The rest of the work after a snapshot. */
+  #steps?: Steps;
+  /** The scan that an earlier connection has begun. */
+  #scan?: Scan;
+  /** The position of the last event, until it is stored. */
+  #cursor?: string;
   /** During a snapshot, the addresses that it has named. */
   #named?: Set<string>;
   #snapshotAt = 0;
@@ -50,7 +58,20 @@ export class Subscription {
     private collection: string,
     private scope: string,
     private socket: Socket,
-  ) {}
+  ) {
+    this.#progress = { collection, done: 0, total: null };
+  }
+
+  /** Whether `store` has work without another event. */
+  get isBusy() {
+    return !!this.#steps;
+  }
+
+  /** Missing unless the collection is catching up. */
+  get progress(): SyncProgress | undefined {
+    const { collection, done, total } = this.#progress;
+    if (this.#isOpen && !this.isLive && (done || !this.error)) return { collection, done, total: total && Math.max(done, total) };
+  }
 
   /** Opens the query, unless it is open. */
   async open() {
@@ -58,57 +79,64 @@ export class Subscription {
     this.#isOpen = true;
     const { collection, link } = this;
     const { prefixes, isOlder, conflicts } = await partOf(link, collection);
+    const saved = await link.copy.get('cursor', collection);
+    this.isMissing = prefixes?.length === 0 && !saved?.cursor && !saved?.wasComplete;
     // The invitation lacks the collection, so the copy stays as it is. A node of 0.4 would refuse the query.
     if (prefixes?.length === 0) return void (this.isLive = true);
     if (isOlder) this.#needsSnapshots = true;
     this.#cursorScope = this.scope + (prefixes ? JSON.stringify(prefixes) : '') + (conflicts ?? '');
-    const saved = await link.copy.get('cursor', collection);
     const since = saved?.scope === this.#cursorScope && Date.now() - saved.at < SNAPSHOT_MS_MAX ? saved : undefined;
-    if (since) this.#snapshotAt = since.at;
+    if (since) [this.#snapshotAt, this.#named, this.#cursor] = [since.at, undefined, undefined];
     else await this.#beginSnapshot();
     const [filter, snapshot] = [link.keep.get(collection), this.#needsSnapshots ? 'versions' : 'never'];
-    this.socket.send({ type: 'subscribe', query: collection, collection, filter, since: since?.cursor, snapshot, conflicts, window: WINDOW_COUNT });
+    this.socket.send({ type: 'subscribe', query: collection, collection, filter, since: since?.cursor, snapshot, conflicts, window: Math.max(paceOf(link.api), WINDOW_COUNT_MIN) });
   }
 
   fail(reason: string) {
     this.error = `collection ${this.collection}: ${reason}`;
     this.isLive = this.#isOpen = false;
     this.events = [];
+    this.#steps = undefined;
     // Behind a load balancer, the socket can have reached an older node.
     this.#needsSnapshots = true;
   }
 
-  /** Stores the events that have arrived. */
+  /** Stores the events that have arrived, and catches up by one step. So a large collection holds up no edits, and no other collection. */
   async store() {
     let changes = new Map<string, QueryEvent[]>();
-    let cursor: string | undefined, n: number | undefined;
+    let n: number | undefined;
     let mayHaveOldMarks = false;
     for (const event of this.events.splice(0)) {
-      cursor = event.cursor ?? cursor;
       n = event.n ?? n;
-      if (this.isLive ? event.erased : event.action === 'live' && !this.#named) mayHaveOldMarks = true;
+      if (this.isLive || this.#steps ? event.erased : event.action === 'live' && !this.#named) mayHaveOldMarks = true;
       if (event.id) {
         const address = `${this.collection}/${event.id}`;
         changes.set(address, [...(changes.get(address) ?? []), event]);
         this.#named?.add(address);
+        if (!this.#steps) this.#progress.done++;
       } else if (event.action === 'reset') {
         await this.#beginSnapshot();
-      } else if (event.action === 'live') {
-        await this.#apply(changes);
-        changes = new Map();
-        if (!(await this.#endSnapshot())) {
-          [this.#isOpen, this.#needsSnapshots, this.events] = [false, true, []];
-          return this.open();
-        }
-        this.isLive = this.#isOpen;
-        if (this.isLive) this.error = undefined;
+      } else if (event.action === 'live' && this.#isOpen) {
+        if (!this.#named) [this.isLive, this.error] = [true, undefined];
+        else this.#steps ??= this.#needsSnapshots ? afterSnapshot(this.link, this.#progress, this.#named) : catchUp(this.link, this.#progress, this.socket.ask, this.#scan);
       }
+      this.#cursor = event.cursor ?? this.#cursor;
     }
     await this.#apply(changes);
     if (mayHaveOldMarks && (await partOf(this.link, this.collection)).conflicts) await reviewMarks(this.link, this.collection);
-    if (cursor && !this.#named) {
-      const position = { cursor, scope: this.#cursorScope, at: this.#snapshotAt };
+    const step = await this.#steps?.next();
+    if (step?.done && this.#isOpen) {
+      if (!step.value) {
+        [this.#isOpen, this.#needsSnapshots, this.events, this.#steps] = [false, true, [], undefined];
+        return this.open();
+      }
+      this.isLive = true;
+      this.error = this.#named = this.#steps = undefined;
+    }
+    if (this.#cursor && !this.#named) {
+      const position = { cursor: this.#cursor, scope: this.#cursorScope, at: this.#snapshotAt };
       await this.link.copy.write((write) => write('cursor', this.collection, position));
+      this.#cursor = undefined;
     }
     if (n && this.#isOpen) this.socket.send({ type: 'ack', query: this.collection, n });
   }
@@ -143,33 +171,11 @@ export class Subscription {
     this.isLive = false;
     this.#named = new Set();
     this.#snapshotAt = Date.now();
-    await this.link.copy.write((write) => write('cursor', this.collection, NO_CURSOR));
-  }
-
-  /** A document that the snapshot lacks is gone, or has not reached this node yet. Returns `false` if a comparison cannot replace the snapshot. */
-  async #endSnapshot() {
-    const [named, { collection, link }] = [this.#named, this];
-    if (!named) return true;
-    const { copy, keep, reported } = link;
-    const missing = (await copy.list('row', `${collection}/`)).filter(([address]) => !named.has(address));
-    const { prefixes, conflicts } = await partOf(link, collection);
-    const present = missing.filter(([address, row]) => row.base && covers(prefixes, address));
-    let unclear = present.map(([address]) => address);
-    if (!this.#needsSnapshots) {
-      // The marks cost the node a read of each history, and an empty copy gets them with its documents.
-      const question = { collection, filter: keep.get(collection), conflicts: present.length ? conflicts : undefined };
-      const found = await differences(
-        present.map(([address, row]) => [split(address)[1], conflicts ? markedVersion(row) : row.version]),
-        async (parts, seed) => (await this.socket.ask({ type: 'compare', query: '/', ...question, parts, seed })).parts,
-      );
-      if (!found) return false;
-      found.forEach((version, id) => reported.set(`${collection}/${id}`, withoutMark(version)));
-      unclear = [...found.keys()].map((id) => `${collection}/${id}`);
-    }
-    await refresh(link, unclear);
-    const expired = missing.filter(([, row]) => Date.now() - (row.absentSince ?? Infinity) > ABSENT_MS_MAX);
-    await copy.changeRows(expired.map(([address]) => address), (row) => (row.base || row.edits.length ? row : emptyRow()));
-    this.#named = undefined;
-    return true;
+    this.#steps = this.#cursor = undefined;
+    const [{ copy, keep }, { collection }] = [this.link, this];
+    const saved = await copy.get('cursor', collection);
+    const scan = (this.#scan = saved?.scan?.filter === keep.get(collection) && !this.#needsSnapshots ? saved?.scan : undefined);
+    this.#progress = { collection, done: scan?.done ?? 0, total: scan?.total ?? null };
+    await copy.write((write) => write('cursor', collection, { ...NO_CURSOR, scan, wasComplete: !!saved?.cursor || saved?.wasComplete }));
   }
 }

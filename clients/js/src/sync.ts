@@ -9,7 +9,7 @@ import type { Platform } from './platform.js';
 import { Session, TICK_MS } from './session.js';
 import { STANDING_EVERY_MS, UP_TO_DATE, standingOf } from './standing.js';
 import { errorCodeOf } from './trouble.js';
-import { type ErrorCode, Offline, type Options } from './types.js';
+import { type ErrorCode, Offline, type Options, type SyncProgress } from './types.js';
 import { Bell, isWithin, within } from './waiting.js';
 
 /** Shortest and longest pause after all nodes have failed, in milliseconds. */
@@ -34,6 +34,10 @@ export interface Connection {
   needsLogin?: boolean;
   error?: string | null;
   errorCode?: ErrorCode;
+  syncing?: SyncProgress[];
+  missing?: string[];
+  /** By the hash of a file. */
+  sentBytes?: Record<string, number>;
 }
 
 export class Sync {
@@ -45,6 +49,8 @@ export class Sync {
   /** The node for which the last session has ended. It comes first until it fails. */
   #chosen?: string;
   #pauseMs = RETRY_MS_MIN;
+  /** The last progress of a sync, in documents. */
+  #doneCount = 0;
 
   constructor(
     private settings: Settings,
@@ -58,6 +64,8 @@ export class Sync {
   open = (signal: AbortSignal) => this.#login.open(this.copy, signal);
 
   restart = () => {
+    // What a node has refused with another login or network says nothing about it now.
+    this.#failedAtMs.clear();
     this.#session?.abort(RESTART);
     this.#retry.ring();
   };
@@ -77,6 +85,8 @@ export class Sync {
         if (!(reason instanceof Offline || hasStatus(reason, 503))) this.#failedAtMs.set(url, Date.now());
       }
       if (errors.includes(RESTART) || signal.aborted) continue;
+      // A cause that all nodes share, such as a missing token, is no reason to avoid one of them later.
+      this.#failedAtMs.clear();
       // That a node is out of reach is the usual case, so any other cause says more.
       const errorCode = errors.map(errorCodeOf).find((code) => code !== 'offline') ?? 'offline';
       this.report({ needsLogin: errors.some((error) => hasStatus(error, 401)), error: errors.map(reasonOf).join('; '), errorCode });
@@ -105,8 +115,11 @@ export class Sync {
     const hasInstants = !/^0\.[0-4]\./.test(info.version);
     await session.run(this.platform.socket, (live, trouble, needsLogin) => {
       const [error = null, errorCode] = trouble ?? [];
-      if (live) this.#pauseMs = RETRY_MS_MIN;
-      this.report({ at: { url, node, run, token: api.token, epoch: copy.epoch, hasInstants }, live, upToDate: live && session.standing === UP_TO_DATE, error, errorCode, needsLogin });
+      const { progress } = session;
+      const doneCount = progress.syncing!.reduce((sum, { done }) => sum + done, 0) || this.#doneCount;
+      if (live || doneCount > this.#doneCount) this.#pauseMs = RETRY_MS_MIN;
+      this.#doneCount = doneCount;
+      this.report({ at: { url, node, run, token: api.token, epoch: copy.epoch, hasInstants }, live, upToDate: live && session.standing === UP_TO_DATE, error, errorCode, needsLogin, ...progress });
     });
     this.report({ isStarting: true });
     await improving;

@@ -61,11 +61,17 @@ export async function sendPiece(link: Link, hash: string): Promise<Outcome | und
     if (!bytes) return { reason: 'the file is no longer on this device' };
     transfer = { blob: new Blob([bytes]), furthest: 0, failures: 0, pieceBytes: firstPieces.get(link.api.url) ?? PIECE_BYTES_FIRST, pieceBytesMax: PIECE_BYTES_MAX };
   }
-  transfers.delete(hash);
-  const outcome = await step(link.api, hash, transfer);
-  if (!outcome) transfers.set(hash, transfer);
+  transfers.set(hash, transfer);
+  const outcome = await step(link.api, hash, transfer).catch((error) => {
+    transfers.delete(hash);
+    throw error;
+  });
+  if (outcome) transfers.delete(hash);
   return outcome;
 }
+
+/** Returns how many bytes the node has of each file that is under way, by hash. */
+export const sentBytesOf = (link: Link): Record<string, number> => Object.fromEntries([...(sessions.get(link) ?? [])].map(([hash, { furthest }]) => [hash, furthest]));
 
 async function step(api: Api, hash: string, transfer: Transfer): Promise<Outcome | undefined> {
   if (transfer.failures >= FAILURES_COUNT_MAX) return sendWhole(api, transfer.blob);

@@ -21,7 +21,7 @@ export const seenOf = (row: Row, reported?: string) =>
 export type Question = [address: string, seen: string[], markers?: Markers, since?: string];
 
 async function post(link: Link, questions: Question[], filter = 'false', conflicts?: true, details?: true) {
-  const documents = questions.map(([address, seen, , since]) => ({ id: split(address)[1], seen: seen.slice(-SEEN_COUNT_MAX), since: details && since }));
+  const documents = questions.map(([address, seen, , since]) => ({ id: split(address)[1], seen: seen.length ? seen.slice(-SEEN_COUNT_MAX) : undefined, since: details && since }));
   const request: Schemas['LookupRequest'] = { collection: split(questions[0]![0])[0], filter, conflicts, details, documents, only_erasures: filter === ONLY_ERASURES || undefined };
   return (await link.api.json<Schemas['LookupResults']>('/lookup', request)).documents;
 }
