@@ -6,6 +6,7 @@
 import { type Schemas, unless } from './api.js';
 import { split } from './copy.js';
 import { areUploaded, confirmFiles } from './files.js';
+import { noteSent } from './joining.js';
 import { accumulates, field, namesOf, overlaid, patched, picked, same } from './json.js';
 import type { Link } from './link.js';
 import { noteReceipt } from './losses.js';
@@ -27,7 +28,7 @@ function freeEdits(row: Row) {
   for (const edit of row.edits) {
     if (edit.op !== 'patch') break;
     const names = fieldsOf(edit);
-    const isPlain = !edit.base && !accumulates(edit.change) && !accumulates(picked(confirmedOf(row) ?? {}, names));
+    const isPlain = !edit.base && !edit.singles?.records && !accumulates(edit.change) && !accumulates(picked(confirmedOf(row) ?? {}, names));
     if (isPlain && !names.some((name) => touched.has(name))) free.push(edit);
     names.forEach((name) => touched.add(name));
   }
@@ -76,6 +77,7 @@ export async function sendOnBranch(link: Link, address: string, row: Row) {
   const edit = branch && freeEdits(row).find((one) => isInBranch(row, one));
   const [collection, id] = split(address);
   if (!edit || (await areUploaded(link, collection, edit.change, branch.values)) !== true) return false;
+  if (edit.unsentIn && !(await noteSent(link.copy, [[edit.key, address]]))) return true;
   const operations = [{ op: 'patch', collection, id, key: edit.key, patch: edit.change, based_on: branch.version }];
   const answer = await link.api.json<Schemas['EditResults']>('/edits', { operations }).catch(unless(400, 413));
   const { status = 400, version } = answer?.results[0] ?? {};

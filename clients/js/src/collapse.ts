@@ -20,11 +20,11 @@ function composed(first: Json, second: Json): Json | undefined {
   return Object.fromEntries(fields);
 }
 
-function joined(first: Edit, second: Edit): Edit | undefined {
+export function joined(first: Edit, second: Edit): Edit | undefined {
   if (first.base || second.base || first.by !== second.by) return;
   if (second.op !== 'patch') return second;
   const change = first.op === 'put' ? patched(first.change, second.change!) : first.change && composed(first.change, second.change!);
-  return change ? { ...first, key: second.key, change, steps: undefined } : undefined;
+  return change ? { ...first, key: second.key, change, steps: undefined, unsentIn: first.unsentIn === second.unsentIn ? first.unsentIn : undefined } : undefined;
 }
 
 /** The first edit stays as it is, because a node may have it already. */

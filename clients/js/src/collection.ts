@@ -6,17 +6,20 @@ import type { Copy } from './copy.js';
 import { attach, openFile } from './files.js';
 import { historyOf, touches } from './history.js';
 import type { PrefixOf } from './ids.js';
+import type { Stored, StoredIndex } from './indexes.js';
 import { type Json, field, hasFields, patched, same } from './json.js';
 import { type Link, pathOf } from './link.js';
+import { List } from './list.js';
+import { Lists } from './lists.js';
 import { refresh } from './lookup.js';
 import { partOf } from './prefixes.js';
 import { type Edit, type Row, contentOf, newId } from './row.js';
 import { sortingOf } from './sorting.js';
-import { type Collection, type Delivery, type Doc, type Index, Offline, type PastEdit } from './types.js';
+import { type Collection, type Delivery, type Doc, type Index, Offline, type Options, type PastEdit, type Query } from './types.js';
 import { argumentsFrom, contentFrom, forApp, withoutKnownNulls } from './values.js';
 import { hasMoved, lookUpDetails } from './versions.js';
 import { Bell, within } from './waiting.js';
-import { type Preview, conflictMark, docOf, watch, watchOne } from './watch.js';
+import { type Preview, conflictMark, docOf, watchOne } from './watch.js';
 
 /** Attempts of a claim while other clients change the document. */
 const CLAIM_ATTEMPTS_MAX = 20;
@@ -29,7 +32,7 @@ export function checkCollection(name: string) {
   if (!/^[\w.-]{1,64}$/.test(name)) throw new TypeError(`"${name}" is no name of a collection: use up to 64 of a-z A-Z 0-9 - _ .`);
 }
 
-export function openCollection<T extends object>(name: string, copy: Copy, connected: () => Promise<Link>, prefixOf: PrefixOf, closed: AbortSignal, hasDates?: boolean): Collection<T> {
+export function openCollection<T extends object>(name: string, copy: Copy, connected: () => Promise<Link>, prefixOf: PrefixOf, indexes: StoredIndex[], closed: AbortSignal, { dates: hasDates, joinEdits }: Options): Collection<T> {
   checkCollection(name);
   const read = <V>(value: V) => forApp(value, hasDates);
   const addressOf = (id: string) => {
@@ -37,12 +40,13 @@ export function openCollection<T extends object>(name: string, copy: Copy, conne
     throw new TypeError(`"${id}" is no id: use up to 192 of a-z A-Z 0-9 - _ . : @ + = ~ ,`);
   };
 
+  let lists: Lists | undefined;
   const previews = new Set<Preview>();
   const previewsOf = (id: string) => [...previews].filter(({ address }) => address === addressOf(id));
 
   /** `expected` is the edit that optimistic watches show until it is stored. */
-  function store(id: string, editOf: (row: Row) => Made, expected?: Made) {
-    const stored = copy.edit(addressOf(id), editOf);
+  function store(id: string, editOf: (row: Row) => Made, expected?: Made, mayJoin?: boolean) {
+    const stored = copy.edit(addressOf(id), editOf, mayJoin);
     for (const preview of previewsOf(id)) {
       preview.show(expected?.op === 'patch' ? patched(preview.content(), expected.change!, hasFields) : (expected?.change ?? undefined), stored);
     }
@@ -51,16 +55,16 @@ export function openCollection<T extends object>(name: string, copy: Copy, conne
 
   const edit = (id: string, made: Made) => store(id, () => made, made);
 
-  function editPresent(id: string, editOf: (content: Json, document: Doc<T>) => Made) {
+  function editPresent(id: string, editOf: (content: Json, document: Doc<T>) => Made, mayJoin?: boolean) {
     const [preview] = previewsOf(id);
     const shown = preview?.content();
     const expected = shown && editOf(shown, read(structuredClone(preview!.document()) as Doc<T>));
     return store(id, (row) => {
-      const document = docOf<T>(id, structuredClone(row));
+      const document = structuredClone(docOf<T>(id, row));
       if (!document) throw new Error(`document ${name}/${id} is not on this device`);
       const content = contentOf(row)!;
       return expected && same(content, shown) ? expected : editOf(content, read(document));
-    }, expected);
+    }, expected, mayJoin);
   }
 
   function stoppable(start: (signal: AbortSignal) => void) {
@@ -88,7 +92,8 @@ export function openCollection<T extends object>(name: string, copy: Copy, conne
       const { where } = query;
       const sorting = sortingOf(query as Index, hasDates);
       const adapted = hasDates && where ? { ...query, where: (document: Doc<T>) => where(read(document)) } : query;
-      return stoppable((signal) => watch(copy, name, adapted, sorting, (page) => show({ ...page, documents: page.documents.map(read) }), signal));
+      const list = new List(adapted as Query<Stored>, sorting, (page) => show({ ...page, documents: page.documents.map(read) as Doc<T>[] }));
+      return stoppable((signal) => (lists ??= new Lists(copy, name, indexes, within(closed).signal)).add(list, signal));
     },
     watchOne: (id, show, { optimistic } = {}) => stoppable((signal) => watchOne<T>(copy, addressOf(id), (document) => show(read(document)), signal, optimistic ? previews : undefined)),
     async create(document: T, options?: { prefix?: string }) {
@@ -108,13 +113,13 @@ export function openCollection<T extends object>(name: string, copy: Copy, conne
     put: async (id, document) => edit(id, { op: 'put', change: contentFrom(document, hasDates) }),
     async update(id, change) {
       if (typeof change === 'function') {
-        return editPresent(id, (content, document) => counting(content, withoutKnownNulls(contentFrom(change(document), hasDates, true), content)));
+        return editPresent(id, (content, document) => counting(content, withoutKnownNulls(contentFrom(change(document), hasDates, true), content)), joinEdits);
       }
       const patch = contentFrom(change, hasDates, true);
       // A spread document repeats its nulls. In any other object, the app has written them to remove fields.
       const isSpread = '$id' in change;
       const editOf = (content: unknown): Made => ({ op: 'patch', change: isSpread ? withoutKnownNulls(patch, content) : patch });
-      return store(id, (row) => editOf(isSpread && contentOf(row)), editOf(previewsOf(id)[0]?.content()));
+      return store(id, (row) => editOf(isSpread && contentOf(row)), editOf(previewsOf(id)[0]?.content()), joinEdits);
     },
     async append(id, key, item) {
       const { value = null } = contentFrom({ value: item }, hasDates);

@@ -5,11 +5,14 @@
 import { makeRoom } from './cache.js';
 import type { Scan } from './catch-up.js';
 import { collapsed } from './collapse.js';
-import { type Json, accumulates, difference, hasFields, patched, same } from './json.js';
+import { logWrites } from './index-log.js';
+import { type Json, accumulates, difference, hasFields, hashesIn, patched, same } from './json.js';
 import { momentOf } from './moment.js';
+import { packed, recordsOf } from './packs.js';
 import { type Storage, type Writes, withoutTable } from './platform.js';
 import { type Rights, may } from './rights.js';
-import { type Edit, type Markers, type Row, confirmedOf, contentOf, edited, emptyRow, isBlind, newId, traced } from './row.js';
+import { type Edit, type Markers, type Row, confirmedOf, contentOf, edited, emptyRow, isBlind, newId, singlesOf, traced } from './row.js';
+import { SEAL, SEALED, type Seal, writeSealed } from './sealed.js';
 import { type File, Offline, type RefusalCode, type Violation } from './types.js';
 
 export interface StoredLogin {
@@ -39,8 +42,8 @@ export interface Receipt {
 interface Tables {
   /** By address. */
   row: Row;
-  /** By address, for each row that has edits or is stale. `first` is the key of its oldest edit. */
-  task: { edits: number; first: string };
+  /** By address, for each row that has edits or is stale. `first` is the key of its oldest edit. See `indexes.ts` for `isLogged`. */
+  task: { edits: number; first: string; isLogged?: true };
   /** By the key of the edit. `isBlind` is that of its row. `madeOn` is that row without edits, if another node may take the edit: see `forbidden.ts`. */
   refused: { address: string; reason: string; code?: RefusalCode; violations?: Violation[]; erased?: true; isBlind?: boolean; madeOn?: Row } & ({ edit: Edit } | { file: File });
   /** By the key of the edit. */
@@ -108,7 +111,7 @@ export interface Parked {
 export type Table = keyof Tables;
 export type Write = <T extends Table>(table: T, key: string, value: Tables[T] | undefined) => void;
 
-type Change = (write: Write, values: unknown[]) => void;
+type Change = (write: Write, values: unknown[], seal?: Seal) => void;
 
 export const split = (address: string) => address.split('/') as [collection: string, id: string];
 
@@ -142,8 +145,8 @@ export class Copy {
   /** Begins a new epoch with a transaction, and returns the copy for it. */
   async renew(reads: [Table, string][] = [], change?: Change) {
     const epoch = newId();
-    await this.transact(reads, (write, values) => {
-      change?.(write, values);
+    await this.transact(reads, (write, values, seal) => {
+      change?.(write, values, seal);
       write('epoch', 'id', epoch);
     });
     return this.during(epoch);
@@ -173,9 +176,9 @@ export class Copy {
     return rows.flatMap((row) => row?.edits ?? []);
   }
 
-  /** `prefix` is empty, or ends with a slash. */
-  list<T extends Table>(table: T, prefix = '') {
-    return this.get(table, prefix) as Promise<unknown> as Promise<Entries<T>>;
+  /** `prefix` is empty, or ends with a slash. Leaves sealed records out. */
+  async list<T extends Table>(table: T, prefix = '') {
+    return ((await this.get(table, prefix)) as unknown as Entries<T>).filter(([key]) => !key.startsWith(SEALED));
   }
 
   /** Reads and writes in one transaction; an empty key reads a whole table. On a full device, it runs again with fewer cached files. */
@@ -183,7 +186,12 @@ export class Copy {
     const writes: Writes = new Map();
     const write: Write = (table, key, value) => void writes.set(`${table}/${key}`, value);
     try {
-      await this.storage.transact([...reads.map((read) => read.join('/')), 'epoch/id'], (values) => (change(write, this.#checked(values)), writes));
+      await this.storage.transact([...[...reads, SEAL].map((read) => read.join('/')), 'epoch/id'], (values) => {
+        const seal = this.#checked(values).pop() as Seal | undefined;
+        change(write, values, seal);
+        logWrites(write, writes, seal);
+        return writes;
+      });
     } catch (error) {
       const { name, code } = (error ?? {}) as NodeJS.ErrnoException;
       const isFull = name === 'QuotaExceededError' || code === 'ENOSPC';
@@ -206,13 +214,13 @@ export class Copy {
     );
   }
 
-  edit(address: string, editOf: (row: Row, author: unknown[]) => Omit<Edit, 'key'>) {
-    return this.transact([['row', address], ['latest', split(address)[0]], ['cursor', split(address)[0]], ...AUTHOR], (write, [stored, isLatest, position, ...people]) =>
+  edit(address: string, editOf: (row: Row, author: unknown[]) => Omit<Edit, 'key'>, mayJoin?: boolean) {
+    return this.transact([['row', address], ['latest', split(address)[0]], ['cursor', split(address)[0]], ...AUTHOR], (write, [stored, isLatest, position, ...people], seal) =>
       changeRow(write, address, stored, (old) => {
         const edit = editOf(old, authorIn(people, split(address)[0]));
         const isOutside = edit.op === 'put' && !edit.isFirst && !old.base;
-        const row = withEdit(old, isOutside ? { ...edit, madeAt: momentOf((position as Tables['cursor'] | undefined)?.cursor, Object.values(old.seen)) } : edit);
-        return isLatest ? collapsed(row) : row;
+        const row = withEdit(old, isOutside ? { ...edit, madeAt: momentOf((position as Tables['cursor'] | undefined)?.cursor, Object.values(old.seen)) } : edit, mayJoin ? seal : undefined);
+        return isLatest ? collapsed(row) : packed(write, row);
       }),
     );
   }
@@ -235,7 +243,7 @@ export class Copy {
   /** Reports changed keys that begin with a prefix, without their table, until `signal` aborts. */
   listen(prefixes: `${Table}/${string}`[], signal: AbortSignal, report: (keys: string[]) => void) {
     const listener = (keys: string[]) => {
-      const wanted = keys.filter((key) => prefixes.some((prefix) => key.startsWith(prefix)));
+      const wanted = keys.filter((key) => !key.startsWith(`task/${SEALED}`) && prefixes.some((prefix) => key.startsWith(prefix)));
       if (wanted.length) report(wanted.map(withoutTable));
     };
     if (!signal.aborted) this.listeners.add(listener);
@@ -274,18 +282,24 @@ export function changeRow(write: Write, address: string, stored: unknown, change
   const old = (stored as Row | undefined) ?? emptyRow();
   const row = change(old);
   if (row === old) return;
-  const taskOf = ({ edits, isStale }: Row) => (edits.length || isStale ? { edits: edits.length, first: edits[0]?.key ?? '' } : undefined);
+  const taskOf = ({ edits, isStale }: Row): Tables['task'] | undefined =>
+    edits.length || isStale ? { edits: edits.reduce((sum, edit) => sum + (singlesOf(edit)?.count ?? 1), 0), first: edits[0]?.key ?? '', isLogged: true } : undefined;
+  const records = new Set(recordsOf(row));
+  for (const name of recordsOf(old)) if (!records.has(name)) writeSealed(write, name, undefined);
   const task = taskOf(row);
   write('row', address, task || row.base || Object.keys(row.seen).length ? traced(old, row) : undefined);
   if (task || taskOf(old)) write('task', address, task);
 }
 
-function withEdit(row: Row, edit: Omit<Edit, 'key'>): Row {
+/** With a seal, the edit may join others, unless it adds a file or creates a counter. */
+function withEdit(row: Row, edit: Omit<Edit, 'key'>, seal?: Seal): Row {
   const content = contentOf(row);
   let change: Json | null = edit.change;
   if (edit.op === 'patch' && content && !edit.base) {
     change = difference(content, patched(content, change!, hasFields));
     if (same(change, {})) return row;
   }
-  return { ...row, edits: [...row.edits, { ...edit, change, key: newId() }] };
+  const hashes = seal && hashesIn(content);
+  const mayJoin = hashes && !edit.steps && hashesIn(change).every((hash) => hashes.includes(hash));
+  return { ...row, edits: [...row.edits, { ...edit, change, key: newId(), ...(mayJoin && { unsentIn: seal.id }) }] };
 }

@@ -4,11 +4,16 @@ import { Api, reasonOf } from './api.js';
 import { checkCollection, openCollection } from './collection.js';
 import { Copy } from './copy.js';
 import { openPrefixes } from './ids.js';
-import { same } from './json.js';
+import { dropIndexes } from './index-log.js';
+import { StoredIndex } from './indexes.js';
+import { maintain } from './indexing.js';
+import { isObject, same } from './json.js';
 import type { Link } from './link.js';
 import { logOut, offer, takeLinkToken } from './login.js';
 import { hasUnsent, isForeign } from './owner.js';
 import type { Platform } from './platform.js';
+import { SEALED } from './sealed.js';
+import { sortingOf } from './sorting.js';
 import { statusOf, withoutStorage } from './status.js';
 import { type Connection, type Settings, Sync } from './sync.js';
 import { Tasks } from './tasks.js';
@@ -21,6 +26,11 @@ const STATUS_EVERY_MS = 60_000;
 /** How long a request waits for a connection that is under way, in milliseconds. */
 const START_MS_MAX = 10_000;
 
+/** What an index can have. With the last two, an app can use one object for its index and its query. */
+const INDEX_NAMES = ['sort', 'descending', 'order', 'skip', 'limit'];
+/** Begins the changed keys of a tab that logs its writes for the indexes. */
+const LOGGED = 'logged';
+
 /** Changed keys of the copy, the state of the syncing tab, or an event. */
 type TabMessage = string[] | Connection | 'opened' | 'login' | 'forgotten';
 
@@ -31,7 +41,19 @@ export function checked(options: Options): Settings {
     if (!/^https?:\/\/./.test(url)) throw new TypeError(`the node "${url}" must begin with https:// or http://`);
     return url.replace(/(\/api\/v1)?\/*$/, '');
   });
+  sortingsOf(options);
   return { ...options, nodes, name, catchUpMs, keep: checkedKeep(keep) };
+}
+
+/** Returns the collection and the order of each index. */
+function sortingsOf({ indexes = {}, dates }: Options) {
+  return Object.entries(indexes).flatMap(([collection, list]) => {
+    checkCollection(collection);
+    if (Array.isArray(list) && list.every((index) => isObject(index) && Object.keys(index).every((name) => INDEX_NAMES.includes(name)))) {
+      return list.map((index) => [collection, sortingOf(index, dates)] as const);
+    }
+    throw new TypeError(`the indexes of ${collection} must be a list such as [{ sort: 'name', descending: true }, { order: 'doc.price' }]`);
+  });
 }
 
 function checkedKeep(keep: Options['keep']) {
@@ -64,8 +86,9 @@ export async function start(settings: Settings, platform: Platform): Promise<Mes
     // The watches have missed the changes that they could not read.
     if (!now) copy.changed(['epoch/shown']);
   });
-  const copy = new Copy(storage, tell);
+  const copy = new Copy(storage, (keys) => tell([LOGGED, ...keys]));
   const tasks = new Tasks(copy, signal);
+  const indexes = sortingsOf(settings).map(([collection, sorting]) => new StoredIndex(copy, tasks, collection, sorting));
   const sync = new Sync(settings, platform, copy, (now) => {
     if (turn?.aborted || same(now, connection)) return;
     setConnection(now);
@@ -117,6 +140,23 @@ export async function start(settings: Settings, platform: Platform): Promise<Mes
     if (token) await login(token).catch(console.error);
   }
 
+  async function lead(ended: AbortSignal) {
+    turn = ended;
+    const changed = new Bell();
+    copy.listen([`row/${SEALED}`], ended, changed.ring);
+    watchers.add(changed.ring);
+    // A collection that is catching up would outdate its index with each page.
+    const dueOf = () => indexes.filter((index) => !connection.isStarting && !connection.syncing?.some(({ collection }) => collection === index.collection));
+    await Promise.all([sync.run(ended), indexes.length && maintain(dueOf, changed, ended)]).finally(() => watchers.delete(changed.ring));
+  }
+
+  /** A tab of an older version can write rows without breaking the seal, as with `claim`. */
+  function changedInTab(keys: string[]) {
+    const unlogged = keys[0] === LOGGED ? [] : keys.flatMap((key) => (key.startsWith('row/') ? key.split('/')[1]! : []));
+    if (unlogged.length) copy.transact([], (write, _, seal) => dropIndexes(write, seal, unlogged)).catch(() => {});
+    copy.changed(keys);
+  }
+
   async function stop(forget: boolean) {
     if (forget) tell('forgotten');
     life.abort();
@@ -128,7 +168,7 @@ export async function start(settings: Settings, platform: Platform): Promise<Mes
 
   tabs?.addEventListener('message', ({ data }: MessageEvent<TabMessage>) => {
     const isSyncing = turn?.aborted === false;
-    if (Array.isArray(data)) copy.changed(data);
+    if (Array.isArray(data)) changedInTab(data);
     else if (data === 'login') sync.restart();
     else if (data === 'forgotten') closing ??= stop(false);
     else if (data === 'opened') insist(), isSyncing && tell(connection);
@@ -149,12 +189,12 @@ export async function start(settings: Settings, platform: Platform): Promise<Mes
   const prefixOf = await openPrefixes(copy, settings.nodes[0]!, connected, signal);
   const clock = setInterval(() => (tasks.forget(), setConnection(connection)), STATUS_EVERY_MS);
   globalThis.addEventListener?.('hashchange', followLink, { signal });
-  const leading = platform.lead(signal, (ended) => sync.run((turn = ended))).catch((error) => setConnection({ error: reasonOf(error), errorCode: errorCodeOf(error) }));
+  const leading = platform.lead(signal, lead).catch((error) => setConnection({ error: reasonOf(error), errorCode: errorCodeOf(error) }));
 
   return {
     // Always the same object, so that it can be a dependency of a hook.
     collection: <T extends object>(name: string) =>
-      (collections.get(name) ?? collections.set(name, openCollection(name, copy, connected, prefixOf, signal, settings.dates)).get(name)) as unknown as Collection<T>,
+      (collections.get(name) ?? collections.set(name, openCollection(name, copy, connected, prefixOf, indexes, signal, settings)).get(name)) as unknown as Collection<T>,
     login,
     logout: () => logOut(copy).then(restart),
     async keep(filters) {

@@ -9,21 +9,21 @@ import { collapsed, corrected, overwritten, unjoined } from './collapse.js';
 import { type Write, byCollection, split, withoutRefused } from './copy.js';
 import { areUploaded, confirmFiles } from './files.js';
 import { forbiddenIn, resume } from './forbidden.js';
+import { asSingles, joinUnsent, noteSent } from './joining.js';
 import { accumulates, bytesOf, hashesIn, same } from './json.js';
 import type { Link } from './link.js';
 import { giveUp, isLost, noteReceipt } from './losses.js';
+import { EDITS_COUNT_MAX, unpack } from './packs.js';
 import { forgetParts, partOf, whyOutside } from './prefixes.js';
 import { refusalCodeOf } from './refusals.js';
 import { noteReplaced } from './repair.js';
 import { fetchBases, hasDoubtfulBase, mayReplace, withoutDoubtfulBase } from './replacing.js';
-import { type Edit, type Row, confirmedOf, edited, emptyRow, isBlind, markersOf, seenElsewhere, traced } from './row.js';
+import { type Edit, type Row, confirmedOf, edited, emptyRow, isBlind, markersOf, seenElsewhere, singlesOf, traced } from './row.js';
 import { errorCodeOfStatus } from './trouble.js';
 import { type ErrorCode, type RefusalCode, Refused } from './types.js';
 import { DOCUMENTS_COUNT_MAX, ask, checkErasures, lookUp, seenOf } from './versions.js';
 import { WAIT_DAYS_MAX, isOverdue, isWithin } from './waiting.js';
 
-/** Most edits in one request. */
-const EDITS_COUNT_MAX = 100;
 /** Largest request with more than one edit, in bytes. */
 const REQUEST_BYTES_MAX = 512 * 1024;
 /** Shortest and longest pause before an edit is sent again, in milliseconds. */
@@ -66,6 +66,8 @@ export class Outbox {
   #suspects: string[] = [];
   /** The keys of the edits of the next request that were made without their document, with its address. */
   #blind: [key: string, address: string][] = [];
+  /** By key, the address of each edit of the next request that could still join others. */
+  #unsent = new Map<string, string>();
   /** The rows of the next request whose put may replace a document outside the filter. */
   #replacing: [string, Row][] = [];
   #editsMax = EDITS_COUNT_MAX;
@@ -118,6 +120,7 @@ export class Outbox {
       this.#pause(address, error.message, 'part');
     }
     if (failed.length) return true;
+    if (!(await noteSent(this.link.copy, [...this.#unsent].filter(([key]) => operations.some((operation) => operation.key === key))))) return true;
     // The device now knows the earlier erasures. If the answer is lost, a further one can be about these edits.
     await this.#tie(blind, true);
     const results = await this.#post(operations);
@@ -191,6 +194,7 @@ export class Outbox {
   async #collect(addresses: string[], unsure: [string, Row][]) {
     const operations: Operation[] = [];
     let bytes = 0;
+    this.#unsent.clear();
     for (const address of addresses) {
       if (Date.now() < (this.#paused.get(address)?.untilMs ?? 0)) continue;
       for await (const operation of this.#operations(address, unsure)) {
@@ -206,12 +210,15 @@ export class Outbox {
   /** Yields the edits of a document that can travel in one request. */
   async *#operations(address: string, unsure: [string, Row][]): AsyncGenerator<Operation> {
     const [{ link }, [collection, id]] = [this, split(address)];
+    // A full device still sends the edits before a pack.
+    const whole = await unpack(link.copy, address).catch(() => {});
     const outside = await whyOutside(link, address);
     if (outside) return this.#forbid(address, outside);
     // Without history, a version can include concurrent changes, so edits cannot build on it.
     const { has_history, isOlder } = await partOf(link, collection);
     const isLatest = has_history === false;
     if (isLatest) await link.copy.changeRows([address], collapsed);
+    if (whole) await joinUnsent(link.copy, address, whole);
     let stored = (await link.copy.get('row', address)) ?? emptyRow();
     if (hasDoubtfulBase(stored)) await link.copy.changeRows([address], (now) => (stored = withoutDoubtfulBase(now)));
     if (await sendOnBranch(link, address, stored)) return;
@@ -227,6 +234,7 @@ export class Outbox {
     for (const edit of row.edits) {
       const { op, key, change, isFirst } = edit;
       const isNext = edit === row.edits[0];
+      if (edit.singles?.records) return;
       // If the answer is lost, another node can get the edit, too. It counts once only if both have the same, confirmed base.
       // Without history, the later edits can still collapse.
       if (!isNext && (isLatest || stored.branch || edit.base || accumulates(change) || (op === 'delete' && !version))) return;
@@ -261,6 +269,7 @@ export class Outbox {
         if (isBlind(row)) this.#blind.push([key, address]);
       }
       if (isNext && mayReplace(link, address, row)) this.#replacing.push([address, row]);
+      if (edit.unsentIn) this.#unsent.set(key, address);
       yield operation;
       // That base is not the content on which the next edit was made.
       if (edit.base) return;
@@ -384,6 +393,9 @@ export class Outbox {
       return { ...row, edits: [{ ...edit, stepsStatus: result.status }, ...edits] };
     } else {
       const { refusal = result } = edit;
+      // After an error of its own, the node can have the joined edit.
+      const singles = result.status < 500 && singlesOf(edit)?.edits;
+      if (singles) return { ...row, edits: [...asSingles(edit, singles), ...edits] };
       // A node that does not know the steps answers 422 if it has them from a peer. Joined under another key, they would count twice.
       const again = [400, 403, 413, 422].includes(result.status) && !(edit.stepsStatus === 400 && result.status === 422) && corrected(row, refusal);
       if (again) return again;

@@ -3,7 +3,9 @@
 import { type Copy, type Entries, type Parked, type Table, type Write, changeRow, split, withoutRefused } from './copy.js';
 import { hashesIn } from './json.js';
 import { RECEIPT_MS_MAX } from './losses.js';
+import { unpacked } from './packs.js';
 import { type Edit, newId } from './row.js';
+import { writeNewSeal } from './sealed.js';
 import { NO_CURSOR } from './subscription.js';
 import { isOverdue } from './waiting.js';
 
@@ -31,13 +33,14 @@ export async function isForeign(copy: Copy, name: string) {
  * Returns the copy in its new epoch.
  */
 export function handOver(copy: Copy, to: string | undefined, also?: (write: Write) => void) {
-  return copy.renew(['parked' as const, ...PERSONAL].map((table) => [table, '']), (write, [earlier, ...lists]) => {
+  return copy.renew(['parked' as const, ...PERSONAL].map((table) => [table, '']), (write, [earlier, ...lists], seal) => {
     const [users, logins, files, rows, refused, uploads, cursors, denied, receipts] = lists as [
       Entries<'user'>, Entries<'login'>, Entries<'file'>, Entries<'row'>, Entries<'refused'>, Entries<'upload'>, Entries<'cursor'>, Entries<'denied'>,
       Entries<'receipt'>,
     ];
     const { name = '', offered: owner = name } = Object.fromEntries(users);
-    const waiting = rows.filter(([, { edits }]) => edits.length);
+    const records = new Map(rows);
+    const waiting = rows.filter(([, { edits }]) => edits.length).map(([address, row]) => [address, unpacked(row, records)] as const);
     const isExpired = ([, parked]: [string, Parked]) => !hasUnsent(parked) && parked.receipts?.every(([, { at }]) => isOverdue(at, RECEIPT_MS_MAX));
     const expired = (earlier as Entries<'parked'>).filter(isExpired);
     const needed = new Set(hashesIn((earlier as Entries<'parked'>).filter((entry) => !expired.includes(entry))));
@@ -65,6 +68,7 @@ export function handOver(copy: Copy, to: string | undefined, also?: (write: Writ
     for (const [hash] of [...files, ...expired.flatMap(([, parked]) => parked.files)]) if (!needed.has(hash)) write('bytes', hash, undefined);
     for (const [key, login] of logins) if (to && login.name === to) write('login', key, login);
     write('user', 'offered', to);
+    if (seal) writeNewSeal(write);
     also?.(write);
   });
 }

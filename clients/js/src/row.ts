@@ -40,7 +40,16 @@ export interface Edit {
   sentTo?: [place: string, sinceMs: number];
   /** The URLs of the nodes whose invitation forbids the edit. */
   forbiddenAt?: string[];
+  /** The id of the seal under which the edit was made, if it may join others, until a tab is about to send it. See `joining.ts`. */
+  unsentIn?: string;
+  /**
+   * The `count` edits of the app that this one stands for: joined ones are in `edits`, and packed ones in the sealed `records`.
+   * Valid only under this `key`, because an edit that collapses with a later one takes its key. Read it with `singlesOf`.
+   */
+  singles?: { key: string; count: number; edits?: Edit[]; records?: string[] };
 }
+
+export const singlesOf = ({ key, singles }: Edit) => (singles?.key === key ? singles : undefined);
 
 /** A field that was written at a node without its earlier values. See `repair.ts`. */
 export interface Replaced {

@@ -6,6 +6,7 @@ import type { Link } from './link.js';
 import { Login } from './login.js';
 import { runOf } from './losses.js';
 import type { Platform } from './platform.js';
+import { sealCopy } from './sealed.js';
 import { Session, TICK_MS } from './session.js';
 import { STANDING_EVERY_MS, UP_TO_DATE, standingOf } from './standing.js';
 import { errorCodeOf } from './trouble.js';
@@ -61,7 +62,11 @@ export class Sync {
     this.#login = new Login(settings, this.#retry.ring);
   }
 
-  open = (signal: AbortSignal) => this.#login.open(this.copy, signal);
+  open = (signal: AbortSignal) => this.#seal().then(() => this.#login.open(this.copy, signal));
+
+  async #seal() {
+    if (this.settings.joinEdits || this.settings.indexes) await sealCopy(this.copy);
+  }
 
   restart = () => {
     // What a node has refused with another login or network says nothing about it now.
@@ -101,6 +106,7 @@ export class Sync {
   }
 
   async #connect(url: string, ended: AbortController) {
+    await this.#seal();
     const askedMs = Date.now();
     const info = await this.#probe(url, ended.signal);
     const node = info.node_id;

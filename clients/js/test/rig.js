@@ -110,6 +110,11 @@ export async function startNode(name, { peer, ...variables } = {}) {
     get: async (address) => (await node.call('GET', `/documents/${address}`))?.document,
     put: (address, document) => node.call('PUT', `/documents/${address}`, document),
     patch: (address, change) => node.call('PATCH', `/documents/${address}`, change),
+    /** Writes `count` documents with the ids `p0` and on. */
+    async fill(collection, count, documentOf) {
+      const { imported } = await node.call('POST', '/import', Array.from({ length: count }, (_, n) => ({ collection, id: `p${n}`, document: documentOf(n) })));
+      assert.equal(imported, count);
+    },
     erase: (address) => node.call('POST', `/documents/${address}/erase`),
     token: async (name, rights = 'read=* write=*', more = {}) => (await node.call('POST', '/tokens', { name, rights, ...more })).token,
     /** Connects the node to its peers, or cuts it off. */
@@ -259,6 +264,15 @@ export async function phone(test, nodes, options) {
     /** Returns whether a file of the copy has this text. */
     stores: (text) => ['copy.jsonl', ...readdirSync(`${settings.name}/copy-files`).map((file) => `copy-files/${file}`)]
       .some((file) => readFileSync(`${settings.name}/${file}`).includes(text)),
+    /** Returns the stored values by key. */
+    records() {
+      const writes = readFileSync(`${settings.name}/copy.jsonl`, 'utf8').split('\n').slice(0, -1).flatMap((line) => JSON.parse(line));
+      return Object.fromEntries([...new Map(writes)].filter(([, value]) => value !== null));
+    },
+    /** Returns the first report of a watch. */
+    list: (query = {}) => new Promise((resolve) => {
+      const stop = self.docs.watch(query, (page) => (stop(), resolve(page)));
+    }),
     offline: () => self.moveTo(-1),
     read: async (id) => content(await self.docs.get(id)),
   };
