@@ -9,16 +9,18 @@ const STEPS_COUNT_MAX = 10_000;
 export const pointerOf = (path: string[]) => path.map((name) => `/${name.replaceAll('~', '~0').replaceAll('/', '~1')}`).join('');
 const hasCounter = (value: unknown): boolean => isObject(value) && ('$counter' in value || Object.values(value).some(hasCounter));
 
-/** Returns the JSON patch with the effect of a merge patch. */
-export function stepsOf(content: unknown, change: Json, parents: string[] = []): Json[] {
+/** Returns the JSON patch with the effect of a merge patch. `appended` has the pointers of the lists that `append` creates, each with a final slash. */
+export function stepsOf(content: unknown, change: Json, parents: string[] = [], appended: string[] = []): Json[] {
   return Object.entries(change).flatMap(([name, value]): Json[] => {
     const old = field(content, name);
     const path = pointerOf([...parents, name]);
     const by = field(value, '$counter');
     if (value === null) return old === undefined ? [] : [{ op: 'remove', path }];
     if (old === undefined && by !== undefined) return [{ op: 'inc', path, by }];
-    if (hasFields(value) && (hasFields(old) || (old === undefined && hasCounter(value)))) {
-      return [...(old ? [] : [{ op: 'add', path, value: {} }]), ...stepsOf(old, value, [...parents, name])];
+    const isAppended = old === undefined && appended.some((list) => list.startsWith(`${path}/`));
+    if (isAppended && Array.isArray(value) && value.length) return value.map((item) => ({ op: 'append', path, value: item }));
+    if (hasFields(value) && (hasFields(old) || isAppended || (old === undefined && hasCounter(value)))) {
+      return [...(old ? [] : [{ op: 'add', path, value: {} }]), ...stepsOf(old, value, [...parents, name], appended)];
     }
     return [{ op: 'add', path, value: hasFields(value) ? patched({}, value) : value }];
   });
@@ -37,7 +39,12 @@ export function adding(content: Json, path: string[], step: { op: 'append'; valu
   const count = isFirst ? 0 : field(old, '$counter');
   const list = isFirst ? [] : old;
   const value = step.op === 'inc' ? typeof count === 'number' && { $counter: count + step.by } : Array.isArray(list) && [...list, step.value];
+  const changeTo = (leaf: unknown) => path.reduceRight((inner, name) => ({ [name]: inner }), leaf) as Json;
+  // The client cannot convert the number by itself: if two devices do that, the increments of one become a conflict.
+  if (step.op === 'inc' && Number.isSafeInteger(old)) {
+    const remedy = `update(id, ${JSON.stringify(changeTo({ $counter: old }))})`;
+    throw new TypeError(`the field ${path.join('.')} is no counter; convert it on one device only, with ${remedy}, or import it with --type ${path.join('.')}=counter`);
+  }
   if (!value) throw new TypeError(`the field ${path.join('.')} is no ${step.op === 'inc' ? 'counter' : 'list'}`);
-  const change = path.reduceRight((inner: unknown, name) => ({ [name]: inner }), value) as Json;
-  return { op: 'patch', change, ...(isFirst && { steps: [{ ...step, path: pointerOf(path) }] }) };
+  return { op: 'patch', change: changeTo(value), ...(isFirst && { steps: [{ ...step, path: pointerOf(path) }] }) };
 }

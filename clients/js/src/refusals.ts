@@ -2,12 +2,13 @@
 
 import { pointerOf } from './adding.js';
 import { type Copy, type Entries, split } from './copy.js';
-import { field, hasFields, isObject, namesOf, patched, same } from './json.js';
+import { correct } from './correction.js';
+import { fieldsOf } from './fields.js';
+import { same } from './json.js';
+import { type Path, valueAt } from './paths.js';
 import type { Edit } from './row.js';
 import type { RefusalCode, RefusedDocument, RefusedEdit, RefusedField, Violation } from './types.js';
 import { forApp } from './values.js';
-
-type Path = RefusedField['path'];
 
 const ACTIONS = { put: 'put', patch: 'update', delete: 'remove' } as const;
 const CODES: Record<number, RefusalCode> = { 400: 'invalid', 403: 'forbidden', 404: 'deleted', 410: 'erased', 412: 'changed', 413: 'size', 422: 'invalid' };
@@ -15,32 +16,10 @@ const CODES: Record<number, RefusalCode> = { 400: 'invalid', 403: 'forbidden', 4
 /** Returns the code for the status with which a node has refused an edit. */
 export const refusalCodeOf = (status: number): RefusalCode => CODES[status] ?? 'other';
 
-/** Returns the fields that an edit changes. An edit has a list as a whole, so only its base shows the changed items. */
-function fieldsOf({ op, change, base, steps }: Edit): RefusedField[] {
-  function changed(before: unknown, after: unknown, path: Path, isPatch: boolean): RefusedField[] {
-    if (after === undefined || (isPatch && after === null)) return [{ path, value: undefined }];
-    if (same(before, after)) return [];
-    if (hasFields(after)) {
-      const names = namesOf(!isPatch && hasFields(before) ? before : {}, after);
-      if (names.length || !path.length) return names.flatMap((name) => changed(field(before, name), field(after, name), [...path, name], isPatch));
-    }
-    const old = before ?? (steps && []);
-    if (Array.isArray(old) && Array.isArray(after)) {
-      const places = old.flatMap((item, at) => (same(item, after[at]) ? [] : at));
-      const added = after.slice(old.length).map((value, at) => ({ path: [...path, old.length + at], value }));
-      if (!places.length) return added;
-      const at = places[0]!;
-      if (places.length === 1 && old.length === after.length) return changed(old[at], after[at], [...path, at], false);
-    }
-    return [{ path, value: isPatch && isObject(after) ? patched({}, after) : after }];
-  }
-  return change ? changed(base, change, [], op === 'patch') : [];
-}
+const pathOf = (pointer: string): Path => pointer.split('/').slice(1).map((name) => name.replaceAll('~1', '/').replaceAll('~0', '~'));
 
-function valueAt(value: unknown, pointer: string): unknown {
-  const names = pointer.split('/').slice(1).map((name) => name.replaceAll('~1', '/').replaceAll('~0', '~'));
-  return names.reduce((parent, name) => (Array.isArray(parent) ? parent[Number(name)] : field(parent, name)), value);
-}
+/** Where each refused edit has come from, which the app does not see. */
+const sources = new WeakMap<RefusedEdit, { copy: Copy; entry: Entries<'refused'>[number]; hasDates?: boolean }>();
 
 /** Returns a stored refusal as the app gets it. Those that an older version of the package has stored have no code. */
 export function refusedEditOf(copy: Copy, [key, refusal]: Entries<'refused'>[number], hasDates?: boolean): RefusedEdit {
@@ -51,8 +30,8 @@ export function refusedEditOf(copy: Copy, [key, refusal]: Entries<'refused'>[num
       ? { action: 'attach', code: 'file', change: refusal.file, fields: [] }
       : { action: ACTIONS[refusal.edit.op], code: erased ? 'erased' : code, change: refusal.edit.change, fields: fieldsOf(refusal.edit) };
   // A node never quotes a document, because the caller may lack the right to read it.
-  const wrong = violations?.map((violation) => ({ ...violation, value: valueAt(entered.change, violation.path) }));
-  return {
+  const wrong = violations?.map((violation) => ({ ...violation, value: valueAt(entered.change, pathOf(violation.path)) }));
+  const refused: RefusedEdit = {
     collection,
     id,
     ...forApp({ ...entered, violations: wrong }, hasDates),
@@ -61,10 +40,22 @@ export function refusedEditOf(copy: Copy, [key, refusal]: Entries<'refused'>[num
     retry: () => copy.retry(key, address),
     discard: () => copy.write((write) => write('refused', key, undefined)),
   };
+  sources.set(refused, { copy, entry: [key, refusal], hasDates });
+  return refused;
+}
+
+/** Returns whether a refusal explains why the node lacks the document: that is erased, or was never created. */
+function explainsAbsence(refused: RefusedEdit): boolean {
+  const { edit } = sources.get(refused)!.entry[1] as { edit: Edit };
+  return !!refused.erased || (edit.op === 'put' && (edit.isLost ? same(edit.base, {}) : !edit.base));
 }
 
 function joined(edits: RefusedEdit[]): RefusedDocument {
-  const { collection, id, action, code, reason } = edits.at(-1)!;
+  const last = edits.at(-1)!;
+  const { collection, id, action } = last;
+  const { code, reason } = (last.code === 'deleted' && edits.filter(explainsAbsence).pop()) || last;
+  const { copy, hasDates } = sources.get(last)!;
+  const isCorrectable = code !== 'erased' && (action === 'put' || action === 'update');
   let fields: [pointer: string, field: RefusedField][] = [];
   let violations: Violation[] = [];
   for (const edit of edits) {
@@ -87,6 +78,7 @@ function joined(edits: RefusedEdit[]): RefusedDocument {
     violations,
     edits,
     retry: forAll('retry'),
+    ...(isCorrectable && { correct: (given: RefusedField[]) => correct(copy, edits.map((edit) => sources.get(edit)!.entry), given, hasDates) }),
     discard: forAll('discard'),
   };
 }

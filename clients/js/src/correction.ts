@@ -1,0 +1,47 @@
+// Turns the refused edits of a document into corrected ones that wait, in one transaction.
+
+import { type Copy, type Entries, changeRow, split } from './copy.js';
+import { rewritten } from './drafts.js';
+import { fieldsOf } from './fields.js';
+import { type Edit, contentOf } from './row.js';
+import type { RefusedField } from './types.js';
+import { contentFrom } from './values.js';
+
+type Refusal = Extract<Entries<'refused'>[number][1], { edit: Edit }>;
+
+/** Corrects the refusals that the app has shown, unless another tab, a logout or an erasure has changed one of them. */
+export async function correct(copy: Copy, shown: Entries<'refused'>, given: RefusedField[], hasDates?: boolean): Promise<void> {
+  const fields = given.map(({ path, value }) => {
+    if (!Array.isArray(path) || !path.length) throw new TypeError("a field needs a path, as in ['note']");
+    return { path, value: contentFrom({ value }, hasDates, true).value };
+  });
+  const { address } = shown[0]![1];
+  const keys = new Map(shown);
+  await copy.transact([['refused', ''], ['row', address], ['denied', split(address)[0]]], (write, [all, stored, isDenied]) => {
+    const now = new Map((all as [string, Refusal][]).filter(([, one]) => one.address === address && one.edit));
+    if (isDenied || shown.some(([key, { erased }]) => !now.has(key) || now.get(key)!.erased !== erased)) return;
+    let lost: Edit[] = [];
+    let refused: Edit[] = [];
+    let isTied = false;
+    for (const [key, { edit, code, erased, isBlind }] of now) {
+      const { op, change, steps, base, isLost, by } = edit;
+      // A node refuses the updates after a refused creation one by one, so the app may not have seen them all.
+      if (!keys.has(key) && (code !== 'deleted' || by)) continue;
+      write('refused', key, undefined);
+      isTied ||= !isBlind;
+      // The person has edited the document again after its removal.
+      if (erased || !change) [lost, refused] = [[], []];
+      // A node can have such an edit after all. With the same key and change, it does not count again.
+      else (code === 'lost' || code === 'overdue' ? lost : refused).push({ key, op, change, steps, base, isLost });
+    }
+    const tied = (edits: Edit[]): Edit[] => edits.map((edit) => ({ ...edit, isTied }));
+    changeRow(write, address, stored, (row) => {
+      const edits = [...row.edits, ...tied(lost)];
+      const present = contentOf({ ...row, edits });
+      // These updates would arrive before their document.
+      if (!present && refused[0]?.op === 'put' && !refused[0].base && edits.every(({ change }) => change)) refused.push(...edits.splice(0));
+      const removed = [...refused.flatMap(fieldsOf), ...fields].flatMap(({ path, value }) => (value === undefined ? [path] : []));
+      return { ...row, edits: [...edits, ...tied(rewritten(present, refused, fields, removed))] };
+    });
+  });
+}
