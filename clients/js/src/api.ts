@@ -39,6 +39,15 @@ export const reasonOf = (error: unknown) => (error instanceof Error ? error.mess
 
 const jsonIn = (content: Blob) => content.text().then(JSON.parse).catch(() => {});
 
+/** Returns the remedy for a node that does not allow the origin of this page. A browser reports that like a node that is away. */
+function originHint(url: string): string {
+  const page: Location | undefined = globalThis.location;
+  // With a scheme such as capacitor:, `page.origin` can be "null".
+  const origin = page?.host && `${page.protocol}//${page.host}`;
+  if (!origin || globalThis.navigator?.onLine === false || `${url}/`.startsWith(`${origin}/`)) return '';
+  return `; if the node is running, check that its PEAT_HTTP_ORIGINS has ${origin}`;
+}
+
 export class Api {
   constructor(
     readonly url: string,
@@ -58,7 +67,7 @@ export class Api {
     const request = within(this.signal);
     const limit = (ms: number) => setTimeout(() => request.abort(), ms);
     let timer = limit(timeoutMs + (body?.size ?? 0) / BYTES_PER_MS_MIN);
-    let response: Response;
+    let response!: Response;
     const parts = [];
     const isExpected = () => response.ok && response.headers.get('content-type')?.toLowerCase().startsWith(type);
     try {
@@ -79,7 +88,7 @@ export class Api {
         timer = limit(timeoutMs);
       }
     } catch (cause) {
-      throw new Offline(`cannot reach ${this.url}`, { cause });
+      throw new Offline(`cannot reach ${this.url}${response || request.signal.aborted ? '' : originHint(this.url)}`, { cause });
     } finally {
       clearTimeout(timer);
       request.abort();

@@ -26,15 +26,28 @@ function useReports<T>(watch: (show: (value: T) => void) => () => void, dependen
 /**
  * Returns a live page of a collection; `undefined` until the copy is read. Documents that have not changed keep their identity.
  * As for `useMemo`, `dependencies` lists the values that `query.where` uses.
+ * After a change of the query, the page is `undefined` again. With `keepPrevious`, the last page of the same collection stays until the new one is read.
  */
-export function useList<T extends object>(collection: Collection<T>, query: Query<T> = {}, dependencies: DependencyList = []): Page<T> | undefined {
-  const { where, sort, descending, skip, limit } = query;
-  return useReports((show) => collection.watch(query, show), [collection, !where, sort, descending, ...dependencies], [skip, limit]);
+export function useList<T extends object>(
+  collection: Collection<T>,
+  query: Query<T> = {},
+  dependencies: DependencyList = [],
+  { keepPrevious }: { keepPrevious?: boolean } = {},
+): Page<T> | undefined {
+  const { where, sort, descending, order, skip, limit } = query;
+  const selection = [!where, sort, descending, order, ...dependencies];
+  // React needs the same number of dependencies in each render.
+  const clearing = selection.map((value) => (keepPrevious ? null : value));
+  return useReports((show) => collection.watch(query, show), [collection, ...clearing], [skip, limit, ...selection]);
 }
 
-/** Returns a live document; `undefined` until the copy is read, and `null` if the copy lacks it. */
-export function useDocument<T extends object>(collection: Collection<T>, id: string): Doc<T> | null | undefined {
-  return useReports((show) => collection.watchOne(id, (document) => show(document ?? null), { optimistic: true }), [collection, id]);
+/** Returns a live document; `undefined` until the copy is read, and `null` if the copy lacks it or `id` is `undefined`. */
+export function useDocument<T extends object>(collection: Collection<T>, id: string | undefined): Doc<T> | null | undefined {
+  const report = useReports<Doc<T> | null>((show) => {
+    if (id === undefined) return () => {};
+    return collection.watchOne(id, (document) => show(document ?? null), { optimistic: true });
+  }, [collection, id]);
+  return id === undefined ? null : report;
 }
 
 /** Repeats `ask` with growing pauses, until `take` returns `true`. That gets `undefined` for a failure. Returns a function that stops this. */

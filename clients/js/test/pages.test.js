@@ -6,6 +6,7 @@ import { readFileSync } from 'node:fs';
 import { createServer } from 'node:http';
 import { after, test } from 'node:test';
 import { buildSync } from 'esbuild';
+import { Api } from '../dist/api.js';
 import { status } from './chaos.js';
 import { PACKAGE, becomes, findChromium, folder, listen, radio, startNode, until } from './rig.js';
 import { shifts } from './shifts.js';
@@ -34,7 +35,16 @@ const APP = `
       <a onClick={() => setLimit(2)}>more</a>
     </>;
   }
-  createRoot(document.body.appendChild(document.createElement('div'))).render(<><App /><Form /></>);`;
+  function Search() {
+    const [{ name = 'found', least = 0, order, id }, setProps] = useState({});
+    const query = { where: ({ n }) => n >= least, order };
+    const idsOf = (page) => page?.documents.map(({ $id }) => $id).join('');
+    const collection = mesh.collection(name);
+    const one = useDocument(collection, id);
+    globalThis.setProps = setProps;
+    (globalThis.renders ??= []).push([idsOf(useList(collection, query, [least])), idsOf(useList(collection, query, [least], { keepPrevious: true })), one && one.n]);
+  }
+  createRoot(document.body.appendChild(document.createElement('div'))).render(<><App /><Form /><Search /></>);`;
 const scripts = {
   '/client.js': readFileSync(`${PACKAGE}/dist/peat-mesh.js`),
   '/app.js': buildSync({ stdin: { contents: APP, loader: 'jsx', resolveDir: PACKAGE }, jsx: 'automatic', bundle: true, write: false }).outputFiles[0].text,
@@ -169,6 +179,41 @@ test('bound input keeps its text and its caret, and a list its rows', async (t) 
   await page.evaluate(() => (globalThis.rows = []));
   await page.click('a');
   await becomes(() => page.evaluate(() => [...new Set(globalThis.rows)]), [1, 2]);
+});
+
+test('hooks follow a changed query or id, and keepPrevious keeps the rows of the same collection', async (t) => {
+  for (const [id, n] of Object.entries({ a: 1, b: 2, c: 3 })) await office.put(`found/${id}`, { n });
+  const { page, has } = await openTab(await device(t), { keep: { found: 'true' } }, token);
+  await has({ live: true });
+  await page.addScriptTag({ url: '/app.js' });
+  const renders = (first, last) => becomes(() => page.evaluate(() => [globalThis.renders[0], globalThis.renders.at(-1)]), [first, last]);
+  const change = (props) => page.evaluate((props) => ((globalThis.renders = []), globalThis.setProps(props)), props);
+  await renders([undefined, undefined, null], ['abc', 'abc', null]);
+  await change({ least: 2, id: 'a' });
+  await renders([undefined, 'abc', undefined], ['bc', 'bc', 1]);
+  await change({ least: 2, order: 'doc.n' });
+  await renders([undefined, 'bc', null], ['bc', 'bc', null]);
+  await change({ name: 'other' });
+  await renders([undefined, undefined, null], ['', '', null]);
+});
+
+test('error names the origin of the page only if the node may lack it', async (t) => {
+  const strict = await startNode('strict');
+  t.after(strict.stop);
+  const [context, silent] = [await device(t), await radio(office)];
+  silent.set('silent');
+  await context.route(`${origin}/api/**`, (route) => route.abort());
+  const hint = (page) => `; if the node is running, check that its PEAT_HTTP_ORIGINS has ${page}`;
+  for (const [url, remedy] of [[strict.url, hint(origin)], [silent.url, ''], [origin, '']]) {
+    const tab = await openTab(context, { name: url, nodes: [url], keep: {} });
+    await tab.has({ errorCode: 'offline', error: `cannot reach ${url}${remedy}` });
+  }
+
+  // Chromium cannot load a page with the scheme of an installed app.
+  globalThis.location = new URL('capacitor://localhost/');
+  t.after(() => delete globalThis.location);
+  silent.set('off');
+  await assert.rejects(new Api(silent.url, undefined, t.signal).json('/node'), { message: `cannot reach ${silent.url}${hint('capacitor://localhost')}` });
 });
 
 test('people who share phones at nodes that are apart lose no edit, and see no job of others', (t) =>
