@@ -2,7 +2,7 @@ import { open } from './peat-mesh.js';
 import { offerProviders, signOn } from './sso.js';
 
 navigator.serviceWorker?.register('worker.js');
-const mesh = await open({ nodes: [location.origin], keep: { tasks: 'true' }, dates: true, ...signOn });
+const mesh = await open({ nodes: [location.origin], keep: { tasks: 'true' }, dates: true, joinEdits: true, ...signOn });
 const tasks = mesh.collection('tasks');
 const $ = (selector) => document.querySelector(selector);
 function tag(name, properties, ...children) {

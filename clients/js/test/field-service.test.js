@@ -208,19 +208,25 @@ test('field service hands an order over, and loses no work', async (t) => {
     for (const page of [anna, office]) await becomes(() => page.getByRole('alert').count(), 0);
   });
 
-  await t.test('refused note is one question, with its text', async () => {
+  await t.test('refused note is one question, and can be corrected offline', async () => {
     const note = card(anna, 'Harbor Hotel').getByLabel('Note');
     await setOffline(anna, true);
     await note.fill('a'.repeat(500));
     await note.pressSequentially('long');
     await setOffline(anna, false);
-    await warns(anna, /^Your work for Harbor Hotel is not saved Note: .*500 characters\. Note: “a{500}long” Discard$/);
+    await warns(anna, /^Your work for Harbor Hotel is not saved Note: .*500 characters\. Note Send correction Discard$/);
+    await showsNote(anna.getByRole('alert'), `${'a'.repeat(500)}long`);
     await anna.locator('article').last().scrollIntoViewIfNeeded();
     const { y, height } = await anna.getByRole('alert').boundingBox();
     assert.ok(y >= 0 && y + height <= anna.viewportSize().height, 'the refusal is off the screen');
     await picture(anna, 'refusal');
-    await press(anna, 'Discard');
-    await becomes(() => anna.getByRole('alert').count(), 0);
+    await setOffline(anna, true);
+    await anna.getByRole('alert').getByLabel('Note').fill('Fan <b>rattles</b>');
+    await press(anna, 'Send correction');
+    await showsNote(card(anna, 'Harbor Hotel'), 'Fan <b>rattles</b>');
+    await setOffline(anna, false);
+    await showsNote(card(office, 'Harbor Hotel'), 'Fan <b>rattles</b>');
+    assert.equal(await anna.getByRole('alert').count(), 0);
   });
 
   await t.test('work that has waited on a truck shows at an office that was away', async () => {
@@ -260,7 +266,8 @@ test('field service gets through a day of faults', async (t) => {
     await lists(other, 'School');
     await shows(order('Bakery'), RECEIVED);
     await add(office, 'X', { Truck: 7 });
-    await warns(office, /^An order is not saved Customer: .*2 characters\. .*Customer: “X”/);
+    await warns(office, /^An order is not saved Customer: .*2 characters\. .*Status: “open”/);
+    assert.equal(await office.getByRole('alert').getByLabel('Customer').inputValue(), 'X');
     await press(office, 'Discard');
   });
 

@@ -7,6 +7,7 @@ import { Dispatcher } from './dispatcher';
 import { Driver } from './driver';
 import { Icon } from './icon';
 import { isDispatcher, mesh } from './mesh';
+import { Progress } from './progress';
 import { Refused } from './refused';
 import { nameOf } from './words';
 
@@ -41,7 +42,10 @@ function App() {
         <div className="pinned stack">{status.refusedDocuments.map((refusal) => <Refused key={refusal.id} refusal={refusal} />)}</div>
         {isDispatcher ? <Dispatcher /> : <Driver />}
       </main>
-      {status.errorCode && <footer title={status.error!}>{ERRORS[status.errorCode] ?? status.error}</footer>}
+      <footer className="stack">
+        <Progress status={status} />
+        {status.errorCode && <p title={status.error!}>{ERRORS[status.errorCode] ?? status.error}</p>}
+      </footer>
     </>
   );
 }

@@ -36,6 +36,8 @@ export const mesh = await open({
   keep: isDispatcher ? { ...keep, locations: 'true' } : keep,
   conflicts: true,
   dates: true,
+  // A note that is typed offline goes as one edit. The rules in mesh.yaml do not need to see each step.
+  joinEdits: true,
 });
 export const orders = mesh.collection<Order>('work-orders');
 export const locations = mesh.collection<Location>('locations');

@@ -2,6 +2,7 @@
 
 import type { RefusalCode, RefusedDocument } from 'peat-mesh';
 import { useDocument } from 'peat-mesh/react';
+import { Correction, correctableIn } from './correction';
 import { orders } from './mesh';
 import { fieldOf, labelOf, textOf } from './words';
 
@@ -15,8 +16,10 @@ const REASONS: Partial<Record<RefusalCode, string>> = {
   overdue: 'This could not be sent for a week.',
 };
 
-export function Refused({ refusal: { id, action, code, reason, fields, violations, retry, discard } }: { refusal: RefusedDocument }) {
-  const customer = useDocument(orders, id)?.customer;
+export function Refused({ refusal }: { refusal: RefusedDocument }) {
+  const { id, action, code, reason, fields, violations, retry, discard } = refusal;
+  const correctable = correctableIn(refusal);
+  const customer = useDocument(orders, action === 'attach' ? undefined : id)?.customer;
   const what = action === 'attach' ? 'A photo' : customer ? `Your work for ${customer}` : 'An order';
   const why = violations.map(({ path, message }) => `${labelOf(fieldOf(path))}: ${message}.`).join(' ') || (REASONS[code] ?? reason);
   return (
@@ -24,14 +27,16 @@ export function Refused({ refusal: { id, action, code, reason, fields, violation
       <strong>{what} is not saved</strong>
       <p>{why}</p>
       <div className="entered">
-        {fields.filter(({ value }) => String(value) !== '').map(({ path, value }) => (
+        {fields.filter(({ path, value }) => String(value) !== '' && !correctable.includes(String(path[0]))).map(({ path, value }) => (
           <small key={path.join()}>{labelOf(String(path[0]))}: {textOf(value)}</small>
         ))}
       </div>
-      <div className="row">
-        {code !== 'invalid' && code !== 'erased' && <button className="primary" onClick={retry}>Send again</button>}
-        <button onClick={discard}>Discard</button>
-      </div>
+      {correctable.length > 0 ? <Correction refusal={refusal} /> : (
+        <div className="row">
+          {code !== 'invalid' && code !== 'erased' && <button className="primary" onClick={retry}>Send again</button>}
+          <button onClick={discard}>Discard</button>
+        </div>
+      )}
     </section>
   );
 }
