@@ -162,6 +162,7 @@ export interface components {
             cursor?: string | null;
             erased?: boolean;
             expired?: boolean;
+            expires_at?: string;
             has_conflicts?: boolean | null;
             id?: string | null;
             index?: number | null;
@@ -203,6 +204,7 @@ export interface components {
             } | null;
             erased?: boolean;
             erasures?: string[];
+            expires_at?: string;
             has_conflicts?: boolean | null;
             id: string;
             markers?: string[];

@@ -63,6 +63,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 pub use adopted::Provenance;
+pub use aging::has_had_deadlines;
 pub use batch::FormCounts;
 use batch::{CommitDraft, DraftResult};
 use cache::Cache;

@@ -7,6 +7,7 @@ mod browsers;
 mod comparisons;
 mod console;
 mod copies;
+mod deadlines;
 mod documents;
 mod edits;
 mod error;

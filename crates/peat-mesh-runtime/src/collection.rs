@@ -52,8 +52,10 @@ pub(crate) use self::list::{PAGE_DOCUMENTS_DEFAULT, both, hide, parse_order};
 pub use self::lookup::{DocumentDetails, ErasureTrace, LookedUp};
 pub use self::moves::Move;
 pub use self::past::HistoryEntry;
+pub(crate) use self::rows::read_with_deadline;
 pub use self::rules::Verdict;
 pub use self::schema::{UnfitDocument, UnfitPage};
+pub(crate) use self::settings::moment;
 pub use self::write::{Batch, Patch, Receipt, Write};
 use crate::error::{ReadError, WriteError};
 use crate::node::Node;
@@ -308,7 +310,8 @@ impl<T> Document<T> {
         &self.version
     }
 
-    /// Returns when the document expires; `None` if it stays. Only [`Collection::get`] and [`Collection::get_json`] read this.
+    /// Returns when the document expires; `None` if it stays. Only [`Collection::get`], [`Collection::get_json`] and
+    /// [`Collection::lookup`] read this.
     #[must_use]
     pub fn expires_at(&self) -> Option<SystemTime> {
         self.expires_at

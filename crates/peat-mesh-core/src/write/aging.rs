@@ -51,7 +51,10 @@ fn deadlines_note(keyspace: &str) -> String {
 }
 
 /// Returns whether a keyspace has had a row with a deadline. A row that it lacks can have expired then.
-pub(super) fn has_had_deadlines(store: &dyn Store, keyspace: &str) -> Result<bool, StoreError> {
+///
+/// # Errors
+/// When the store fails.
+pub fn has_had_deadlines(store: &dyn Store, keyspace: &str) -> Result<bool, StoreError> {
     Ok(!store.note(&deadlines_note(keyspace))?.is_empty())
 }
 

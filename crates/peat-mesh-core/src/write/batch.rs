@@ -343,7 +343,16 @@ impl<'a> CommitDraft<'a> {
     ) -> u64 {
         let after = JsonSnapshot::new(json.as_deref(), &heads);
         let before = std::mem::replace(content, after.clone());
-        self.contents.push(ContentChange { before, after, previous: None, is_repair: false, marker: None });
+        let deadline_ms =
+            request.doc.is_row().then(|| latest::Lifetime::read(chunk.bytes())?.deadline_ms).flatten();
+        self.contents.push(ContentChange {
+            before,
+            after,
+            previous: None,
+            is_repair: false,
+            marker: None,
+            deadline_ms,
+        });
         let now =
             self.indexes.keys_with(&request.doc, json.as_deref(), std::mem::take(&mut keys.conflict_files));
         let newly_cut = now.cut.iter().filter(|index| !keys.cut.contains(index));

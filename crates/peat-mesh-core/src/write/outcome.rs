@@ -280,4 +280,6 @@ pub struct ContentChange {
     pub is_repair: bool,
     /// The strongest of the markers that the change has added.
     pub marker: Option<MarkerKind>,
+    /// When the content after the change expires, in milliseconds since 1970; `None` if it stays.
+    pub deadline_ms: Option<u64>,
 }

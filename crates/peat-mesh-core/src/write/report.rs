@@ -7,7 +7,7 @@ use crate::Author;
 use crate::document::DroppedWrite;
 use crate::heads::Heads;
 use crate::id::DocId;
-use crate::latest::newest_author;
+use crate::latest::{Lifetime, newest_author};
 use crate::shares::ShareNews;
 use crate::store::{Action, DocumentChange, IndexChanges, Store, StoreError};
 use crate::take::{EvictResult, EvictStep, TakeOrder};
@@ -161,5 +161,7 @@ fn unknown_content(store: &dyn Store, change: &DocumentChange) -> ContentChange 
     };
     // Any of its markers can be new.
     let marker = marks(store, &change.doc).unwrap_or_default().strongest();
-    ContentChange { before, after, previous: None, is_repair: false, marker }
+    let row = if change.doc.is_row() { store.row(&change.doc).unwrap_or_default() } else { None };
+    let deadline_ms = row.and_then(|row| Lifetime::read(&row.bytes)?.deadline_ms);
+    ContentChange { before, after, previous: None, is_repair: false, marker, deadline_ms }
 }

@@ -41,6 +41,10 @@ pub(crate) struct LiveChange<'a> {
     id: Option<&'a str>,
     #[serde(skip_serializing_if = "Option::is_none")]
     version: Option<String>,
+    /// When this version expires (RFC 3339). Missing if it stays.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    expires_at: Option<String>,
     /// Only with `order` or `limit`. Remove the document from your list if you have it, and then insert it at this index.
     #[serde(skip_serializing_if = "Option::is_none")]
     index: Option<usize>,
@@ -73,6 +77,7 @@ impl<'a> LiveChange<'a> {
             collection: doc.map(DocId::collection),
             id: doc.map(DocId::key),
             version: None,
+            expires_at: None,
             index: None,
             previous: None,
             origin: None,
@@ -87,7 +92,14 @@ impl<'a> LiveChange<'a> {
             Origin::Peer(name) => name.as_str(),
         });
         let previous = document.previous.as_ref().map(ToString::to_string);
-        Self { version: Some(document.version.to_string()), index: document.index, previous, origin, ..self }
+        Self {
+            version: Some(document.version.to_string()),
+            expires_at: super::deadline(document.expires_at),
+            index: document.index,
+            previous,
+            origin,
+            ..self
+        }
     }
 
     pub(crate) fn with_expiry(self, expired: bool) -> Self {

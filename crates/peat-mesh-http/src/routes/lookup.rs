@@ -75,6 +75,10 @@ struct LookupResult {
     /// Whether this node lacks a version in `seen`. Then the client should keep its copy.
     behind: bool,
     version: Option<String>,
+    /// When this version expires (RFC 3339). Missing if it stays, or without a document.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    expires_at: Option<String>,
     /// `true` if the id was erased, and this node has no version of `seen`. Discard the copy, unless it came with all `erasures`.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     #[schema(required = false)]
@@ -128,10 +132,12 @@ impl LookupResult {
         let ErasureTrace { erasures, cuts, markers, missing, is_erased } = trace;
         let behind = state == LookedUp::Behind;
         #[deny(clippy::wildcard_enum_match_arm, clippy::match_wildcard_for_single_variants)]
-        let (version, json) = match state {
-            LookedUp::Present(document) => (Some(document.version().clone()), Some(document.into_value())),
-            LookedUp::Absent(version) => (version, None),
-            LookedUp::Behind => (None, None),
+        let (version, expires_at, json) = match state {
+            LookedUp::Present(document) => {
+                (Some(document.version().clone()), document.expires_at(), Some(document.into_value()))
+            }
+            LookedUp::Absent(version) => (version, None, None),
+            LookedUp::Behind => (None, None, None),
             _ => return Err(ApiError::unknown(&state)),
         };
         let document = json.map(RawValue::from_string).transpose();
@@ -146,6 +152,7 @@ impl LookupResult {
             markers,
             missing: missing.into_iter().map(|version| version.to_string()).collect(),
             version: version.map(|version| version.to_string()),
+            expires_at: crate::json::deadline(expires_at),
             has_conflicts: None,
             document,
             details: None,

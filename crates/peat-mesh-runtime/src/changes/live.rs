@@ -1,6 +1,7 @@
 //! Live queries: the documents that match a filter, and then every change of this result.
 
 use std::future::IntoFuture;
+use std::time::SystemTime;
 
 use futures_util::future::BoxFuture;
 use peat_mesh_core::query;
@@ -49,6 +50,8 @@ pub struct LiveDocument {
     pub previous: Option<Version>,
     /// The content as JSON text.
     pub json: String,
+    /// When this version expires; `None` if it stays. Another deadline is another version.
+    pub expires_at: Option<SystemTime>,
     /// The sender of the change; `None` in a snapshot.
     pub origin: Option<Origin>,
     /// With a [limit](LiveRequest::limit) or an order: remove the document from your list if you have it, and then insert it at this

@@ -14,7 +14,7 @@ use peat_mesh_core::store::{MemoryClaim, Store, StoredDocument};
 use super::departures::{DepartureProgress, Departures, Sight, SightRead};
 use super::stream::{PAGE_CHANGES_COUNT, PastPage, Subscription, needed_after};
 use super::{LiveDocument, LiveEvent, author_of};
-use crate::collection::both;
+use crate::collection::{both, moment, read_with_deadline};
 use crate::error::ReadError;
 use crate::node::Node;
 use crate::node::dispatcher::{Registration, Signal, SignalJson};
@@ -129,7 +129,7 @@ impl Subscription for MatchingChanges {
                 if is_told == Some(false) || !is_needed(&change) {
                     continue;
                 }
-                let stored = store.document(&change.doc)?;
+                let (stored, expires_at) = read_with_deadline(store, &change.doc)?;
                 // The check of departures finds out whether the reader can have a hidden document.
                 if let (None, Some(rule)) = (is_told, &sight.readable)
                     && !match (&stored, sight.noted_after) {
@@ -158,7 +158,7 @@ impl Subscription for MatchingChanges {
                 if change.action == Action::Delete && publisher.erasures.was_erased(store, &change.doc)? {
                     erased.push(change.seq);
                 }
-                found.push((author_of(store, &change)?, change, stored));
+                found.push((author_of(store, &change)?, change, stored, expires_at));
             }
             let (mut departures, until) =
                 (departures, Instant::now() + Duration::from_millis(INDEX_MS_TARGET));
@@ -179,17 +179,24 @@ impl Subscription for MatchingChanges {
         (self.erased, self.departures) = (erased, departures);
         self.expired = found
             .iter()
-            .filter(|(_, change, _)| change.is_expired())
-            .map(|(_, change, _)| change.seq)
+            .filter(|(_, change, ..)| change.is_expired())
+            .map(|(_, change, ..)| change.seq)
             .collect();
-        let item = |(by, DocumentChange { seq, doc, origin, .. }, stored)| {
+        let item = |(by, DocumentChange { seq, doc, origin, .. }, stored, expires_at)| {
             let doc = doc.into_public();
             let cursor = node.shared().lives.cursor_at(seq);
             let Some(StoredDocument { version, json, .. }) = stored else {
                 return (seq, (LiveEvent::Leave(doc, cursor), by));
             };
-            let document =
-                LiveDocument { doc, version, previous: None, json, origin: Some(origin), index: None };
+            let document = LiveDocument {
+                doc,
+                version,
+                previous: None,
+                json,
+                expires_at,
+                origin: Some(origin),
+                index: None,
+            };
             (seq, (LiveEvent::Update(document, cursor), by))
         };
         Ok(PastPage { items: found.into_iter().map(item).collect(), end, is_last })
@@ -201,11 +208,11 @@ impl Subscription for MatchingChanges {
             self.registration = register(node, &self.selection, &self.sight);
             return None;
         };
-        let (action, change, by, previous) = match signal {
-            Signal::Change { action, change, by, previous, is_erasure, is_hidden, .. } => {
+        let (action, change, by, previous, deadline_ms) = match signal {
+            Signal::Change { action, change, by, previous, deadline_ms, is_erasure, is_hidden, .. } => {
                 self.erased = Vec::from_iter(is_erasure.then_some(change.seq));
                 self.hidden_seq = is_hidden.then_some(change.seq);
-                (action, change, by.filter(|_| !is_hidden), previous)
+                (action, change, by.filter(|_| !is_hidden), previous, deadline_ms)
             }
             Signal::Position(seq) => {
                 return Some((seq, (LiveEvent::Position(shared.lives.cursor_at(seq)), None)));
@@ -222,6 +229,7 @@ impl Subscription for MatchingChanges {
             version,
             previous,
             json: json.to_owned(),
+            expires_at: deadline_ms.map(moment),
             origin: Some(origin),
             index: None,
         };

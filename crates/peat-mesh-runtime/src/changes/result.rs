@@ -4,18 +4,20 @@ use std::cell::RefCell;
 use std::collections::VecDeque;
 use std::ops::ControlFlow;
 use std::sync::Arc;
+use std::time::SystemTime;
 
 use peat_mesh_core::access::AccessSettings;
 use peat_mesh_core::limits::SMALL_READ_BYTES_MAX;
 use peat_mesh_core::query::{self, MayContinue, QueryError, Selection};
 use peat_mesh_core::store::{MemoryClaim, Store, StoredDocument};
+use peat_mesh_core::write::has_had_deadlines;
 use peat_mesh_core::{Author, DocId};
 use tokio::sync::watch;
 
 use super::matching::{MatchingChanges, fits_page};
 use super::stream::{ChangeStream, PAGE_CHANGES_COUNT, Streamed};
 use super::{LiveDocument, LiveEvent};
-use crate::collection::{Filter, hide};
+use crate::collection::{Filter, hide, read_with_deadline};
 use crate::error::ReadError;
 use crate::node::Node;
 use crate::node::lives::{Cursor, Resume};
@@ -112,7 +114,7 @@ impl LiveResult {
     pub(super) async fn settled_document(&self, doc: DocId) -> Result<Option<LiveDocument>, ReadError> {
         let (selection, sent_seq) = (self.selection(), self.stream.seq());
         let read = move |store: &dyn Store, may_continue: MayContinue<'_>| {
-            let Some(stored) = store.document(&doc)? else { return Ok(None) };
+            let (Some(stored), expires_at) = read_with_deadline(store, &doc)? else { return Ok(None) };
             let seq = match doc.is_row() {
                 true => store.row(&doc)?.map(|row| row.seq),
                 false => store.record(&doc)?.map(|record| record.seq),
@@ -123,9 +125,10 @@ impl LiveResult {
             store.claim(MemoryClaim::Kept(stored.json.len()))?;
             let may_continue = RefCell::new(may_continue);
             let matches = selection.matches_while(doc.key(), &stored.json, &|| may_continue.borrow_mut()(0));
-            Ok(matches.ok_or(QueryError::Stopped { documents_read: None, index: None })?.then_some(stored))
+            let matches = matches.ok_or(QueryError::Stopped { documents_read: None, index: None })?;
+            Ok(matches.then(|| without_change(stored, expires_at)))
         };
-        Ok(self.query(read).await?.map(without_change))
+        self.query(read).await
     }
 
     pub(super) fn cursor(&self) -> Cursor {
@@ -261,10 +264,10 @@ impl LiveResult {
                 ControlFlow::Break(())
             })?;
             store.claim(MemoryClaim::Kept(bytes))?;
-            Ok((documents, next))
+            Ok((add_deadlines(store, &selection, documents, may_continue)?, next))
         };
         let (documents, next) = self.query(read).await?;
-        self.ready.extend(documents.into_iter().map(|stored| LiveEvent::Enter(without_change(stored), None)));
+        self.ready.extend(documents.into_iter().map(|document| LiveEvent::Enter(document, None)));
         match next {
             Some(next) => self.phase = LivePhase::Snapshot(Some(next)),
             // The change index does not tell which documents the caller could read before. The registration does.
@@ -276,6 +279,49 @@ impl LiveResult {
     }
 }
 
-fn without_change(StoredDocument { doc, version, json }: StoredDocument) -> LiveDocument {
-    LiveDocument { doc: doc.into_public(), version, previous: None, json, origin: None, index: None }
+/// Adds the deadlines to a page of a snapshot. If a document has changed meanwhile, its old deadline is gone, so the page gets the
+/// new version.
+fn add_deadlines(
+    store: &dyn Store,
+    selection: &Selection,
+    page: Vec<StoredDocument>,
+    may_continue: MayContinue<'_>,
+) -> Result<Vec<LiveDocument>, QueryError> {
+    // The writer stores this note before the first deadline, so it must be read after the page.
+    let can_expire = match page.first() {
+        Some(first) => first.doc.is_row() && has_had_deadlines(store, first.doc.keyspace())?,
+        None => false,
+    };
+    if !can_expire {
+        return Ok(page.into_iter().map(|stored| without_change(stored, None)).collect());
+    }
+    let (mut documents, may_continue) = (Vec::with_capacity(page.len()), RefCell::new(may_continue));
+    for listed in page {
+        let (Some(stored), expires_at) = read_with_deadline(store, &listed.doc)? else { continue };
+        if stored.version != listed.version {
+            store.claim(MemoryClaim::Kept(stored.json.len().saturating_sub(listed.json.len())))?;
+            let matches =
+                selection.matches_while(stored.doc.key(), &stored.json, &|| may_continue.borrow_mut()(0));
+            if !matches.ok_or(QueryError::Stopped { documents_read: None, index: None })? {
+                continue;
+            }
+        }
+        documents.push(without_change(stored, expires_at));
+    }
+    Ok(documents)
+}
+
+fn without_change(
+    StoredDocument { doc, version, json }: StoredDocument,
+    expires_at: Option<SystemTime>,
+) -> LiveDocument {
+    LiveDocument {
+        doc: doc.into_public(),
+        version,
+        previous: None,
+        json,
+        expires_at,
+        origin: None,
+        index: None,
+    }
 }

@@ -5,7 +5,7 @@
 
 use std::cell::RefCell;
 use std::collections::{HashMap, HashSet, VecDeque};
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use peat_mesh_core::limits::SMALL_READ_BYTES_MAX;
 use peat_mesh_core::query::{MayContinue, Order, Query, QueryError};
@@ -18,6 +18,7 @@ use super::result::LiveResult;
 use super::stream::PAGE_CHANGES_COUNT;
 use super::timed::next_review;
 use super::{LiveDocument, LiveEvent};
+use crate::collection::read_with_deadline;
 use crate::error::ReadError;
 
 /// Shortest pause between two reads of a window, in milliseconds. One read covers all changes of the pause.
@@ -34,8 +35,8 @@ pub(super) struct Window {
     shown: Vec<ShownDocument>,
     /// What is left to do until `shown` is the page that was read last.
     steps: VecDeque<WindowStep>,
-    /// The contents and keys for the next steps that place a document; `None` for one that does not match any more.
-    loaded: VecDeque<Option<(StoredDocument, Vec<u8>)>>,
+    /// The contents for the next steps that place a document; `None` for one that does not match any more.
+    loaded: VecDeque<Option<LoadedDocument>>,
     /// The key of the last document of a full page. Documents after it do not concern the window.
     edge: Option<Vec<u8>>,
     /// The page has all changes up to this sequence number.
@@ -56,6 +57,13 @@ struct ShownDocument {
     version: Version,
     /// The order key of the content that the reader has.
     key: Vec<u8>,
+}
+
+#[derive(Debug)]
+struct LoadedDocument {
+    stored: StoredDocument,
+    key: Vec<u8>,
+    expires_at: Option<SystemTime>,
 }
 
 #[derive(Debug)]
@@ -94,7 +102,7 @@ impl Window {
             } else if matches!(self.steps.front(), Some(WindowStep::Place(..))) && self.loaded.is_empty() {
                 self.load(result).await?;
                 None
-            } else if let Some(Some((next, _))) = self.loaded.front()
+            } else if let Some(Some(LoadedDocument { stored: next, .. })) = self.loaded.front()
                 && !result.shows_now(&next.doc, &next.json).await?
             {
                 self.loaded[0] = None;
@@ -221,7 +229,7 @@ impl Window {
         let read = move |store: &dyn Store, may_continue: MayContinue<'_>| {
             let (mut loaded, mut bytes, may_continue) = (VecDeque::new(), 0, RefCell::new(may_continue));
             for doc in &docs {
-                let mut stored = store.document(doc)?;
+                let (mut stored, expires_at) = read_with_deadline(store, doc)?;
                 if let Some(found) = &stored {
                     if !fits_page(bytes, found) {
                         break;
@@ -232,8 +240,11 @@ impl Window {
                     let matches = matches.ok_or(QueryError::Stopped { documents_read: None, index: None })?;
                     stored.take_if(|_| !matches);
                 }
-                let key = stored.as_ref().map(|stored| order.key_in(doc.key(), &stored.json));
-                loaded.push_back(stored.zip(key));
+                loaded.push_back(stored.map(|stored| LoadedDocument {
+                    key: order.key_in(doc.key(), &stored.json),
+                    stored,
+                    expires_at,
+                }));
             }
             store.claim(MemoryClaim::Kept(bytes))?;
             Ok(loaded)
@@ -260,11 +271,11 @@ impl Window {
     /// Sends a document at the place of its content, which can be newer than the page.
     fn place(&mut self, doc: DocId, result: &LiveResult) -> Result<Option<LiveEvent>, ReadError> {
         let before = self.position(&doc);
-        let (version, json, key) = match self.loaded.pop_front().flatten() {
-            Some((StoredDocument { version, json, .. }, key))
+        let (version, json, key, expires_at) = match self.loaded.pop_front().flatten() {
+            Some(LoadedDocument { stored: StoredDocument { version, json, .. }, key, expires_at })
                 if !result.node().is_erased_since(self.read_seq, &doc.clone().into_public(), &version)? =>
             {
-                (version, json, key)
+                (version, json, key, expires_at)
             }
             _ => {
                 self.is_stale = true;
@@ -279,6 +290,7 @@ impl Window {
             version,
             previous: None,
             json,
+            expires_at,
             origin: None,
             index: Some(index),
         };

@@ -9,7 +9,7 @@ use peat_mesh_core::query::{self, MayContinue, QueryError};
 use peat_mesh_core::store::{MemoryClaim, Store, StoredDocument};
 use peat_mesh_core::{DocId, Version, panics, read, write};
 
-use super::{Collection, Document, Filter, in_time};
+use super::{Collection, Document, Filter, in_time, read_with_deadline};
 use crate::access::Readable;
 use crate::error::ReadError;
 use crate::node::lives::{Cursor, Resume};
@@ -183,7 +183,8 @@ impl<T> Collection<T> {
                 let is_current = doc.is_row() || seen.iter().all(|seen| Some(seen) == version.as_ref());
                 let missing = if is_current { Some(Vec::new()) } else { missing_of(store, doc, seen) };
                 let has_all = missing.as_ref().is_some_and(|missing| missing.is_empty() || !marks.is_empty());
-                let state = match store.document(doc)? {
+                let (stored, expires_at) = read_with_deadline(store, doc)?;
+                let state = match stored {
                     _ if !has_all || node.check_part(doc).is_err() => LookedUp::Behind,
                     None => LookedUp::Absent(version.filter(|_| readable.is_none())),
                     Some(stored) if !matches(&readable, &stored)? => LookedUp::Absent(None),
@@ -191,7 +192,7 @@ impl<T> Collection<T> {
                     Some(stored) => {
                         bytes += stored.json.len();
                         store.claim(MemoryClaim::Kept(stored.json.len()))?;
-                        LookedUp::Present(Document::text(stored))
+                        LookedUp::Present(Document { expires_at, ..Document::text(stored) })
                     }
                 };
                 let marks = if state == LookedUp::Behind { Marks::default() } else { marks };

@@ -1,13 +1,31 @@
 //! Reads of documents without history: their deadlines, and the only entry of a history.
 
+use std::time::SystemTime;
+
 use peat_mesh_core::document::PastChange;
 use peat_mesh_core::latest::{Lifetime, Row};
-use peat_mesh_core::store::{Store, StoredDocument};
-use peat_mesh_core::{Author, Version, limits};
+use peat_mesh_core::store::{Store, StoreError, StoredDocument};
+use peat_mesh_core::{Author, DocId, Version, limits};
 
 use super::settings::moment;
 use super::{Collection, Document};
 use crate::error::ReadError;
+
+/// Works like [`Store::document`], and adds the deadline. Both come from one read, so they belong to the same version.
+pub(crate) fn read_with_deadline(
+    store: &dyn Store,
+    doc: &DocId,
+) -> Result<(Option<StoredDocument>, Option<SystemTime>), StoreError> {
+    if doc.is_row() {
+        let Some(stored) = store.row(doc)?.filter(|stored| stored.is_live) else { return Ok((None, None)) };
+        if let Some((row, json)) = Row::unpack(&stored.bytes) {
+            let found =
+                StoredDocument { doc: doc.clone(), version: stored.heads.version(), json: json.to_owned() };
+            return Ok((Some(found), row.newest.deadline_ms.map(moment)));
+        }
+    }
+    Ok((store.document(doc)?, None))
+}
 
 impl<T> Collection<T> {
     /// Returns a document that the caller can read, with its deadline.

@@ -110,6 +110,6 @@ impl<T> Collection<T> {
 }
 
 /// Converts milliseconds since 1970.
-pub(super) fn moment(ms: u64) -> SystemTime {
+pub(crate) fn moment(ms: u64) -> SystemTime {
     SystemTime::UNIX_EPOCH + Duration::from_millis(ms)
 }

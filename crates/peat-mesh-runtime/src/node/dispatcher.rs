@@ -85,6 +85,7 @@ pub(crate) enum Signal {
         by: Option<Author>,
         json: Option<SignalJson>,
         previous: Option<Version>,
+        deadline_ms: Option<u64>,
         is_erasure: bool,
         /// Whether the rule hides the document before and after the change, but may have shown it at another time.
         is_hidden: bool,

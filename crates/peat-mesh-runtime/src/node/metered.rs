@@ -92,6 +92,10 @@ impl Store for MeteredStore<'_> {
         self.copy(|| self.store.document(doc), |stored| stored.as_ref().map_or(0, |stored| stored.json.len()))
     }
 
+    fn row(&self, doc: &DocId) -> Result<Option<StoredRow>, StoreError> {
+        self.copy(|| self.store.row(doc), |stored| stored.as_ref().map_or(0, |stored| stored.bytes.len()))
+    }
+
     fn chunks(&self, doc: &DocId) -> Result<Vec<Bytes>, StoreError> {
         // The claim for the history includes its chunks.
         self.copy(|| self.store.chunks(doc), |_| 0)
@@ -159,7 +163,6 @@ impl Store for MeteredStore<'_> {
         fn keep_replaced(documents: &[StoredDocument]) -> ();
         fn note(name: &str) -> String;
         fn set_note(name: &str, text: &str) -> ();
-        fn row(doc: &DocId) -> Option<StoredRow>;
         fn for_each_due(is_live: bool, visit: &mut dyn FnMut(u64, DocId) -> bool) -> ();
         fn sync_checkpoints() -> Vec<(String, Vec<u8>)>;
         fn remember(keyspace: &str, checkpoints: &[u8]) -> ();

@@ -37,6 +37,7 @@ pub(super) struct CheckedChange {
     before: Before,
     after: Option<Arc<Arc<str>>>,
     previous: Option<Version>,
+    deadline_ms: Option<u64>,
     is_erasure: bool,
     /// The time of the node when the change arrived. A delayed check must not show a version that was replaced before its time.
     now_ms: i64,
@@ -105,6 +106,7 @@ impl CheckedChange {
             before,
             after: after.map(Arc::new),
             previous,
+            deadline_ms: content.deadline_ms,
             is_erasure,
             now_ms: node.now_ms(),
         }
@@ -153,6 +155,7 @@ impl CheckedChange {
             by: self.by.clone(),
             json,
             previous: self.previous.clone(),
+            deadline_ms: self.deadline_ms,
             is_erasure: self.is_erasure,
             is_hidden,
         }
