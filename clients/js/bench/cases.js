@@ -66,7 +66,7 @@ async function listCost(site, tab, text) {
  * @param {string[]} rows
  */
 async function measureUse(site, tab, url, rows) {
-  // The first page of a browser has a large cost of its own, which would make the clients look alike.
+  // What a browser sets up for its first page is no cost of a client.
   await tab.goto(new URL('/blank.html', url).href);
   const startMs = await tab.cpu.quiet(SETTLED_MS);
   await tab.goto(url);
