@@ -23,7 +23,7 @@ async function start(t, document, filter = 'true') {
   const address = `${collection}/a`;
   await node.call('PUT', `/schemas/${collection}`, SCHEMA);
   if (document) await node.put(address, { name: 'A', ...document });
-  const anna = await phone(t, [node], { keep: { [collection]: filter }, token: () => token, dates: true });
+  const anna = await phone(t, [node], { keep: { [collection]: filter }, token: () => token, dates: true, joinEdits: true });
   await anna.synced().then(anna.offline);
   const sync = () => anna.moveTo(0).then(anna.synced);
   const refusal = async () => (await sync().then(anna.offline)).refusedDocuments[0];

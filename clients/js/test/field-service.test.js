@@ -229,6 +229,29 @@ test('field service hands an order over, and loses no work', async (t) => {
     assert.equal(await anna.getByRole('alert').count(), 0);
   });
 
+  await t.test('upload on a slow link shows its progress', async () => {
+    const network = await cem.context().newCDPSession(cem);
+    const limit = (uploadThroughput) => network.send('Network.emulateNetworkConditions', { offline: false, latency: 0, downloadThroughput: -1, uploadThroughput });
+    await network.send('Network.enable');
+    await limit(100_000);
+    await card(cem, 'Oak School').getByLabel('Add photo').setInputFiles({ name: 'boiler.png', mimeType: 'image/png', buffer: Buffer.alloc(2 << 20) });
+    const bar = cem.getByRole('progressbar', { name: 'Sending a photo' });
+    await until(() => bar.evaluate(({ position }) => position > 0 && position < 1));
+    await picture(cem, 'upload');
+    await limit(-1);
+    await cem.locator('footer').waitFor({ state: 'hidden' });
+  });
+
+  await t.test('sync shows until the node has answered', async () => {
+    let release;
+    const released = new Promise((resolve) => (release = resolve));
+    await cem.routeWebSocket(/\/ws/, (socket) => socket.connectToServer().onMessage((message) => released.then(() => socket.send(message))));
+    await cem.reload();
+    await cem.getByRole('progressbar', { name: 'Loading work orders' }).waitFor();
+    release();
+    await cem.locator('footer').waitFor({ state: 'hidden' });
+  });
+
   await t.test('work that has waited on a truck shows at an office that was away', async () => {
     const hotel = card(office, 'Harbor Hotel');
     await anna.route(`${new URL(links.dora).origin}/**`, (route) => route.abort());

@@ -191,8 +191,8 @@ test('hooks follow a changed query or id, and keepPrevious keeps the rows of the
   await renders([undefined, undefined, null], ['abc', 'abc', null]);
   await change({ least: 2, id: 'a' });
   await renders([undefined, 'abc', undefined], ['bc', 'bc', 1]);
-  await change({ least: 2, order: 'doc.n' });
-  await renders([undefined, 'bc', null], ['bc', 'bc', null]);
+  await change({ least: 2, order: '-doc.n' });
+  await renders([undefined, 'bc', null], ['cb', 'cb', null]);
   await change({ name: 'other' });
   await renders([undefined, undefined, null], ['', '', null]);
 });
