@@ -43,8 +43,8 @@ async function presentRows(link: Link, collection: string): Promise<[string, Row
 
 /** Returns a function for the version by which a row is compared. A row that lacks something which this node would tell has none. */
 async function versionsAt(link: Link, collection: string): Promise<(row: Row) => string | undefined> {
-  const { conflicts } = await partOf(link, collection);
-  return (row) => (conflicts ? markedVersion(row) : row.version);
+  const { conflicts, hasDeadlines } = await partOf(link, collection);
+  return (row) => (hasDeadlines && row.expiresAt === undefined ? undefined : conflicts ? markedVersion(row) : row.version);
 }
 
 async function* refreshed(link: Link, addresses: string[], progress: SyncProgress): Steps {

@@ -13,6 +13,8 @@ export interface Link {
   cannotErase?: boolean;
   /** Whether the node is known to take `$instant` as an argument of a filter. */
   hasInstants?: boolean;
+  /** Whether the node is known to send the deadline with each document. */
+  hasDeadlines?: boolean;
   user?: string;
   /** Fails once its epoch has ended. */
   copy: Copy;

@@ -44,7 +44,7 @@ export async function refresh(link: Link, all: string[]): Promise<string[]> {
       // The row becomes stale when its edits are confirmed.
       if (row.edits.length) return row;
       if (!same(seenOf(row), seenOf(asked))) return { ...row, isStale: true };
-      if (!found.behind) return { ...rowOf(link, found.document ?? null, found.version, found.has_conflicts), markers: markersOf(found), baseMarkers: found.markers, edits };
+      if (!found.behind) return { ...rowOf(link, found.document ?? null, found), markers: markersOf(found), baseMarkers: found.markers, edits };
       return row.aheadSince && row.isStale ? row : { ...row, isStale: true, aheadSince: Date.now() };
     });
     const cut = [...results].flatMap(([address, { asked, found }]) => (!found.behind && seenOf(asked).length && hasMore(found.markers, asked.baseMarkers) ? address : []));

@@ -10,6 +10,8 @@ type Part = Pick<Schemas['WriteRights'], 'prefixes' | 'write_prefixes' | 'has_hi
   isOlder?: boolean;
   /** Set if the app asks for conflicts, and the node knows this parameter. */
   conflicts?: true;
+  /** Whether documents can expire, and the node tells when. */
+  hasDeadlines?: boolean;
 };
 
 /** The answers of each connection, by collection. */
@@ -31,7 +33,7 @@ export async function notePrefixes(copy: Copy, url: string, node: string, collec
   await noted.catch(() => {});
 }
 
-export async function partOf({ api, copy, node, conflicts }: Link, collection: string): Promise<Part> {
+export async function partOf({ api, copy, node, conflicts, hasDeadlines }: Link, collection: string): Promise<Part> {
   const parts = known.get(api) ?? new Map<string, Part>();
   known.set(api, parts);
   if (parts.has(collection)) return parts.get(collection)!;
@@ -42,6 +44,7 @@ export async function partOf({ api, copy, node, conflicts }: Link, collection: s
     if (part.isOlder) part.has_history = (await ask<{ history: string }>('collections'))?.history !== 'latest';
     if (conflicts && (await api.json('/lookup', { collection, conflicts, documents: [] }).catch(unless(400, 403, 409)))) part.conflicts = true;
     const isLatest = part.has_history === false || undefined;
+    part.hasDeadlines = isLatest && hasDeadlines;
     // Edits that are made offline need to know that. A node without the collection cannot tell.
     if (part.has_history !== null && isLatest !== (await copy.get('latest', collection))) await copy.write((write) => write('latest', collection, isLatest));
     await notePrefixes(copy, api.url, node, collection, part);

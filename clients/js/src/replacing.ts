@@ -56,7 +56,7 @@ export async function fetchBases(link: Link, all: [address: string, row: Row][],
     const edits = row.edits.map((edit) => (edit.key === put.key ? { ...edit, madeAt: undefined, isConcurrent } : edit));
     if (hasRival) changed.add(address);
     if (!hasRival || isConcurrent) return { ...row, edits };
-    return { ...rowOf(link, found.document!, found.version), markers: markersOf(found), baseMarkers: found.markers, edits };
+    return { ...rowOf(link, found.document!, found), markers: markersOf(found), baseMarkers: found.markers, edits };
   });
   // A full device must still sync the other edits.
   await stored.catch((error) => {

@@ -2,6 +2,7 @@
 
 import type { Schemas } from './api.js';
 import { type Json, field, namesOf, overlaid, patched, same } from './json.js';
+import type { Link } from './link.js';
 import type { Moment } from './moment.js';
 
 /** A row with more changed fields begins its `origins` again. */
@@ -85,6 +86,8 @@ export interface Row {
   branch?: { node: string; version: string; names: string[]; values: Json };
   /** What a node has last said, if the app has asked. */
   hasConflicts?: boolean;
+  /** The deadline of `base`, in RFC 3339, or `null`. Missing if a node or a package before 0.6 has stored the row. */
+  expiresAt?: string | null;
   /** Whether a node may have a newer document, without another event. */
   isStale?: boolean;
   /** Whether the person cannot read the collection any more. The row stays only for its edits. */
@@ -98,10 +101,11 @@ export interface Row {
 export const emptyRow = (): Row => ({ base: null, seen: {}, edits: [] });
 
 /** Returns the row of a document as a node has it. */
-export const rowOf = ({ node, run }: { node: string; run: string }, base: Json | null, version?: string | null, hasConflicts?: boolean | null): Row => ({
+export const rowOf = ({ node, run, hasDeadlines }: Link, base: Json | null, { version, has_conflicts, expires_at }: Schemas['LookupResult' | 'LiveChange']): Row => ({
   base,
   run,
-  hasConflicts: hasConflicts ?? undefined,
+  hasConflicts: has_conflicts ?? undefined,
+  expiresAt: expires_at ?? (hasDeadlines ? null : undefined),
   seen: version ? { [node]: version } : {},
   edits: [],
   ...(base && version ? { version } : { absentSince: Date.now() }),

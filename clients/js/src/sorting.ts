@@ -1,6 +1,6 @@
 // The order of a list.
 
-import { type Json, field } from './json.js';
+import { type Json, field, isObject } from './json.js';
 import { nodeSorting } from './order.js';
 import { timeOf } from './time-text.js';
 import type { Index } from './types.js';
@@ -20,6 +20,8 @@ let sharedCollator: Intl.Collator | undefined;
 
 /** Returns the collator. Creating it loads the data of the locale, which an app without `sort` does not need. */
 const collator = (): Intl.Collator => (sharedCollator ??= new Intl.Collator(undefined, { numeric: true }));
+
+const textOf = (value: unknown): string => (Array.isArray(value) ? value.map((item) => textOf(item ?? '')).join() : `${isObject(value) ? {} : value}`);
 
 const isNegative = (key: unknown): boolean => typeof key === 'number' && key < 0;
 
@@ -45,6 +47,8 @@ export function sortingOf({ sort, descending, order }: Index, hasDates?: boolean
       const value = sort && document[sort];
       const time = field(value, '$timestamp');
       const key = time ? Date.parse(time as string) : (field(value, '$counter') ?? field(value, '$text') ?? value);
+      // A field with the name `toString` would stop each list that shares this order.
+      if (typeof key === 'object' && key) return textOf(key);
       const text = time ?? key;
       return hasDates && typeof text === 'string' ? (timeOf(text) ?? key) : key;
     },

@@ -78,13 +78,13 @@ export class Subscription {
     if (this.#isOpen) return;
     this.#isOpen = true;
     const { collection, link } = this;
-    const { prefixes, isOlder, conflicts } = await partOf(link, collection);
+    const { prefixes, isOlder, conflicts, hasDeadlines } = await partOf(link, collection);
     const saved = await link.copy.get('cursor', collection);
     this.isMissing = prefixes?.length === 0 && !saved?.cursor && !saved?.wasComplete;
     // The invitation lacks the collection, so the copy stays as it is. A node of 0.4 would refuse the query.
     if (prefixes?.length === 0) return void (this.isLive = true);
     if (isOlder) this.#needsSnapshots = true;
-    this.#cursorScope = this.scope + (prefixes ? JSON.stringify(prefixes) : '') + (conflicts ?? '');
+    this.#cursorScope = this.scope + (prefixes ? JSON.stringify(prefixes) : '') + (conflicts ?? '') + (hasDeadlines ? 'deadlines' : '');
     const since = saved?.scope === this.#cursorScope && Date.now() - saved.at < SNAPSHOT_MS_MAX ? saved : undefined;
     if (since) [this.#snapshotAt, this.#named, this.#cursor] = [since.at, undefined, undefined];
     else await this.#beginSnapshot();
@@ -152,12 +152,13 @@ export class Subscription {
     await copy.changeRows([...changes.keys()], (row, address) => {
       reported.set(address, changes.get(address)!.at(-1)!.version ?? '');
       if (row.edits.length) return row;
-      for (const { action, version, previous, document, has_conflicts } of changes.get(address)!) {
+      for (const event of changes.get(address)!) {
+        const { action, version, previous, document, has_conflicts } = event;
         // An update with `previous` does not name the markers of its id.
         const isUnknown = !row.base && !Object.keys(row.seen).length && (action === 'enter' || !previous);
         if (row.isStale || row.markers || suspects.has(address)) unclear.add(address);
         else if (action === 'leave' ? !row.base : version === row.version) unclear.delete(address);
-        else if (document && (isUnknown || (previous && previous === row.version))) row = rowOf(this.link, document, version);
+        else if (document && (isUnknown || (previous && previous === row.version))) row = rowOf(this.link, document, event);
         else unclear.add(address);
         if (has_conflicts != null && version === row.version) row = { ...row, hasConflicts: has_conflicts };
       }

@@ -115,7 +115,7 @@ export class Sync {
     const { api, who, copy } = await this.#login.enter(epoch ? this.copy.during(epoch) : await this.copy.renew(), url, ended.signal);
     copy.listen(['epoch/id'], ended.signal, this.restart);
     const keep = new Map(Object.entries((await copy.get('keep', 'all')) ?? this.settings.keep));
-    const link = { api, node, run, cannotErase: /^0\.[0-3]\./.test(info.version), user: who.name ?? undefined, copy, keep, conflicts: this.settings.conflicts, reported: new Map() };
+    const link = { api, node, run, cannotErase: /^0\.[0-3]\./.test(info.version), hasDeadlines: !/^0\.[0-5]\./.test(info.version), user: who.name ?? undefined, copy, keep, conflicts: this.settings.conflicts, reported: new Map() };
     const session = new Session(link, who, ended, this.settings);
     const improving = this.#improve(link, who, session).catch((error) => ended.abort(error));
     const hasInstants = !/^0\.[0-4]\./.test(info.version);

@@ -40,7 +40,7 @@ export function contentFrom(value: unknown, hasDates?: boolean, isPatch = false)
   const object = unwrapped(value);
   if (!isObject(object) || object instanceof Promise) throw new TypeError('a document must be a plain object');
   const content = { ...object };
-  for (const mark of ['$id', '$waiting', '$nodes', '$ahead', '$hasConflicts']) delete content[mark];
+  for (const mark of ['$id', '$waiting', '$nodes', '$ahead', '$hasConflicts', '$expiresAt']) delete content[mark];
   // The objects in which `null` removes a field: those of a patch, outside of its lists.
   const merged = new Set<unknown>();
   const text = JSON.stringify(content, function (this: Json, name: string, given: unknown) {

@@ -11,7 +11,7 @@ export const conflictMark = ($hasConflicts?: boolean | null) => $hasConflicts !=
 export function docOf<T>(id: string, row: Row | undefined): Doc<T> | undefined {
   const content = row && !row.isHidden && contentOf(row);
   if (!content) return;
-  const marks = { ...(row.aheadSince && { $ahead: true }), ...conflictMark(row.hasConflicts) };
+  const marks = { ...(row.aheadSince && { $ahead: true }), ...(row.expiresAt && { $expiresAt: row.expiresAt }), ...conflictMark(row.hasConflicts) };
   return { ...content, $id: id, $waiting: !!row.edits.length, $nodes: Object.keys(row.seen), ...marks } as Doc<T>;
 }
 

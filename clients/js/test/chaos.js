@@ -14,6 +14,7 @@ const STEPS = Number(process.env.STEPS ?? 200);
 
 // These run on a phone.
 const get = ({ mesh, id }) => mesh.collection('chaos').get(id);
+const list = ({ mesh, limit }) => new Promise((show) => mesh.collection('chaos').watch({ sort: 'shared', limit }, ({ documents }) => show(documents.map(({ $id }) => $id))));
 const create = ({ mesh, value }) => mesh.collection('chaos').create(value);
 const remove = ({ mesh, id }) => mesh.collection('chaos').remove(id);
 async function edit({ mesh, id, change, added }) {
@@ -73,6 +74,7 @@ export async function chaos(nodes, { isPatient }, start) {
   for (const [name, order] of [['anna', nodes], ['ben', nodes.toReversed()]]) {
     const radios = await Promise.all(order.map(radio));
     const options = { nodes: radios.map(({ url }) => url), keep: { chaos: 'true', photos: 'true' }, catchUpMs: isPatient ? undefined : 0 };
+    if (name === 'ben') Object.assign(options, { joinEdits: true, indexes: { chaos: [{ sort: 'shared' }] } });
     phones.push({ name, radios, ...(await start(options, await nodes[0].token(name))) });
   }
   const isLive = async (phone) => (await phone.run(status)).live;
@@ -151,6 +153,8 @@ export async function chaos(nodes, { isPatient }, start) {
       for (const phone of phones) assert.deepEqual(await fetchFrom(phone, id), one?.document);
     });
   }
+  // Only a list with a limit uses an index.
+  assert.deepEqual(await phones[1].run(list, { limit: ids.length }), await phones[0].run(list));
   lines.push({ type: 'quiet' });
   for (const holder of holders) for (const id of ids) await read(holder, id);
   for (const { id, mark, by } of marks) assert.equal(shown.get(`anna ${id}`)[mark], by);

@@ -46,8 +46,9 @@ test('page of an index reads only its rows, and searches share one read', async 
   assert.ok((await readsOf(t, async () => assert.deepEqual(idsOf(await search('123')), [2, 'p0', 'p477']))) < 20);
 });
 
-test('list that modifies its documents or throws does not affect another one', async (t) => {
+test('list is not affected by an odd document, or by another list that modifies its documents or throws', async (t) => {
   const anna = await catalog(t, 'shared');
+  await anna.docs.put('odd', { name: ['z', { toString: 1 }] });
   t.mock.method(console, 'error', () => {});
   (await anna.list(BY_NAME)).documents[0].name = 'draft';
   anna.docs.watch(BY_NAME, () => assert.fail('a mistake of the app'));

@@ -58,7 +58,7 @@ test('edit whose answer is lost joins no later one', async (t) => {
 });
 
 test('refused joined edit goes singly', async (t) => {
-  await node.call('PUT', '/rules/ruled', { read: 'true', write: '!has(doc.price)' });
+  await node.call('PUT', '/rules/ruled', { read: 'true', write: '!has(new.price)' });
   const anna = await offlineWith(t, 'ruled', {});
   for (const change of [{ before: 1 }, { price: 1 }, { after: 1 }]) await anna.docs.update('a', change);
   assert.equal(await sentCount(anna), 2);

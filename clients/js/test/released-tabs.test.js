@@ -130,3 +130,16 @@ test('0.5 sends the effect of packed edits', async (t) => {
   await old.synced();
   assert.deepEqual(await node.get('packed/p0'), Object.assign({ name: 'part 0', items: [] }, ...fields));
 });
+
+test('documents that 0.5 has stored get their deadlines', async (t) => {
+  await node.call('PUT', '/collections/permits', { history: 'latest', ttl: '1h' });
+  const { openTab } = await device(t, 'permits');
+  const old = await openTab('old', token);
+  await old.synced();
+  await old.close();
+  const tab = await openTab('new');
+  await tab.synced();
+  const { $expiresAt } = await tab.run(({ docs }) => docs.get('p7'));
+  assert.ok($expiresAt);
+  assert.equal($expiresAt, (await node.call('GET', '/documents/permits/p7')).expires_at);
+});
