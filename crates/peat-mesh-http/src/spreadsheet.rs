@@ -13,6 +13,7 @@
 mod collisions;
 mod columns;
 mod couch;
+mod counters;
 mod dates;
 mod delimited;
 mod export;

@@ -291,8 +291,10 @@ fn or_create<'a>(
 }
 
 fn increase(value: &mut Value, by: i64) -> Result<(), String> {
-    let counter =
-        tagged(value, "$counter").ok_or("this is no counter; store it as {\"$counter\":0} to add to it")?;
+    // Without the value, because the writer may lack the right to read it.
+    const NO_COUNTER: &str = "this is no counter; to keep a whole number N, replace it once by {\"$counter\":N}, or import \
+                              its column with the type counter";
+    let counter = tagged(value, "$counter").ok_or(NO_COUNTER)?;
     let sum = counter.as_i64().and_then(|count| count.checked_add(by));
     *counter = sum.ok_or("the sum does not fit 64 bits")?.into();
     Ok(())
@@ -372,6 +374,7 @@ mod tests {
             (json!({"op": "add"}), "list of steps"),
             (json!([{"op": "jump", "path": "/a"}]), "step 1 of the patch is not valid"),
             (json!([{"op": "inc", "path": "/n"}]), "\"/n\": this is no counter"),
+            (json!([{"op": "inc", "path": "/n"}]), "to keep a whole number N, replace it"),
             (json!([{"op": "splice", "path": "/s", "at": 0}]), "neither a list nor a text"),
             (json!([{"op": "splice", "path": "/l", "at": 1, "remove": 1}]), "it ends at 1"),
             (json!([{"op": "splice", "path": "/l", "at": 2, "remove": usize::MAX}]), "it ends at 1"),

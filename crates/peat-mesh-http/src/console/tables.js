@@ -8,7 +8,7 @@ import { Value } from "./values.js";
 /** How long the browser gets to begin to save an export, in milliseconds. */
 const SAVING_MS = 60_000;
 
-const TYPES = { text: "text", number: "number", boolean: "yes or no", date: "date", time: "date and time", json: "JSON", skip: "leave out" };
+const TYPES = { text: "text", number: "number", counter: "counter", boolean: "yes or no", date: "date", time: "date and time", json: "JSON", skip: "leave out" };
 const DELIMITERS = { ",": "comma", ";": "semicolon", tab: "tab", "|": "vertical bar" };
 const ENCODINGS = ["utf-8", "windows-1252", "windows-1250", "windows-1251", "macintosh", "shift_jis", "gbk"];
 const AUTOMATIC = ["", "automatic"];

@@ -11,7 +11,7 @@ use utoipa::ToSchema;
 use super::dates::{self, DateOrder};
 use super::grid::{CellKind, Grid, GridCell};
 use super::rows::is_id_name;
-use super::{TableChoices, TableError, TableFacts, export, numbers, position, shortened};
+use super::{TableChoices, TableError, TableFacts, counters, export, numbers, position, shortened};
 
 const DECIMALS: [char; 2] = ['.', ','];
 const ORDERS: [DateOrder; 2] = [DateOrder::DayMonthYear, DateOrder::MonthDayYear];
@@ -24,6 +24,8 @@ const SERIAL_DIGITS_COUNT: usize = 5;
 pub(crate) enum ColumnType {
     Text,
     Number,
+    /// A `$counter`, from a whole number.
+    Counter,
     Boolean,
     /// A text in ISO 8601, without a zone.
     Date,
@@ -33,6 +35,12 @@ pub(crate) enum ColumnType {
     Json,
     /// Nothing.
     Skip,
+}
+
+impl ColumnType {
+    fn is_numeric(self) -> bool {
+        matches!(self, Self::Number | Self::Counter)
+    }
 }
 
 /// A column, and how its cells are read.
@@ -63,6 +71,10 @@ impl TableColumn {
             (ColumnType::Text | ColumnType::Skip, _) => return Ok(quoted(cell.text)),
             (_, CellKind::Text | CellKind::Date) if !self.is_chosen => return Ok(quoted(cell.text)),
             (ColumnType::Number, _) => (number().map(|number| number.to_string()), "a number"),
+            (ColumnType::Counter, _) => match counters::count(text, number()) {
+                Ok(count) => return Ok(json!({ "$counter": count }).to_string()),
+                Err(expected) => (None, expected),
+            },
             (ColumnType::Boolean, _) => {
                 let truth = truth(text).or_else(|| truth_among(&[["no", "yes"], ["0", "1"]], text));
                 (truth.map(|truth| truth.to_string()), "true or false")
@@ -291,10 +303,9 @@ impl<'a> ColumnProfile<'a> {
             let result = if kind == ColumnType::Text { "stays text" } else { "has values of several types" };
             facts.notes.push(format!("{}, so the column {result}", about(cell)));
         }
-        if let Some(cell) = self
-            .inexact
-            .filter(|_| !matches!(kind, ColumnType::Text | ColumnType::Boolean | ColumnType::Skip))
-        {
+        if let Some(cell) = self.inexact.filter(|_| {
+            !matches!(kind, ColumnType::Text | ColumnType::Counter | ColumnType::Boolean | ColumnType::Skip)
+        }) {
             let result = match is_chosen || !self.has_untyped {
                 true => "loses digits; set the type of the column to text to keep them",
                 false => {
@@ -311,7 +322,7 @@ impl<'a> ColumnProfile<'a> {
             readings.ambiguous.or(readings.only[1]).filter(|_| readings.proved().is_none()).map(about)
         };
         match (kind, doubt(&self.numbers), doubt(&self.dates)) {
-            (ColumnType::Number, Some(cell), _)
+            (ColumnType::Number | ColumnType::Counter, Some(cell), _)
                 if usual_decimal.is_none() || self.numbers.only[0].is_some() =>
             {
                 let doubt = format!("{cell}, and its decimal mark is not clear; set decimal to . or ,");
@@ -323,7 +334,9 @@ impl<'a> ColumnProfile<'a> {
                     facts.questions.push(doubt);
                 }
             }
-            (ColumnType::Number, Some(cell), _) if decimal == ',' || facts.delimiter != Some(b',') => {
+            (ColumnType::Number | ColumnType::Counter, Some(cell), _)
+                if decimal == ',' || facts.delimiter != Some(b',') =>
+            {
                 let is_of_export = facts.export_delimiter.map(export::decimal) == Some(decimal);
                 let source = if is_of_export { "an export" } else { "other columns" };
                 facts
@@ -410,7 +423,7 @@ pub(super) fn decide(
             *kind = ColumnType::Text;
         }
     }
-    let numbers = profiles.iter().filter(|profile| profile.kind() == ColumnType::Number);
+    let numbers = profiles.iter().filter(|profile| profile.kind().is_numeric());
     let mut marks = numbers.filter_map(|profile| profile.numbers.proved());
     let proved = marks.next().map(|first| marks.all(|mark| mark == first).then_some(first));
     let column = |(profile, name): (&ColumnProfile<'_>, String)| {

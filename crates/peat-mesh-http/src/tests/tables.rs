@@ -362,3 +362,63 @@ async fn wide_csv_has_all_rows_and_a_wider_document_is_refused() {
     documents.put("wider", &wide(17_000)).await.unwrap();
     assert!(export().await.contains("more than 16384 columns"));
 }
+
+const COUNTED: &str = "import?collection=c&type.n=counter";
+
+#[tokio::test]
+async fn counter_column_takes_whole_numbers_as_people_write_them() {
+    for (file, count) in [
+        ("id,n\na, +012 \n", 12),
+        ("id;n\na;1.234,00\n", 1_234),
+        ("id;n;price\na;1.234;0,5\n", 1_234),
+        ("id\tn\na\t−1 234\n", -1_234),
+        ("id,n\na,9223372036854775807\n", i64::MAX),
+        (r#"[{"id":"a","n":12.0}]"#, 12),
+        (r#"{"id":"a","n":"12"}"#, 12),
+        (r#"{"id":"a","n":{"$counter":12}}"#, 12),
+        (r#"{"type":"Feature","id":"a","geometry":null,"properties":{"n":12}}"#, 12),
+    ] {
+        assert_eq!(imported("type.n=counter", file).await["a"]["n"], json!({"$counter": count}), "{file}");
+    }
+}
+
+#[tokio::test]
+async fn cell_that_is_no_counter_fails_with_its_cause() {
+    let rig = Rig::new();
+    for (cell, cause) in [
+        ("1,5", "no fractions"),
+        ("1.00000000000000000001", "no fractions"),
+        ("9223372036854775808", "64 bits"),
+        ("-9223372036854775809", "64 bits"),
+        ("9 007 199 254 740 993", "plain digits"),
+        ("[1]", "not a number"),
+        ("1.000", "decimal mark is not clear"),
+    ] {
+        let reply = post(&rig, COUNTED, format!("id;n\na;{cell}\n")).await;
+        assert!(reply.text.contains(cause), "{cell}: {}", reply.text);
+    }
+    assert_eq!(rig.get("/api/v1/documents/c/a").await.status, 404);
+}
+
+#[tokio::test]
+async fn repeated_import_sets_a_counter_and_warns_without_its_type() {
+    let rig = Rig::new();
+    assert_eq!(post(&rig, "import?collection=c", "id,n\na,12\n").await.json().get("notes"), None);
+    for count in [12, 12, 7] {
+        post(&rig, COUNTED, format!("id,n\na,{count}\n")).await;
+        assert_eq!(documents(&rig).await["a"]["n"], json!({"$counter": count}));
+    }
+    for route in ["import/preview?collection=c", "import?collection=c"] {
+        assert!(post(&rig, route, "id,n\na,7\n").await.text.contains("replaces counters"), "{route}");
+    }
+}
+
+#[tokio::test]
+async fn collection_without_history_refuses_a_table_with_counters_as_a_whole() {
+    let rig = Rig::new();
+    rig.put_json("/api/v1/collections/c", r#"{"history":"latest"}"#).await;
+    for route in ["import/preview?collection=c&type.n=counter", COUNTED] {
+        assert!(post(&rig, route, "id,n\na,\nb,1\n").await.text.contains("c keeps no history"), "{route}");
+    }
+    assert_eq!(rig.get("/api/v1/documents/c/a").await.status, 404);
+}

@@ -18,7 +18,7 @@ pub(super) struct TableOptions {
     /// The column with the ids, or '#' for ids from the content of rows [_id, id, or #]
     #[arg(long, value_name = "COLUMN")]
     id: Option<String>,
-    /// The type of a column: text, number, boolean, date, time, json or skip; can be repeated
+    /// The type of a column: text, number, counter, boolean, date, time, json or skip; can be repeated
     #[arg(long = "type", value_name = "COLUMN=TYPE", value_parser = column_type)]
     types: Vec<(String, String)>,
     /// The sheet of an Excel file [the first]

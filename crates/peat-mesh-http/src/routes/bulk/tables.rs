@@ -10,7 +10,7 @@ use axum::response::{IntoResponse, Response};
 use encoding_rs::{Encoding, UTF_8};
 use futures_util::stream::{self, StreamExt};
 use peat_mesh_runtime::for_http::ActiveSchema;
-use peat_mesh_runtime::{Collection, DocId, WriteError};
+use peat_mesh_runtime::{Collection, DocId, History, WriteError};
 use serde_json::Value;
 use tokio::runtime::Handle;
 use tokio::sync::OwnedSemaphorePermit;
@@ -38,7 +38,7 @@ use crate::state::AppState;
 #[expect(dead_code, reason = "describes the parameters in the OpenAPI document")]
 pub(super) struct TableParams {
     /// The collection for the rows of a table: CSV, Excel (.xlsx), GeoJSON, or plain JSON objects. A parameter `type.COLUMN` sets
-    /// the type of a column: `text`, `number`, `boolean`, `date`, `time`, `json` or `skip`.
+    /// the type of a column: `text`, `number`, `counter`, `boolean`, `date`, `time`, `json` or `skip`.
     collection: Option<String>,
     /// The column with the ids, or `#` for ids from the content of rows. The default is a column `_id` or `id`, otherwise `#`.
     id: Option<String>,
@@ -172,16 +172,31 @@ impl TableFile {
     async fn parse<T: Send + 'static>(
         self,
         choices: TableChoices,
+        documents: Option<Collection>,
         schema: Option<Arc<ActiveSchema>>,
         then: impl FnOnce(ImportTable) -> T + Send + 'static,
     ) -> Result<(T, OwnedSemaphorePermit), ApiError> {
         let Self { bytes, memory, mut cells } = self;
         let parsed = tokio::task::spawn_blocking(move || {
-            let table = ImportTable::read(&bytes, &choices, schema.as_ref().map(|schema| &schema.0))?;
+            let mut table = ImportTable::read(&bytes, &choices, schema.as_ref().map(|schema| &schema.0))?;
             drop((bytes, memory, cells.split(GRID_BYTES_MAX.saturating_sub(table.memory_bytes()))));
+            if let Some(documents) = &documents {
+                check_counters(documents, &mut table);
+            }
             Ok((then(table), cells))
         });
         parsed.await.map_err(|error| ApiError::Refused(format!("the file cannot be read: {error}")))?
+    }
+}
+
+/// Adds what the collection means for counters to the facts of a table, if the client can read the collection. Blocks.
+fn check_counters(documents: &Collection, table: &mut ImportTable) {
+    match documents.settings() {
+        Ok(settings) if settings.history == History::Latest => table.refuse_counters(documents.name()),
+        Ok(_) => table.note_replaced_counters(|id| {
+            Some(Handle::current().block_on(documents.get_json(id)).ok()??.into_value())
+        }),
+        Err(_) => {}
     }
 }
 
@@ -220,12 +235,12 @@ pub(crate) async fn preview(
     let permit = permit(&app)?;
     let file = TableFile::receive(&app, &permit, body).await?;
     let schema = if let Some(documents) = &documents { documents.active_schema().await? } else { None };
-    let target = documents.zip(schema.clone());
+    let target = documents.clone().zip(schema.clone());
     let check = move |id: &str, json: &str| {
         target.as_ref().map_or(Ok(()), |(documents, schema)| check_put(documents, schema, id, json))
     };
     let (preview, _) =
-        file.parse(choices, schema, move |table| json::ImportPreview::new(&table, check)).await?;
+        file.parse(choices, documents, schema, move |table| json::ImportPreview::new(&table, check)).await?;
     Ok(Json(preview).into_response())
 }
 
@@ -248,7 +263,9 @@ pub(super) async fn import(
     let key = app.bulk_keys.of(&app.node, "import", headers);
     let key =
         key.map(|key| (Arc::new(key), format!("{collection} {choices:?} {}", blake3::hash(&file.bytes))));
-    let (table, _cells) = file.parse(choices, documents.active_schema().await?, |table| table).await?;
+    let (table, _cells) =
+        file.parse(choices, Some(documents.clone()), documents.active_schema().await?, |table| table).await?;
+    app.node.drop_answer();
     if table.facts.format == TableFormat::Export {
         return Err(ApiError::Refused(
             "the records of this file name their collections; import it without a collection".to_owned(),
