@@ -748,7 +748,7 @@ spec:
             - name: PEAT_METRICS_TOKEN_FILE
               value: /etc/peat-mesh-metrics/token
             - name: PEAT_HTTP_ORIGINS
-              value: "https://app.example.org"
+              value: "https://app.example.org,capacitor://localhost"
             - name: PEAT_HTTP_PROXIES
               value: "10.0.0.0/8"
             - name: PEAT_TLS_CERT

@@ -182,8 +182,8 @@ impl HttpListener {
         self
     }
 
-    /// Sets the web sites whose pages can use the API in a browser, such as `https://app.example.org`. Pages of the node itself
-    /// always can.
+    /// Sets the web sites whose pages can use the API in a browser, such as `https://app.example.org`, and the installed
+    /// apps, such as `capacitor://localhost`. Pages of the node itself always can.
     #[must_use]
     pub fn origins(mut self, origins: Vec<String>) -> Self {
         self.sites.origins = origins;

@@ -2,7 +2,7 @@ formationSecret: MDEyMzQ1Njc4OWFiY2RlZjAxMjM0NTY3ODlhYmNkZWY=
 maxPeers: 32
 startAlone: true
 httpHosts: [mesh.example.com]
-httpOrigins: [https://app.example.org]
+httpOrigins: [https://app.example.org, capacitor://localhost]
 httpProxies: [10.0.0.0/8]
 tlsSecret: node-tls
 auth:

@@ -17,6 +17,7 @@ use axum::http::{HeaderMap, HeaderValue, Method, header};
 use axum::response::{IntoResponse, Response};
 use futures_util::future::{BoxFuture, Either, FutureExt, MapOk, TryFutureExt};
 use reqwest::Url;
+use strsim::damerau_levenshtein;
 use tower::util::MapResponse;
 use tower::{Layer, Service};
 use tower_http::cors::{AllowHeaders, AllowMethods, AllowOrigin, CorsLayer};
@@ -28,6 +29,11 @@ use crate::headers::tus;
 const HOST_BYTES_MAX: usize = 253;
 /// How long a browser remembers that a page of another origin can use the API, in seconds.
 const PERMISSION_SECS: u64 = 600;
+/// Schemes that name no installed app. Their pages have no origin of their own, or they have no pages.
+const NO_APP_SCHEMES: [&str; 11] =
+    ["about", "blob", "content", "data", "file", "filesystem", "ftp", "javascript", "null", "ws", "wss"];
+/// A scheme that differs from `http` or `https` by at most this many letters counts as a typing error.
+const TYPO_LETTERS_MAX: usize = 2;
 
 /// Settings that decide which web pages can use the API.
 #[derive(Debug, Clone, Default)]
@@ -245,8 +251,11 @@ pub(crate) fn check_host(name: &str) -> Result<(), String> {
 /// The reason, when the entry is not what browsers send as `Origin`, with an optional `*.` before the host.
 pub(crate) fn check_origin(origin: &str) -> Result<(), String> {
     let parent = origin.replacen("://*.", "://", 1);
-    let url = Url::parse(&parent).ok().filter(|url| matches!(url.scheme(), "http" | "https"));
+    let url = Url::parse(&parent).ok().filter(|url| url.has_host());
     let url = url.ok_or_else(|| format!("{origin:?} is not a scheme and a host"))?;
+    if !matches!(url.scheme(), "http" | "https") {
+        return check_app_origin(origin, &url);
+    }
     let has_star = parent != origin;
     // Anyone can register a name under a single label.
     if parent.contains('*')
@@ -257,9 +266,31 @@ pub(crate) fn check_origin(origin: &str) -> Result<(), String> {
         ));
     }
     url.domain().map_or(Ok(()), check_host)?;
-    match url.origin().ascii_serialization().replacen("://", if has_star { "://*." } else { "://" }, 1) {
-        sent if sent.eq_ignore_ascii_case(origin) => Ok(()),
-        sent => Err(format!("{origin:?} is not a scheme and a host as browsers send them; write {sent}")),
+    let sent = url.origin().ascii_serialization().replacen("://", if has_star { "://*." } else { "://" }, 1);
+    check_spelling(origin, &sent)
+}
+
+/// Checks an origin with the custom scheme of an installed app, such as `capacitor://localhost`.
+fn check_app_origin(origin: &str, url: &Url) -> Result<(), String> {
+    let (scheme, host) = (url.scheme(), url.host_str().unwrap_or_default());
+    let is_typo = ["http", "https"].iter().any(|web| damerau_levenshtein(scheme, web) <= TYPO_LETTERS_MAX);
+    if is_typo || NO_APP_SCHEMES.contains(&scheme) {
+        return Err(format!(
+            "{origin:?} has the scheme {scheme}; write https, http, or the scheme of an installed app, as in capacitor://localhost"
+        ));
+    }
+    if origin.contains('*') {
+        return Err(format!("{origin:?} can have a * only with https or http; write the host of the app"));
+    }
+    check_host(host)?;
+    let port = url.port().map(|port| format!(":{port}")).unwrap_or_default();
+    check_spelling(origin, &format!("{scheme}://{host}{port}"))
+}
+
+fn check_spelling(origin: &str, sent: &str) -> Result<(), String> {
+    match sent.eq_ignore_ascii_case(origin) {
+        true => Ok(()),
+        false => Err(format!("{origin:?} is not a scheme and a host as browsers send them; write {sent}")),
     }
 }
 
@@ -285,8 +316,31 @@ mod tests {
     }
 
     #[test]
+    fn origins_of_installed_apps_are_accepted() {
+        for origin in [
+            "capacitor://localhost",
+            "Tauri://Localhost",
+            "ionic://app.example.org",
+            "app://-",
+            "wails://wails:34115",
+        ] {
+            assert_eq!(check_origin(origin), Ok(()), "{origin}");
+        }
+    }
+
+    #[test]
     fn origins_that_no_browser_sends_are_refused() {
         for (origin, hint) in [
+            ("htps://app.example.org", "has the scheme htps; write https"),
+            ("htttp://localhost", "has the scheme htttp"),
+            ("wss://app.example.org", "has the scheme wss"),
+            ("file://server", "has the scheme file"),
+            ("file://", "not a scheme and a host"),
+            ("null", "not a scheme and a host"),
+            ("localhost:3000", "not a scheme and a host"),
+            ("tauri://", "not a scheme and a host"),
+            ("tauri://*.example.org", "only with https or http"),
+            ("tauri://me@localhost/index.html", "write tauri://localhost"),
             ("https://*.org", "two labels"),
             ("https://*.org.", "two labels"),
             ("https://*", "two labels"),

@@ -58,6 +58,7 @@ async fn pages_of_other_origins_cannot_change_data() {
         ("http://evil.example", 403),
         ("http://localhost:3000", 403),
         ("null", 403),
+        ("tauri://localhost", 403),
         ("http://localhost:8081", 404),
     ] {
         let request = Request::delete("/api/v1/documents/c/x").header("host", "localhost:8081");
@@ -69,8 +70,12 @@ async fn pages_of_other_origins_cannot_change_data() {
 
 #[tokio::test]
 async fn pages_of_configured_origins_can_use_the_api() {
+    use_api_from("https://app.example").await;
+    use_api_from("capacitor://localhost").await;
+}
+
+async fn use_api_from(origin: &str) {
     let rig = Rig::new();
-    let origin = "https://app.example";
     let ask = |method: &str| {
         Request::builder()
             .method("OPTIONS")

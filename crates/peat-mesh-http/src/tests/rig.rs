@@ -20,9 +20,12 @@ use crate::state::AppState;
 /// Sends the requests of [`Rig::send`].
 pub(super) const CLIENT: &str = "address 0.0.0.0";
 
-/// The settings of a node that clients know as `mesh.example`, and whose API is also for another web site.
+/// The settings of a node that clients know as `mesh.example`, and whose API is also for another web site and an app.
 pub(super) fn sites() -> Sites {
-    Sites { hosts: vec!["mesh.example".to_owned()], origins: vec!["https://app.example".to_owned()] }
+    Sites {
+        hosts: vec!["mesh.example".to_owned()],
+        origins: vec!["https://app.example".to_owned(), "capacitor://localhost".to_owned()],
+    }
 }
 
 pub(crate) struct Rig {

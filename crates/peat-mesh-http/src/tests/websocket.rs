@@ -448,3 +448,15 @@ async fn rxdb_push_arrives_in_any_fragments_and_returns_only_conflicts() {
     assert_eq!(rig.get("/api/v1/documents/c/39").await.status, 200);
     rig.stopping.cancel();
 }
+
+#[tokio::test]
+async fn installed_app_opens_a_socket_only_if_its_origin_is_listed() {
+    let rig = Rig::new();
+    let (address, _server) = start(&rig, LONG).await;
+    for (origin, is_listed) in [("capacitor://localhost", true), ("tauri://localhost", false)] {
+        let mut request = format!("ws://{address}/api/v1/ws").into_client_request().unwrap();
+        request.headers_mut().insert("origin", origin.parse().unwrap());
+        assert_eq!(within(connect_async(request)).await.is_ok(), is_listed, "{origin}");
+    }
+    rig.stopping.cancel();
+}

@@ -95,7 +95,11 @@ fn is_within(path: &Path, folder: &Path) -> bool {
 /// Returns the address of a site as browsers send it: without a slash at the end, and without the default port.
 fn origin(site: &str) -> String {
     let site = site.trim_end_matches('/').to_ascii_lowercase();
-    let port = if site.starts_with("https:") { ":443" } else { ":80" };
+    let port = match site.split_once(':') {
+        Some(("https", _)) => ":443",
+        Some(("http", _)) => ":80",
+        _ => return site,
+    };
     site.strip_suffix(port).unwrap_or(&site).to_owned()
 }
 

@@ -92,6 +92,7 @@ fn values_of_an_env_file_give_the_same_settings() {
         ("PEAT_BLOB_POLICY", "a=eager,*=small", "a=eager;*=small"),
         ("PEAT_HTTP_ACCESS", "token", "TOKEN"),
         ("PEAT_HTTP_ORIGINS", "https://app.example", "https://App.example:443/"),
+        ("PEAT_HTTP_ORIGINS", "capacitor://localhost", "Capacitor://localhost/"),
         ("PEAT_TOKEN", "abcd", "\"Bearer ab\r\ncd\""),
     ];
     let settings = |pairs: &[(&str, &str)]| {
