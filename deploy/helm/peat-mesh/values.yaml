@@ -128,7 +128,7 @@ brokerBind: 0.0.0.0
 # More host names under which clients reach the HTTP API, such as the DNS name of a load balancer. `*.example.org`
 # allows every name below `example.org`.
 httpHosts: []
-# Web sites whose pages can use the HTTP API, such as `https://app.example.org`.
+# Web sites and apps that can use the HTTP API, such as `https://app.example.org` or `capacitor://localhost`.
 httpOrigins: []
 # Addresses or networks of the proxies in front of the HTTP API, such as the pods of the ingress controller: `10.0.0.0/8`. Limits
 # then count their clients one by one.
