@@ -57,7 +57,7 @@ export class Api {
 
   /** Sends a GET, or a POST if there is a body. */
   async json<T>(path: string, body?: object, request: Request = {}): Promise<T> {
-    const sent = body && new Blob([wellFormed(JSON.stringify(body))], { type: 'application/json' });
+    const sent = body instanceof Blob ? body : body && new Blob([wellFormed(JSON.stringify(body))], { type: 'application/json' });
     const answer = await jsonIn(await this.bytes(path, sent, request));
     if (answer) return answer;
     throw new Offline(`the answer of ${this.url} is cut off`);

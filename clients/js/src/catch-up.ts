@@ -3,7 +3,7 @@
 // A comparison finds a few differences cheaply. If there are many, as in an empty copy, a scan lists all versions in the order of their
 // ids first. The scan can span connections and nodes, so only the comparison after it shows that the copy is complete.
 
-import { type Schemas, unless } from './api.js';
+import { type Schemas, hasStatus } from './api.js';
 import { type Answers, Comparison } from './comparison.js';
 import { split } from './copy.js';
 import type { Link } from './link.js';
@@ -63,11 +63,15 @@ export async function* afterSnapshot(link: Link, progress: SyncProgress, named: 
   return yield* refreshed(link, rows.flatMap(([address]) => (named.has(address) ? [] : address)), progress);
 }
 
+function unlessRefused(error: Error): undefined {
+  if (!hasStatus(error.cause ?? error, 400, 403, 404, 405, 409, 422, 500)) throw error;
+}
+
 async function* scanned(link: Link, progress: SyncProgress, { filter, after, done, total }: Scan): AsyncGenerator<void> {
   const [{ api, copy }, { collection }] = [link, progress];
   const versionOf = await versionsAt(link, collection);
-  // A query needs a field to leave out the others. If the node refuses it, the comparison does all the work.
-  const query = (more: object) => paced(api, api.json<Schemas['Page']>('/query', { collection, filter, fields: 'doc._', ...more })).catch(unless(400, 403, 409, 422, 500));
+  // A query needs a field to leave out the others. If the node or a gateway refuses it, the comparison does all the work.
+  const query = (more: object) => paced(api, api.json<Schemas['Page']>('/query', { collection, filter, fields: 'doc._', ...more }).catch(unlessRefused));
   while (after !== null) {
     const { documents = [], next = null } = (await query({ after, limit: paceOf(api) })) ?? {};
     if (next && total === undefined) total = (await query({ limit: 1, total: true }))?.total ?? null;

@@ -16,8 +16,18 @@ export type Load = (ids: string[]) => Promise<(Stored | undefined)[]>;
 export const keyed = (documents: (Stored | undefined)[], { keyOf }: Sorting): Keyed[] =>
   documents.filter((document) => !!document).map((document) => [document, keyOf(document)]);
 
+export interface IndexState {
+  log: IndexLog;
+  /** In their stored order. */
+  ids: string[];
+  /** The ids whose place can be wrong or missing. */
+  doubtful: Set<string>;
+}
+
 export class StoredIndex {
   readonly name: string;
+  /** Returns all documents in this order, if the lists of this tab have them up to date. */
+  inMemory?: (epoch: unknown) => Keyed[] | undefined;
   /** The ids that were read last, with the stamp of their log. */
   #known?: [stamp: string, ids: string[]];
 
@@ -37,8 +47,8 @@ export class StoredIndex {
     return (await this.tasks.read()).filter(([address, { isLogged }]) => !isLogged && address.startsWith(`${this.collection}/`)).map(([address]) => split(address)[1]);
   }
 
-  /** Returns the ids in their stored order, and those whose place can be wrong or missing. Returns nothing if there is no index. */
-  async read(): Promise<{ log: IndexLog; ids: string[]; doubtful: Set<string> } | undefined> {
+  /** Returns nothing if the index is not built. */
+  async read(): Promise<IndexState | undefined> {
     const unlogged = await this.unlogged();
     let log = this.#known && this.logIn(await this.copy.get(...SEAL));
     if (!log || log.stamp !== this.#known?.[0]) {
@@ -58,10 +68,7 @@ export class StoredIndex {
   }
 
   /** Returns the number of documents, and a page of them. Returns nothing if the index cannot tell. */
-  async page(skip: number, limit: number, load: Load): Promise<[total: number, page: Keyed[]] | undefined> {
-    const state = await this.read();
-    if (!state) return;
-    const { log, ids, doubtful } = state;
+  async page({ log, ids, doubtful }: IndexState, skip: number, limit: number, load: Load): Promise<[total: number, page: Keyed[]] | undefined> {
     const placed = doubtful.size ? ids.filter((id) => !doubtful.has(id)) : ids;
     // Even if all doubtful documents come first, the page begins within these.
     const start = Math.min(Math.max(skip - doubtful.size, 0), placed.length);

@@ -44,8 +44,9 @@ async function build(index: StoredIndex): Promise<void> {
     writeSealed(write, name, undefined);
   }, false);
   if (!isSealed) return;
-  const documents = (await copy.list('row', `${collection}/`)).map(([address, row]) => docOf<object>(split(address)[1], row));
-  await commit(index, log, keyed(documents, sorting).sort(sorting.compare).map(idOf).join(' '));
+  const readAll = async () => (await copy.list('row', `${collection}/`)).map(([address, row]) => docOf<object>(split(address)[1], row));
+  const all = index.inMemory?.(await copy.get('epoch', 'id')) ?? keyed(await readAll(), sorting).sort(sorting.compare);
+  await commit(index, log, all.map(idOf).join(' '));
 }
 
 async function update(index: StoredIndex): Promise<void> {

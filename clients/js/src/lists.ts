@@ -1,7 +1,7 @@
 // The live lists of one collection. They share what they have read, so another screen or the next letter of a search reads nothing again.
 
 import { type Copy, split } from './copy.js';
-import { type Load, type Stored, type StoredIndex, keyed } from './indexes.js';
+import { type IndexState, type Load, type Stored, type StoredIndex, keyed } from './indexes.js';
 import { type List, merged } from './list.js';
 import type { Keyed, Sorting } from './sorting.js';
 import { coalesced } from './waiting.js';
@@ -21,6 +21,10 @@ class Shared {
   isWhole = false;
   /** By the name of the sorting, the last used one last. */
   orders = new Map<string, { sorting: Sorting; entries: Keyed[] }>();
+  /** Valid until a row changes. */
+  indexStates = new Map<StoredIndex, IndexState | undefined>();
+  /** Whether changed rows are being read. */
+  isBehind = false;
   /** The ids of the rows that were written since. */
   changed = new Set<string>();
 
@@ -56,6 +60,12 @@ export class Lists {
     });
     copy.listen(['epoch/'], closed, () => (this.#forget(), this.#update()));
     closed.addEventListener('abort', this.#forget);
+    for (const index of indexes) {
+      index.inMemory = (epoch) => {
+        const shared = this.#shared;
+        if (shared?.isWhole && shared.epoch === epoch && !shared.isBehind && !shared.changed.size) return shared.sorted(index.sorting);
+      };
+    }
   }
 
   /** Keeps a list up to date until `signal` aborts. */
@@ -86,7 +96,9 @@ export class Lists {
     if (this.#shared && (this.#shared.epoch !== epoch || this.#shared.changed.size > READS_COUNT_MAX)) this.#forget();
     if (!this.#lists.size && !this.#shared) return;
     const shared = (this.#shared ??= new Shared(epoch));
+    shared.isBehind = true;
     await this.#follow(shared);
+    shared.isBehind = false;
     const isOpen = (list: List): boolean => shared === this.#shared && this.#lists.has(list);
     const report = (list: List, pageOf: () => [number, Keyed[]]): void => {
       try {
@@ -113,9 +125,10 @@ export class Lists {
   }
 
   /** Reads and sorts only the rows that have changed. */
-  async #follow({ changed, documents, isWhole, orders }: Shared): Promise<void> {
+  async #follow({ changed, documents, indexStates, isWhole, orders }: Shared): Promise<void> {
     const ids = [...changed];
     changed.clear();
+    if (ids.length) indexStates.clear();
     const gone = new Set(ids.flatMap((id) => documents.get(id) ?? []));
     for (const id of ids) documents.delete(id);
     if (!isWhole || !ids.length) return;
@@ -134,9 +147,12 @@ export class Lists {
     shared.isWhole = true;
   }
 
-  async #indexedPage({ documents }: Shared, { sorting, skip, limit, query: { where } }: List): Promise<[number, Keyed[]] | undefined> {
+  async #indexedPage({ documents, indexStates }: Shared, { sorting, skip, limit, query: { where } }: List): Promise<[number, Keyed[]] | undefined> {
     if (where || !(skip >= 0 && limit >= 0 && limit <= READS_COUNT_MAX)) return;
-    return this.indexes.find((index) => index.collection === this.collection && index.sorting.name === sorting.name)?.page(skip, limit, async (ids) => {
+    const index = this.indexes.find((one) => one.sorting.name === sorting.name);
+    if (index && !indexStates.has(index)) indexStates.set(index, await index.read());
+    const state = index && indexStates.get(index);
+    return state && index.page(state, skip, limit, async (ids) => {
       for (const document of await this.#read(ids.filter((id) => !documents.has(id)))) if (document) documents.set(document.$id, document);
       return ids.map((id) => documents.get(id));
     });

@@ -89,6 +89,7 @@ export async function start(settings: Settings, platform: Platform): Promise<Mes
   const copy = new Copy(storage, (keys) => tell([LOGGED, ...keys]));
   const tasks = new Tasks(copy, signal);
   const indexes = sortingsOf(settings).map(([collection, sorting]) => new StoredIndex(copy, tasks, collection, sorting));
+  const indexesOf = (name: string) => indexes.filter(({ collection }) => collection === name);
   const sync = new Sync(settings, platform, copy, (now) => {
     if (turn?.aborted || same(now, connection)) return;
     setConnection(now);
@@ -194,7 +195,7 @@ export async function start(settings: Settings, platform: Platform): Promise<Mes
   return {
     // Always the same object, so that it can be a dependency of a hook.
     collection: <T extends object>(name: string) =>
-      (collections.get(name) ?? collections.set(name, openCollection(name, copy, connected, prefixOf, indexes, signal, settings)).get(name)) as unknown as Collection<T>,
+      (collections.get(name) ?? collections.set(name, openCollection(name, copy, connected, prefixOf, indexesOf(name), signal, settings)).get(name)) as unknown as Collection<T>,
     login,
     logout: () => logOut(copy).then(restart),
     async keep(filters) {

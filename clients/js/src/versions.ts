@@ -3,6 +3,7 @@
 import { type Schemas, hasStatus, unless } from './api.js';
 import { byCollection, split } from './copy.js';
 import { erase, hasMore, versionsIn } from './erasures.js';
+import { postCompressed } from './gzip.js';
 import type { Link } from './link.js';
 import { type Markers, type Row, emptyRow } from './row.js';
 
@@ -23,7 +24,7 @@ export type Question = [address: string, seen: string[], markers?: Markers, sinc
 async function post(link: Link, questions: Question[], filter = 'false', conflicts?: true, details?: true) {
   const documents = questions.map(([address, seen, , since]) => ({ id: split(address)[1], seen: seen.length ? seen.slice(-SEEN_COUNT_MAX) : undefined, since: details && since }));
   const request: Schemas['LookupRequest'] = { collection: split(questions[0]![0])[0], filter, conflicts, details, documents, only_erasures: filter === ONLY_ERASURES || undefined };
-  return (await link.api.json<Schemas['LookupResults']>('/lookup', request)).documents;
+  return (await postCompressed<Schemas['LookupResults']>(link.api, '/lookup', request)).documents;
 }
 
 /**

@@ -72,6 +72,20 @@ test('first sync reports its progress, outlasts a reload, and holds up no edit',
   assert.deepEqual([(await anna.list()).total, ...(await Promise.all(['p0', 'p1', 'a'].map(anna.read)))], [count, { n: -1 }, undefined, {}]);
 });
 
+test('first sync works behind a gateway that refuses queries and compressed requests', async (t) => {
+  await node.fill('gated', 1000, (n) => ({ n }));
+  const { fetch } = globalThis;
+  const refused = new Set();
+  t.mock.method(globalThis, 'fetch', async (url, options) => {
+    if (!url.endsWith('/query') && !options.headers['content-encoding']) return fetch(url, options);
+    refused.add(url);
+    return new Response('<h1>Forbidden</h1>', { status: 403 });
+  });
+  const anna = await phone(t, [node], { keep: { gated: 'true' }, token: () => token });
+  await anna.synced();
+  assert.deepEqual([(await anna.list()).total, refused.size], [1000, 2]);
+});
+
 test('status has the progress of an upload', async (t) => {
   const anna = await phone(t, [node], { keep: { photos: 'true' }, token: () => token });
   await anna.synced();
