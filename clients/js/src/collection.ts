@@ -89,10 +89,7 @@ export function openCollection<T extends object>(name: string, copy: Copy, conne
   return {
     get: async (id) => read(docOf(id, await copy.get('row', addressOf(id)))),
     watch(query, show) {
-      const { where } = query;
-      const sorting = sortingOf(query as Index, hasDates);
-      const adapted = hasDates && where ? { ...query, where: (document: Doc<T>) => where(read(document)) } : query;
-      const list = new List(adapted as Query<Stored>, sorting, (page) => show({ ...page, documents: page.documents.map(read) as Doc<T>[] }));
+      const list = new List(query as Query<Stored>, sortingOf(query as Index, hasDates), show as (page: unknown) => void, hasDates);
       return stoppable((signal) => (lists ??= new Lists(copy, name, indexes, within(closed).signal)).add(list, signal));
     },
     watchOne: (id, show, { optimistic } = {}) => stoppable((signal) => watchOne<T>(copy, addressOf(id), (document) => show(read(document)), signal, optimistic ? previews : undefined)),

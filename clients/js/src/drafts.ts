@@ -1,7 +1,8 @@
 // Joins the refused edits of a document, and replaces values in them. A node checks each edit, so none may keep a wrong value.
 
 import { stepsOf } from './adding.js';
-import { type Json, accumulates, difference, field, overlaid, same } from './json.js';
+import { fieldsOf } from './fields.js';
+import { type Json, accumulates, difference, field, hasFields, overlaid, same } from './json.js';
 import { type Path, valueAt, withValue, withoutGaps } from './paths.js';
 import { type Edit, edited, newId } from './row.js';
 import type { RefusedField } from './types.js';
@@ -15,7 +16,7 @@ interface Draft {
 
 const changes = ({ before, after }: Draft, path: Path): boolean => !same(valueAt(before, path), valueAt(after, path));
 
-/** Returns one draft, unless two edits of a list, text or counter do not build on each other. Only a node can merge those. */
+/** Returns one draft, unless two edits of an object, list, text or counter do not build on each other. Only a node can merge those. */
 function draftsOf(content: Json, edits: Edit[]): Draft[] {
   let draft: Draft = { before: content, after: content, edits: [] };
   let drafts = [draft];
@@ -26,7 +27,7 @@ function draftsOf(content: Json, edits: Edit[]): Draft[] {
     const { base = draft.after } = edit;
     const names = Object.keys(isPut ? difference(base, change) : change);
     let outdated = names.filter((name) => !same(field(base, name), field(draft.after, name)));
-    if (!isPut && outdated.some((name) => accumulates(change[name]) && changes(draft, [name]))) {
+    if (outdated.some((name) => (accumulates(change[name]) || hasFields(change[name])) && changes(draft, [name]))) {
       drafts.push((draft = { before: content, after: content, edits: [] }));
       outdated = names;
     }
@@ -52,20 +53,26 @@ function replace(drafts: Draft[], content: Json, { path, value }: RefusedField):
     if (accumulates(value)) last.before = withValue(last.before, path, valueAt(content, path));
   }
   last.after = withValue(last.after, path, value);
+  // The value of the base is a change, too, if someone has replaced it since.
+  const isPlain = !accumulates(value) && path.every((name) => typeof name === 'string');
+  if (isPlain && !changes(last, path) && valueAt(content, path) !== undefined) last.before = withValue(last.before, path, valueAt(content, path));
 }
 
 /** Returns the edits that replace refused ones. `present` is the document that the app sees. */
 export function rewritten(present: Json | null, refused: Edit[], fields: RefusedField[], removed: Path[]): Edit[] {
-  const known = present ?? refused.find(({ base }) => base)?.base;
-  // A document outside the copy can have the removed fields, so each gets a value that equals no other.
-  const content = known ?? removed.reduce((all: Json, path) => withValue(all, path, NaN), {});
+  const firstBased = refused.findIndex(({ base }) => base);
+  const known = present ?? refused[firstBased]?.base;
+  // A document outside the copy can have the removed fields, and a base has the edits before it. So these fields get a value that equals no other.
+  const unknown = known ? refused.slice(0, firstBased).flatMap(fieldsOf).map(({ path }) => path) : removed;
+  const content = present ?? unknown.reduce((all: Json, path) => withValue(all, path, NaN), known ?? {});
   const drafts = draftsOf(content, refused);
   for (const one of fields) replace(drafts, content, one);
   return drafts.flatMap(({ before, after, edits }, at): Edit | [] => {
     const document = withoutGaps(after);
     // Without a base, an edit builds on the version of the copy, and concurrent values become conflicts.
     const base = known && (at || !same(before, present)) ? withoutGaps(before) : undefined;
-    const edit = { key: newId(), base, isLost: edits[0]?.isLost };
+    // An earlier attempt can have arrived without an answer. Under the same key, a node does not add its items again.
+    const edit = { key: accumulates(edits[0]?.change) ? edits[0]!.key : newId(), base, isLost: edits[0]?.isLost };
     if (edits.some(({ op }) => op === 'put')) return { ...edit, op: 'put', change: document };
     const change = difference(before, document);
     const created = edits.flatMap(({ steps = [] }) => steps.filter(({ op }) => op !== 'add').map(({ path }) => `${path}/`));

@@ -16,6 +16,8 @@ const REST_MS_MIN = 500;
 const REST_FACTOR = 10;
 /** Longest pause, in milliseconds. Work seems long if the page was suspended in between. */
 const REST_MS_MAX = 60_000;
+/** Pause after a failure, in milliseconds. */
+const RETRY_MS = 600_000;
 
 const idOf = ([{ $id }]: Keyed): string => $id;
 
@@ -91,8 +93,9 @@ export async function maintain(dueOf: () => StoredIndex[], changed: Bell, signal
     await new Bell().wait(restMs, signal);
     if (signal.aborted) return;
     const startMs = performance.now();
+    let hasFailed = false;
     // Without an index, as on a full device, lists read all rows.
-    for (const index of dueOf()) await update(index).catch(console.warn);
-    restMs = Math.min(REST_MS_MIN + REST_FACTOR * (performance.now() - startMs), REST_MS_MAX);
+    for (const index of dueOf()) await update(index).catch(() => (hasFailed = true));
+    restMs = hasFailed ? RETRY_MS : Math.min(REST_MS_MIN + REST_FACTOR * (performance.now() - startMs), REST_MS_MAX);
   }
 }

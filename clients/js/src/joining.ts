@@ -4,6 +4,8 @@
 
 import { joined } from './collapse.js';
 import { type Copy, changeRow } from './copy.js';
+import { same } from './json.js';
+import type { Link } from './link.js';
 import { type Edit, type Row, edited, newId, singlesOf } from './row.js';
 import { type Seal, writeSealed } from './sealed.js';
 
@@ -19,11 +21,12 @@ export function asSingles({ by, base, isTied }: Edit, singles: Edit[]): Edit[] {
   });
 }
 
-function withJoins(row: Row, seal: Seal): Row {
+function withJoins(row: Row, seal: Seal, mayBranch: boolean): Row {
   const runs: { all: Edit; singles: Edit[]; isNew?: true }[] = [];
   for (const edit of row.edits) {
     const [run, singles] = [runs.at(-1), singlesOf(edit)?.edits ?? [{ ...edit, unsentIn: undefined }]];
-    const all = run?.all.unsentIn === seal.id && edit.unsentIn === seal.id && joined(run.all, edit);
+    const areUnsent = run?.all.unsentIn === seal.id && edit.unsentIn === seal.id;
+    const all = areUnsent && (!mayBranch || same(Object.keys(run.all.change!), Object.keys(edit.change!))) && joined(run.all, edit);
     if (!all) runs.push({ all: edit, singles: [...singles] });
     else Object.assign(run, { all, isNew: true }).singles.push(...singles);
   }
@@ -36,10 +39,12 @@ function withJoins(row: Row, seal: Seal): Row {
 }
 
 /** Joins the edits of a row that no tab has sent. */
-export async function joinUnsent(copy: Copy, address: string, { edits, branch }: Row): Promise<void> {
-  // With a branch, each edit can have another way. A full device sends the edits as they are.
-  if (branch || !edits.some((edit, at) => edit.unsentIn && edits[at + 1]?.unsentIn)) return;
-  await copy.transact([['row', address]], (write, [row], seal) => seal && changeRow(write, address, row, (now) => withJoins(now, seal))).catch(() => {});
+export async function joinUnsent({ copy, node }: Link, address: string, { edits, branch, seen }: Row): Promise<void> {
+  if (!edits.some((edit, at) => edit.unsentIn && edits[at + 1]?.unsentIn)) return;
+  // While a version is stuck in a leaf, each field can have another way. See `branch.ts`.
+  const mayBranch = !!branch || (await copy.read('leaf', Object.keys(seen).filter((name) => name !== node))).some(Boolean);
+  // A full device sends the edits as they are.
+  await copy.transact([['row', address]], (write, [row], seal) => seal && changeRow(write, address, row, (now) => withJoins(now, seal, mayBranch))).catch(() => {});
 }
 
 /** Notes that edits are about to be sent. Returns `false` if they must not, because another tab has joined one of them. */

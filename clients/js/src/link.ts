@@ -15,6 +15,8 @@ export interface Link {
   hasInstants?: boolean;
   /** Whether the node is known to send the deadline with each document. */
   hasDeadlines?: boolean;
+  /** Whether a comparison at the node takes `conflicts`. */
+  comparesMarks?: boolean;
   user?: string;
   /** Fails once its epoch has ended. */
   copy: Copy;

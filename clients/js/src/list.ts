@@ -4,6 +4,7 @@ import type { Stored } from './indexes.js';
 import { same } from './json.js';
 import type { Keyed, Sorting } from './sorting.js';
 import type { Page, Query } from './types.js';
+import { copied } from './values.js';
 
 /** Returns a sorted list without the documents that are `gone`, and with the `added` ones. */
 export function merged(sorted: Keyed[], gone: Set<unknown>, added: Keyed[], { compare }: Sorting): Keyed[] {
@@ -31,26 +32,35 @@ export class List {
   #total?: number;
   #shown: Stored[] = [];
   /** The documents that the app has got, by the shared ones. An app that modifies them must not change what other lists show. */
-  #copies = new WeakMap<Stored, Stored>();
+  #copies = new WeakMap<Stored, object>();
 
   constructor(
     readonly query: Query<Stored>,
     readonly sorting: Sorting,
     private show: (page: Page<Stored>) => void,
+    private hasDates?: boolean,
   ) {
     ({ skip: this.skip = 0, limit: this.limit = Infinity } = query);
   }
 
-  /** One document without an expected field must not stop the list. */
-  matches = ([document]: Keyed): boolean => {
-    const { where } = this.query;
-    try {
-      return !where || where(document as never);
-    } catch (error) {
-      console.error(error);
-      return false;
+  /** Returns the entries that match. `where` gets copies, because it can modify them, even to add the field for `sort`. */
+  select(entries: Keyed[]): Keyed[] {
+    const { hasDates, query: { where, sort }, sorting } = this;
+    if (!where) return entries;
+    const matching: Keyed[] = [];
+    for (const [document, key] of entries) {
+      const copy = copied(document, hasDates);
+      const value = sort && copy[sort];
+      try {
+        if (where(copy as never)) matching.push([document, sort && copy[sort] !== value ? sorting.keyOf(copy) : key, copy]);
+      } catch (error) {
+        // One document without an expected field must not stop the list.
+        console.error(error);
+      }
     }
-  };
+    // `sort` has no total order for mixed types, so documents that do not match could have disturbed it. Sorting a sorted list is cheap.
+    return matching.sort(sorting.compare);
+  }
 
   report(total: number, entries: Keyed[]): void {
     const [before, page, copies] = [this.#shown, entries.map(([document]) => document), this.#copies];
@@ -58,10 +68,9 @@ export class List {
     // A document that was read again keeps its identity.
     for (const old of before) {
       const document = fresh.get(old.$id);
-      if (document && same(old, document) && fresh.delete(old.$id)) copies.set(document, copies.get(old)!);
+      if (document && same(old, document)) copies.set(document, copies.get(old)!);
     }
-    for (const copy of structuredClone([...fresh.values()])) copies.set(fresh.get(copy.$id)!, copy);
-    const documents = page.map((document) => copies.get(document)!);
+    const documents = entries.map(([document, , copy]) => copies.get(document) ?? copies.set(document, copy ?? copied(document, this.hasDates)).get(document));
     const isSame = total === this.#total && before.length === page.length && before.every((old, at) => copies.get(old) === documents[at]);
     [this.#total, this.#shown] = [total, page];
     if (!isSame) this.show({ total, documents } as Page<Stored>);

@@ -116,9 +116,8 @@ export class Lists {
     if (!shared.isWhole && others.some(isOpen)) await this.#readWhole(shared);
     for (const list of others) {
       report(list, () => {
-        const { sorting, skip, limit, query: { where } } = list;
-        // `sort` has no total order for mixed types, so documents that do not match could disturb it. Sorting a sorted list is cheap.
-        list.matching ??= where ? shared.sorted(sorting).filter(list.matches).sort(sorting.compare) : shared.sorted(sorting);
+        const { sorting, skip, limit } = list;
+        list.matching ??= list.select(shared.sorted(sorting));
         return [list.matching.length, list.matching.slice(skip, skip + limit)];
       });
     }
@@ -135,7 +134,7 @@ export class Lists {
     const added = await this.#read(ids);
     for (const document of added) if (document) documents.set(document.$id, document);
     for (const order of orders.values()) order.entries = merged(order.entries, gone, keyed(added, order.sorting), order.sorting);
-    for (const list of this.#lists) list.matching &&= merged(list.matching, gone, keyed(added, list.sorting).filter(list.matches), list.sorting);
+    for (const list of this.#lists) list.matching &&= merged(list.matching, gone, list.select(keyed(added, list.sorting)), list.sorting);
   }
 
   async #readWhole(shared: Shared): Promise<void> {

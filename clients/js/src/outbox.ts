@@ -13,7 +13,7 @@ import { asSingles, joinUnsent, noteSent } from './joining.js';
 import { accumulates, bytesOf, hashesIn, same } from './json.js';
 import type { Link } from './link.js';
 import { giveUp, isLost, noteReceipt } from './losses.js';
-import { EDITS_COUNT_MAX, unpack } from './packs.js';
+import { EDITS_COUNT_MAX, unpack, unpacked } from './packs.js';
 import { forgetParts, partOf, whyOutside } from './prefixes.js';
 import { refusalCodeOf } from './refusals.js';
 import { noteReplaced } from './repair.js';
@@ -68,6 +68,8 @@ export class Outbox {
   #blind: [key: string, address: string][] = [];
   /** By key, the address of each edit of the next request that could still join others. */
   #unsent = new Map<string, string>();
+  /** The keys of such edits that no node can have: only this connection has sent them, and a lost answer would have ended it. */
+  #absent = new Set<string>();
   /** The rows of the next request whose put may replace a document outside the filter. */
   #replacing: [string, Row][] = [];
   #editsMax = EDITS_COUNT_MAX;
@@ -120,7 +122,9 @@ export class Outbox {
       this.#pause(address, error.message, 'part');
     }
     if (failed.length) return true;
-    if (!(await noteSent(this.link.copy, [...this.#unsent].filter(([key]) => operations.some((operation) => operation.key === key))))) return true;
+    const unsent = [...this.#unsent].filter(([key]) => operations.some((operation) => operation.key === key));
+    if (!(await noteSent(this.link.copy, unsent))) return true;
+    for (const [key] of unsent) this.#absent.add(key);
     // The device now knows the earlier erasures. If the answer is lost, a further one can be about these edits.
     await this.#tie(blind, true);
     const results = await this.#post(operations);
@@ -130,6 +134,7 @@ export class Outbox {
       const operation = operations[at]!;
       const address = `${operation.collection}/${operation.id}`;
       sent.set(address, [...(sent.get(address) ?? []), { operation, result }]);
+      if (result.version || result.status >= 500) this.#absent.delete(operation.key!);
       if (result.status === 410 || result.erasures?.length) this.#suspects.push(address);
     });
     await checkErasures(this.link, this.#suspects.splice(0));
@@ -210,15 +215,15 @@ export class Outbox {
   /** Yields the edits of a document that can travel in one request. */
   async *#operations(address: string, unsure: [string, Row][]): AsyncGenerator<Operation> {
     const [{ link }, [collection, id]] = [this, split(address)];
-    // A full device still sends the edits before a pack.
-    const whole = await unpack(link.copy, address).catch(() => {});
+    // A full device sends the edits before a pack, and then its effect.
+    const whole = await unpack(link.copy, address).catch(() => link.copy.changeRows([address], (row) => (row.edits[0]?.singles?.records ? unpacked(row, new Map()) : row)));
     const outside = await whyOutside(link, address);
     if (outside) return this.#forbid(address, outside);
     // Without history, a version can include concurrent changes, so edits cannot build on it.
     const { has_history, isOlder } = await partOf(link, collection);
     const isLatest = has_history === false;
     if (isLatest) await link.copy.changeRows([address], collapsed);
-    if (whole) await joinUnsent(link.copy, address, whole);
+    if (whole) await joinUnsent(link, address, whole);
     let stored = (await link.copy.get('row', address)) ?? emptyRow();
     if (hasDoubtfulBase(stored)) await link.copy.changeRows([address], (now) => (stored = withoutDoubtfulBase(now)));
     if (await sendOnBranch(link, address, stored)) return;
@@ -393,8 +398,8 @@ export class Outbox {
       return { ...row, edits: [{ ...edit, stepsStatus: result.status }, ...edits] };
     } else {
       const { refusal = result } = edit;
-      // After an error of its own, the node can have the joined edit.
-      const singles = result.status < 500 && singlesOf(edit)?.edits;
+      // If a node has the joined edit, the single ones would add their items again.
+      const singles = (this.#absent.has(edit.key) || !accumulates(edit.change)) && singlesOf(edit)?.edits;
       if (singles) return { ...row, edits: [...asSingles(edit, singles), ...edits] };
       // A node that does not know the steps answers 422 if it has them from a peer. Joined under another key, they would count twice.
       const again = [400, 403, 413, 422].includes(result.status) && !(edit.stepsStatus === 400 && result.status === 422) && corrected(row, refusal);

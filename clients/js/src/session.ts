@@ -120,7 +120,7 @@ export class Session {
       const message = JSON.parse(data);
       // A node before 0.6 cannot read a comparison with `conflicts`, so its error names no query.
       if (message.query === '/' || (message.type === 'error' && !message.query)) this.#onAnswer?.(message);
-      const subscription = this.#subscriptions.get(message.query);
+      const subscription = [...this.#subscriptions.values()].find(({ name }) => name === message.query);
       if (!subscription) return;
       if (message.type === 'error') subscription.fail(message.error);
       else subscription.events.push(message);

@@ -5,8 +5,8 @@ import { nodeSorting } from './order.js';
 import { timeOf } from './time-text.js';
 import type { Index } from './types.js';
 
-/** A document as it is stored, and the value by which it is sorted. */
-export type Keyed = [document: Json & { $id: string }, key: unknown];
+/** A document as it is stored, and the value by which it is sorted. A list adds the copy that its `where` has got. */
+export type Keyed = [document: Json & { $id: string }, key: unknown, copy?: Json];
 
 export interface Sorting {
   /** Sortings with the same name give the same order, also after a reload. */
@@ -27,10 +27,9 @@ const isNegative = (key: unknown): boolean => typeof key === 'number' && key < 0
 
 /** Returns the order of a query. Throws a `TypeError` for a mistake in it. */
 export function sortingOf({ sort, descending, order }: Index, hasDates?: boolean): Sorting {
-  if (order != null) {
-    if (sort || descending) throw new TypeError('a query with order takes no sort or descending; use only order, as in -doc.a');
-    return nodeSorting(order);
-  }
+  // An app of 0.5 can have an `order` for its own use beside these.
+  if (order != null && !sort && !descending) return nodeSorting(order);
+  if (order) console.warn('a query with sort or descending ignores order');
 
   function compare(one: unknown, other: unknown): number {
     if (one === other) return 0;

@@ -6,14 +6,14 @@ import type { Json } from './json.js';
 import type { Link } from './link.js';
 import { refresh } from './lookup.js';
 import { reviewMarks } from './marks.js';
-import { paceOf } from './pace.js';
+import { paceOf, speedUp } from './pace.js';
 import { partOf } from './prefixes.js';
 import { rowOf } from './row.js';
 import type { SyncProgress } from './types.js';
 import { checkErasures } from './versions.js';
 import { DAY_MS } from './waiting.js';
 
-/** Fewest changes that the node may send before they are stored here. The window cannot grow during a connection. */
+/** Fewest changes that the node may send before they are stored here. */
 const WINDOW_COUNT_MIN = 4;
 /** Age of a snapshot after which a new connection compares the copy. Filters with `now()` need that at a node of 0.5, which sends no `reset` for them. */
 const SNAPSHOT_MS_MAX = DAY_MS;
@@ -29,7 +29,11 @@ export interface Socket {
   ask: Ask;
 }
 
+let renamedCount = 0;
+
 export class Subscription {
+  /** The name of the query at the node. */
+  name: string;
   /** The events that are not stored yet. */
   events: QueryEvent[] = [];
   isLive = false;
@@ -47,6 +51,7 @@ export class Subscription {
   /** During a snapshot, the addresses that it has named. */
   #named?: Set<string>;
   #snapshotAt = 0;
+  #window = 0;
   #isOpen = false;
   /** Whether the node sends snapshots. Otherwise, this client compares its copy. */
   #needsSnapshots = false;
@@ -59,6 +64,7 @@ export class Subscription {
     private scope: string,
     private socket: Socket,
   ) {
+    this.name = collection;
     this.#progress = { collection, done: 0, total: null };
   }
 
@@ -89,7 +95,8 @@ export class Subscription {
     if (since) [this.#snapshotAt, this.#named, this.#cursor] = [since.at, undefined, undefined];
     else await this.#beginSnapshot();
     const [filter, snapshot] = [link.keep.get(collection), this.#needsSnapshots ? 'versions' : 'never'];
-    this.socket.send({ type: 'subscribe', query: collection, collection, filter, since: since?.cursor, snapshot, conflicts, window: Math.max(paceOf(link.api), WINDOW_COUNT_MIN) });
+    this.#window = Math.max(paceOf(link.api), WINDOW_COUNT_MIN);
+    this.socket.send({ type: 'subscribe', query: this.name, collection, filter, since: since?.cursor, snapshot, conflicts, window: this.#window });
   }
 
   fail(reason: string) {
@@ -138,7 +145,18 @@ export class Subscription {
       await this.link.copy.write((write) => write('cursor', this.collection, position));
       this.#cursor = undefined;
     }
-    if (n && this.#isOpen) this.socket.send({ type: 'ack', query: this.collection, n });
+    if (!n || !this.#isOpen) return;
+    const hasPassedWindow = n >= this.#window && !this.#named;
+    if (hasPassedWindow) speedUp(this.link.api);
+    if (hasPassedWindow && paceOf(this.link.api) > this.#window) return this.#widen();
+    this.socket.send({ type: 'ack', query: this.name, n });
+  }
+
+  /** Opens the query again at its cursor, because a window cannot grow. The new name leaves out the events that are still on their way. */
+  #widen() {
+    this.socket.send({ type: 'unsubscribe', query: this.name });
+    [this.name, this.events, this.#isOpen] = [`/${++renamedCount}`, [], false];
+    return this.open();
   }
 
   /** Takes the events that continue a row, and looks up all other documents. */

@@ -50,7 +50,7 @@ export class Sync {
   /** The node for which the last session has ended. It comes first until it fails. */
   #chosen?: string;
   #pauseMs = RETRY_MS_MIN;
-  /** The last progress of a sync, in documents. */
+  /** The furthest progress since the copy was live, in documents. */
   #doneCount = 0;
 
   constructor(
@@ -115,16 +115,17 @@ export class Sync {
     const { api, who, copy } = await this.#login.enter(epoch ? this.copy.during(epoch) : await this.copy.renew(), url, ended.signal);
     copy.listen(['epoch/id'], ended.signal, this.restart);
     const keep = new Map(Object.entries((await copy.get('keep', 'all')) ?? this.settings.keep));
-    const link = { api, node, run, cannotErase: /^0\.[0-3]\./.test(info.version), hasDeadlines: !/^0\.[0-5]\./.test(info.version), user: who.name ?? undefined, copy, keep, conflicts: this.settings.conflicts, reported: new Map() };
+    const isRecent = !/^0\.[0-5]\./.test(info.version);
+    const link = { api, node, run, cannotErase: /^0\.[0-3]\./.test(info.version), hasDeadlines: isRecent, comparesMarks: isRecent, user: who.name ?? undefined, copy, keep, conflicts: this.settings.conflicts, reported: new Map() };
     const session = new Session(link, who, ended, this.settings);
     const improving = this.#improve(link, who, session).catch((error) => ended.abort(error));
     const hasInstants = !/^0\.[0-4]\./.test(info.version);
     await session.run(this.platform.socket, (live, trouble, needsLogin) => {
       const [error = null, errorCode] = trouble ?? [];
       const { progress } = session;
-      const doneCount = progress.syncing!.reduce((sum, { done }) => sum + done, 0) || this.#doneCount;
+      const doneCount = progress.syncing!.reduce((sum, { done }) => sum + done, 0);
       if (live || doneCount > this.#doneCount) this.#pauseMs = RETRY_MS_MIN;
-      this.#doneCount = doneCount;
+      this.#doneCount = live ? 0 : Math.max(doneCount, this.#doneCount);
       this.report({ at: { url, node, run, token: api.token, epoch: copy.epoch, hasInstants }, live, upToDate: live && session.standing === UP_TO_DATE, error, errorCode, needsLogin, ...progress });
     });
     this.report({ isStarting: true });

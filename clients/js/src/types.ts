@@ -203,7 +203,7 @@ export interface Query<T> {
   /** Default: the id. Ids of `create` sort by prefix, and then by time. Documents without the field are last. */
   sort?: keyof T;
   descending?: boolean;
-  /** Instead of `sort` and `descending`, sorts exactly as a node does: `'doc.depot,-timestamp(doc.due)'`. Takes fields, `id` and `timestamp()`. */
+  /** Without `sort` and `descending`, sorts exactly as a node does: `'doc.depot,-timestamp(doc.due)'`. Takes fields, `id` and `timestamp()`. */
   order?: string;
   skip?: number;
   limit?: number;

@@ -74,12 +74,15 @@ export function withoutKnownNulls(patch: Json, content: unknown): Json {
   return Object.fromEntries(changes.map(([name, value]) => [name, hasFields(value) ? withoutKnownNulls(value, field(content, name)) : value]));
 }
 
-function revived(value: unknown): unknown {
-  if (Array.isArray(value)) return value.map(revived);
+/** Returns a deep copy of JSON. With `hasDates`, each `$timestamp` in it is a `Date`. A search calls this for each document, so it must be quick. */
+export function copied<T>(value: T, hasDates?: boolean): T {
+  if (Array.isArray(value)) return value.map((item) => copied(item, hasDates)) as T;
   if (!isObject(value)) return value;
-  const members = Object.entries(value);
-  const ms = members.length === 1 && typeof value.$timestamp === 'string' ? Date.parse(value.$timestamp) : NaN;
-  return Number.isNaN(ms) ? Object.fromEntries(members.map(([name, member]) => [name, revived(member)])) : new Date(ms);
+  const ms = hasDates && typeof value.$timestamp === 'string' && Object.keys(value).length === 1 ? Date.parse(value.$timestamp) : NaN;
+  if (!Number.isNaN(ms)) return new Date(ms) as T;
+  const copy: Json = { ...value };
+  for (const name in copy) if (typeof copy[name] === 'object') copy[name] = copied(copy[name], hasDates);
+  return copy as T;
 }
 
 /** So that a document which has not changed keeps its identity. */
@@ -88,6 +91,6 @@ const revivals = new WeakMap<object, unknown>();
 /** Returns a value as the app gets it: with the option `dates`, each `$timestamp` in it is a `Date`. */
 export function forApp<T>(value: T, hasDates?: boolean): T {
   if (!hasDates || typeof value !== 'object' || !value) return value;
-  if (!revivals.has(value)) revivals.set(value, revived(value));
+  if (!revivals.has(value)) revivals.set(value, copied(value, true));
   return revivals.get(value) as T;
 }

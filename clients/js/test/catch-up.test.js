@@ -3,6 +3,7 @@
 import assert from 'node:assert/strict';
 import { createHash } from 'node:crypto';
 import { after, test } from 'node:test';
+import Socket from 'ws';
 import { becomes, fastClock, phone, startLeaf, startNode, until } from './rig.js';
 
 const node = await startNode('office');
@@ -84,6 +85,37 @@ test('first sync works behind a gateway that refuses queries and compressed requ
   const anna = await phone(t, [node], { keep: { gated: 'true' }, token: () => token });
   await anna.synced();
   assert.deepEqual([(await anna.list()).total, refused.size], [1000, 2]);
+});
+
+test('window of events grows again after breaks have shrunk it', async (t) => {
+  await node.fill('busy', 5, () => ({}));
+  const { fetch } = globalThis;
+  let breaksLeft = 4;
+  t.mock.method(globalThis, 'fetch', (url, options) => (url.endsWith('/lookup') && breaksLeft-- > 0 ? Promise.reject(new TypeError('broken')) : fetch(url, options)));
+  const { mock } = t.mock.method(Socket.prototype, 'send');
+  const window = () => mock.calls.flatMap((call) => JSON.parse(call.arguments[0]).window ?? []).at(-1);
+  const anna = await phone(t, [node], { keep: { busy: 'true' }, token: () => token });
+  await anna.synced();
+  await node.fill('busy', 1500, (n) => ({ n }));
+  await becomes(async () => (await anna.list({ where: ({ n }) => n >= 0 })).total, 1500);
+  assert.equal(window(), 500);
+});
+
+test('copy with marks catches up at a node that cannot compare them', async (t) => {
+  await node.fill('marked', 1500, (n) => ({ text: noise(n, 60) }));
+  const [{ fetch }, { send }] = [globalThis, Socket.prototype];
+  t.mock.method(globalThis, 'fetch', async (url, options) => {
+    const response = await fetch(url, options);
+    return url.endsWith('/node') ? Response.json({ ...(await response.json()), version: '0.5.0' }) : response;
+  });
+  t.mock.method(Socket.prototype, 'send', function (text) {
+    send.call(this, JSON.parse(text).type === 'compare' ? text.replace('conflicts', 'unknown') : text);
+  });
+  const anna = await phone(t, [node], { keep: {}, token: () => token, conflicts: true });
+  patchy(anna, 60_000);
+  await anna.reload({ keep: { marked: 'true' } });
+  await anna.synced();
+  assert.equal((await anna.list({ where: ({ $hasConflicts }) => $hasConflicts === false })).total, 1500);
 });
 
 test('status has the progress of an upload', async (t) => {

@@ -204,3 +204,54 @@ for (const isBack of [false, true]) {
     assert.deepEqual(await saved(), { note: 'ok', stock: { $counter: 1 } });
   });
 }
+
+const SEPARATE = {
+  'nested field': [(docs) => docs.update('a', { van: { km: 120 } }), (docs) => docs.update('a', { van: { color: 'red' }, tags: ['x'] }), { van: { km: 120, color: 'red' }, tags: ['x'] }],
+  'item of a put': [...['x', 'y'].map((tag) => async (docs) => docs.put('a', { ...(await docs.get('a')), tags: [tag] })), { van: {}, tags: ['x', 'y'] }],
+};
+for (const [name, [first, second, expected]] of Object.entries(SEPARATE)) {
+  test(`correction keeps what was refused earlier: ${name}`, async (t) => {
+    const { docs, collection, refusal, saved } = await start(t, { van: {}, tags: [] });
+    await node.call('PUT', `/rules/${collection}`, { read: 'true', write: 'false' });
+    await first(docs).then(refusal);
+    const refused = await second(docs).then(refusal);
+    await node.call('DELETE', `/rules/${collection}`);
+    await refused.correct([NOTE]);
+    const { tags, ...others } = await saved();
+    assert.deepEqual({ ...others, tags: tags.sort() }, { ...expected, note: 'ok' });
+  });
+}
+
+test('correction outside the filter keeps a value that the base of a later edit has', async (t) => {
+  const { docs, address, refusal, saved } = await start(t, { open: true, parts: [] }, 'doc.open');
+  await docs.update('a', { hours: 3, note: WRONG });
+  await docs.append('a', 'parts', { count: 0 });
+  await refusal();
+  await node.patch(address, { open: false });
+  await (await refusal()).correct([NOTE, { path: ['parts', 0, 'count'], value: 1 }]);
+  assert.deepEqual(await saved(), { open: false, hours: 3, note: 'ok', parts: [{ count: 1 }] });
+});
+
+test('correction to the earlier value replaces a newer one', async (t) => {
+  const { docs, address, refusal, saved } = await start(t, { note: 'ok', tags: [] });
+  await docs.update('a', { note: WRONG, tags: ['x'] });
+  await refusal();
+  await node.patch(address, { note: 'new' });
+  await (await refusal()).correct([NOTE]);
+  assert.deepEqual(await saved(), { note: 'ok', tags: ['x'] });
+});
+
+for (const method of ['retry', 'correct']) {
+  test(`joined edit that has arrived before its refusal counts once: ${method}`, async (t) => {
+    const { anna, docs, refusal, saved } = await start(t, { tags: [] });
+    for (const tags of [[1], [1, 2]]) await docs.update('a', { tags });
+    anna.radios[0].set('losing');
+    await until(() => anna.radios[0].state === 'off');
+    await anna.reload({ token: undefined });
+    await anna.mesh.login(await node.token('anna', 'read=*'));
+    const refused = await refusal();
+    await anna.mesh.login(token);
+    await refused[method]([]);
+    assert.deepEqual(await saved(), { tags: [1, 2] });
+  });
+}

@@ -55,6 +55,14 @@ test('list is not affected by an odd document, or by another list that modifies 
   assert.equal((await anna.list(BY_NAME)).documents[0].name, 'part 1');
 });
 
+test('what where does to a document shows only in its own list', async (t) => {
+  const anna = await catalog(t, 'touched');
+  await anna.docs.update('p7', { steps: [1, 2] });
+  const query = { where: (part) => (part.rank = part.steps?.reverse()[0] ?? 9), sort: 'rank', limit: 1 };
+  for (const { documents } of [await anna.list(query), await anna.list(query)]) assert.deepEqual([documents[0].$id, documents[0].rank], ['p7', 2]);
+  assert.deepEqual((await anna.list({ where: ({ steps }) => steps })).documents[0].steps, [1, 2]);
+});
+
 test('random changes leave each page equal to that of a full read', async (t) => {
   const { seed, pick } = seeded();
   const orders = [{ sort: 'name' }, { sort: 'price', descending: true }, { order: 'doc.price,-doc.name' }, {}];

@@ -2,7 +2,7 @@
 
 import assert from 'node:assert/strict';
 import { after, test } from 'node:test';
-import { becomes, phone, startNode, until } from './rig.js';
+import { becomes, phone, startLeaf, startNode, until } from './rig.js';
 
 const node = await startNode('office');
 const token = await node.token('anna');
@@ -63,6 +63,20 @@ test('refused joined edit goes singly', async (t) => {
   for (const change of [{ before: 1 }, { price: 1 }, { after: 1 }]) await anna.docs.update('a', change);
   assert.equal(await sentCount(anna), 2);
   assert.deepEqual([await node.get('ruled/a'), (await anna.status()).refused.map(({ change }) => change)], [{ before: 1, after: 1 }, [{ price: 1 }]]);
+});
+
+test('plain field reaches the hub while a list waits for a version in a truck', async (t) => {
+  const truck = await startLeaf(t, node, 'van', { own: ['tours'] });
+  await node.put('tours/van:a', { state: 'open', tags: [] });
+  await until(async () => !!(await truck.get('tours/van:a')));
+  const anna = await phone(t, [truck, node], { keep: { tours: 'true' }, token: () => token, joinEdits: true });
+  await anna.moveTo(0);
+  await truck.setOnline(false);
+  await anna.docs.update('van:a', { km: 1 });
+  await anna.synced().then(anna.offline);
+  for (const change of [{ state: 'done' }, { tags: ['x'] }]) await anna.docs.update('van:a', change);
+  await anna.moveTo(1);
+  await becomes(() => node.get('tours/van:a'), { state: 'done', tags: [] });
 });
 
 const packsOf = (device) => Object.values(device.records()).filter(({ loose }) => loose);

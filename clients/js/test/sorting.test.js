@@ -40,5 +40,5 @@ test('an order that the client does not support throws with a remedy', () => {
   for (const order of [...mistakes, 'doc', 'prefix', 'fold(doc.a)', 'doc.a + 1', "doc['$waiting']"]) {
     assert.throws(() => sortingOf({ order }), /^TypeError: unexpected .+ in the order .+ use search/, order);
   }
-  for (const more of [{ sort: 'a' }, { descending: true }]) assert.throws(() => sortingOf({ order: 'id', ...more }), /^TypeError: .+ use only order/);
+  for (const more of [{ sort: 'a' }, { descending: true }]) assert.equal(sortingOf({ order: 'asc', ...more }).name, sortingOf(more).name);
 });
