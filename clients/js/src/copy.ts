@@ -59,9 +59,10 @@ interface Tables {
   upload: { collection: string; file: File; refusals?: Record<string, number>; since?: number; reason?: string; by?: string };
   /**
    * By collection. A cursor is valid for one `scope`: node, client and filter. `at` is the time of its snapshot.
+   * `missedCount` counts the changes that have arrived since an absence, until the collection is live.
    * Without a cursor, the collection is catching up; it `wasComplete` if it has had a cursor before.
    */
-  cursor: { cursor: string; scope: string; at: number; scan?: Scan; wasComplete?: boolean };
+  cursor: { cursor: string; scope: string; at: number; missedCount?: number; scan?: Scan; wasComplete?: boolean };
   /** `accepted`, `offered` for a token that no node has checked, and `signer/…` for the last token with this header. */
   login: StoredLogin;
   /**

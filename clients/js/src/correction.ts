@@ -3,6 +3,7 @@
 import { type Copy, type Entries, changeRow, split } from './copy.js';
 import { rewritten } from './drafts.js';
 import { fieldsOf } from './fields.js';
+import { same } from './json.js';
 import { type Edit, contentOf } from './row.js';
 import type { RefusedField } from './types.js';
 import { contentFrom } from './values.js';
@@ -11,15 +12,16 @@ type Refusal = Extract<Entries<'refused'>[number][1], { edit: Edit }>;
 
 /** Corrects the refusals that the app has shown, unless another tab, a logout or an erasure has changed one of them. */
 export async function correct(copy: Copy, shown: Entries<'refused'>, given: RefusedField[], hasDates?: boolean): Promise<void> {
-  const fields = given.map(({ path, value }) => {
-    if (!Array.isArray(path) || !path.length) throw new TypeError("a field needs a path, as in ['note']");
+  const fields = given.map((one) => {
+    const { path, value } = one;
+    if (!Array.isArray(path) || !path.length || !('value' in one)) throw new TypeError("a field needs a path and a value, as in { path: ['note'], value: 'ok' }");
     return { path, value: contentFrom({ value }, hasDates, true).value };
   });
   const { address } = shown[0]![1];
   const keys = new Map(shown);
   await copy.transact([['refused', ''], ['row', address], ['denied', split(address)[0]]], (write, [all, stored, isDenied]) => {
     const now = new Map((all as [string, Refusal][]).filter(([, one]) => one.address === address && one.edit));
-    if (isDenied || shown.some(([key, { erased }]) => !now.has(key) || now.get(key)!.erased !== erased)) return;
+    if (isDenied || shown.some(([key, refusal]) => now.get(key)?.erased !== refusal.erased || !same(now.get(key)?.edit.change, (refusal as Refusal).edit.change))) return;
     let lost: Edit[] = [];
     let refused: Edit[] = [];
     let isTied = false;

@@ -44,6 +44,8 @@ const draftFor = (drafts: Draft[], path: Path): Draft =>
 
 function replace(drafts: Draft[], content: Json, { path, value }: RefusedField): void {
   const last = draftFor(drafts, path);
+  // A plain number would end the counter.
+  if (typeof value === 'number' && field(valueAt(last.after, path), '$counter') !== undefined) value = { $counter: value };
   for (const draft of drafts) {
     // Two edits can append different items at the same index.
     const isOtherItem = path.some((name, at) => typeof name === 'number' && valueAt(draft.before, path.slice(0, at + 1)) === undefined);

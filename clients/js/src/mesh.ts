@@ -58,7 +58,7 @@ function sortingsOf({ indexes = {}, dates }: Options) {
 
 function checkedKeep(keep: Options['keep']) {
   Object.keys(keep).forEach(checkCollection);
-  return Object.fromEntries(Object.entries(keep).map(([collection, filter]) => [collection, filter || 'true']));
+  return Object.fromEntries(Object.entries(keep).map(([collection, filter]) => [collection, `${filter || true}`]));
 }
 
 export async function start(settings: Settings, platform: Platform): Promise<Mesh> {

@@ -8,7 +8,7 @@ import { same } from './json.js';
 import { type Path, valueAt } from './paths.js';
 import type { Edit } from './row.js';
 import type { RefusalCode, RefusedDocument, RefusedEdit, RefusedField, Violation } from './types.js';
-import { forApp } from './values.js';
+import { copied } from './values.js';
 
 const ACTIONS = { put: 'put', patch: 'update', delete: 'remove' } as const;
 const CODES: Record<number, RefusalCode> = { 400: 'invalid', 403: 'forbidden', 404: 'deleted', 410: 'erased', 412: 'changed', 413: 'size', 422: 'invalid' };
@@ -34,7 +34,7 @@ export function refusedEditOf(copy: Copy, [key, refusal]: Entries<'refused'>[num
   const refused: RefusedEdit = {
     collection,
     id,
-    ...forApp({ ...entered, violations: wrong }, hasDates),
+    ...copied({ ...entered, violations: wrong }, hasDates),
     reason,
     erased,
     retry: () => copy.retry(key, address),

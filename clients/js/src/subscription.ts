@@ -15,6 +15,8 @@ import { DAY_MS } from './waiting.js';
 
 /** Fewest changes that the node may send before they are stored here. */
 const WINDOW_COUNT_MIN = 4;
+/** After this many missed changes, the client catches up without its cursor. That takes fewer bytes, and tells the total. */
+const MISSED_COUNT_MAX = 1_000;
 /** Age of a snapshot after which a new connection compares the copy. Filters with `now()` need that at a node of 0.5, which sends no `reset` for them. */
 const SNAPSHOT_MS_MAX = DAY_MS;
 
@@ -92,7 +94,7 @@ export class Subscription {
     if (isOlder) this.#needsSnapshots = true;
     this.#cursorScope = this.scope + (prefixes ? JSON.stringify(prefixes) : '') + (conflicts ?? '') + (hasDeadlines ? 'deadlines' : '');
     const since = saved?.scope === this.#cursorScope && Date.now() - saved.at < SNAPSHOT_MS_MAX ? saved : undefined;
-    if (since) [this.#snapshotAt, this.#named, this.#cursor] = [since.at, undefined, undefined];
+    if (since) [this.#snapshotAt, this.#named, this.#cursor, this.#progress.done] = [since.at, undefined, undefined, since.missedCount ?? 0];
     else await this.#beginSnapshot();
     const [filter, snapshot] = [link.keep.get(collection), this.#needsSnapshots ? 'versions' : 'never'];
     this.#window = Math.max(paceOf(link.api), WINDOW_COUNT_MIN);
@@ -141,19 +143,21 @@ export class Subscription {
       this.error = this.#named = this.#steps = undefined;
     }
     if (this.#cursor && !this.#named) {
-      const position = { cursor: this.#cursor, scope: this.#cursorScope, at: this.#snapshotAt };
+      const position = { cursor: this.#cursor, scope: this.#cursorScope, at: this.#snapshotAt, missedCount: this.isLive ? undefined : this.#progress.done };
       await this.link.copy.write((write) => write('cursor', this.collection, position));
       this.#cursor = undefined;
     }
     if (!n || !this.#isOpen) return;
+    if (!this.isLive && !this.#named && !this.#needsSnapshots && this.#progress.done > MISSED_COUNT_MAX) return this.#beginSnapshot().then(() => this.#reopen());
+    // The window of an open query cannot grow.
     const hasPassedWindow = n >= this.#window && !this.#named;
     if (hasPassedWindow) speedUp(this.link.api);
-    if (hasPassedWindow && paceOf(this.link.api) > this.#window) return this.#widen();
+    if (hasPassedWindow && paceOf(this.link.api) > this.#window) return this.#reopen();
     this.socket.send({ type: 'ack', query: this.name, n });
   }
 
-  /** Opens the query again at its cursor, because a window cannot grow. The new name leaves out the events that are still on their way. */
-  #widen() {
+  /** Opens the query again. The new name leaves out the events that are still on their way. */
+  #reopen() {
     this.socket.send({ type: 'unsubscribe', query: this.name });
     [this.name, this.events, this.#isOpen] = [`/${++renamedCount}`, [], false];
     return this.open();

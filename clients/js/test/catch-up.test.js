@@ -46,6 +46,19 @@ for (const [collection, minutes, step] of [['hour', 60, 1], ['month', 43_200, 1]
   });
 }
 
+test('many missed changes arrive with a total, and not as events', async (t) => {
+  const count = 4000;
+  await node.fill('missed', count, () => ({}));
+  const anna = await phone(t, [node], { keep: { missed: true }, token: () => token });
+  await anna.synced().then(anna.offline);
+  await node.fill('missed', count, (n) => ({ n }));
+  const totals = new Set();
+  anna.mesh.status(({ syncing }) => totals.add(syncing?.[0].total));
+  patchy(anna, 150_000);
+  await anna.moveTo(0);
+  assert.deepEqual([(await anna.list({ where: ({ n }) => n >= 0 })).total, totals.has(count)], [count, true]);
+});
+
 test('first sync reports its progress, outlasts a reload, and holds up no edit', async (t) => {
   const count = 4000;
   await node.fill('parts', count, (n) => ({ n }));

@@ -255,3 +255,12 @@ for (const method of ['retry', 'correct']) {
     assert.deepEqual(await saved(), { tags: [1, 2] });
   });
 }
+
+test('number corrects a counter, and a field without a value removes nothing', async (t) => {
+  const { docs, refusal, saved } = await start(t, { stock: { $counter: 5 } });
+  await docs.increment('a', 'stock', -20);
+  const refused = await refusal();
+  await assert.rejects(refused.correct([{ path: ['stock'], val: 3 }]), /needs a path and a value/);
+  await refused.correct([{ path: ['stock'], value: 3 }]);
+  assert.deepEqual(await saved(), { stock: { $counter: 3 } });
+});

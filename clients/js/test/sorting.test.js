@@ -36,7 +36,7 @@ test('orders have the same name if they have the same meaning', () => {
 });
 
 test('an order that the client does not support throws with a remedy', () => {
-  const mistakes = ['', 'name', 'doc.a,', 'doc.a desc', "doc['a", "doc['\\q']", "doc['\\ud800']", 'id,id,id,id,id', `doc${'.a'.repeat(65)}`];
+  const mistakes = [' ', 'name', 'doc.a,', 'doc.a desc', "doc['a", "doc['\\q']", "doc['\\ud800']", 'id,id,id,id,id', `doc${'.a'.repeat(65)}`];
   for (const order of [...mistakes, 'doc', 'prefix', 'fold(doc.a)', 'doc.a + 1', "doc['$waiting']"]) {
     assert.throws(() => sortingOf({ order }), /^TypeError: unexpected .+ in the order .+ use search/, order);
   }
