@@ -35,8 +35,13 @@ export const overlaid = (object: Json, names: string[], source: Json): Json => (
 
 /** Applies a patch. `merges` selects the values that merge; all others replace the old value. */
 export function patched(document: unknown, patch: Json, merges = isObject): Json {
+  return patchedByAll(document, [patch], merges);
+}
+
+/** Applies patches in their order, and copies the document only once. */
+export function patchedByAll(document: unknown, patches: Json[], merges = isObject): Json {
   const fields = new Map(Object.entries(merges(document) ? document : {}));
-  for (const [name, value] of Object.entries(patch)) {
+  for (const [name, value] of patches.flatMap(Object.entries)) {
     if (value === null) fields.delete(name);
     else fields.set(name, merges(value) ? patched(fields.get(name), value, merges) : value);
   }

@@ -43,21 +43,27 @@ export class List {
     ({ skip: this.skip = 0, limit: this.limit = Infinity } = query);
   }
 
-  /** Returns the entries that match. `where` gets copies, because it can modify them, even to add the field for `sort`. */
-  select(entries: Keyed[]): Keyed[] {
+  /**
+   * Returns the entries that match. `where` gets copies, because it can modify them, even to add the field for `sort`.
+   * `documents` are those of the entries in the order in which they were read, so that the CPU finds them in its cache.
+   */
+  select(entries: Keyed[], documents: Iterable<Stored>): Keyed[] {
     const { hasDates, query: { where, sort }, sorting } = this;
     if (!where) return entries;
-    const matching: Keyed[] = [];
-    for (const [document, key] of entries) {
+    const copies = new Map<Stored, Stored>();
+    for (const document of documents) {
       const copy = copied(document, hasDates);
-      const value = sort && copy[sort];
       try {
-        if (where(copy as never)) matching.push([document, sort && copy[sort] !== value ? sorting.keyOf(copy) : key, copy]);
+        if (where(copy as never)) copies.set(document, copy);
       } catch (error) {
         // One document without an expected field must not stop the list.
         console.error(error);
       }
     }
+    const matching = entries.filter((entry) => copies.has(entry[0])).map(([document, key]): Keyed => {
+      const copy = copies.get(document)!;
+      return [document, sort && !hasDates && copy[sort] !== document[sort] ? sorting.keyOf(copy) : key, copy];
+    });
     // `sort` has no total order for mixed types, so documents that do not match could have disturbed it. Sorting a sorted list is cheap.
     return matching.sort(sorting.compare);
   }

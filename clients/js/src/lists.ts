@@ -117,7 +117,7 @@ export class Lists {
     for (const list of others) {
       report(list, () => {
         const { sorting, skip, limit } = list;
-        list.matching ??= list.select(shared.sorted(sorting));
+        list.matching ??= list.select(shared.sorted(sorting), shared.documents.values());
         return [list.matching.length, list.matching.slice(skip, skip + limit)];
       });
     }
@@ -131,10 +131,10 @@ export class Lists {
     const gone = new Set(ids.flatMap((id) => documents.get(id) ?? []));
     for (const id of ids) documents.delete(id);
     if (!isWhole || !ids.length) return;
-    const added = await this.#read(ids);
-    for (const document of added) if (document) documents.set(document.$id, document);
+    const added = (await this.#read(ids)).filter((document) => !!document);
+    for (const document of added) documents.set(document.$id, document);
     for (const order of orders.values()) order.entries = merged(order.entries, gone, keyed(added, order.sorting), order.sorting);
-    for (const list of this.#lists) list.matching &&= merged(list.matching, gone, list.select(keyed(added, list.sorting)), list.sorting);
+    for (const list of this.#lists) list.matching &&= merged(list.matching, gone, list.select(keyed(added, list.sorting), added), list.sorting);
   }
 
   async #readWhole(shared: Shared): Promise<void> {

@@ -30,7 +30,7 @@ function both(first: Edit, second: Edit): Edit | undefined {
 export function packed(write: Write, row: Row): Row {
   const { edits, branch } = row;
   // With a branch, later edits can go first.
-  if (branch || edits.length < EDITS_COUNT_MAX + PACK_COUNT_MIN) return row;
+  if (branch || edits.length < EDITS_COUNT_MAX + PACK_COUNT_MIN || edits.slice(-PACK_COUNT_MIN).some(({ singles }) => singles)) return row;
   let start = edits.length - 1;
   let all = edits[start]!;
   for (let more; start > EDITS_COUNT_MAX && !edits[start]!.singles && (more = both(edits[start - 1]!, all)); start--) all = more;

@@ -1,7 +1,7 @@
 // One document on this device: what nodes have confirmed, and the edits that wait.
 
 import type { Schemas } from './api.js';
-import { type Json, field, namesOf, overlaid, patched, same } from './json.js';
+import { type Json, field, namesOf, overlaid, patched, patchedByAll, same } from './json.js';
 import type { Link } from './link.js';
 import type { Moment } from './moment.js';
 
@@ -117,7 +117,14 @@ export const edited = (document: Json | null, { op, change }: Edit) => (op === '
 export const confirmedOf = ({ base, branch }: Row) => (base && branch ? overlaid(base, branch.names, branch.values) : base);
 
 /** Returns the content that the app sees. */
-export const contentOf = (row: Row) => row.edits.reduce(edited, confirmedOf(row));
+export function contentOf(row: Row): Json | null {
+  let [content, patches] = [confirmedOf(row), [] as Json[]];
+  for (const { op, change } of row.edits) {
+    if (op === 'patch') patches.push(change!);
+    else [content, patches] = [change, []];
+  }
+  return content && patches.length ? patchedByAll(content, patches) : content;
+}
 
 /** Returns whether the edits of a row were made without its document, and not sent. They can reuse an erased id, so they outlast an erasure. */
 export const isBlind = ({ base, edits }: Row) => !base && !edits.some((edit) => edit.isFirst || edit.isTied);
