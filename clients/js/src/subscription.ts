@@ -136,8 +136,8 @@ export class Subscription {
     const step = await this.#steps?.next();
     if (step?.done && this.#isOpen) {
       if (!step.value) {
-        [this.#isOpen, this.#needsSnapshots, this.events, this.#steps] = [false, true, [], undefined];
-        return this.open();
+        [this.#needsSnapshots, this.#steps] = [true, undefined];
+        return this.#reopen();
       }
       this.isLive = true;
       this.error = this.#named = this.#steps = undefined;
