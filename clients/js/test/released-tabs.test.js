@@ -10,7 +10,7 @@ import { PACKAGE, becomes, findChromium, folder, radio, reservePort, startChromi
 
 const source = spawnSync('git', ['archive', 'f36768d', 'src'], { cwd: PACKAGE });
 if (source.status !== 0) {
-  console.log('skipped: tabs with the package of 0.5, because this folder lacks the history of the repository');
+  console.log('skipped: this clone lacks the history, from which the tabs get the package of 0.5');
   process.exit();
 }
 const browser = await startChromium(findChromium() || process.exit());
