@@ -9,23 +9,23 @@ mod copies;
 mod delivery;
 mod draft;
 mod later;
-mod shards;
 mod stranded;
 #[cfg(test)]
 mod tests;
 mod waiting;
 
+use std::cmp::Ordering;
 use std::sync::Arc;
 
 pub use self::causes::PendingCause;
 pub use self::delivery::{AskedVersion, DeliveryState, DeliveryVerdict};
 pub use self::draft::ReceiptDraft;
-pub use self::shards::ShardedMap;
 pub use self::stranded::{HubConfirmation, stranded_writes};
 pub use self::waiting::WaitingDocuments;
 use crate::id::EndpointId;
 use crate::index::fingerprints::{Section, SectionState};
 use crate::limits;
+pub use crate::shards::ShardedMap;
 use crate::wire::{LeafReport, SectionReceipt};
 
 /// A refusal with the same reason is noted again after this long, in milliseconds. Each one makes the hub store its reports.
@@ -34,11 +34,11 @@ const REFUSAL_EVERY_MS: u64 = 60_000;
 /// The newest report of each leaf, and the marks of this hub. A clone is cheap.
 #[derive(Debug, Clone, Default)]
 pub struct KnownFleet {
-    leaves: ShardedMap<32, Arc<KnownLeaf>>,
+    leaves: ShardedMap<[u8; 32], Arc<KnownLeaf>>,
     /// The states that receipts name.
-    marks: ShardedMap<12, StateMark>,
+    marks: ShardedMap<[u8; 12], StateMark>,
     /// The leaves whose last attempt this hub has refused. They stay here, because another hub may have accepted the leaf.
-    refusals: ShardedMap<32, Arc<RefusedLeaf>>,
+    refusals: ShardedMap<[u8; 32], Arc<RefusedLeaf>>,
     version: u64,
 }
 
@@ -132,6 +132,27 @@ impl KnownFleet {
     /// Returns the marks. They are valid only for the store whose sequence numbers they have.
     pub fn marks(&self) -> impl Iterator<Item = (SectionState, u64)> {
         self.marks.iter().filter_map(|(state, mark)| Some((*state, mark.seq?)))
+    }
+
+    /// Returns the reports that an earlier snapshot lacks.
+    pub fn reports_since<'a>(&'a self, earlier: &'a Self) -> impl Iterator<Item = &'a LeafReport> {
+        let is_known = |key, leaf| earlier.leaves.get(key).is_some_and(|known| Arc::ptr_eq(known, leaf));
+        let leaves = self.leaves.unshared(&earlier.leaves);
+        leaves.filter(move |(key, leaf)| !is_known(*key, *leaf)).map(|(_, leaf)| &leaf.report)
+    }
+
+    /// Returns the marks that an earlier snapshot lacks. Returns `None` if a mark of that snapshot has turned out wrong.
+    #[must_use]
+    pub fn marks_since(&self, earlier: &Self) -> Option<Vec<(SectionState, u64)>> {
+        let mut marks = Vec::new();
+        for (state, mark) in self.marks.unshared(&earlier.marks) {
+            match mark.seq.cmp(&earlier.mark(state)) {
+                Ordering::Less => return None,
+                Ordering::Equal => {}
+                Ordering::Greater => marks.extend(mark.seq.map(|seq| (*state, seq))),
+            }
+        }
+        Some(marks)
     }
 
     /// Returns a number that changes with each report, mark and refusal.

@@ -70,6 +70,7 @@ pub mod retention;
 pub mod schema;
 pub mod scope;
 pub mod settings;
+mod shards;
 pub mod shares;
 pub mod store;
 pub mod sync;

@@ -89,3 +89,14 @@ fn count_without_stranded_writes_holds_only_for_its_rights() {
     assert!(store.note("unstranded").unwrap().starts_with("[5000,"));
     assert_eq!([count("c"), count("d")], [0, 5_000]);
 }
+
+#[test]
+fn snapshot_gets_the_marks_that_have_advanced_and_notices_one_that_was_wrong() {
+    let mut known = super::KnownFleet::default();
+    [[1; 12], [2; 12]].into_iter().for_each(|state| known.hold(state, Some(5)));
+    let earlier = known.clone();
+    known.set_mark([2; 12], Some(9));
+    assert_eq!(known.marks_since(&earlier), Some(vec![([2; 12], 9)]));
+    known.set_mark([1; 12], None);
+    assert_eq!(known.marks_since(&earlier), None);
+}

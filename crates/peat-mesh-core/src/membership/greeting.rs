@@ -98,6 +98,18 @@ impl NodeKeys {
             capabilities,
         }
     }
+
+    /// Returns the greeting for a peer that has turned out to be a leaf.
+    #[must_use]
+    pub fn greeting_to_leaf(&self, list: &MemberList, capabilities: Capabilities) -> Greeting {
+        Greeting { records: self.records.clone(), lists: without_hashes(list), capabilities }
+    }
+}
+
+/// Returns the trusted secrets, each with zeros for its hash. A leaf compares no member list. Each leaf that joins changes the list, so
+/// a hub would otherwise hash the records of the whole fleet in nearly every handshake.
+fn without_hashes(list: &MemberList) -> Vec<(SecretId, ListHash)> {
+    list.keyring().trusted().iter().map(|keys| (keys.id(), ListHash::default())).collect()
 }
 
 /// The records of a node, and the state of its member list.
@@ -119,7 +131,7 @@ pub struct Admission {
     pub capabilities: Capabilities,
     /// The secrets that both ends trust, with the hashes that this node has sent.
     pub(crate) lists: Vec<(SecretId, ListHash)>,
-    /// Whether the peer has sent the same hashes. Both ends have the same value.
+    /// Whether the peer has sent the same hashes. Both ends have the same value, unless one of them is a leaf.
     pub(crate) are_equal: bool,
 }
 
@@ -185,7 +197,11 @@ impl Greeting {
             return Err(ProofError::Revoked { name: record.name().clone() });
         }
         let capabilities = self.capabilities.and(Capabilities::ALL);
-        let mut lists = list.hashes_for(capabilities).to_vec();
+        let mut lists = if record.rights().is_leaf() {
+            without_hashes(list)
+        } else {
+            list.hashes_for(capabilities).to_vec()
+        };
         lists.retain(|(secret, _)| self.lists.iter().any(|(theirs, _)| theirs == secret));
         let are_equal = lists.iter().all(|own| self.lists.contains(own));
         Ok(Admission { allowed: list.allowed(&record), record, capabilities, lists, are_equal })

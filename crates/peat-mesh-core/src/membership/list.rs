@@ -27,23 +27,46 @@ use super::{Capabilities, GroupRecord, Keyring, ListRecord, MemberKind, MemberRe
 use crate::document::BlindWriter;
 use crate::id::{DocId, EndpointId, NodeName};
 use crate::limits;
+use crate::shards::{ShardKey, ShardedMap};
 
 /// The hash of some records.
 pub type ListHash = [u8; 16];
 
 /// The invitations, revocations and groups that the trusted secrets have signed, as far as this node knows them.
+///
+/// A clone is cheap. Each leaf that joins adds records while other tasks have the list, so a full copy would grow with the fleet.
 #[derive(Debug, Clone)]
 pub struct MemberList {
     keyring: Arc<Keyring>,
-    records: BTreeMap<(EndpointId, SecretId), Arc<MemberRecord>>,
-    keys: BTreeMap<NodeName, BTreeSet<EndpointId>>,
-    revoked: BTreeSet<EndpointId>,
-    groups: BTreeMap<(RecordSubject, SecretId), Arc<GroupRecord>>,
+    records: ShardedMap<(EndpointId, SecretId), Arc<MemberRecord>>,
+    keys: ShardedMap<NodeName, BTreeSet<EndpointId>>,
+    revoked: Arc<BTreeSet<EndpointId>>,
+    groups: ShardedMap<(RecordSubject, SecretId), Arc<GroupRecord>>,
     /// From the data folder of this node. They admit nobody, and only tell which write rights a leaf has had.
-    retired_invitations: BTreeMap<EndpointId, Arc<MemberRecord>>,
+    retired_invitations: Arc<BTreeMap<EndpointId, Arc<MemberRecord>>>,
     omitted: Option<GroupRule>,
     /// For protocols without and with capabilities.
     hashes: [OnceLock<Vec<(SecretId, ListHash)>>; 2],
+}
+
+impl ShardKey for (EndpointId, SecretId) {
+    fn shard(&self) -> u16 {
+        self.0.0.shard()
+    }
+}
+
+impl ShardKey for (RecordSubject, SecretId) {
+    fn shard(&self) -> u16 {
+        let (kind, subject) = self.0;
+        u16::from_be_bytes([kind, subject[0]])
+    }
+}
+
+/// The names of a fleet often begin alike, so the shard is a hash, and the map is not ordered by name.
+impl ShardKey for NodeName {
+    fn shard(&self) -> u16 {
+        self.as_str().bytes().fold(0_u8, |hash, byte| hash.wrapping_mul(31).wrapping_add(byte)).into()
+    }
 }
 
 impl MemberList {
@@ -89,9 +112,11 @@ impl MemberList {
         if record.kind() == MemberKind::Revoked
             && self.keyring.secret_of(record.name(), record.key()).is_none()
         {
-            self.revoked.insert(record.key());
+            Arc::make_mut(&mut self.revoked).insert(record.key());
         }
-        self.keys.entry(record.name().clone()).or_default().insert(record.key());
+        let mut keys = self.keys.get(record.name()).cloned().unwrap_or_default();
+        keys.insert(record.key());
+        self.keys.insert(record.name().clone(), keys);
         self.records.insert((record.key(), record.signer()), Arc::new(record.clone()));
         self.hashes = Default::default();
         self.show_rights_of_group(record.key());
@@ -126,19 +151,31 @@ impl MemberList {
 
     /// Returns the records about groups that an earlier list lacks.
     pub fn group_records_since<'a>(&'a self, earlier: &'a Self) -> impl Iterator<Item = &'a GroupRecord> {
-        self.group_records().filter(|record| earlier.lacks_group_record(record))
+        let unshared = self.groups.unshared(&earlier.groups).map(|(_, record)| &**record);
+        unshared.filter(|record| earlier.lacks_group_record(record))
+    }
+
+    /// Returns the invitations and revocations that an earlier list lacks.
+    pub fn records_since<'a>(&'a self, earlier: &'a Self) -> impl Iterator<Item = &'a MemberRecord> {
+        let unshared = self.records.unshared(&earlier.records).map(|(_, record)| &**record);
+        unshared.filter(|record| earlier.lacks(record))
+    }
+
+    /// Returns whether this list is a clone of an earlier one whose [records](Self::records) have not changed, nor their rights.
+    pub(crate) fn shares_records(&self, earlier: &Self) -> bool {
+        self.records.count() == earlier.records.count()
+            && self.records.unshared(&earlier.records).next().is_none()
     }
 
     /// Returns all invitations and revocations, ordered by key. That of a leaf in a group shows the rights of its next invitation.
     pub fn records(&self) -> impl Iterator<Item = &MemberRecord> {
-        self.records.values().map(|record| &**record)
+        self.records.iter().map(|(_, record)| &**record)
     }
 
     /// Returns the invitation of a key, unless the key is revoked.
     #[must_use]
     pub fn invitation(&self, key: EndpointId) -> Option<&MemberRecord> {
-        let records = self.records.range((key, SecretId(Default::default()))..);
-        let mut records = records.map(|(_, record)| &**record).take_while(|record| record.key() == key);
+        let mut records = self.records_of(key).map(|record| &**record);
         records.find(|record| record.kind() == MemberKind::Invited).filter(|_| !self.is_revoked(key))
     }
 
@@ -151,8 +188,9 @@ impl MemberList {
     #[must_use]
     pub fn blind_writers(&self, doc: &DocId) -> Vec<BlindWriter> {
         let is_blind = |name: &NodeName| self.invitations_of(name).any(|it| it.rights().is_blind_for(doc));
-        let blind = self.keys.iter().filter(|(name, _)| is_blind(name));
+        let blind = BTreeMap::from_iter(self.keys.iter().filter(|(name, _)| is_blind(name)));
         blind
+            .into_iter()
             .map(|(name, keys)| BlindWriter {
                 name: name.clone(),
                 tags: keys.iter().map(EndpointId::tag).collect(),

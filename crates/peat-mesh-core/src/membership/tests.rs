@@ -185,3 +185,29 @@ fn own_prefix_allows_only_the_ids_of_the_device() {
     assert!(MemberRights::none().own("orders", &name("north/truck-7")).is_err());
     assert!(MemberRights::new("orders/a:b", "").is_err());
 }
+
+#[test]
+fn greeting_to_a_leaf_names_the_secrets_but_depends_on_no_record() {
+    let (ring, mut list) = (keyring(&secret(1)), MemberList::new(&keyring(&secret(1))));
+    let hub = NodeKeys::new(&ring, &name("hub"));
+    let before = hub.greeting_to_leaf(&list, Capabilities::ALL);
+    let invitation = ring.invite(&[7; 32], &name("v7"), MemberRights::ALL.leaf(true), Vec::new()).unwrap();
+    assert!(list.add(invitation.record()));
+    assert_eq!(hub.greeting_to_leaf(&list, Capabilities::ALL), before);
+    let of_leaf = MemberList::new(&keyring(&invitation.to_text()));
+    assert_eq!(before.admit(hub.endpoint_id(), &of_leaf).unwrap().lists.len(), 1);
+}
+
+#[test]
+fn list_tells_which_records_an_earlier_clone_lacks() {
+    let (ring, mut list) = (keyring(&secret(1)), MemberList::new(&keyring(&secret(1))));
+    let invite =
+        |number: u8| ring.invite(&[number; 32], &name(&format!("v{number}")), MemberRights::ALL, Vec::new());
+    let records = Vec::from_iter((0..=100).map(|number| invite(number).unwrap().record().clone()));
+    records[1..].iter().for_each(|record| assert!(list.add(record)));
+    let earlier = list.clone();
+    assert!(list.shares_records(&earlier));
+    assert!(list.add(&records[0]) && !list.shares_records(&earlier));
+    assert_eq!(Vec::from_iter(list.records_since(&earlier)), [&records[0]]);
+    assert!(list.records().is_sorted_by_key(MemberRecord::key));
+}

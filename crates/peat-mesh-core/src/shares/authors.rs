@@ -67,8 +67,13 @@ impl LeafNames {
         Self { list: Arc::clone(list), by_tag, written }
     }
 
-    pub(crate) fn is_of(&self, list: &Arc<MemberList>) -> bool {
-        Arc::ptr_eq(&self.list, list)
+    /// Moves on to a newer list if it has the same leaves and rights. Returns `false` if they must be collected again.
+    pub(crate) fn follow(&mut self, list: &Arc<MemberList>) -> bool {
+        let is_same = Arc::ptr_eq(&self.list, list) || list.shares_records(&self.list);
+        if is_same {
+            self.list = Arc::clone(list);
+        }
+        is_same
     }
 
     pub(crate) fn has(&self, name: &NodeName) -> bool {

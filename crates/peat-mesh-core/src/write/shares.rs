@@ -207,7 +207,7 @@ impl DocumentWriter {
             Arc::new(Mutex::new(ShareLedger::new(share_bytes, leaves, saved)))
         });
         let mut ledger = locked(ledger);
-        if !ledger.leaves.is_of(list) {
+        if !ledger.leaves.follow(list) {
             let earlier = std::mem::replace(&mut ledger.leaves, LeafNames::new(list));
             uncounted.widen(earlier.written.as_ref(), &ledger.leaves);
         }

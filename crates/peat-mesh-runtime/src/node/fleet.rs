@@ -30,7 +30,7 @@ type WaitingByLeaf = BTreeMap<EndpointId, Option<WaitingDocuments>>;
 #[derive(Debug, Clone, Default)]
 pub(crate) struct FleetView {
     /// The leaves that are connected to this node, by key.
-    pub(crate) connected: ShardedMap<32, Arc<PeerView>>,
+    pub(crate) connected: ShardedMap<[u8; 32], Arc<PeerView>>,
     pub(crate) known: KnownFleet,
     /// The last slow count, and until when it is used.
     waiting: Arc<Mutex<Option<(WaitingByLeaf, Instant)>>>,

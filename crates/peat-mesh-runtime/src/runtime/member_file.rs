@@ -93,7 +93,7 @@ fn drop_replaced(path: &Path, stored: &[ListRecord]) -> io::Result<()> {
 }
 
 fn append_new(folder: &Path, old: &MemberList, new: &MemberList) -> io::Result<()> {
-    append(folder, MEMBERS, new.records().filter(|record| old.lacks(record)))?;
+    append(folder, MEMBERS, new.records_since(old))?;
     let (notes, groups): (Vec<_>, Vec<_>) = new.group_records_since(old).partition(|record| record.is_note());
     // Notes come first, because a holding without the result of its trial would hide a warning.
     append(folder, NOTES, notes.iter())?;

@@ -212,8 +212,11 @@ impl Evidence {
         }
     }
 
-    fn own(&self, shared: &TransportState, me: Role) -> Vec<u8> {
+    fn own(&self, shared: &TransportState, me: Role, is_to_leaf: bool) -> Vec<u8> {
         match self {
+            Self::Records(list, own) if is_to_leaf => {
+                shared.identity.keys.greeting_to_leaf(list, *own).encode()
+            }
             Self::Records(list, own) => shared.identity.keys.greeting_with(list, *own).encode(),
             Self::Secret(session) => session.opening(me).to_vec(),
         }
@@ -255,7 +258,7 @@ pub(super) async fn dial(
     let evidence = Evidence::new(shared, connection, Role::Dialer, name)?;
     let has_positions = connection.alpn() != ALPN;
     let (mut send, mut recv) = connection.open_bi().await.map_err(transport)?;
-    let mut first = evidence.own(shared, Role::Dialer);
+    let mut first = evidence.own(shared, Role::Dialer, false);
     if has_positions {
         first.extend(own_hello(shared));
     }
@@ -283,7 +286,8 @@ pub(super) async fn accept(
     let refuse = |error: &HandshakeError| peer::close(connection, error.close_code(), error.close_reason());
     let admission = evidence.check(connection, Role::Dialer, &mut recv).await.inspect_err(refuse)?;
     slot.has_proved();
-    let both = [&evidence.own(shared, Role::Acceptor)[..], &own_hello(shared)].concat();
+    let is_leaf = admission.as_ref().is_some_and(|admission| admission.record.rights().is_leaf());
+    let both = [&evidence.own(shared, Role::Acceptor, is_leaf)[..], &own_hello(shared)].concat();
     send.write_all(&both).await.map_err(transport)?;
     let (peer, hello, mine) = read_hello(shared, connection, admission.as_deref(), &mut recv).await?;
     let mut terms = Terms { mine, theirs: None };

@@ -154,7 +154,7 @@ impl MemberList {
             if let ListRecord::Member(record) = record
                 && record.kind() == MemberKind::Invited
             {
-                self.retired_invitations.insert(record.key(), Arc::new(record.clone()));
+                Arc::make_mut(&mut self.retired_invitations).insert(record.key(), Arc::new(record.clone()));
             }
         }
         self.carried_over(stored, RecordSource::Folder).iter().for_each(|record| _ = self.add_any(record));

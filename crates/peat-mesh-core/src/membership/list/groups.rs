@@ -107,19 +107,22 @@ impl MemberList {
     pub(super) fn show_rights_of_group(&mut self, key: EndpointId) {
         let Some((place, group)) = self.group_of(key) else { return };
         let rights = group.carrying(&place.name, &self.known_writes(key));
-        for record in self.records.range_mut((key, ALL_SIGNERS[0])..=(key, ALL_SIGNERS[1])).map(|(_, it)| it)
-        {
-            if record.kind() == MemberKind::Invited && record.rights().is_leaf() && *record.rights() != rights
-            {
-                *record = Arc::new(record.shown_with(rights.clone()));
-            }
+        let invited =
+            self.records_of(key).filter(|it| it.kind() == MemberKind::Invited && it.rights().is_leaf());
+        let outdated = invited.filter(|record| *record.rights() != rights);
+        for record in Vec::from_iter(outdated.map(|record| record.shown_with(rights.clone()))) {
+            self.records.insert((key, record.signer()), Arc::new(record));
         }
+    }
+
+    /// Returns the invitations and revocations of a key, one for each secret.
+    pub(super) fn records_of(&self, key: EndpointId) -> impl Iterator<Item = &Arc<MemberRecord>> {
+        self.records.range((key, ALL_SIGNERS[0])..=(key, ALL_SIGNERS[1])).map(|(_, record)| record)
     }
 
     /// Returns the write rights of all invitations of a key of which this node knows.
     pub(super) fn known_writes(&self, key: EndpointId) -> Collections {
-        let records = self.records.range((key, ALL_SIGNERS[0])..=(key, ALL_SIGNERS[1])).map(|(_, it)| it);
-        let signed = records.chain(self.retired_invitations.get(&key));
+        let signed = self.records_of(key).chain(self.retired_invitations.get(&key));
         let signed = signed.filter_map(|record| MemberRecord::decode(record.bytes()));
         let held = self.holding(key).map_or_else(Collections::none, |holding| holding.write.clone());
         signed.filter(|record| record.rights().is_leaf()).fold(held, |all, it| all.or(&it.rights().write))
@@ -127,7 +130,7 @@ impl MemberList {
 
     /// Returns the records about groups and their leaves, of all secrets.
     pub fn group_records(&self) -> impl Iterator<Item = &GroupRecord> {
-        self.groups.values().map(|record| &**record)
+        self.groups.iter().map(|(_, record)| &**record)
     }
 
     pub(super) fn records_about(&self, subject: RecordSubject) -> impl Iterator<Item = &GroupRecord> {

@@ -82,7 +82,7 @@ impl Engine {
 
     /// Returns the connected leaves by key, each as of its last look.
     #[must_use]
-    pub fn seen_leaves(&self) -> ShardedMap<32, Arc<PeerView>> {
+    pub fn seen_leaves(&self) -> ShardedMap<[u8; 32], Arc<PeerView>> {
         self.reporter.as_ref().map(|reporter| reporter.connected.clone()).unwrap_or_default()
     }
 

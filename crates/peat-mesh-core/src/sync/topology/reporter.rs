@@ -38,7 +38,7 @@ pub(crate) struct Reporter {
     pub(crate) ended: Vec<LeafSighting>,
     /// The leaves that must show that they are still here.
     pub(crate) doubted: Vec<EndpointId>,
-    pub(crate) connected: ShardedMap<32, Arc<PeerView>>,
+    pub(crate) connected: ShardedMap<[u8; 32], Arc<PeerView>>,
     /// The time of this node minus the time since its start, in milliseconds.
     pub(crate) clock_base_ms: Option<i64>,
 }
