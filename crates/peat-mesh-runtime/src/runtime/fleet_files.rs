@@ -2,19 +2,25 @@
 //!
 //! The first line of `fleet-marks` is the cursor of its newest mark, so that the marks count only for a store that has had this change.
 //! The SHA-256 hash of the rest follows, and then each mark as `state: 12 bytes, sequence number: u64`.
+//!
+//! Both files grow with the fleet, so a hub rewrites them rarely, and appends what changes meanwhile to a [log].
 
+mod log;
+#[cfg(test)]
+mod tests;
+
+use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use bytes::BytesMut;
-use peat_mesh_core::NodeName;
+use bytes::{Bytes, BytesMut};
 use peat_mesh_core::fleet::KnownFleet;
 use peat_mesh_core::index::fingerprints::SectionState;
 use peat_mesh_core::limits::LEAF_REPORTS_PER_FRAME_MAX;
 use peat_mesh_core::store::Store;
-use peat_mesh_core::sync::REPORT_EVERY_MS;
 use peat_mesh_core::wire::{Decoder, Frame, LeafReport};
+use peat_mesh_core::{EndpointId, NodeName};
 use sha2::{Digest as _, Sha256};
 use tokio::sync::{mpsc, watch};
 use tracing::debug;
@@ -27,10 +33,13 @@ const REPORTS_FILE: &str = "fleet";
 const MARKS_FILE: &str = "fleet-marks";
 /// Size of a mark in its file, in bytes.
 const MARK_BYTES: usize = 20;
-/// Shortest wait before changes are stored, in milliseconds.
-const SAVE_MS_MIN: u64 = 1_000;
-/// What each leaf adds to that wait, in milliseconds. The files are written as a whole.
-const SAVE_MS_PER_LEAF: u64 = 50;
+/// Wait before changes are stored. A kill loses them, and the fleet view then shows sleeping leaves as overdue.
+const SAVE_AFTER: Duration = Duration::from_secs(1);
+/// The same wait after a failure, because the next attempt writes whole files.
+const RETRY_AFTER: Duration = Duration::from_secs(60);
+/// The files are rewritten when the log is this many times as large as `fleet`, and has [`LOG_BYTES_MIN`]. A start reads the whole log.
+const LOG_FACTOR: usize = 2;
+const LOG_BYTES_MIN: usize = 1024 * 1024;
 
 /// What an earlier run knew about the fleet.
 #[derive(Debug, Default)]
@@ -39,19 +48,40 @@ pub(super) struct StoredFleet {
     pub(super) marks: Vec<(SectionState, u64)>,
 }
 
-/// Reads the reports up to the first damaged one. No leaf is connected at a start.
+/// Reads each file up to its first damage. No leaf is connected at a start.
 pub(super) fn load(folder: &Path, me: &NodeName, lives: &Lives, store: &dyn Store) -> StoredFleet {
     let read = |name| std::fs::read(folder.join(name)).unwrap_or_default();
-    let mut bytes = BytesMut::from(&read(REPORTS_FILE)[..]);
-    let mut reports = Vec::new();
-    while let Ok(Some(Frame::Fleet(more))) = Decoder::default().take(&mut bytes) {
-        reports.extend(more);
+    let last_seq = store.last_seq().unwrap_or_default();
+    let mut newest = BTreeMap::new();
+    unpack_reports(&read(REPORTS_FILE), &mut newest);
+    let mut marks = unpack_marks(&read(MARKS_FILE), lives, last_seq).unwrap_or_default();
+    for (more_reports, more_marks) in log::entries(&read(log::FILE)) {
+        unpack_reports(more_reports, &mut newest);
+        marks.extend(unpack_marks(more_marks, lives, last_seq).unwrap_or_default());
     }
+    let mut reports = Vec::from_iter(newest.into_values());
     for report in &mut reports {
         report.is_connected &= report.hub != *me;
     }
-    let marks = unpack_marks(&read(MARKS_FILE), lives, store.last_seq().unwrap_or_default());
-    StoredFleet { reports, marks: marks.unwrap_or_default() }
+    StoredFleet { reports, marks }
+}
+
+fn pack_reports(reports: &[&LeafReport], copy: fn(&LeafReport) -> LeafReport) -> impl Iterator<Item = Bytes> {
+    let chunks = reports.chunks(LEAF_REPORTS_PER_FRAME_MAX / 2);
+    chunks.map(move |reports| Frame::Fleet(reports.iter().copied().map(copy).collect()).encode())
+}
+
+/// Keeps the newest report of each leaf. Of two with the same contact, the later one in the files has more fields.
+fn unpack_reports(bytes: &[u8], newest: &mut BTreeMap<EndpointId, LeafReport>) {
+    let mut bytes = BytesMut::from(bytes);
+    while let Ok(Some(Frame::Fleet(reports))) = Decoder::default().take(&mut bytes) {
+        for report in reports {
+            // An older version writes `fleet` and leaves the log, whose reports are older then.
+            if newest.get(&report.key).is_none_or(|known| known.contact_ms <= report.contact_ms) {
+                newest.insert(report.key, report);
+            }
+        }
+    }
 }
 
 fn pack_marks(marks: &[(SectionState, u64)], lives: &Lives) -> Vec<u8> {
@@ -74,55 +104,83 @@ fn unpack_marks(bytes: &[u8], lives: &Lives, last_seq: u64) -> Option<Vec<(Secti
     marks.map(|mark| Some((*mark.first_chunk()?, u64::from_be_bytes(*mark.last_chunk()?)))).collect()
 }
 
-fn save(folder: &Path, known: &KnownFleet, lives: &Lives) -> io::Result<()> {
-    private::replace_file(&folder.join(REPORTS_FILE), |file| {
-        let all = Vec::from_iter(known.reports());
-        // An older version reads up to its own list, and stops in the next one.
-        for copy in [LeafReport::for_version_0_3, LeafReport::for_version_0_4, LeafReport::clone] {
-            for reports in all.chunks(LEAF_REPORTS_PER_FRAME_MAX / 2) {
-                file.write_all(&Frame::Fleet(reports.iter().copied().map(copy).collect()).encode())?;
-            }
-        }
-        Ok(())
-    })?;
-    let marks = pack_marks(&Vec::from_iter(known.marks()), lives);
-    private::replace_file(&folder.join(MARKS_FILE), |file| file.write_all(&marks))
+/// Writes the files of one run.
+struct FleetWriter {
+    folder: PathBuf,
+    lives: Lives,
+    /// What the files have. `None` at the start and after a failure, when the log can end in half an entry.
+    saved: Option<KnownFleet>,
+    /// The sizes of `fleet` and of the log, in bytes.
+    reports_bytes: usize,
+    log_bytes: usize,
 }
 
-/// Stores changes within a minute, and when the driver ends. The shutdown waits for `_parted`.
+impl FleetWriter {
+    fn new(folder: PathBuf, lives: Lives) -> Self {
+        Self { folder, lives, saved: None, reports_bytes: 0, log_bytes: 0 }
+    }
+
+    /// Stores what has changed. The last call of a run leaves no log, because older versions do not read it.
+    fn save(&mut self, known: KnownFleet, is_last: bool) -> io::Result<()> {
+        let has_room = self.log_bytes < LOG_BYTES_MIN.max(LOG_FACTOR * self.reports_bytes);
+        let saved = self.saved.take().filter(|_| has_room && !is_last);
+        match saved.and_then(|saved| Some((known.marks_since(&saved)?, saved))) {
+            Some((marks, saved)) => self.append(&Vec::from_iter(known.reports_since(&saved)), &marks)?,
+            None => self.rewrite(&known)?,
+        }
+        self.saved = Some(known);
+        Ok(())
+    }
+
+    fn append(&mut self, reports: &[&LeafReport], marks: &[(SectionState, u64)]) -> io::Result<()> {
+        if !reports.is_empty() || !marks.is_empty() {
+            let reports = Vec::from_iter(pack_reports(reports, LeafReport::clone)).concat();
+            self.log_bytes += log::append(&self.folder, &reports, &pack_marks(marks, &self.lives))?;
+        }
+        Ok(())
+    }
+
+    fn rewrite(&mut self, known: &KnownFleet) -> io::Result<()> {
+        let (all, mut bytes) = (Vec::from_iter(known.reports()), 0);
+        private::replace_file(&self.folder.join(REPORTS_FILE), |file| {
+            // An older version reads up to its own list, and stops in the next one.
+            for copy in [LeafReport::for_version_0_3, LeafReport::for_version_0_4, LeafReport::clone] {
+                for frame in pack_reports(&all, copy) {
+                    file.write_all(&frame)?;
+                    bytes += frame.len();
+                }
+            }
+            Ok(())
+        })?;
+        // Before the marks, because the log can have a mark that has turned out wrong.
+        private::remove_file(&self.folder.join(log::FILE))?;
+        (self.reports_bytes, self.log_bytes) = (bytes, 0);
+        let marks = pack_marks(&Vec::from_iter(known.marks()), &self.lives);
+        private::replace_file(&self.folder.join(MARKS_FILE), |file| file.write_all(&marks))
+    }
+}
+
+/// Stores changes within a second, and when the driver ends. The shutdown waits for `_parted`.
 pub(super) async fn keep(
     folder: PathBuf,
     lives: Lives,
     mut views: watch::Receiver<FleetView>,
     _parted: mpsc::Sender<()>,
 ) {
-    while views.changed().await.is_ok() {
-        let wait_ms =
-            (views.borrow().known.count() as u64 * SAVE_MS_PER_LEAF).clamp(SAVE_MS_MIN, REPORT_EVERY_MS);
+    let (mut writer, mut wait) = (FleetWriter::new(folder, lives), SAVE_AFTER);
+    while views.changed().await.is_ok() || writer.log_bytes > 0 {
         let mut ended = views.clone();
-        let _ = tokio::time::timeout(Duration::from_millis(wait_ms), ended.wait_for(|_| false)).await;
+        let is_last = tokio::time::timeout(wait, ended.wait_for(|_| false)).await.is_ok();
         let known = views.borrow_and_update().known.clone();
-        let folder = folder.clone();
-        let lives = lives.clone();
+        let save = move || (writer.save(known, is_last), writer);
+        let Ok((saved, back)) = tokio::task::spawn_blocking(save).await else { return };
+        (writer, wait) = (back, if saved.is_ok() { SAVE_AFTER } else { RETRY_AFTER });
         // The store reports a full or broken disk.
-        if let Ok(Err(cause)) = tokio::task::spawn_blocking(move || save(&folder, &known, &lives)).await {
+        if let Err(cause) = saved {
             debug!(%cause, "Cannot store the reports of leaves");
         }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn marks_count_only_undamaged_and_for_a_store_that_has_their_changes() {
-        let marks = vec![([1; 12], 10), ([2; 12], 7)];
-        let mut bytes = pack_marks(&marks, &Lives::new(1));
-        assert_eq!(unpack_marks(&bytes, &Lives::new(1), 10), Some(marks));
-        assert_eq!(unpack_marks(&bytes, &Lives::new(1), 9), None);
-        assert_eq!(unpack_marks(&bytes, &Lives::new(2), 10), None);
-        *bytes.last_mut().unwrap() = 9;
-        assert_eq!(unpack_marks(&bytes, &Lives::new(1), 10), None);
+        if is_last {
+            return;
+        }
     }
 }
