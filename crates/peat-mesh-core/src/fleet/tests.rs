@@ -67,8 +67,10 @@ fn list_and_change_index_find_the_same_later_changes() {
         for (section, mark) in sections.iter().zip(marks) {
             let later = changes.iter().filter(|it| it.seq > mark && section.has(&it.doc));
             let live = later.clone().filter(|it| it.action == crate::store::Action::Put);
-            assert_eq!(found[&section.split()].all, Vec::from_iter(later.map(|it| it.seq)));
-            assert_eq!(found[&section.split()].live, Vec::from_iter(live.map(|it| it.seq)));
+            let none = Default::default();
+            let found = found.of(section).unwrap_or(&none);
+            assert_eq!(found.all, Vec::from_iter(later.map(|it| it.seq)));
+            assert_eq!(found.live, Vec::from_iter(live.map(|it| it.seq)));
         }
     }
 }
@@ -99,4 +101,32 @@ fn snapshot_gets_the_marks_that_have_advanced_and_notices_one_that_was_wrong() {
     assert_eq!(known.marks_since(&earlier), Some(vec![([2; 12], 9)]));
     known.set_mark([1; 12], None);
     assert_eq!(known.marks_since(&earlier), None);
+}
+
+#[test]
+fn orders_of_many_leaves_wait_since_their_first_write() {
+    let store = MemoryStore::default();
+    let mut writer = DocumentWriter::new(&store, [1; 16]).unwrap();
+    // More sections than one turn lists, so that the change index serves the others.
+    let leaves = Vec::from_iter((0..200_u8).map(|number| {
+        let name = crate::id::NodeName::new(&format!("van-{number}")).unwrap();
+        (
+            crate::id::EndpointId([number; 32]),
+            crate::membership::MemberRights::none().own("orders", &name).unwrap(),
+        )
+    }));
+    let start_ms = 1_800_000_000_000;
+    for (order, number) in (0..2).flat_map(|order| (0..200).map(move |number| (order, number))) {
+        let doc = format!("orders/van-{number}:{order}").parse().unwrap();
+        writer.run(
+            &store,
+            [WriteRequest::of_client(doc, WriteOp::Put(Default::default()))],
+            start_ms + 1_000 * order + number,
+        );
+    }
+    let asked = Vec::from_iter(leaves.iter().map(|(key, rights)| (*key, rights)));
+    let waiting = super::KnownFleet::default().waiting(&store, &asked).unwrap();
+    let expected =
+        (0..200).map(|number| super::WaitingDocuments { count: 2, since_ms: Some(start_ms + number) });
+    assert_eq!(Vec::from_iter(waiting.into_values()), Vec::from_iter(expected));
 }

@@ -1,6 +1,6 @@
 //! Counts the documents that a hub has for leaves.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use super::KnownFleet;
 use super::delivery::last_writer;
@@ -57,11 +57,14 @@ impl KnownFleet {
         leaves: &[(EndpointId, &MemberRights)],
     ) -> Result<BTreeMap<EndpointId, WaitingDocuments>, StoreError> {
         let keyspaces = store.collections()?;
-        let mut asked = Vec::new();
+        let mut asked = Vec::with_capacity(leaves.len());
         for &(key, rights) in leaves {
             let live = keyspaces.iter().flat_map(|(keyspace, _)| Section::all_in(keyspace, &rights.read));
             let named = self.report(key).into_iter().flat_map(|it| &it.receipt).flat_map(|it| &it.sections);
-            for section in BTreeSet::from_iter(live.chain(named.map(|it| it.section.clone()))) {
+            let mut sections = Vec::from_iter(live.chain(named.map(|it| it.section.clone())));
+            sections.sort_unstable();
+            sections.dedup();
+            for section in sections {
                 asked.push((key, rights, self.confirmed_seq(key, &section), section));
             }
         }
@@ -70,7 +73,10 @@ impl KnownFleet {
         let mut lookup = ChangeLookup { store, found: BTreeMap::new() };
         let mut all = BTreeMap::<EndpointId, WaitingDocuments>::new();
         for (key, rights, confirmed, section) in &asked {
-            let SectionChanges { all: seqs, live } = &changes[&section.split()];
+            let waiting = all.entry(*key).or_default();
+            let Some(SectionChanges { all: seqs, live, local, first_local }) = changes.of(section) else {
+                continue;
+            };
             let later = match *confirmed {
                 Some(0) => &live[..],
                 Some(confirmed) => &seqs[seqs.partition_point(|seq| *seq <= confirmed)..],
@@ -83,9 +89,19 @@ impl KnownFleet {
             let checked_count = if rights.may_write(section.split().0) { OWN_CHANGES_COUNT_MAX } else { 0 };
             let (checked, rest) = later.split_at(checked_count.min(later.len()));
             let mut foreign = checked.to_vec();
-            foreign.retain(|seq| lookup.get(*seq).is_none_or(|(_, writer)| writer != Some(key.tag())));
-            let since_ms = foreign.first().or(rest.first()).and_then(|seq| lookup.time_ms(*seq));
-            let waiting = all.entry(*key).or_default();
+            foreign.retain(|seq| {
+                local.binary_search(seq).is_ok()
+                    || lookup.get(*seq).is_none_or(|(_, writer)| writer != Some(key.tag()))
+            });
+            let since_ms = foreign.first().or(rest.first()).and_then(|seq| match first_local {
+                // A prefix has one reader as a rule, so this is one read for each leaf with an order, instead of four.
+                Some(doc) if local.first() == Some(seq) && section.split().1.is_some() => store
+                    .record(doc)
+                    .ok()?
+                    .filter(|record| record.seq == *seq)
+                    .map(|record| record.changed_ms),
+                _ => lookup.time_ms(*seq),
+            });
             waiting.count += (foreign.len() + rest.len()) as u64;
             waiting.since_ms = waiting.since_ms.into_iter().chain(since_ms).min();
         }

@@ -2,12 +2,13 @@
 
 use std::cmp::Ordering;
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use axum::Json;
 use axum::body::Body;
 use axum::http::{HeaderMap, StatusCode};
 use peat_mesh_core::limits;
-use peat_mesh_runtime::{EndpointId, LeafStatus, RequiredSetting};
+use peat_mesh_runtime::{EndpointId, LeafStatus, NodeName, RequiredSetting};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -151,21 +152,23 @@ impl From<LeafStatus> for FleetDevice {
     }
 }
 
-impl FleetDevice {
-    /// `text` is in lower case. Only a longer text finds a key, because most keys have any short number.
-    fn matches(&self, text: &str) -> bool {
-        let mut names = [&self.name].into_iter().chain(&self.group).chain(&self.hub).chain(&self.version);
-        names.any(|name| name.to_lowercase().contains(text))
-            || self.warnings.contains(&text)
-            || text == "pending" && self.state == text
-            || text.len() >= KEY_DIGITS_MIN && self.key.contains(text)
-    }
+/// `text` is in lower case. Only a longer text finds a key, because most keys have any short number.
+fn is_match(leaf: &LeafStatus, text: &str) -> bool {
+    let names = [&leaf.name].into_iter().chain(&leaf.group).chain(&leaf.hub).map(NodeName::as_str);
+    names.chain(leaf.version.as_deref()).any(|name| name.to_lowercase().contains(text))
+        || warning_names(leaf).any(|warning| warning == text)
+        || text == "pending" && leaf.state().as_str() == text
+        || text.len() >= KEY_DIGITS_MIN && leaf.key.to_string().contains(text)
+}
+
+fn warning_names(leaf: &LeafStatus) -> impl Iterator<Item = &'static str> {
+    leaf.warnings.iter().map(|warning| warning.as_str())
 }
 
 /// Fewest hex digits that find a key.
 const KEY_DIGITS_MIN: usize = 6;
 
-type DeviceOrder = fn(&FleetDevice, &FleetDevice) -> Ordering;
+type DeviceOrder = fn(&LeafStatus, &LeafStatus) -> Ordering;
 
 /// The fields to sort by. "Never" is the longest time ago.
 const ORDERS: [(&str, DeviceOrder); 15] = [
@@ -173,21 +176,22 @@ const ORDERS: [(&str, DeviceOrder); 15] = [
     ("key", |a, b| a.key.cmp(&b.key)),
     ("group", |a, b| a.group.cmp(&b.group)),
     ("hub", |a, b| a.hub.cmp(&b.hub)),
-    ("connected", |a, b| a.connected.cmp(&b.connected)),
-    ("in_sync", |a, b| a.in_sync.cmp(&b.in_sync)),
-    ("last_contact_secs", |a, b| by_age(a.last_contact_secs, b.last_contact_secs)),
-    ("last_in_sync_secs", |a, b| by_age(a.last_in_sync_secs, b.last_in_sync_secs)),
-    ("waiting", |a, b| a.waiting.cmp(&b.waiting)),
+    ("connected", |a, b| a.is_connected.cmp(&b.is_connected)),
+    ("in_sync", |a, b| a.is_in_sync.cmp(&b.is_in_sync)),
+    ("last_contact_secs", |a, b| by_age(a.last_contact, b.last_contact)),
+    ("last_in_sync_secs", |a, b| by_age(a.last_in_sync, b.last_in_sync)),
+    ("waiting", |a, b| a.documents_waiting.cmp(&b.documents_waiting)),
     ("bytes_sent", |a, b| a.bytes_sent.cmp(&b.bytes_sent)),
     ("bytes_received", |a, b| a.bytes_received.cmp(&b.bytes_received)),
     ("version", |a, b| a.version.cmp(&b.version)),
     ("clock_ahead_secs", |a, b| a.clock_ahead_secs.cmp(&b.clock_ahead_secs)),
     ("ahead", |a, b| a.ahead.cmp(&b.ahead)),
-    ("warnings", |a, b| a.warnings.cmp(&b.warnings)),
+    ("warnings", |a, b| warning_names(a).cmp(warning_names(b))),
 ];
 
-fn by_age(a: Option<u64>, b: Option<u64>) -> Ordering {
-    a.unwrap_or(u64::MAX).cmp(&b.unwrap_or(u64::MAX))
+fn by_age(a: Option<Duration>, b: Option<Duration>) -> Ordering {
+    let secs = |age: Option<Duration>| age.map_or(u64::MAX, |age| age.as_secs());
+    secs(a).cmp(&secs(b))
 }
 
 /// Lists the leaves of the formation. Each hub has the same list.
@@ -216,23 +220,20 @@ pub(crate) async fn list(Caller(node): Caller, params: Params) -> Result<Json<Li
     // What waits for a device that is off must be counted, which is spared for those that are not returned.
     let needs_all = ["waiting", "last_in_sync_secs"].contains(&field);
     let list = move || {
-        let fleet = if needs_all { node.fleet() } else { node.reported_fleet() };
-        let lost_settings = LostSetting::all(&fleet);
-        let mut devices =
-            Vec::from_iter(fleet.into_iter().map(|leaf| (FleetDevice::from(leaf.clone()), leaf)));
-        let (count, search) = (devices.len(), search.unwrap_or_default().trim().to_lowercase());
-        let connected = devices.iter().filter(|(device, _)| device.connected).count();
-        let in_sync = devices.iter().filter(|(device, _)| device.in_sync).count();
-        let ahead = devices.iter().filter_map(|(device, _)| device.ahead).fold(0, u64::saturating_add);
+        let mut leaves = if needs_all { node.fleet() } else { node.reported_fleet() };
+        let lost_settings = LostSetting::all(&leaves);
+        let (count, search) = (leaves.len(), search.unwrap_or_default().trim().to_lowercase());
+        let connected = leaves.iter().filter(|leaf| leaf.is_connected).count();
+        let in_sync = leaves.iter().filter(|leaf| leaf.is_in_sync).count();
+        let ahead = leaves.iter().filter_map(|leaf| leaf.ahead).fold(0, u64::saturating_add);
         let mut warnings = BTreeMap::new();
-        for warning in devices.iter().flat_map(|(device, _)| &device.warnings) {
-            *warnings.entry((*warning).to_owned()).or_default() += 1;
+        for warning in leaves.iter().flat_map(warning_names) {
+            *warnings.entry(warning.to_owned()).or_default() += 1;
         }
-        devices.retain(|(device, _)| device.matches(&search));
-        devices.sort_by(|(a, _), (b, _)| if is_reversed { compare(b, a) } else { compare(a, b) });
-        let matches = devices.len();
-        devices.truncate(limit.map_or(usize::MAX, |limit| limit as usize));
-        let mut leaves = Vec::from_iter(devices.into_iter().map(|(_, leaf)| leaf));
+        leaves.retain(|leaf| search.is_empty() || is_match(leaf, &search));
+        leaves.sort_by(|a, b| if is_reversed { compare(b, a) } else { compare(a, b) });
+        let matches = leaves.len();
+        leaves.truncate(limit.map_or(usize::MAX, |limit| limit as usize));
         if !needs_all {
             node.add_waiting(&mut leaves);
         }

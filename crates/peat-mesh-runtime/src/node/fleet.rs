@@ -97,7 +97,8 @@ pub(super) fn former_leaves<'a>(
     list: &'a MemberList,
     known: &'a KnownFleet,
 ) -> impl Iterator<Item = &'a LeafReport> {
-    known.reports().filter(|report| !list.has_name(&report.name))
+    // The lookup by key is much faster, and suffices for nearly all.
+    known.reports().filter(|report| list.invitation(report.key).is_none() && !list.has_name(&report.name))
 }
 
 /// A device of the fleet, as the last hub that had contact with it has reported.
@@ -267,9 +268,9 @@ impl Node {
     fn count_waiting(&self, fleet: &[LeafStatus]) -> Option<WaitingByLeaf> {
         let view = self.shared.fleet.borrow().clone();
         let list = self.member_list();
-        let off = fleet.iter().filter(|leaf| !leaf.is_connected);
+        let off = BTreeSet::from_iter(fleet.iter().filter(|leaf| !leaf.is_connected).map(|leaf| leaf.key));
         let off =
-            Vec::from_iter(off.filter_map(|leaf| Some((leaf.key, list.invitation(leaf.key)?.rights()))));
+            Vec::from_iter(off.into_iter().filter_map(|key| Some((key, list.invitation(key)?.rights()))));
         if off.is_empty() {
             return None;
         }
@@ -357,29 +358,36 @@ impl Node {
                     .and_then(LeafReport::health)
                     .map(|it| it.stranded.clone())
                     .unwrap_or_default(),
-                is_inactive_key: true,
+                is_inactive_key: false,
             }
         };
-        let mut fleet = Vec::from_iter(invited_leaves(&list).map(|record| row(record.name(), record.key())));
+        // The list and the reports are ordered by key. In the order of names, most lookups of a large fleet would miss the CPU's cache.
+        let mut fleet = Vec::with_capacity(invited_leaves(&list).count());
+        for record in invited_leaves(&list) {
+            let mut leaf = row(record.name(), record.key());
+            leaf.warnings.extend(list.renewal_warnings(leaf.key));
+            fleet.push(leaf);
+        }
         for report in former_leaves(&list, &known) {
             let mut leaf = row(&report.name, report.key);
             leaf.warnings.push(LeafWarning::NeedsInvitation);
             fleet.push(leaf);
         }
-        fleet.sort_by(|one, other| one.name.cmp(&other.name));
-        for keys in fleet.chunk_by_mut(|one, other| one.name == other.name) {
-            if let Some(last) = keys.iter_mut().min_by_key(|leaf| moment.absence(known.leaf(leaf.key))) {
-                last.is_inactive_key = false;
-                if list.invitation(last.key).is_some() {
-                    last.warnings.extend(list.renewal_warnings(last.key));
+        fleet.sort_by_cached_key(|leaf| leaf.name.clone());
+        for keys in fleet.chunk_by_mut(|one, other| one.name == other.name).filter(|keys| keys.len() > 1) {
+            let active = keys.iter().map(|leaf| leaf.key).min_by_key(|key| moment.absence(known.leaf(*key)));
+            for leaf in keys.iter_mut().filter(|leaf| Some(leaf.key) != active) {
+                // Only the key that counts needs a renewal.
+                if list.invitation(leaf.key).is_some() {
+                    *leaf = row(&leaf.name, leaf.key);
                 }
+                leaf.is_inactive_key = true;
             }
         }
         // Anyone can claim a name, so a pending device is never one of the keys of a member.
         fleet.extend(self.waiting_devices().into_iter().map(|device| LeafStatus {
             group: Some(device.group),
             pending: Some(device.reason),
-            is_inactive_key: false,
             ..row(&device.name, device.key)
         }));
         fleet.sort_by(|one, other| one.name.cmp(&other.name));

@@ -96,8 +96,10 @@ impl MemberList {
     /// Returns whether a leaf can depend on an address that its group does not have. A hub of version 0.5 notes no result.
     #[must_use]
     pub fn lacks_way(&self, key: EndpointId) -> bool {
-        self.follows(GroupRule::ProvedAddress)
-            && self.untried(key).is_some()
-            && self.trial(key).map_or_else(|| self.dropped_for(key).next().is_some(), |it| !it.has_way())
+        let Some((_, untried)) = self.untried(key).filter(|_| self.follows(GroupRule::ProvedAddress)) else {
+            return false;
+        };
+        let trial = self.last_trial(key).filter(|last| last.list == untried.list);
+        trial.map_or_else(|| self.dropped_for(key).next().is_some(), |it| !it.has_way())
     }
 }
