@@ -22,11 +22,16 @@ pub(crate) const USAGE: &str = "usage: peat-mesh-bench SCENARIO [--docs N] [--se
   rest        traffic between two idle nodes [60 s]
   restart     memory and CPU of a node that joins or starts; time to connect and to stop [50000]
   blob        blobs between nodes, compared with bare iroh-blobs and nginx; many small ones; memory [1 GiB, 10000 small ones]
-  all         all scenarios with smaller sizes, and a table at the end
+  all         all scenarios above with smaller sizes, and a table at the end
+
+These need root and the program peat-mesh-node. --docs is the number of leaves, and --check is always on:
+  swarm            sleeping leaves over two intervals, and a kill of their hub, which has 256 MiB and half a core [10000; 900 s]
+  swarm-connected  leaves that stay connected, idle and with writes [3000; 60 s for each]
+  swarm-compare    packets of swarm leaves and of real ones, `sleeping` and `connected` [100; an interval of 15 s]
 
 --json writes the figures to a file, --table also prints them as a table. --check exits with 1 if a budget is missed.
-For `documents`: --node measures another build of peat-mesh-node.
-For `documents` and `lifecycle`: --only measures the parts whose name contains the text.";
+For `documents` and the swarm: --node measures another build of peat-mesh-node.
+For `documents`, `lifecycle` and `swarm-compare`: --only measures the parts whose name contains the text.";
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Scenario {
@@ -48,6 +53,16 @@ pub(crate) enum Scenario {
     Rest,
     Restart,
     Blob,
+    Swarm,
+    SwarmConnected,
+    SwarmCompare,
+}
+
+impl Scenario {
+    /// Returns whether the scenario needs root, and so is no part of `all`.
+    pub(crate) fn is_swarm(self) -> bool {
+        matches!(self, Self::Swarm | Self::SwarmConnected | Self::SwarmCompare)
+    }
 }
 
 /// Default documents or changes and seconds of a scenario, alone and within `all`.
@@ -73,7 +88,7 @@ const fn sizes(
 /// Default size of the large blob in bytes, alone and within `all`.
 const BLOB_BYTES: (u64, u64) = (1 << 30, 1 << 26);
 
-const SCENARIOS: [Sizes; 18] = [
+const SCENARIOS: [Sizes; 21] = [
     sizes(Scenario::Propagate, "propagate", (1_000, 0), (300, 0), false),
     sizes(Scenario::Reconnect, "reconnect", (100_000, 0), (10_000, 0), true),
     sizes(Scenario::Join, "join", (100_000, 0), (10_000, 0), true),
@@ -92,6 +107,9 @@ const SCENARIOS: [Sizes; 18] = [
     sizes(Scenario::Rest, "rest", (0, 60), (0, 20), false),
     sizes(Scenario::Restart, "restart", (50_000, 0), (10_000, 0), true),
     sizes(Scenario::Blob, "blob", (10_000, 0), (1_000, 0), false),
+    sizes(Scenario::Swarm, "swarm", (10_000, 900), (0, 0), false),
+    sizes(Scenario::SwarmConnected, "swarm-connected", (3_000, 60), (0, 0), false),
+    sizes(Scenario::SwarmCompare, "swarm-compare", (100, 15), (0, 0), false),
 ];
 
 /// One scenario with its size.
@@ -108,9 +126,9 @@ pub(crate) struct Task {
 pub(crate) struct Arguments {
     pub(crate) tasks: Vec<Task>,
     pub(crate) json: Option<PathBuf>,
-    /// A `peat-mesh-node` program. Only `documents` uses it.
+    /// A `peat-mesh-node` program. Only `documents` and the swarm use it.
     pub(crate) node: Option<PathBuf>,
-    /// The parts of `documents` or `lifecycle` to measure: those whose name contains this text.
+    /// The parts of `documents`, `lifecycle` or `swarm-compare` to measure: those whose name contains this text.
     pub(crate) only: String,
     pub(crate) is_checked: bool,
     /// Whether to print a table at the end. Always true for several scenarios.
@@ -155,7 +173,9 @@ impl Arguments {
             let bytes = bytes.filter(|_| !is_all).unwrap_or(own_bytes);
             Task { scenario: of.scenario, docs, secs: secs.unwrap_or(own_secs), bytes }
         };
-        let tasks: Vec<Task> = SCENARIOS.iter().filter(|of| is_all || of.name == name).map(task).collect();
+        let is_chosen = |of: &&Sizes| is_all && !of.scenario.is_swarm() || of.name == name;
+        let tasks: Vec<Task> = SCENARIOS.iter().filter(is_chosen).map(task).collect();
+        is_checked |= tasks.iter().any(|task| task.scenario.is_swarm());
         if tasks.is_empty() {
             return Err(format!("unknown scenario {name:?}"));
         }
@@ -184,7 +204,7 @@ mod tests {
     #[test]
     fn the_size_given_to_all_is_for_the_sets_only() {
         let tasks = parse("all --docs 500").map(|arguments| arguments.tasks).unwrap_or_default();
-        assert_eq!(tasks.len(), SCENARIOS.len());
+        assert_eq!(tasks.len(), SCENARIOS.iter().filter(|of| !of.scenario.is_swarm()).count());
         let docs = |scenario| tasks.iter().find(|task| task.scenario == scenario).map(|task| task.docs);
         assert_eq!((docs(Scenario::Join), docs(Scenario::Puts)), (Some(500), Some(20_000)));
     }

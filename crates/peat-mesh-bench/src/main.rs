@@ -33,6 +33,7 @@ mod rest;
 mod restart;
 mod samples;
 mod soak;
+mod swarm;
 mod usage;
 
 use std::process::ExitCode;
@@ -64,6 +65,11 @@ async fn dispatch() -> ExitCode {
             return ExitCode::from(64);
         }
     };
+    if arguments.tasks.iter().any(|task| task.scenario.is_swarm())
+        && let Err(problem) = swarm::enter_namespace()
+    {
+        return status(Err(problem));
+    }
     // In both cases, dropping the nodes stops their processes and deletes their folders.
     tokio::select! {
         done = bench(&arguments) => status(done),
@@ -111,6 +117,7 @@ async fn bench(arguments: &Arguments) -> Result<bool, Failed> {
 
 async fn run(task: Task, arguments: &Arguments) -> Result<Report, Failed> {
     let Task { scenario, docs, secs, bytes } = task;
+    let program = arguments.node.as_deref();
     match scenario {
         Scenario::Propagate => propagate::run(docs).await,
         Scenario::Reconnect => reconnect::equal(docs).await,
@@ -130,5 +137,8 @@ async fn run(task: Task, arguments: &Arguments) -> Result<Report, Failed> {
         Scenario::Rest => rest::run(secs).await,
         Scenario::Restart => restart::run(docs).await,
         Scenario::Blob => blob::run(docs, bytes).await,
+        Scenario::Swarm => swarm::sleeping(docs, secs, program).await,
+        Scenario::SwarmConnected => swarm::connected(docs, secs, program).await,
+        Scenario::SwarmCompare => swarm::compare(docs, secs, program, &arguments.only).await,
     }
 }

@@ -174,5 +174,9 @@ pub mod internals {
     pub mod tls {
         pub use crate::transport::tls::*;
     }
+    /// See the module of the same name.
+    pub mod transport {
+        pub use crate::transport::{HubAsker, Locality, Transport, TransportEvent, TransportSettings};
+    }
     pub use crate::node::{peer_views, put_bytes};
 }
