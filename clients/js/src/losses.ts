@@ -8,7 +8,7 @@ import { type Json, bytesOf, hashesIn, picked, same } from './json.js';
 import type { Link } from './link.js';
 import { covers, partOf } from './prefixes.js';
 import { type Edit, type Row, confirmedOf, emptyRow, markersOf, newId, seenElsewhere } from './row.js';
-import { STANDING_EVERY_MS, isUpToDate } from './standing.js';
+import { ON_SCHEDULE, STANDING_EVERY_MS, standingIn } from './standing.js';
 import { Refused } from './types.js';
 import { type Question, lookUp, seenOf } from './versions.js';
 import { DAY_MS, WAIT_DAYS_MAX, isOverdue, isWithin } from './waiting.js';
@@ -20,6 +20,8 @@ import { DAY_MS, WAIT_DAYS_MAX, isOverdue, isWithin } from './waiting.js';
 export const OWN_MS_MAX = 300_000;
 /** Time in which a node notices that it is cut off, in milliseconds. */
 const NOTICE_MS_MAX = 60_000;
+/** A leaf that is on schedule has synced within this time, in milliseconds. */
+const SLEEP_MS_MAX = DAY_MS;
 /** How long a receipt stays after its node has passed the edit on, or its author has logged out, in milliseconds. */
 export const RECEIPT_MS_MAX = 30 * DAY_MS;
 /** Size of the newest receipts that stay, in bytes: of edits that were passed on, and of the others. */
@@ -67,7 +69,7 @@ const cutOff = new WeakMap<Api, Map<string, number>>();
 async function hasCaughtUp(api: Api, collection: string) {
   const times = cutOff.get(api) ?? new Map<string, number>();
   if (isWithin(STANDING_EVERY_MS, times.get(collection))) return false;
-  if (await isUpToDate(api, collection)) return true;
+  if ((await standingIn(api, collection)) >= ON_SCHEDULE) return true;
   cutOff.set(api, times.set(collection, Date.now()));
   return false;
 }
@@ -133,7 +135,9 @@ export async function audit(link: Link, isNew: boolean) {
     const { prefixes } = await partOf(link, collection);
     const receipts = all.filter(({ address }) => covers(prefixes, address));
     try {
-      if (receipts.length && (await isUpToDate(link.api, collection))) await compare(link, receipts);
+      if (!receipts.length) continue;
+      const standing = await standingIn(link.api, collection);
+      if (standing >= ON_SCHEDULE) await compare(link, receipts, standing === ON_SCHEDULE ? SLEEP_MS_MAX : NOTICE_MS_MAX);
     } catch (error) {
       if (!(error instanceof Refused)) throw error;
       // Without the right to read, the person will never learn of a loss.
@@ -142,7 +146,8 @@ export async function audit(link: Link, isNew: boolean) {
   }
 }
 
-async function compare(link: Link, receipts: Receipt[]) {
+/** `passedOnMs` is the age from which the node has passed on an edit. */
+async function compare(link: Link, receipts: Receipt[], passedOnMs: number) {
   const results = await lookUp(link, receipts.map(questionOf));
   const lost = new Set<string>();
   await link.copy.transact(receipts.map(({ edit }) => ['receipt', edit.key]), (write, present) =>
@@ -156,7 +161,7 @@ async function compare(link: Link, receipts: Receipt[]) {
         if (isOwn ? receipt.run !== link.run || isOverdue(missedSince, OWN_MS_MAX) : isOverdue(missedSince)) lost.add(address);
       } else {
         // An edit that a second node has is safe.
-        write('receipt', edit.key, isOwn ? { ...receipt, run: link.run, isPassedOn: isOverdue(at, NOTICE_MS_MAX), missedSince: undefined } : undefined);
+        write('receipt', edit.key, isOwn ? { ...receipt, run: link.run, isPassedOn: isOverdue(at, passedOnMs), missedSince: undefined } : undefined);
       }
     }),
   );

@@ -8,7 +8,7 @@ import { runOf } from './losses.js';
 import type { Platform } from './platform.js';
 import { sealCopy } from './sealed.js';
 import { Session, TICK_MS } from './session.js';
-import { STANDING_EVERY_MS, UP_TO_DATE, standingOf } from './standing.js';
+import { STANDING_EVERY_MS, UP_TO_DATE, rankOf, standingOf } from './standing.js';
 import { errorCodeOf } from './trouble.js';
 import { type ErrorCode, Offline, type Options, type SyncProgress } from './types.js';
 import { Bell, isWithin, within } from './waiting.js';
@@ -142,7 +142,7 @@ export class Sync {
       const isLacking = nodes.length > 1 && (await session.isLacking());
       for (const [place, url] of nodes.entries()) {
         if (url === api.url || isWithin(AVOID_MS, this.#failedAtMs.get(url))) continue;
-        const needed = (session.standing ?? UP_TO_DATE) + (place < nodes.indexOf(api.url) ? 0 : 1);
+        const needed = rankOf(session.standing ?? UP_TO_DATE) + (place < nodes.indexOf(api.url) ? 0 : 1);
         if (!(await (isLacking ? this.#probe(url, api.signal) : this.#hasStanding(link, url, needed)).catch(() => {}))) continue;
         api.signal.throwIfAborted();
         if (isLacking || needed > UP_TO_DATE) this.#failedAtMs.set(api.url, Date.now());
@@ -158,7 +158,7 @@ export class Sync {
     const { node_id } = await this.#probe(url, api.signal);
     this.#assessedAtMs.set(url, Date.now());
     // The device can have another token for that node, so a session must find out.
-    const standing = await standingOf(new Api(url, api.token, api.signal), keep).catch((error) => {
+    const standing = await standingOf(new Api(url, api.token, api.signal), keep).then(rankOf, (error) => {
       if (!isUnauthorized(error)) throw error;
       return UP_TO_DATE;
     });

@@ -1,6 +1,8 @@
-//! Durations as users write them in filters, as a `ttl`, and as the lifetime of a token.
+//! Durations as users write them in filters, as a `ttl`, as the lifetime of a token, and as a sync interval.
 
 use std::time::Duration;
+
+use crate::limits::{SYNC_INTERVAL_MS_MAX, SYNC_INTERVAL_MS_MIN};
 
 /// The units and their lengths in milliseconds, the longest first.
 pub const UNITS: [(&str, u64); 5] =
@@ -23,6 +25,39 @@ pub fn parse(text: &str) -> Option<Duration> {
     (!text.is_empty() && total_ms < u64::MAX as f64).then(|| Duration::from_millis(total_ms as u64))
 }
 
+/// Prints milliseconds in the longest unit that divides them, such as `90m`.
+#[must_use]
+pub fn print(ms: u64) -> String {
+    let (unit, unit_ms) =
+        UNITS.into_iter().find(|(_, unit_ms)| ms.is_multiple_of(*unit_ms)).unwrap_or(("ms", 1));
+    format!("{}{unit}", ms / unit_ms)
+}
+
+/// Returns the milliseconds of a sync interval.
+///
+/// # Errors
+/// The cause, if the interval is too short or too long.
+pub fn check_interval(interval: Duration) -> Result<u64, String> {
+    let ms = u64::try_from(interval.as_millis()).ok();
+    ms.filter(|ms| (SYNC_INTERVAL_MS_MIN..=SYNC_INTERVAL_MS_MAX).contains(ms)).ok_or_else(|| {
+        format!("a sync interval is from {} to {}", print(SYNC_INTERVAL_MS_MIN), print(SYNC_INTERVAL_MS_MAX))
+    })
+}
+
+/// Parses a sync interval. `off` gives `None`.
+///
+/// # Errors
+/// The cause, if the text is no duration, or one that [`check_interval`] refuses.
+pub fn parse_interval(text: &str) -> Result<Option<Duration>, String> {
+    let text = text.trim();
+    if text.eq_ignore_ascii_case("off") {
+        return Ok(None);
+    }
+    let interval = parse(text)
+        .ok_or("write a number with a unit, such as 30s, 15m or 2h, or `off` to stay connected")?;
+    check_interval(interval).map(|_| Some(interval))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -34,6 +69,17 @@ mod tests {
         }
         for text in ["", "5", "h", "1h30", "-1s", "1w", "1 s", "1..5s", "999999999999999d"] {
             assert_eq!(parse(text), None, "{text}");
+        }
+    }
+
+    #[test]
+    fn sync_interval_is_off_or_within_its_limits() {
+        assert_eq!(parse_interval(" Off\r"), Ok(None));
+        for text in ["10s", "90m", "12h"] {
+            assert_eq!(print(parse_interval(text).unwrap().unwrap().as_millis() as u64), text);
+        }
+        for text in ["", "900", "0s", "9s", "12h1s", "15 min"] {
+            assert!(parse_interval(text).is_err(), "{text}");
         }
     }
 }

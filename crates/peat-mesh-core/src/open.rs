@@ -52,6 +52,8 @@ pub struct NodeSetup {
     pub kept: BTreeSet<EndpointId>,
     /// Most leaves that the node accepts.
     pub leaves_count_max: usize,
+    /// The sync interval of a leaf, in milliseconds. With 0, it stays connected. With `None`, its group decides.
+    pub sync_interval_ms: Option<u64>,
     /// The fewest writes in a keyspace that a leaf sends as a backlog. Simulations have fewer documents than real nodes.
     pub backlog_count_min: u64,
     /// The fewest frames of leaves in a second from which a hub gathers their writes. Simulations have fewer writes, too.
@@ -103,6 +105,7 @@ impl NodeSetup {
             link_scopes: LinkScopes::default(),
             kept: BTreeSet::new(),
             leaves_count_max: limits::LEAVES_COUNT_DEFAULT,
+            sync_interval_ms: None,
             backlog_count_min: crate::read::BACKLOG_COUNT_MIN,
             gathering_count_min: crate::sync::GATHERING_FRAMES_COUNT_MIN,
             take: Take::ALL,
@@ -228,6 +231,7 @@ pub fn open<C, G>(
     if let Some(standing) = setup.standing {
         engine.set_standing(standing);
     }
+    engine.set_sync_interval(setup.sync_interval_ms);
     // After the rights, because a leaf waits for other things than a hub.
     if let Some((now_ms, options)) = setup.catch_up {
         engine.begin_catch_up(now_ms, options);

@@ -23,5 +23,6 @@ pub use replication::gathering::GATHERING_FRAMES_COUNT_MIN;
 #[doc(hidden)]
 pub use session::far::LaneReader;
 pub use topology::reporter::REPORT_EVERY_MS;
+pub use topology::sleep::{SleepView, is_ttl_short, sleep_grace_ms};
 pub use view::{LinkLoad, LinkSync, PeerState, PeerView, Reconciliation, SyncVerdict, WhyUnknown};
 pub use violations::{Quarantined, Violation, Violations};

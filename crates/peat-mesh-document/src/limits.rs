@@ -207,6 +207,10 @@ pub const LEAVES_COUNT_DEFAULT: usize = 10_000;
 pub const LEAF_REPORTS_COUNT_MAX: usize = 100_000;
 /// Most reports of leaves in one frame.
 pub const LEAF_REPORTS_PER_FRAME_MAX: usize = 256;
+/// Shortest sync interval of a leaf that sleeps, in milliseconds.
+pub const SYNC_INTERVAL_MS_MIN: u64 = 10_000;
+/// Longest sync interval of such a leaf, in milliseconds.
+pub const SYNC_INTERVAL_MS_MAX: u64 = 12 * 3_600_000;
 
 /// Smallest formation secret, in bytes.
 pub const SECRET_BYTES_MIN: usize = 16;

@@ -7,6 +7,7 @@ mod dropped;
 mod live;
 mod peers;
 mod queries;
+mod sleep;
 mod sync;
 mod tables;
 mod topology;

@@ -220,11 +220,25 @@ impl<T> Collection<T> {
     }
 
     /// Returns which nodes have the current version of a document; `None` if the document never existed. Waits until all
-    /// connected peers have it, but not longer than `timeout`.
+    /// connected peers have it, but not longer than `timeout`. A leaf that sleeps connects for this, unless `timeout` is zero.
     ///
     /// # Errors
     /// When the store cannot be read, or the node stops.
     pub async fn replicas(&self, id: &str, timeout: Duration) -> Result<Option<Replicas>, ReadError> {
+        self.find_replicas(id, timeout, true).await
+    }
+
+    /// Works like [`Collection::replicas`], but wakes a leaf only with `may_wake`.
+    ///
+    /// # Errors
+    /// As [`Collection::replicas`].
+    #[doc(hidden)]
+    pub async fn find_replicas(
+        &self,
+        id: &str,
+        timeout: Duration,
+        may_wake: bool,
+    ) -> Result<Option<Replicas>, ReadError> {
         let doc = self.address(id)?;
         let readable = self.node.readable(&self.name)?;
         self.node.check_part(&doc)?;
@@ -232,7 +246,7 @@ impl<T> Collection<T> {
         if readable.is_some() && !self.node.is_visible(&doc).await? {
             return Ok(None);
         }
-        self.node.replicas(doc, timeout).await
+        self.node.replicas(doc, timeout, may_wake).await
     }
 }
 

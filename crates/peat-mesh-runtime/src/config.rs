@@ -57,6 +57,8 @@ pub struct Config {
     pub max_peers: usize,
     /// Most leaves that are connected to this node.
     pub max_leaves: usize,
+    /// The sync interval of a leaf. With `Some(None)` it stays connected, and with `None` its group decides.
+    pub sync_interval: Option<Option<Duration>>,
     /// Memory for recently changed documents, in bytes (estimated).
     pub cache_bytes: usize,
     /// The collections that the node keeps.

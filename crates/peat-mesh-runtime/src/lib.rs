@@ -24,6 +24,7 @@ mod relay;
 #[cfg(any(test, feature = "internals"))]
 mod rig;
 mod runtime;
+mod sleep;
 mod status;
 mod store;
 mod tokens;
@@ -87,7 +88,7 @@ pub use crate::node::{
     AffectedEnrollment, ChosenDevice, ClockStatus, DeviceChoice, DeviceConnection, DeviceStatus,
     EarlierRevocation, EnrollmentInfo, GroupChange, GroupDevice, GroupInfo, GroupPreview, GroupSettings,
     LeafState, LeafStatus, MemberError, MemberInfo, MemberSelection, NewEnrollment, Node, PendingLeaf,
-    Placement, RestoredMembers, Revocation, RevokeOptions, SecretRetirement, TokenRecord,
+    Placement, RestoredMembers, Revocation, RevokeOptions, SecretRetirement, SleepStatus, TokenRecord,
 };
 #[cfg(feature = "relay")]
 pub use crate::relay::{Relay, RelayError, RelaySettings};
@@ -124,7 +125,7 @@ pub mod checks {
     pub use crate::node::schemas::is_strict_schema;
     pub use peat_mesh_core::access::Rule;
     pub use peat_mesh_core::document::Marks;
-    pub use peat_mesh_core::duration::parse as parse_duration;
+    pub use peat_mesh_core::duration::{parse as parse_duration, parse_interval, print as print_duration};
     pub use peat_mesh_core::index::blob_refs::in_history as history_files;
     pub use peat_mesh_core::index::conflict_files::find as conflict_files;
     pub use peat_mesh_core::limits::INDEXES_COUNT_MAX;

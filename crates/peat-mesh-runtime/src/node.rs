@@ -30,6 +30,7 @@ mod retention;
 mod revoked_lines;
 mod running;
 pub(crate) mod schemas;
+mod sleep;
 pub(crate) mod space;
 mod stored_identity;
 mod sync;
@@ -70,6 +71,7 @@ pub use groups::{
 pub(crate) use members::{LeafNews, MemberHandle, StoredMembers};
 pub use members::{MemberError, MemberInfo, MemberSelection, Revocation};
 pub(crate) use running::Running;
+pub use sleep::SleepStatus;
 pub(crate) use sync::{EngineQuery, EngineReply};
 pub use tokens::TokenRecord;
 
@@ -168,6 +170,7 @@ pub(crate) struct Shared {
     pub(crate) events: broadcast::Sender<Event>,
     pub(crate) peers: watch::Receiver<Arc<Vec<PeerView>>>,
     pub(crate) fleet: watch::Receiver<FleetView>,
+    pub(crate) sleep: crate::sleep::SleepHandle,
     /// `None` unless this node is a leaf that has measured itself.
     pub(crate) health: watch::Receiver<Option<Arc<LeafHealth>>>,
     pub(crate) topology: watch::Receiver<Arc<Topology>>,

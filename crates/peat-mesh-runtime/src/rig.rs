@@ -237,6 +237,7 @@ impl Rig {
             events: events.clone(),
             peers: watch::channel(Arc::new(engine.peers())).1,
             fleet: watch::channel(Default::default()).1,
+            sleep: Default::default(),
             topology: watch::channel(Arc::new(engine.topology())).1,
             faults: watch::channel(Arc::new(engine.faults())).1,
             diagnostics: Arc::new(Fixed { ready }),

@@ -23,6 +23,7 @@ mod health;
 mod member_file;
 mod network;
 mod opening;
+mod parting;
 mod parts;
 mod preparing;
 mod presence;

@@ -25,6 +25,7 @@ mod moves;
 mod peer;
 mod protocols;
 mod question;
+mod quiet;
 mod relays;
 mod renewal;
 mod resolver;
@@ -39,7 +40,7 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use iroh::endpoint::Connection;
-use iroh::{Endpoint, EndpointAddr, RelayUrl, TransportAddr};
+use iroh::{EndpointAddr, RelayUrl, TransportAddr};
 use peat_mesh_core::membership::MemberList;
 use peat_mesh_core::sync::io::{Disconnect, Distance, Input};
 use peat_mesh_core::{ConnId, EndpointId, NodeName};
@@ -61,6 +62,7 @@ pub use relays::{RelayProxy, RelayStatus, check as check_relay};
 pub use traffic::LeafTraffic;
 
 use crate::identity::Identity;
+use crate::sleep::SleepHandle;
 
 /// Handshake timeout, in milliseconds.
 const HANDSHAKE_MS_MAX: u64 = 5_000;
@@ -116,6 +118,8 @@ pub struct TransportSettings {
     pub protocols: Vec<Protocol>,
     /// Which peers are near.
     pub locality: Locality,
+    /// Whether this node sleeps.
+    pub sleep: SleepHandle,
 }
 
 /// The QUIC endpoint and all its connections.
@@ -126,13 +130,15 @@ pub struct Transport {
     relays: Option<watch::Receiver<RelayStatus>>,
     tasks: JoinSet<()>,
     cancel: CancellationToken,
+    bound: Vec<SocketAddr>,
     has_fixed_port: bool,
 }
 
 /// State that the tasks of all connections share.
 #[derive(Debug)]
 struct TransportState {
-    endpoint: Endpoint,
+    endpoint: quiet::EndpointSlot,
+    sleep: SleepHandle,
     identity: Identity,
     members: watch::Receiver<Arc<MemberList>>,
     incarnation: u64,
@@ -182,6 +188,7 @@ impl Transport {
         let client = Box::pin(RelayClient::new(&settings)).await.map_err(BindError::Relay)?;
         let has_relays = !client.urls.is_empty();
         let endpoint = endpoint::bind(&settings, &client).await?;
+        let (bound, has_fixed_port) = (endpoint.bound_sockets(), settings.port != 0);
         let cancel = CancellationToken::new();
         let mut tasks = JoinSet::new();
         let (renewed, replacements) = mpsc::channel(renewal::WAITING_COUNT_MAX);
@@ -191,18 +198,19 @@ impl Transport {
         let absences = absence::Absences::new(settings.identity.keys.rights().is_leaf());
         let (gains, gained_at) = watch::channel(None);
         let shared = Arc::new(TransportState {
-            endpoint: endpoint.clone(),
-            identity: settings.identity,
-            members: settings.members,
+            endpoint: quiet::EndpointSlot::new(endpoint),
+            sleep: settings.sleep.clone(),
+            identity: settings.identity.clone(),
+            members: settings.members.clone(),
             incarnation: settings.incarnation,
             started: tokio::time::Instant::now(),
             events,
             live: Connections::default(),
             strangers: strangers::Strangers::default(),
-            protocols: protocols::Protocols::new(settings.protocols),
+            protocols: protocols::Protocols::new(settings.protocols.clone()),
             questions: question::OpenQuestions::default(),
             relays: Arc::new(client),
-            locality: settings.locality,
+            locality: settings.locality.clone(),
             absences,
             first_dials,
             far_attempts: closing::FarAttempts::default(),
@@ -219,28 +227,21 @@ impl Transport {
             seen
         });
         tasks.spawn(renewal::run(Arc::clone(&shared), replacements, cancel.clone()));
-        tasks.spawn(accept::run(Arc::clone(&shared), cancel.clone()));
         let (resolved, external) = watch::channel(Default::default());
         if !settings.external.is_empty() {
             let (shared, stop) = (Arc::clone(&shared), cancel.clone());
-            let announcing = async move { external::run(&shared, &settings.external, resolved).await };
+            let places = settings.external.clone();
+            let announcing = async move { external::run(&shared, &places, resolved).await };
             tasks.spawn(async move { _ = stop.run_until_cancelled(announcing).await });
         }
-        tasks.spawn(moves::watch(
-            endpoint,
-            external,
-            shared.live.watch_offline(),
-            shared.events.clone(),
-            gains,
-            cancel.clone(),
-        ));
-        Ok(Self { shared, relays, tasks, cancel, has_fixed_port: settings.port != 0 })
+        tasks.spawn(quiet::run(Arc::clone(&shared), settings, external, gains, cancel.clone()));
+        Ok(Self { shared, relays, tasks, cancel, bound, has_fixed_port })
     }
 
     /// Returns the addresses of the bound sockets.
     #[must_use]
     pub fn bound_addresses(&self) -> Vec<SocketAddr> {
-        self.shared.endpoint.bound_sockets()
+        self.bound.clone()
     }
 
     /// Returns the table of authenticated connections.
@@ -319,7 +320,7 @@ impl Transport {
 
     /// Closes the connections of other protocols that this node has opened to a peer. Those of the peer end with its session.
     pub fn lock_out(&self, peer: EndpointId) {
-        self.shared.live.close_opened(peer);
+        self.shared.live.close_opened(peer, peer::REVOKED, "revoked");
     }
 
     /// Closes a connection. `Input::Closed` follows.
@@ -341,6 +342,9 @@ impl Transport {
                 _ => (peer::GOODBYE, "goodbye"),
             };
             peer::close(&connection, code, text);
+            if self.shared.sleep.is_asleep() {
+                self.shared.live.close_opened(EndpointId(*connection.remote_id().as_bytes()), code, text);
+            }
         }
     }
 

@@ -75,8 +75,10 @@ fn page(device: &Value) -> String {
         ("store share", space(&device["store_share"])),
         ("files share", space(&device["files_share"])),
     ];
-    let mut page =
-        String::from_iter(facts.iter().map(|(name, value)| format!("{name:<14}{}\n", text(value))));
+    let due = device.get("due_at").map(|due| ("due", due.clone()));
+    let mut page = String::from_iter(
+        facts.iter().chain(&due).map(|(name, value)| format!("{name:<14}{}\n", text(value))),
+    );
     let mut section = |title: &str, lines: Vec<String>| {
         if !lines.is_empty() {
             page.push_str(&format!("\n{title}\n  {}\n", lines.join("\n  ")));

@@ -28,7 +28,7 @@ use std::ops::RangeInclusive;
 use std::path::PathBuf;
 use std::str::FromStr;
 
-use peat_mesh::checks::parse_duration;
+use peat_mesh::checks::{parse_duration, parse_interval};
 use peat_mesh::{
     Discovery, FormationSecret, HttpAccess, InvalidSetting, Node, NodeBuilder, NodeName, Setting,
 };
@@ -291,6 +291,14 @@ impl EnvReader<'_> {
                 None => self.wrong(variable, format!("{text:?} is not a time with a unit"), example),
             }
         }
+        let (variable, example) = self::variable(Setting::SyncInterval);
+        if let Some(text) = self.text(variable) {
+            match parse_interval(&text) {
+                Ok(Some(interval)) => node = node.sync_interval(interval),
+                Ok(None) => node = node.stay_connected(),
+                Err(reason) => self.wrong(variable, format!("{text:?} is not valid: {reason}"), example),
+            }
+        }
         if let Some(bytes) = self.bytes("PEAT_LEAF_STORE_MAX_BYTES", "PEAT_LEAF_STORE_MAX_BYTES=500MB") {
             node = node.leaf_store_bytes_max(bytes);
         }
@@ -420,6 +428,7 @@ fn variable(setting: Setting) -> (&'static str, &'static str) {
         Setting::MaxLeaves => ("PEAT_MAX_LEAVES", "PEAT_MAX_LEAVES=10000"),
         Setting::StoreBytesMax => ("PEAT_STORE_MAX_BYTES", "PEAT_STORE_MAX_BYTES=8GB"),
         Setting::CompactionInterval => ("PEAT_COMPACTION_INTERVAL", "PEAT_COMPACTION_INTERVAL=30d"),
+        Setting::SyncInterval => ("PEAT_SYNC_INTERVAL", "PEAT_SYNC_INTERVAL=15m"),
         Setting::CacheBytes => ("PEAT_CACHE_BYTES", "PEAT_CACHE_BYTES=67108864, which is 64 MiB"),
         Setting::BlobPolicies => ("PEAT_BLOB_POLICY", "PEAT_BLOB_POLICY=maps=eager,archive=pinned,*=lazy"),
         Setting::BlobBandwidth => ("PEAT_BLOB_BANDWIDTH", "PEAT_BLOB_BANDWIDTH=5MB, in bytes per second"),

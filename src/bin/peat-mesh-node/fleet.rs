@@ -14,7 +14,7 @@ use crate::env::Strings;
 #[derive(Debug, Args)]
 #[command(after_help = AFTER_HELP)]
 pub(crate) struct FleetArguments {
-    /// List only devices with this text in their name, group, hub or version, with this warning, or `pending`
+    /// List only devices with this text in their name, group, hub or version, with this warning, or `pending`, `asleep` or `off`
     search: Option<String>,
     /// Field of the JSON output to sort by; a minus sign reverses the order: -last_contact_secs
     #[arg(long, value_name = "FIELD", default_value = "name", allow_hyphen_values = true)]
@@ -51,6 +51,7 @@ async fn list(client: &Client, path: &str, output: Format) -> Result<(), ClientE
         "hub",
         "state",
         "last contact",
+        "due",
         "waiting",
         "sent",
         "received",
@@ -63,6 +64,7 @@ async fn list(client: &Client, path: &str, output: Format) -> Result<(), ClientE
     for device in devices {
         let state = match (device["hub"].is_null(), device["connected"] == true, device["in_sync"] == true) {
             _ if device["state"] == "pending" => "pending",
+            _ if device["state"] == "asleep" => "asleep",
             (true, ..) => "invited",
             (_, false, _) => "off",
             _ if device["paused"].is_array() => "paused",
@@ -79,6 +81,7 @@ async fn list(client: &Client, path: &str, output: Format) -> Result<(), ClientE
             if device["inactive_key"] == true { format!("{state}, inactive key") } else { state.to_owned() }
                 .into(),
             json!(device["last_contact_secs"].as_u64().map(ago)),
+            device["due_at"].clone(),
             device["waiting"].clone(),
             bytes("bytes_sent"),
             bytes("bytes_received"),
@@ -99,11 +102,19 @@ async fn list(client: &Client, path: &str, output: Format) -> Result<(), ClientE
             table.hide("ahead");
         }
     }
-    if fleet["devices"].as_array().into_iter().flatten().all(|device| device["group"].is_null()) {
-        table.hide("group");
+    for (head, field) in [("group", "group"), ("due", "due_at")] {
+        if fleet["devices"].as_array().into_iter().flatten().all(|device| device[field].is_null()) {
+            table.hide(head);
+        }
     }
     table.print()?;
-    note!("Devices: {}, connected: {}, in sync: {}", fleet["count"], fleet["connected"], fleet["in_sync"]);
+    let asleep = fleet["asleep"].as_u64().map(|count| format!(", asleep: {count}")).unwrap_or_default();
+    note!(
+        "Devices: {}, connected: {}, in sync: {}{asleep}",
+        fleet["count"],
+        fleet["connected"],
+        fleet["in_sync"]
+    );
     for lost in fleet["lost_settings"].as_array().into_iter().flatten() {
         note!("{}", lost["message"].as_str().unwrap_or_default());
     }

@@ -4,6 +4,7 @@ use std::process::ExitCode;
 
 use clap::{Args, Subcommand};
 use peat_mesh::NodeName;
+use peat_mesh::checks::{parse_interval, print_duration};
 use reqwest::Method;
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
@@ -12,8 +13,9 @@ use crate::client::{self, Client, ClientError, Format, GroupOptions, PrintedTabl
 use crate::env::Strings;
 use crate::terminal::counted;
 
-/// The lists of a group, in the order in which they are shown.
-const LISTS: [&str; 7] = ["own", "read", "write", "peers", "former_own", "former_write", "refused"];
+/// The settings of a group, in the order in which they are shown.
+const SETTINGS: [&str; 8] =
+    ["own", "read", "write", "peers", "sync_interval", "former_own", "former_write", "refused"];
 
 /// The arguments of `group`.
 #[derive(Debug, Args)]
@@ -77,6 +79,9 @@ struct GroupSetArguments {
     /// Hub that the leaves dial, as name@host:port or name@relay; repeat it for all hubs
     #[arg(long = "peer", value_name = "PEER")]
     peers: Vec<String>,
+    /// Let the leaves sync this often and sleep in between, from 10s to 12h; with `off`, they stay connected
+    #[arg(long, value_name = "TIME", value_parser = sync_interval)]
+    sync_interval: Option<String>,
     /// Former write rights under which hubs take nothing any more, also no earlier write; '*' is all
     #[arg(long, value_name = "COLLECTIONS")]
     refuse: Vec<String>,
@@ -142,7 +147,7 @@ pub(crate) struct GroupDifference {
 }
 
 impl GroupDifference {
-    /// Returns the lists that change, for people.
+    /// Returns the settings that change, for people.
     pub(crate) fn describe(&self, group: &str) -> String {
         let change = |list: &str| {
             let (old, new) = (self.before.as_ref().map(|it| joined(&it[list])), joined(&self.after[list]));
@@ -154,7 +159,7 @@ impl GroupDifference {
                 }
             }
         };
-        match Vec::from_iter(LISTS.into_iter().filter_map(change)).join("; ") {
+        match Vec::from_iter(SETTINGS.into_iter().filter_map(change)).join("; ") {
             changes if changes.is_empty() => format!("group {group}, without rights"),
             changes => format!("group {group}: {changes}"),
         }
@@ -168,7 +173,11 @@ impl GroupDifference {
     }
 }
 
+/// Returns a list with commas, or a text as it is.
 pub(crate) fn joined(list: &Value) -> String {
+    if let Some(text) = list.as_str() {
+        return text.to_owned();
+    }
     Vec::from_iter(list.as_array().into_iter().flatten().filter_map(Value::as_str)).join(",")
 }
 
@@ -176,6 +185,12 @@ pub(crate) fn joined(list: &Value) -> String {
 pub(crate) fn group_name(text: &str) -> Result<String, String> {
     let is_valid = NodeName::new(text).is_ok() && !text.contains('/') && !text.trim_matches('.').is_empty();
     is_valid.then(|| text.to_owned()).ok_or_else(|| "use letters a-z A-Z, digits and - _ .".to_owned())
+}
+
+/// Checks a sync interval, and returns it as a node prints it. An empty one is `off`.
+pub(crate) fn sync_interval(text: &str) -> Result<String, String> {
+    let interval = if text.is_empty() { None } else { parse_interval(text)? };
+    Ok(interval.map_or_else(|| "off".to_owned(), |interval| print_duration(interval.as_millis() as u64)))
 }
 
 /// Returns all groups. An older node answers 404, which would read as an unknown group.
@@ -226,12 +241,24 @@ pub(crate) async fn run(
 }
 
 async fn set(client: &Client, arguments: GroupSetArguments) -> Result<(), ClientError> {
-    let GroupSetArguments { group, own, read, write, peers, refuse, remove_data, dry_run, yes, force } =
-        arguments;
+    let GroupSetArguments {
+        group,
+        own,
+        read,
+        write,
+        peers,
+        sync_interval,
+        refuse,
+        remove_data,
+        dry_run,
+        yes,
+        force,
+    } = arguments;
     let lists = [("own", own), ("read", read), ("write", write), ("peers", peers), ("refuse", refuse)];
     let given = lists.into_iter().filter(|(_, list)| !list.is_empty());
     let given = given
         .map(|(name, list)| (name, list.into()))
+        .chain(sync_interval.map(|interval| ("sync_interval", interval.into())))
         .chain(remove_data.then_some(("remove_data", true.into())));
     let body = Value::Object(Map::from_iter(given.map(|(name, value)| (name.to_owned(), value))));
     let send = async |option: String| -> Result<GroupDifference, ClientError> {
@@ -321,8 +348,12 @@ fn list(groups: &[Value], format: Format) -> Result<(), ClientError> {
         "former_write",
         "refused",
         "peers",
+        "sync_interval",
     ];
     let mut table = PrintedTable::new(heads, format);
+    if groups.iter().all(|group| group["sync_interval"].is_null()) {
+        table.hide("sync_interval");
+    }
     for group in groups {
         table.row(heads.map(|head| match &group[if head == "devices" { "count" } else { head }] {
             names @ Value::Array(_) if format == Format::Table => {

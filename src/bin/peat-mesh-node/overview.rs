@@ -97,6 +97,14 @@ async fn status(client: &Client, output: Format) -> Result<(), ClientError> {
         screen.push_str(&format!("  {}: {}\n", text(check, "name"), text(check, "detail")));
     }
     screen.push_str(&format!("{}\n", text(&sync, "summary")));
+    if let Some(schedule) = sync.get("schedule") {
+        let moment = |name: &str| {
+            schedule[name].as_str().unwrap_or(if name == "last_sync" { "none yet" } else { "now" })
+        };
+        let (interval, last, next) = (text(schedule, "interval"), moment("last_sync"), moment("next_sync"));
+        screen.push_str(&format!("syncs every {interval}; last sync: {last}, next sync: {next}\n"));
+        screen.extend(schedule["warning"].as_str().map(|warning| format!("warning: {warning}\n")));
+    }
     let documents = sync["documents"].as_u64().map_or("?".to_owned(), |documents| documents.to_string());
     let (reachable, unreachable) = (count("reachable"), count("unreachable"));
     screen.push_str(&format!(

@@ -28,6 +28,8 @@ pub enum PendingCause {
     FileMissing,
     /// The document or its confirmation is on its way.
     InTransit,
+    /// The device sleeps until its next sync, and is not overdue.
+    Asleep,
 }
 
 impl PendingCause {
@@ -44,6 +46,7 @@ impl PendingCause {
             Self::OverShare => "over_share",
             Self::FileMissing => "file_missing",
             Self::InTransit => "in_transit",
+            Self::Asleep => "asleep",
         }
     }
 
@@ -64,6 +67,7 @@ impl PendingCause {
             }
             Self::FileMissing => "the device has not fetched a file yet, or has dropped it",
             Self::InTransit => "the document or its confirmation is on its way",
+            Self::Asleep => "the device sleeps until its next sync",
         }
     }
 }

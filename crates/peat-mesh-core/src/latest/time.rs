@@ -68,6 +68,16 @@ impl Lifetime {
         !self.is_deleted && self.deadline_ms.is_none_or(|deadline_ms| now_ms < deadline_ms)
     }
 
+    /// Returns the time from the last write to the deadline, in milliseconds.
+    pub(crate) fn ttl_ms(self) -> Option<u64> {
+        Some(self.deadline_ms?.saturating_sub(self.stamp.ms()))
+    }
+
+    /// Returns the middle between the last write and the deadline. A stamp from the future counts as `now_ms`.
+    pub(crate) fn half_life_ms(self, now_ms: u64) -> Option<u64> {
+        Some(self.deadline_ms?.midpoint(self.stamp.ms().min(now_ms)))
+    }
+
     /// Returns when the row leaves the store; `None` for a document that stays.
     #[must_use]
     pub fn end_ms(self) -> Option<u64> {

@@ -38,6 +38,8 @@ impl Capabilities {
     pub const WITHDRAWAL: Self = Self(1 << 17);
     /// Compares some keyspaces only after a leaf has sent its backlog of them.
     pub const BACKLOG: Self = Self(1 << 18);
+    /// Tells or reads when a leaf that hangs up comes back, and the sync interval of its group.
+    pub const SLEEP: Self = Self(1 << 19);
     /// The set of version 0.3.
     pub const VERSION_0_3: Self = Self(Self::LEAVES.0 | Self::MIRRORS.0 | Self::DICTIONARIES.0);
     /// The set of version 0.4.
@@ -53,8 +55,9 @@ impl Capabilities {
             | Self::GROUPS.0,
     );
     /// All that this version has.
-    pub const ALL: Self =
-        Self(Self::VERSION_0_5.0 | Self::GROUP_NOTES.0 | Self::WITHDRAWAL.0 | Self::BACKLOG.0);
+    pub const ALL: Self = Self(
+        Self::VERSION_0_5.0 | Self::GROUP_NOTES.0 | Self::WITHDRAWAL.0 | Self::BACKLOG.0 | Self::SLEEP.0,
+    );
 
     /// Returns whether this set has all of another one.
     #[must_use]

@@ -4,6 +4,7 @@
 //! it has accepted. Only a refusal ends that.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use super::MemberRights;
 use super::fields::{UnreadFields, put_sized};
@@ -78,6 +79,8 @@ pub struct GroupEdit {
     pub hubs: Option<Vec<HubAddress>>,
     /// Orders the leaves to remove what they may no longer read.
     pub removes_data: bool,
+    /// The sync interval of the leaves. With `Some(None)`, they stay connected.
+    pub sync_interval: Option<Option<Duration>>,
 }
 
 impl GroupEdit {
@@ -120,6 +123,9 @@ pub enum GroupError {
     /// The group has devices or enrollment lines.
     #[error("the group {0} still has devices or enrollment lines; move or revoke them first")]
     InUse(NodeName),
+    /// The sync interval is not valid.
+    #[error("invalid sync interval: {0}")]
+    Interval(String),
 }
 
 impl Group {

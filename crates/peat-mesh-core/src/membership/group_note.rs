@@ -1,4 +1,5 @@
-//! Notes: what hubs sign about groups beyond the records that version 0.5 reads. Only newer nodes get them, and no leaf does.
+//! Notes: what hubs sign about groups beyond the records that version 0.5 reads. Only newer nodes get them. A leaf gets only
+//! the one with its sync interval.
 
 use super::fields::{UnreadFields, put_sized};
 use super::group_record::{RecordSubject, group_subject};
@@ -11,7 +12,9 @@ pub(super) const HUBS_NOTE: u8 = 10;
 pub(super) const LINE_NOTE: u8 = 11;
 pub(super) const TRIAL_NOTE: u8 = 12;
 pub(super) const COPIES_NOTE: u8 = 13;
-pub(super) const NOTE_KINDS: [u8; 5] = [RIGHTS_NOTE, HUBS_NOTE, LINE_NOTE, TRIAL_NOTE, COPIES_NOTE];
+pub(super) const INTERVAL_NOTE: u8 = 14;
+pub(super) const NOTE_KINDS: [u8; 6] =
+    [RIGHTS_NOTE, HUBS_NOTE, LINE_NOTE, TRIAL_NOTE, COPIES_NOTE, INTERVAL_NOTE];
 
 /// What a note states.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -26,6 +29,8 @@ pub enum GroupNote {
     Trial(EndpointId, TrialResult),
     /// What the leaf with this key can have on its disk.
     Copies(EndpointId, Collections),
+    /// The sync interval of the group with this name, in milliseconds. With 0, its leaves stay connected.
+    Interval(NodeName, u64),
 }
 
 /// The edit of one part of a group.
@@ -134,6 +139,7 @@ impl GroupNote {
             Self::Line(key, _) => (LINE_NOTE, key.0),
             Self::Trial(key, _) => (TRIAL_NOTE, key.0),
             Self::Copies(key, _) => (COPIES_NOTE, key.0),
+            Self::Interval(group, _) => note_subject(INTERVAL_NOTE, group),
         }
     }
 
@@ -162,6 +168,10 @@ impl GroupNote {
             }
             Self::Trial(_, result) => out.extend(result.encode()),
             Self::Copies(_, copies) => put_sized(out, copies.to_string().as_bytes()),
+            Self::Interval(group, interval_ms) => {
+                put_sized(out, group.as_str().as_bytes());
+                out.extend(interval_ms.to_be_bytes());
+            }
         }
     }
 
@@ -186,6 +196,7 @@ impl GroupNote {
             LINE_NOTE => Self::Line(key, fields.list(GROUP_HUBS_COUNT_MAX, AddressHash::read)?),
             TRIAL_NOTE => Self::Trial(key, TrialResult::decode(std::mem::take(&mut fields.0))?),
             COPIES_NOTE => Self::Copies(key, fields.collections()?),
+            INTERVAL_NOTE => Self::Interval(fields.name()?, fields.number()?),
             _ => return None,
         })
     }

@@ -268,6 +268,11 @@ impl GroupRecord {
         if let GroupFact::Group(group) = &self.fact { Some(group) } else { None }
     }
 
+    /// Returns the sync interval in milliseconds, if the record is a note with one. 0 stands for none.
+    pub(crate) fn interval_ms(&self) -> Option<u64> {
+        if let GroupFact::Note(GroupNote::Interval(_, ms)) = self.fact { Some(ms) } else { None }
+    }
+
     /// Returns the version of a part of a group.
     pub(super) fn version_of(&self, part: GroupPart) -> u64 {
         match (part, self.known_version()) {

@@ -21,7 +21,7 @@ pub use self::endorsing::RecordSource;
 pub use self::groups::GroupRule;
 pub(super) use self::groups::standing;
 pub use self::retiring::ReturnObstacle;
-use super::group_note::{HUBS_NOTE, RIGHTS_NOTE};
+use super::group_note::{HUBS_NOTE, INTERVAL_NOTE, RIGHTS_NOTE};
 use super::group_record::{GROUP, RecordSubject};
 use super::{Capabilities, GroupRecord, Keyring, ListRecord, MemberKind, MemberRecord, SecretId};
 use crate::document::BlindWriter;
@@ -270,7 +270,7 @@ impl MemberList {
         let mut parts: BTreeMap<u8, Vec<&Bytes>> = BTreeMap::new();
         for (_, bytes) in self.records_for(peer).filter(|(signer, _)| secrets.contains(signer)) {
             // The key follows the kind. Groups come first, because their places allow nothing without them.
-            let is_first = matches!(bytes[0], GROUP | RIGHTS_NOTE | HUBS_NOTE);
+            let is_first = matches!(bytes[0], GROUP | RIGHTS_NOTE | HUBS_NOTE | INTERVAL_NOTE);
             let number = if is_first { 0 } else { bytes[1] % limits::MEMBER_PARTS_COUNT };
             parts.entry(number).or_default().push(bytes);
         }

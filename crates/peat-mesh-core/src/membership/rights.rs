@@ -62,6 +62,13 @@ impl MemberRights {
         Self { is_leaf, ..self }
     }
 
+    /// Returns whether any documents of a collection may be read or written.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn has_part(&self, collection: &str) -> bool {
+        self.read.has_part(collection) || self.write.has_part(collection)
+    }
+
     /// Returns whether the device is a [leaf](MemberRights::leaf).
     #[must_use]
     pub fn is_leaf(&self) -> bool {

@@ -35,6 +35,7 @@ mod roster;
 mod rows;
 mod rules;
 mod shares;
+mod sleep;
 mod stored;
 #[cfg(test)]
 mod tests;
@@ -81,6 +82,7 @@ use crate::sync::topology::presence::{Presence, Published};
 use crate::sync::topology::reporter::Reporter;
 use crate::sync::topology::reports::FleetReports;
 use crate::sync::topology::roster::{Arrival, Roster};
+use crate::sync::topology::sleep::Sleep;
 use crate::sync::topology::standby::Standby;
 use crate::sync::topology::uplink::Uplink;
 use crate::wire::Frame;
@@ -121,6 +123,7 @@ pub struct Engine {
     groups: groups::GroupState,
     /// `None` unless this node is a leaf.
     uplink: Option<Uplink>,
+    sleep: Sleep,
     fleet: FleetReports,
     /// `None` in tests without reports.
     reporter: Option<Reporter>,
@@ -171,6 +174,7 @@ impl Engine {
             full_shares: shares::FullShares::default(),
             groups: groups::GroupState::default(),
             uplink: None,
+            sleep: Sleep::default(),
             fleet: FleetReports::default(),
             reporter: None,
             receipts: ReceiptSender::default(),
@@ -281,6 +285,10 @@ impl Engine {
             Input::Reports(reports) => self.share_reports(now_ms, None, reports),
             Input::Health(health) => self.health.set(health),
             Input::FilesChanged => self.renew_receipt(now_ms),
+            Input::FilesFinished { conn } => {
+                self.sessions.get_mut(&conn).into_iter().for_each(|it| it.parting.files_finished());
+            }
+            Input::HubNeeded(is_needed) => self.sleep.set_needed(now_ms, is_needed),
             Input::ReceiptDone { conn, receipt } => self.send_receipt(now_ms, conn, receipt),
             Input::Wait { wait, what } => self.acks.begin(wait, what, &self.sessions, &self.markers),
             Input::CancelWait { wait } => self.acks.end(wait),
@@ -300,6 +308,7 @@ impl Engine {
         self.due(now_ms);
         self.run_health(now_ms);
         self.run_gossip(now_ms);
+        self.run_sleep(now_ms);
         self.cross(now_ms);
         self.touch_leaves(now_ms);
         self.leaves.park(now_ms, self.intake.is_writing(), &mut self.sessions);
@@ -327,6 +336,7 @@ impl Engine {
             self.rows.lineages.next_wakeup(),
             self.leaves.next_wakeup().filter(|_| !is_writing),
             self.uplink.as_ref().and_then(Uplink::next_wakeup),
+            self.sleep_wakeup(),
             self.groups.next_wakeup(&self.peers),
         ];
         links.chain(others.into_iter().flatten()).min()
@@ -396,7 +406,8 @@ impl Engine {
     fn due(&mut self, now_ms: u64) {
         self.leaves.wake_due(now_ms, self.intake.is_writing(), &mut self.sessions);
         self.neighbors.follow_sites(now_ms, &mut self.peers, &mut self.presence, &self.fingerprints);
-        if let Some(uplink) = &mut self.uplink {
+        if let Some(uplink) = self.uplink.as_mut().filter(|_| !self.sleep.is_asleep()) {
+            uplink.is_patient = self.sleep.interval_ms().is_some();
             uplink.choose_hubs(now_ms, &mut self.peers, &self.sessions, &self.presence, &mut self.rng);
         }
         while let Some((peer, addresses)) = self.peers.next_dial(now_ms) {

@@ -175,6 +175,13 @@ pub enum Input {
     Health(Arc<LeafHealth>),
     /// A file has become complete on this node, or a complete one was deleted.
     FilesChanged,
+    /// An [`Effect::FinishFiles`] has finished.
+    FilesFinished {
+        /// The connection to the hub.
+        conn: ConnId,
+    },
+    /// The first client of this leaf begins to wait for a hub, or the last one has stopped. A sleeping leaf connects, and stays.
+    HubNeeded(bool),
     /// An [`Effect::Receipt`] has finished.
     ReceiptDone {
         /// The connection to the hub.
@@ -345,6 +352,11 @@ pub enum Effect {
         conn: ConnId,
         /// The receipt so far.
         draft: ReceiptDraft,
+    },
+    /// This leaf is about to hang up: try once to fetch and deliver each file that waits. The result is [`Input::FilesFinished`].
+    FinishFiles {
+        /// The connection to the hub.
+        conn: ConnId,
     },
     /// Do a step of an eviction. The result is [`Input::EvictDone`], in the order of the commits.
     Evict(EvictStep),

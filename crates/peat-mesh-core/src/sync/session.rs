@@ -14,6 +14,7 @@ pub(super) mod markers;
 pub(super) mod mirror;
 pub(super) mod outbox;
 pub(super) mod owed_acks;
+pub(super) mod parting;
 pub(super) mod peer_rules;
 pub(super) mod pieces;
 pub(super) mod reconcile;
@@ -40,6 +41,7 @@ use self::markers::SessionMarkers;
 use self::mirror::OneWay;
 use self::outbox::{Encoded, FrameRole, Outbox};
 use self::owed_acks::OwedAcks;
+use self::parting::Parting;
 use self::peer_rules::PeerRules;
 use self::reconciler::Reconciler;
 use self::repairs::Repairs;
@@ -98,6 +100,8 @@ pub(crate) struct Session {
     pub(crate) peer_rules: PeerRules,
     /// Whether this node has the rules of the peer.
     pub(crate) rule_checks: RuleChecks,
+    /// At a leaf with a sync interval: how far it is from hanging up.
+    pub(crate) parting: Parting,
 }
 
 /// Numbers of received and committed changes of one peer, over all its connections.
@@ -153,6 +157,7 @@ impl Session {
             owed_acks: OwedAcks::default(),
             peer_rules: PeerRules::default(),
             rule_checks: RuleChecks::default(),
+            parting: Parting::default(),
         }
     }
 
@@ -234,6 +239,7 @@ impl Session {
         view.bytes_sent = self.outbox.sent_bytes();
         view.bytes_unsent = self.outbox.total_bytes() as u64;
         view.distance = self.distance;
+        view.incarnation = Some(self.hello.incarnation);
         self.describe_share(view);
         view.clock_ahead_secs = self.rows.clock.ahead_secs();
         if let Some(far) = &self.far {

@@ -9,6 +9,7 @@ pub(super) mod presence;
 pub(super) mod reporter;
 pub(super) mod reports;
 pub(super) mod roster;
+pub(super) mod sleep;
 pub(super) mod standby;
 pub(super) mod trying;
 pub(super) mod uplink;

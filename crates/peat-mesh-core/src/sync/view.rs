@@ -86,6 +86,10 @@ pub struct PeerView {
     pub since_ms: u64,
     /// Time of the next dial, on the engine's clock.
     pub next_dial_ms: Option<u64>,
+    /// Whether this node is a leaf that waits for its next sync, and can dial the peer then.
+    pub is_asleep: bool,
+    /// The incarnation of the connected peer, which is new with each start.
+    pub incarnation: Option<u64>,
     /// The last error with this peer, for logs and status output.
     pub last_error: Option<String>,
     /// Why the last dial failed. `None` while the peer is connected, and after a disconnect until a dial fails.
@@ -202,6 +206,8 @@ impl PeerView {
             addresses: Vec::new(),
             since_ms,
             next_dial_ms: None,
+            is_asleep: false,
+            incarnation: None,
             last_error: None,
             dial_error: None,
             scope: None,

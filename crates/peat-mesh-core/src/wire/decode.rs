@@ -255,7 +255,7 @@ impl FrameBody {
         self.sized("record", super::LIST_RECORD_BYTES_MAX)
     }
 
-    fn sized(&mut self, field: &'static str, bytes_max: usize) -> Result<Bytes, WireError> {
+    pub(super) fn sized(&mut self, field: &'static str, bytes_max: usize) -> Result<Bytes, WireError> {
         let bytes = self.count(field, bytes_max, 1)?;
         self.take(bytes)
     }

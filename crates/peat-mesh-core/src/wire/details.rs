@@ -5,6 +5,7 @@
 //! ```
 //!
 //! An uptime of 0 is unknown. The end is 0 for an open connection, or counts the variants of [`SessionEnd`] from 1.
+//! The cause of [`SessionEnd::Asleep`] is `asleep for N s`, which version 0.5 shows as it is.
 
 use std::fmt;
 use std::sync::Arc;
@@ -16,6 +17,9 @@ use super::encode::{put_text, put_var};
 use super::health::{DETAIL_BYTES_MAX, put_number, shortened};
 use super::{LeafHealth, WireError};
 use crate::id::NodeName;
+
+/// The text around the seconds of [`SessionEnd::Asleep`]. Part of the protocol.
+const ASLEEP: (&str, &str) = ("asleep for ", " s");
 
 /// How a leaf is, and how its last connections have ended.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -60,6 +64,8 @@ pub enum SessionEnd {
     Other(String),
     /// The leaf has said goodbye after its hub told it to ask for its invitation.
     Renewed,
+    /// The leaf has hung up until its next sync, which is due after this many seconds.
+    Asleep(u64),
 }
 
 impl SessionEnd {
@@ -79,6 +85,7 @@ impl SessionEnd {
             Self::Moved => "moved",
             Self::Other(_) => "other",
             Self::Renewed => "renewed",
+            Self::Asleep(_) => "asleep",
         }
     }
 }
@@ -94,6 +101,7 @@ impl fmt::Display for SessionEnd {
             Self::Moved => "the device connected to another hub",
             Self::Other(cause) => cause,
             Self::Renewed => "the node on the device restarted for a change of its group or of the secret",
+            Self::Asleep(_) => "the device hung up until its next sync",
         })
     }
 }
@@ -110,6 +118,7 @@ impl LeafDetails {
             for number in [session.id, session.began_ms, session.end.as_ref().map_or(0, |(ms, _)| *ms)] {
                 put_number(out, number);
             }
+            let asleep;
             let (code, cause) = match session.end.as_ref().map(|(_, end)| end) {
                 None => (0, ""),
                 Some(SessionEnd::Stopped) => (1, ""),
@@ -120,6 +129,10 @@ impl LeafDetails {
                 Some(SessionEnd::Moved) => (6, ""),
                 Some(SessionEnd::Other(cause)) => (7, cause.as_str()),
                 Some(SessionEnd::Renewed) => (8, ""),
+                Some(SessionEnd::Asleep(secs)) => {
+                    asleep = format!("{}{secs}{}", ASLEEP.0, ASLEEP.1);
+                    (9, asleep.as_str())
+                }
             };
             out.put_u8(code);
             put_text(out, cause);
@@ -155,6 +168,11 @@ impl FrameBody {
             (5, _) => Some(SessionEnd::HubStopped),
             (6, _) => Some(SessionEnd::Moved),
             (8, _) => Some(SessionEnd::Renewed),
+            (9, cause) => {
+                let secs =
+                    cause.strip_prefix(ASLEEP.0).and_then(|it| it.strip_suffix(ASLEEP.1)?.parse().ok());
+                Some(secs.map_or(SessionEnd::Other(cause), SessionEnd::Asleep))
+            }
             (_, cause) => Some(SessionEnd::Other(cause)),
         };
         Ok(LeafSession { hub, id, began_ms, end: end.map(|end| (duration_ms, end)) })

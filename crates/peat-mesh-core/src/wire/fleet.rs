@@ -15,7 +15,7 @@ use bytes::{BufMut, BytesMut};
 use super::decode::FrameBody;
 use super::encode::{put_summary, put_text, put_var};
 use super::hubs::put_settings;
-use super::{DeliveryReceipt, LeafDetails, LeafHealth, LeafWarnings, WireError};
+use super::{DeliveryReceipt, LeafDetails, LeafHealth, LeafWarnings, SessionEnd, WireError};
 use crate::id::{EndpointId, NodeName};
 use crate::index::fingerprints::Summary;
 use crate::limits;
@@ -107,6 +107,28 @@ impl LeafReport {
     #[must_use]
     pub fn health(&self) -> Option<&LeafHealth> {
         self.details.as_ref()?.health.as_deref()
+    }
+
+    /// Returns for how long the leaf has hung up at the end of its last session, in milliseconds. `None` after any other end.
+    #[must_use]
+    pub fn sleep_ms(&self) -> Option<u64> {
+        self.sleeps_ms().next().flatten()
+    }
+
+    /// Returns whether the leaf has hung up at the end of its last session, or of the one before.
+    #[must_use]
+    pub fn is_sleeper(&self) -> bool {
+        self.sleeps_ms().take(2).any(|sleep_ms| sleep_ms.is_some())
+    }
+
+    fn sleeps_ms(&self) -> impl Iterator<Item = Option<u64>> {
+        self.details.iter().flat_map(|details| &details.sessions).map(|session| match session.end {
+            // A leaf must not keep itself out of the alerts for silent devices.
+            Some((_, SessionEnd::Asleep(secs))) => {
+                Some(secs.saturating_mul(1_000).min(2 * limits::SYNC_INTERVAL_MS_MAX))
+            }
+            _ => None,
+        })
     }
 
     /// Returns the report as version 0.4 can read it.

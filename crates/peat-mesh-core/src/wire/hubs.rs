@@ -7,17 +7,17 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
-use bytes::{BufMut, BytesMut};
+use bytes::{BufMut, Bytes, BytesMut};
 
 use super::decode::FrameBody;
 use super::encode::{put_summary, put_text, put_var};
-use super::{DeliveryReceipt, KEYSPACE_PRINTS_COUNT_MAX, LeafHealth, WireError};
+use super::{DeliveryReceipt, KEYSPACE_PRINTS_COUNT_MAX, LIST_RECORD_BYTES_MAX, LeafHealth, WireError};
 use crate::index::fingerprints::{Fingerprint, Summary};
 use crate::latest::Lineage;
 use crate::limits;
 use crate::required::{REQUIRED_SETTINGS_COUNT_MAX, RequiredSetting};
 
-pub(super) const KINDS: RangeInclusive<u8> = 36..=44;
+pub(super) const KINDS: RangeInclusive<u8> = 36..=46;
 /// Most runs in a lineage. The oldest one is dropped first.
 pub(crate) const RUNS_COUNT_MAX: usize = 4096;
 
@@ -59,6 +59,12 @@ pub enum HubFrame {
     /// Kind 44, with [`Capabilities::BACKLOG`](crate::membership::Capabilities::BACKLOG): the keyspaces that the sender leaves out of
     /// its ranges from now on. A hub replies with the same ones. `n: var, n × keyspace: text`
     LeftOut(BTreeSet<String>),
+    /// Kind 45, from a leaf with [`Capabilities::SLEEP`](crate::membership::Capabilities::SLEEP): it is about to hang up, and comes back
+    /// after this many seconds. 0 takes that back. `seconds: var`
+    Sleep(u64),
+    /// Kind 46, with that capability: the note with the sync interval of the leaf's group; empty if there is none. A leaf shows the one
+    /// that it has before its standing, and a hub sends a different one. `n: var, n bytes`
+    Interval(Bytes),
 }
 
 pub(super) fn name(kind: u8) -> &'static str {
@@ -72,6 +78,8 @@ pub(super) fn name(kind: u8) -> &'static str {
         "delivery-receipt",
         "health",
         "left-out",
+        "sleep",
+        "interval",
     ][usize::from(kind - KINDS.start())]
 }
 
@@ -105,6 +113,8 @@ impl HubFrame {
             Self::Receipt { .. } => 42,
             Self::Health(_) => 43,
             Self::LeftOut(_) => 44,
+            Self::Sleep(_) => 45,
+            Self::Interval(_) => 46,
         }
     }
 
@@ -137,6 +147,11 @@ impl HubFrame {
                 put_var(out, keyspaces.len() as u64);
                 keyspaces.iter().for_each(|keyspace| put_text(out, keyspace));
             }
+            Self::Sleep(secs) => put_var(out, *secs),
+            Self::Interval(note) => {
+                put_var(out, note.len() as u64);
+                out.put_slice(note);
+            }
         }
     }
 }
@@ -165,6 +180,8 @@ impl FrameBody {
                 1,
                 Self::keyspace,
             )?)),
+            45 => HubFrame::Sleep(self.var()?),
+            46 => HubFrame::Interval(self.sized("note", LIST_RECORD_BYTES_MAX)?),
             _ => HubFrame::Settings(BTreeSet::from_iter(self.settings(REQUIRED_SETTINGS_COUNT_MAX)?)),
         })
     }

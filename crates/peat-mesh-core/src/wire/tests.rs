@@ -137,6 +137,8 @@ fn examples() -> Vec<(Frame, &'static str)> {
              01 0102 0300 0405 01 01 0173 0178 01 0163 06 01 06 2a3d6c617a79 00 00",
         ),
         (Frame::Hubs(HubFrame::LeftOut(["p~".to_owned()].into())), "2c0000000004 01 02707e"),
+        (Frame::Hubs(HubFrame::Sleep(900)), "2d0000000002 8407"),
+        (Frame::Hubs(HubFrame::Interval(vec![14].into())), "2e0000000002 010e"),
         (Frame::Hubs(HubFrame::Reached([].into())), "260000000001 00"),
         (Frame::Hubs(HubFrame::Ahead(Summary::EMPTY)), "27000000000d 00 000000000000000000000000"),
         (Frame::Hubs(HubFrame::DropAhead(Summary::EMPTY)), "28000000000d 00 000000000000000000000000"),

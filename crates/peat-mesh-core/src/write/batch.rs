@@ -326,6 +326,7 @@ impl<'a> CommitDraft<'a> {
             missing: false,
             fate: WriteFate::Applied,
             deadline_ms: None,
+            half_life_ms: None,
             judged: None,
         })
     }
@@ -423,6 +424,7 @@ impl<'a> CommitDraft<'a> {
                 missing,
                 fate,
                 deadline_ms: None,
+                half_life_ms: None,
                 judged,
             });
         }
@@ -486,6 +488,7 @@ impl<'a> CommitDraft<'a> {
             missing,
             fate,
             deadline_ms: None,
+            half_life_ms: None,
             judged,
         })
     }

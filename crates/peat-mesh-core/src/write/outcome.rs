@@ -60,6 +60,8 @@ pub struct Committed {
     pub fate: WriteFate,
     /// When the document expires, or has expired, in milliseconds since 1970.
     pub deadline_ms: Option<u64>,
+    /// When half the lifetime of this version has passed, or of the one before it, in milliseconds since 1970. `None` if neither expires.
+    pub half_life_ms: Option<u64>,
     /// What purge markers have done; `None` if nothing.
     pub judged: Option<Box<Judged>>,
 }

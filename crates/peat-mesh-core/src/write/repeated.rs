@@ -107,6 +107,7 @@ pub(super) fn unchanged(heads: Heads, is_deleted: bool) -> Committed {
         missing: false,
         fate: WriteFate::Applied,
         deadline_ms: None,
+        half_life_ms: None,
         judged: None,
     }
 }

@@ -45,6 +45,7 @@ impl RowBefore<'_> {
             missing: false,
             fate: WriteFate::Applied,
             deadline_ms: self.row.newest.deadline_ms,
+            half_life_ms: None,
             judged: None,
         }
     }
@@ -374,6 +375,8 @@ impl CommitDraft<'_> {
         self.writes[place].changed_ms = now_ms.saturating_sub(late_ms);
         self.adopted.insert(request.doc.clone(), place);
         let deadline_ms = lifetime.and_then(|lifetime| lifetime.deadline_ms);
+        let lifetimes = lifetime.into_iter().chain(before.present(now_ms).map(|_| before.row.lifetime()));
+        let half_life_ms = lifetimes.filter_map(|lifetime| lifetime.half_life_ms(now_ms)).min();
         Committed {
             heads,
             seq,
@@ -383,6 +386,7 @@ impl CommitDraft<'_> {
             missing: false,
             fate: WriteFate::Applied,
             deadline_ms,
+            half_life_ms,
             judged: None,
         }
     }

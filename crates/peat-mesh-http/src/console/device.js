@@ -3,7 +3,7 @@
 import { html, useState } from "./preact.js";
 import { call } from "./api.js";
 import { usePoll } from "./hooks.js";
-import { Command, Problem, Table, size, span } from "./parts.js";
+import { Command, Problem, Table, moment, size, span } from "./parts.js";
 import { Revoke, RevokedNotice } from "./revoke.js";
 import { groupLink } from "./rights.js";
 import { useSession } from "./session.js";
@@ -22,6 +22,9 @@ export const deviceLink = nameOrKey => `#/fleet/${encodeURIComponent(nameOrKey)}
 
 /** @param {number | null} seconds */
 export const ago = seconds => seconds === null ? "never" : seconds < 1 ? "now" : `${span(seconds)} ago`;
+
+/** @param {{ state?: string, due_at?: string }} device One that is not connected. */
+export const absence = ({ state, due_at }) => !due_at ? "off" : state === "asleep" ? `asleep, due ${moment(due_at)}` : `off, was due ${moment(due_at)}`;
 
 /** @param {{ name?: string }} properties Only admins have the page of a group. */
 export const GroupName = ({ name }) => useSession().isAdmin && name ? html`<a href=${groupLink(name)}>${name}</a>` : name;
@@ -45,7 +48,7 @@ const keyRow = other => html`<tr key=${other.key}><td><a href=${deviceLink(other
  * @param {Record<string, any>} device
  */
 const facts = device => [
-  ["State", device.state.replace("_", " ")],
+  ["State", device.due_at ? absence(device) : device.state.replace("_", " ")],
   ["Group", device.group ? html`<${GroupName} name=${device.group} />` : "none"],
   ["Hub", device.hub],
   ["Last contact", ago(device.last_contact_secs)],

@@ -1,7 +1,7 @@
 // The leaves of all hubs, in one table. The node searches, sorts and limits, because a fleet can have thousands of devices.
 import { html, useEffect, useState } from "./preact.js";
 import { call, query } from "./api.js";
-import { Device, GroupName, ago, deviceLink } from "./device.js";
+import { Device, GroupName, absence, ago, deviceLink } from "./device.js";
 import { usePoll } from "./hooks.js";
 import { Action, Command, Finder, Problem, SortHead, count, size, span } from "./parts.js";
 import { useSession } from "./session.js";
@@ -55,7 +55,7 @@ function Ahead({ device: { name, key, ahead } }) {
 const COLUMNS = [
   ["device", "name", device => html`<a href=${deviceLink(device.key)} title=${`${device.name}, key ${device.key.slice(0, 10)}`}>${device.name}</a>`],
   ["group", "group", device => html`<${GroupName} name=${device.group} />`],
-  ["state", "connected", device => device.state === "pending" ? html`<span class="behind">pending</span>` : (device.connected ? "✓ connected" : "off") + (device.inactive_key ? ", inactive key" : "")],
+  ["state", "connected", device => device.state === "pending" ? html`<span class="behind">pending</span>` : (device.connected ? "✓ connected" : absence(device)) + (device.inactive_key ? ", inactive key" : "")],
   ["hub", "hub", device => device.hub],
   ["last contact", "last_contact_secs", device => ago(device.last_contact_secs)],
   ["in sync", "in_sync", syncState],
@@ -69,6 +69,7 @@ const COLUMNS = [
 ];
 
 const summary = fleet => `${count(fleet.count, "device")}, ${fleet.connected.toLocaleString()} connected, ${fleet.in_sync.toLocaleString()} in sync`
+  + (fleet.asleep ? `, ${fleet.asleep.toLocaleString()} asleep` : "")
   + (fleet.ahead > 0 ? `, ${count(fleet.ahead, "document")} ahead` : "")
   + Object.entries(fleet.warnings ?? {}).map(([name, number]) => `, ${warning(name)}: ${number.toLocaleString()}`).join("")
   + (fleet.lost_settings ? `, ${count(fleet.lost_settings.length, "lost setting")}` : "");
@@ -92,7 +93,7 @@ function Devices() {
   }, [text]);
   const path = `/fleet${query(view)}`;
   const [fleet, error] = usePoll(path, 3000);
-  const row = device => html`<tr key=${device.key} class=${device.connected ? "" : "faint"}>${COLUMNS.map(([, , content]) => html`<td>${content(device)}</td>`)}</tr>`;
+  const row = device => html`<tr key=${device.key} class=${device.connected || device.state === "asleep" ? "" : "faint"}>${COLUMNS.map(([, , content]) => html`<td>${content(device)}</td>`)}</tr>`;
   return html`<h1>Fleet</h1><${Problem} error=${error} />
     ${fleet?.lost_settings?.map(lost => html`<${Problem} error=${lost} />`)}
     ${fleet?.count === 0 && html`<p>This node knows no leaves. A leaf is a device that connects only to a hub: a node that has the secret. To invite one, <a href="#/groups">create a group</a> at a hub.</p>`}

@@ -5,7 +5,7 @@ import { Command, Input, Table, count, list, useDraft } from "./parts.js";
 import { PreviewForm } from "./preview.js";
 
 /**
- * @typedef {Record<keyof typeof TITLES, string[]>} Rights
+ * @typedef {Record<keyof typeof TITLES, string[]> & { sync_interval?: string }} Rights
  * @typedef {{ changed: boolean, before: Rights | null, after: Rights, count: number, wider: string[], warnings?: string[] }} Change
  * @typedef {Record<string, string>} Draft The text of each field that the admin has edited.
  * @typedef {(name: string) => object} Field
@@ -20,8 +20,9 @@ const TITLES = {
   former_write: "Former writes",
   refused: "Refused",
 };
-const LISTS = /** @type {(keyof Rights)[]} */ (Object.keys(TITLES));
-/** @type {[keyof Rights, string][]} */
+const INTERVAL_TITLE = "Sync interval";
+const LISTS = /** @type {(keyof typeof TITLES)[]} */ (Object.keys(TITLES));
+/** @type {[keyof typeof TITLES, string][]} */
 const PLACEHOLDERS = [["own", "orders, positions"], ["read", "nothing else"], ["write", "nothing else"], ["peers", "hub-0@hub-0.example.org:11204"]];
 
 /** @param {string} name */
@@ -37,17 +38,20 @@ export const joined = names => names.join(", ") || "none";
  * Leaves out the fields that were not edited, so that the request undoes no edit of another admin.
  * @param {Draft} draft
  */
-const bodyOf = draft => Object.fromEntries(Object.entries(draft).map(([name, text]) => [name, list(text)]));
+const bodyOf = draft => Object.fromEntries(Object.entries(draft).map(([name, text]) => [name, name === "sync_interval" ? text.trim() || "off" : list(text)]));
 
 /** @param {{ field: Field, draft: Draft, group?: Rights }} properties */
-const Lists = ({ field, draft, group }) => PLACEHOLDERS.map(([name, placeholder]) => html`<${Input} label=${TITLES[name]} placeholder=${placeholder}
-  ...${field(name)} value=${draft[name] ?? group?.[name].join(", ") ?? ""} />`);
+const Lists = ({ field, draft, group }) => html`${PLACEHOLDERS.map(([name, placeholder]) => html`<${Input} label=${TITLES[name]} placeholder=${placeholder}
+  ...${field(name)} value=${draft[name] ?? group?.[name].join(", ") ?? ""} />`)}
+  <${Input} label=${INTERVAL_TITLE} placeholder="off: always connected" ...${field("sync_interval")} value=${draft.sync_interval ?? group?.sync_interval ?? ""} />`;
 
 /** @param {Change} change */
 function difference({ before, after }) {
   const changed = LISTS.filter(name => joined(before?.[name] ?? []) !== joined(after[name]));
-  const row = (/** @type {keyof Rights} */ name) => html`<tr><td>${TITLES[name]}</td>${[before, after].map(rights => rights && html`<td class="wrap">${joined(rights[name])}</td>`)}</tr>`;
-  return html`<${Table} label="Difference" heads=${before ? ["setting", "before", "after"] : ["setting", "value"]} rows=${changed.map(row)} />`;
+  const row = (/** @type {keyof typeof TITLES} */ name) => html`<tr><td>${TITLES[name]}</td>${[before, after].map(rights => rights && html`<td class="wrap">${joined(rights[name])}</td>`)}</tr>`;
+  const interval = html`<tr><td>${INTERVAL_TITLE}</td>${[before, after].map(rights => rights && html`<td>${rights.sync_interval ?? "off"}</td>`)}</tr>`;
+  const rows = changed.map(row).concat(before?.sync_interval === after.sync_interval ? [] : [interval]);
+  return html`<${Table} label="Difference" heads=${before ? ["setting", "before", "after"] : ["setting", "value"]} rows=${rows} />`;
 }
 
 /** @param {Change} change */

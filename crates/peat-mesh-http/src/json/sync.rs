@@ -5,8 +5,8 @@ use std::time::Duration;
 use peat_mesh_core::document::print_moment;
 use peat_mesh_runtime::for_http::count;
 use peat_mesh_runtime::{
-    BlobRisk, BlobRisks, ClockStatus, DocId, MissingBlob, Node, NodeName, PeerState, PeerStatus, Quarantined,
-    Receipt, Reconciliation, ReplicaState, SyncStatus, UndeliveredBlobs,
+    BlobRisk, BlobRisks, ClockStatus, DocId, Lag, MissingBlob, Node, NodeName, PeerState, PeerStatus,
+    Quarantined, Receipt, Reconciliation, ReplicaState, SyncStatus, UndeliveredBlobs,
 };
 use serde::Serialize;
 use utoipa::ToSchema;
@@ -14,6 +14,7 @@ use utoipa::ToSchema;
 use super::delivery::StrandedCollection;
 use super::dropped::DroppedWrites;
 use super::peers::{FarLoad, distance};
+use super::sleep::SyncSchedule;
 
 #[derive(Debug, Serialize, ToSchema)]
 pub(crate) struct Sync {
@@ -28,6 +29,9 @@ pub(crate) struct Sync {
     documents: Option<u64>,
     /// Number of connected peers.
     connected: usize,
+    /// Only present at a leaf with a sync interval.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    schedule: Option<SyncSchedule>,
     /// Documents of which this leaf has more than its hub, and which it cannot send. Only present after a comparison with the
     /// connected hub. Does not affect `in_sync`.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -276,7 +280,15 @@ impl Sync {
         is_late: bool,
     ) -> Self {
         let undelivered = node.undelivered_blobs();
-        let mut summary = summary(&status, node.is_hub());
+        let schedule = SyncSchedule::of(node);
+        let is_asleep = schedule.as_ref().is_some_and(|it| it.asleep) && status.documents.is_some();
+        let asleep = status
+            .peers
+            .iter()
+            .filter_map(|peer| peer.lag.as_ref())
+            .find(|lag| matches!(lag, Lag::Asleep { .. }));
+        let mut summary =
+            asleep.filter(|_| is_asleep).map_or_else(|| summary(&status, node.is_hub()), Lag::to_string);
         let UndeliveredBlobs { pending, refused, .. } = undelivered.unwrap_or_default();
         if pending > 0 {
             summary.push_str(&format!("; {} not delivered yet", count(pending, "blob")));
@@ -302,6 +314,7 @@ impl Sync {
             as_of: time(node, Duration::ZERO),
             documents: status.documents,
             ahead,
+            schedule,
             connected: status.peers.iter().filter(|peer| peer.is_connected()).count(),
             peers: status.peers.iter().map(|peer| PeerSync::new(node, peer)).collect(),
             dropped_writes: DroppedWrites::of(node),
@@ -457,6 +470,11 @@ impl Replicas {
         };
         let late = || {
             let missing = names(&with(false).collect::<Vec<_>>());
+            if missing.is_empty() && !found.peers.iter().any(|(peer, _)| peer.is_connected()) {
+                return Timeout::new(format!(
+                    "no peer is connected after {waited_ms} ms, so none has confirmed {doc}"
+                ));
+            }
             Timeout::new(format!("not every connected peer has {doc} after {waited_ms} ms: {missing}"))
         };
         Self {

@@ -87,8 +87,5 @@ pub fn check_age(name: &str, text: &str) -> Result<String, String> {
 
 /// Prints a time in the largest unit that needs no fraction.
 pub(crate) fn print_ttl(ttl: Duration) -> String {
-    let ms = ttl.as_millis() as u64;
-    let (unit, unit_ms) =
-        duration::UNITS.into_iter().find(|(_, unit_ms)| ms.is_multiple_of(*unit_ms)).unwrap_or(("ms", 1));
-    format!("{}{unit}", ms / unit_ms)
+    duration::print(ttl.as_millis() as u64)
 }

@@ -73,6 +73,10 @@ pub(crate) struct CollectionSync {
     /// Whether the only reason is that this node reaches none of its peers, and it is no device with limited rights. Such a node
     /// serves a client better than a leaf that is cut off.
     lone_hub: bool,
+    /// Only present, and true, if the only reason is that this leaf sleeps between its syncs, and is not overdue.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    #[schema(required = false)]
+    on_schedule: bool,
     /// Whether this node has any document of the collection, also a hidden one or a tombstone. Null unless the caller is an admin.
     used: Option<bool>,
     /// A peer that this node dials in vain, or that does not send it the collection. Devices with limited rights do not count. Null
@@ -192,6 +196,8 @@ pub(crate) async fn sync(
     let collection = node.collection::<Value>(&name)?;
     let gap = collection.gap()?;
     let lone_hub = matches!(gap, Some(CollectionGap::Alone(_))) && !node.has_limited_rights();
+    let on_schedule = matches!(gap, Some(CollectionGap::Alone(_) | CollectionGap::Behind(_)))
+        && node.sleep_status().is_some_and(|sleep| sleep.is_on_time);
     let reason = match gap {
         Some(gap @ CollectionGap::NotReceived) => {
             return Err(ApiError::Refused(format!("{gap} {name:?}; use another node")));
@@ -204,5 +210,13 @@ pub(crate) async fn sync(
         Err(_) => (None, None),
     };
     let absent_hubs = super::erase::absent_hubs(&collection).ok();
-    Ok(Json(CollectionSync { complete: reason.is_none(), reason, lone_hub, used, unheard_peer, absent_hubs }))
+    Ok(Json(CollectionSync {
+        complete: reason.is_none(),
+        reason,
+        lone_hub,
+        on_schedule,
+        used,
+        unheard_peer,
+        absent_hubs,
+    }))
 }

@@ -14,7 +14,7 @@ use utoipa::ToSchema;
 
 use crate::auth::Caller;
 use crate::error::ApiError;
-use crate::json::StrandedCollection;
+use crate::json::{self, StrandedCollection};
 use crate::request::{Params, number, read_json};
 use crate::response::annotations::Fails;
 use crate::state::AppState;
@@ -27,6 +27,10 @@ pub(crate) struct ListedFleet {
     connected: usize,
     /// How many of them are in sync with their hub.
     in_sync: usize,
+    /// How many of them sleep until their next sync, and are not overdue. Only present if there are any.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(required = false, nullable = false)]
+    asleep: Option<usize>,
     /// The sum of their `ahead`.
     ahead: u64,
     /// How many of them have each warning. Only present if there are any.
@@ -82,7 +86,7 @@ pub(super) struct FleetDevice {
     name: String,
     /// The endpoint id.
     key: String,
-    /// `in_sync`, `syncing`, `paused`, `off`, `invited` if it has never connected, or `pending` if it waits for approval.
+    /// `in_sync`, `syncing`, `paused`, `asleep`, `off`, `invited` if it has never connected, or `pending` if it waits for approval.
     state: &'static str,
     /// Only present if it is in a group. For a pending device, the group of its enrollment line.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -95,6 +99,10 @@ pub(super) struct FleetDevice {
     /// Up to a minute for a connected device.
     last_contact_secs: Option<u64>,
     last_in_sync_secs: Option<u64>,
+    /// When its next sync is due (RFC 3339). Only present if it has hung up to sleep. An overdue device is `off`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(required = false, nullable = false)]
+    due_at: Option<String>,
     /// Documents on their way, in both directions. For a device that is off: those that this hub has for it.
     waiting: u64,
     /// UDP bytes that the hub has sent over the last connection.
@@ -138,6 +146,7 @@ impl From<LeafStatus> for FleetDevice {
             in_sync: leaf.is_in_sync,
             last_contact_secs: leaf.last_contact.map(|age| age.as_secs()),
             last_in_sync_secs: leaf.last_in_sync.map(|age| age.as_secs()),
+            due_at: json::deadline(leaf.due_at),
             waiting: leaf.documents_waiting,
             bytes_sent: leaf.bytes_sent,
             bytes_received: leaf.bytes_received,
@@ -157,7 +166,7 @@ fn is_match(leaf: &LeafStatus, text: &str) -> bool {
     let names = [&leaf.name].into_iter().chain(&leaf.group).chain(&leaf.hub).map(NodeName::as_str);
     names.chain(leaf.version.as_deref()).any(|name| name.to_lowercase().contains(text))
         || warning_names(leaf).any(|warning| warning == text)
-        || text == "pending" && leaf.state().as_str() == text
+        || ["pending", "asleep", "off"].contains(&text) && leaf.state().as_str() == text
         || text.len() >= KEY_DIGITS_MIN && leaf.key.to_string().contains(text)
 }
 
@@ -176,7 +185,7 @@ const ORDERS: [(&str, DeviceOrder); 15] = [
     ("key", |a, b| a.key.cmp(&b.key)),
     ("group", |a, b| a.group.cmp(&b.group)),
     ("hub", |a, b| a.hub.cmp(&b.hub)),
-    ("connected", |a, b| a.is_connected.cmp(&b.is_connected)),
+    ("connected", |a, b| (a.is_connected, a.is_asleep).cmp(&(b.is_connected, b.is_asleep))),
     ("in_sync", |a, b| a.is_in_sync.cmp(&b.is_in_sync)),
     ("last_contact_secs", |a, b| by_age(a.last_contact, b.last_contact)),
     ("last_in_sync_secs", |a, b| by_age(a.last_in_sync, b.last_in_sync)),
@@ -200,7 +209,7 @@ fn by_age(a: Option<Duration>, b: Option<Duration>) -> Ordering {
 #[utoipa::path(
     get, path = "/api/v1/fleet", tag = "Status", operation_id = "list_fleet",
     params(
-        ("search" = Option<String>, Query, description = "A part of the name, group, hub or version, a warning, `pending`, or 6 digits of the key"),
+        ("search" = Option<String>, Query, description = "A part of the name, group, hub or version, a warning, `pending`, `asleep`, `off`, or 6 digits of the key"),
         ("order" = Option<String>, Query, example = "-last_contact_secs",
             description = "A field of a device. A minus sign reverses the order. The default is `name`."),
         ("limit" = Option<u64>, Query, description = "Maximum number of devices. The default is all.", maximum = 100_000),
@@ -225,6 +234,7 @@ pub(crate) async fn list(Caller(node): Caller, params: Params) -> Result<Json<Li
         let (count, search) = (leaves.len(), search.unwrap_or_default().trim().to_lowercase());
         let connected = leaves.iter().filter(|leaf| leaf.is_connected).count();
         let in_sync = leaves.iter().filter(|leaf| leaf.is_in_sync).count();
+        let asleep = Some(leaves.iter().filter(|leaf| leaf.is_asleep).count()).filter(|count| *count > 0);
         let ahead = leaves.iter().filter_map(|leaf| leaf.ahead).fold(0, u64::saturating_add);
         let mut warnings = BTreeMap::new();
         for warning in leaves.iter().flat_map(warning_names) {
@@ -238,7 +248,17 @@ pub(crate) async fn list(Caller(node): Caller, params: Params) -> Result<Json<Li
             node.add_waiting(&mut leaves);
         }
         let devices = leaves.into_iter().map(FleetDevice::from).collect();
-        Json(ListedFleet { count, connected, in_sync, ahead, warnings, matches, lost_settings, devices })
+        Json(ListedFleet {
+            count,
+            connected,
+            in_sync,
+            asleep,
+            ahead,
+            warnings,
+            matches,
+            lost_settings,
+            devices,
+        })
     };
     tokio::task::spawn_blocking(list).await.map_err(|_| ApiError::Stopping)
 }

@@ -6,6 +6,7 @@ use std::time::SystemTime;
 use axum::Json;
 use axum::body::Body;
 use axum::http::{HeaderMap, StatusCode};
+use peat_mesh_core::duration;
 use peat_mesh_runtime::{
     ChosenDevice, DeviceChoice, GroupChange, GroupDevice, GroupError, GroupInfo, GroupSettings, MemberError,
     Placement, print_moment,
@@ -35,12 +36,18 @@ struct GroupRights {
     refused: Vec<String>,
     /// The hubs that the leaves dial first.
     peers: Vec<String>,
+    /// How often the leaves sync, such as `15m`. Missing if they stay connected.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    sync_interval: Option<String>,
 }
 
 impl From<GroupSettings> for GroupRights {
     fn from(settings: GroupSettings) -> Self {
-        let GroupSettings { own, read, write, former_own, former_write, refused, peers, .. } = settings;
-        Self { own, read, write, former_own, former_write, refused, peers }
+        let GroupSettings {
+            own, read, write, former_own, former_write, refused, peers, sync_interval, ..
+        } = settings;
+        let sync_interval = sync_interval.map(|interval| duration::print(interval.as_millis() as u64));
+        Self { own, read, write, former_own, former_write, refused, peers, sync_interval }
     }
 }
 
@@ -145,6 +152,9 @@ struct WantedGroup {
     refuse: Option<Vec<String>>,
     /// The hubs that the leaves dial first: `name@host:port` or `name@relay`.
     peers: Option<Vec<String>>,
+    /// Makes the leaves connect, sync and hang up about this often, from `10s` to `12h`. With `off`, they stay connected. Needs
+    /// version 0.6 on the leaf and on its hub.
+    sync_interval: Option<String>,
     /// Whether the leaves remove what they may no longer read, with its files, as far as a hub has it. Needs `confirm`.
     remove_data: Option<bool>,
 }
@@ -264,9 +274,13 @@ pub(crate) async fn write(
     let [confirm, force, dry_run] = params.only(["confirm", "force", "dry_run"])?;
     let mut change = GroupChange::default().confirm(flag("confirm", confirm)?).force(flag("force", force)?);
     let is_dry_run = flag("dry_run", dry_run)?;
-    let WantedGroup { own, read, write, refuse, peers, remove_data } =
+    let WantedGroup { own, read, write, refuse, peers, sync_interval, remove_data } =
         read_json(&app, &headers, body, "a group").await?;
     change = change.remove_data(remove_data.unwrap_or_default());
+    if let Some(text) = sync_interval {
+        let invalid = |reason| MemberError::Group(GroupError::Interval(reason));
+        change = change.sync_interval(duration::parse_interval(&text).map_err(invalid)?);
+    }
     let setters: [fn(GroupChange, String) -> GroupChange; 5] =
         [GroupChange::own, GroupChange::read, GroupChange::write, GroupChange::refuse, GroupChange::peers];
     for (set, list) in setters.into_iter().zip([own, read, write, refuse, peers]) {

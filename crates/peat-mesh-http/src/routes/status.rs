@@ -152,7 +152,7 @@ pub(crate) async fn sync(app: AppState, params: Params) -> Result<Response, ApiE
     let timeout = if is_cut_off && !wait.is_requested { Duration::ZERO } else { wait.timeout };
     let waited = match wait.is_requested {
         true => app.wait(app.node.wait_delivered(timeout)).await?,
-        false => app.wait(app.node.wait_in_sync(timeout)).await?,
+        false => app.wait(app.node.look_for_sync(timeout)).await?,
     };
     let is_late = wait.is_requested && waited.is_err();
     let status = match waited {
@@ -187,7 +187,8 @@ pub(crate) async fn replicas(
     let awaited = devices.device.as_ref().filter(|_| wait.is_requested);
     let for_peers = awaited.map_or(wait.timeout, |_| wait.timeout.min(Duration::from_millis(LOOK_MS)));
     let collection = app.node.collection::<serde_json::Value>(doc.collection())?;
-    let Some(found) = app.wait(collection.replicas(doc.key(), for_peers)).await?? else {
+    let Some(found) = app.wait(collection.find_replicas(doc.key(), for_peers, wait.is_requested)).await??
+    else {
         return Err(ApiError::NoDocument { doc });
     };
     let for_device = awaited.map_or(Duration::ZERO, |_| wait.timeout.saturating_sub(wait.started.elapsed()));

@@ -32,6 +32,7 @@ use super::holders::Holders;
 use super::providers::{ProviderConnections, Providers};
 use super::stored::{PINNED, StoredBlobs, WANTED, tag};
 use super::throttle::Throttle;
+use crate::sleep::SleepHandle;
 
 /// Blobs that are fetched at the same time; further fetches wait. As many again are fetched for replicas.
 const FETCHES_COUNT_MAX: usize = 8;
@@ -48,6 +49,7 @@ pub(super) struct Fetcher {
     pub(super) stored: Arc<StoredBlobs>,
     pub(super) providers: Arc<ProviderConnections>,
     pub(super) jobs: Jobs,
+    pub(super) sleep: SleepHandle,
     claims: Arc<Claims>,
     pub(super) holders: Holders,
     /// Whether this node hands over its blobs before it stops.
@@ -74,6 +76,7 @@ impl Fetcher {
         throttle: Throttle,
     ) -> Self {
         Self {
+            sleep: providers.sleep(),
             providers: Arc::new(ProviderConnections::new(providers, Arc::clone(&stored.shares))),
             stored,
             jobs,
@@ -100,7 +103,7 @@ impl Fetcher {
         if !matches!(state, BlobState::Complete { .. }) {
             self.stored.files.set_tag(&tag(WANTED, hash), hash.0).await?;
             self.stored.files.sync_index().await?;
-            self.jobs.join(hash, FetchReason::Background).await?;
+            self.jobs.join(hash, FetchReason::Background).await?.job.call_hub(self.sleep.need_hub());
         }
         Ok(state)
     }

@@ -21,7 +21,7 @@ mod tests;
 mod uptime;
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
+use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
@@ -128,6 +128,8 @@ impl CollectorTask {
         let every = self.sweep_every();
         let mut sweep_at = every.map(|every| Instant::now() + every);
         while !cancel.is_cancelled() {
+            let looks =
+                std::mem::take(&mut *self.references.looks.lock().unwrap_or_else(PoisonError::into_inner));
             let mut done = self.follow().await;
             let mut fetch_at = None;
             if done.is_ok() {
@@ -143,6 +145,7 @@ impl CollectorTask {
                 }
             }
             self.log_failure(&done);
+            drop(looks);
             let latest = Instant::now() + if done.is_ok() { SWEEP_EVERY_MAX } else { RETRY };
             let sweep_at = sweep_at.filter(|_| done.is_ok());
             let next = fetch_at.into_iter().chain(sweep_at).fold(latest, Instant::min);

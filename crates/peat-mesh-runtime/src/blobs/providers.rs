@@ -12,6 +12,7 @@ use peat_mesh_core::{EndpointId, NodeName};
 use super::api::BlobHash;
 use super::files::ALPN;
 use super::leaves::shares::BlobShares;
+use crate::sleep::SleepHandle;
 
 /// Timeout for opening a stream. It expires when the peer allows no further stream.
 const STREAM: Duration = Duration::from_secs(10);
@@ -67,6 +68,10 @@ pub trait Providers: Send + Sync + std::fmt::Debug {
     /// Returns whether peers are likely to connect soon: this node has not caught up since its start, a peer has
     /// disconnected in the last 30 s, or a peer in `unanswered` is still connected. `false` once this node stops.
     fn are_more_expected(&self, unanswered: &BTreeSet<EndpointId>) -> bool;
+    /// Returns what wakes this node if it is a leaf with a sync interval.
+    fn sleep(&self) -> SleepHandle {
+        SleepHandle::default()
+    }
     /// Opens a connection with the protocol `alpn` to a connected peer.
     fn open(&self, peer: EndpointId, alpn: &'static [u8]) -> BoxFuture<'_, Result<Connection, String>>;
 }

@@ -13,6 +13,9 @@ use super::fetch::{FetchEnd, FetchHandle, FetchReason, Fetcher, Here};
 use super::files::BlobReadError;
 use crate::blobs::api::{Blob, BlobError, BlobHash, BlobReader, BlobState, Content};
 
+/// How long a read waits until a leaf that has slept has a hub.
+const CONNECT_WITHIN: std::time::Duration = std::time::Duration::from_secs(30);
+
 /// A reader reports its position to the fetch after this many bytes.
 const TELL_EVERY_BYTES: u64 = 1024 * 1024;
 
@@ -38,7 +41,9 @@ impl Fetcher {
         if let BlobState::Complete { size } = self.stored.state(hash).await? {
             return Ok(self.reading(Blob { hash, size }, None));
         }
+        let need = self.sleep.connect(CONNECT_WITHIN).await;
         let handle = self.jobs.join(hash, FetchReason::BlobReader).await?;
+        handle.job.call_hub(need);
         let (mut here, mut failed) = (handle.job.here.subscribe(), handle.job.failed.subscribe());
         let ready = tokio::select! {
             biased;

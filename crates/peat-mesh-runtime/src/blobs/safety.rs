@@ -8,6 +8,7 @@
 //! - `handover`: a node that stops gives its replicas the blobs that only it has.
 //! - `delivery`, `acceptance`: a leaf offers its blobs, and its hub fetches them.
 //! - `dropping`: a leaf without space drops blobs that its hub has.
+//! - `parting`: a leaf with a sync interval finishes its files before it hangs up.
 //! - `survey`: finds out which peers have which blobs, and `saved` keeps that over a restart.
 //! - `report`: the referenced blobs that are missing here, or that no other node is known to have.
 
@@ -16,6 +17,7 @@ mod catch_up;
 mod delivery;
 mod dropping;
 mod handover;
+mod parting;
 mod report;
 mod saved;
 mod survey;

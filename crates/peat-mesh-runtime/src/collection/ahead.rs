@@ -54,6 +54,7 @@ impl Node {
         if !self.shared().members.rights.is_leaf() {
             return Err(AheadError::NoLeaf);
         }
+        let _need = self.shared().sleep.connect(COMPARE_WAIT_MAX).await;
         let reply = self.query(WaitFor::Comparison, None, Instant::now() + COMPARE_WAIT_MAX).await;
         let reply =
             reply.ok_or_else(|| AheadError::NotCompared("it is stopping, or a write hangs".to_owned()))?;

@@ -151,11 +151,17 @@ impl Node {
             let leaf = known.leaf(record.key());
             let is_connected = leaf.is_some_and(|leaf| moment.is_connected(leaf));
             let verdict = known.delivery(record.key(), asked);
+            let cause = match known.pending_cause((record, is_connected), asked, &file_bytes) {
+                Some(PendingCause::Off) if leaf.is_some_and(|leaf| moment.is_asleep(leaf)) => {
+                    Some(PendingCause::Asleep)
+                }
+                cause => cause,
+            };
             devices.push(DeviceDelivery {
                 name: record.name().clone(),
                 key: record.key(),
                 state: verdict.state(),
-                cause: known.pending_cause((record, is_connected), asked, &file_bytes),
+                cause,
                 has_document: verdict.has_document,
                 has_files: verdict.has_files,
                 hub: leaf.map(|leaf| leaf.report.hub.clone()),

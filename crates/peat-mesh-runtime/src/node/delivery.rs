@@ -25,6 +25,7 @@ impl Node {
     /// When that takes longer than `timeout`. The status in the error is that of the documents, which can be in sync.
     pub async fn wait_delivered(&self, timeout: Duration) -> Result<SyncStatus, SyncError> {
         let begun = Instant::now();
+        let _need = (!timeout.is_zero()).then(|| self.shared.sleep.need_hub());
         let status = self.wait_in_sync(timeout).await?;
         let Some(safety) = &self.shared.blob_safety else { return Ok(status) };
         let delivered = timeout_at(begun + timeout, safety.until_delivered(begun));

@@ -2,14 +2,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, PoisonError};
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, SystemTime};
 
 use peat_mesh_core::access::Denial;
 use peat_mesh_core::fleet::{KnownFleet, KnownLeaf, ShardedMap, WaitingDocuments};
 use peat_mesh_core::membership::{MemberKind, MemberList, MemberRecord, PendingReason};
 use peat_mesh_core::presence::NodeState;
 use peat_mesh_core::required::RequiredSetting;
-use peat_mesh_core::sync::{PeerView, REPORT_EVERY_MS};
+use peat_mesh_core::sync::{PeerView, REPORT_EVERY_MS, sleep_grace_ms};
 use peat_mesh_core::wire::{LeafReport, LeafWarning, StrandedWrites};
 use peat_mesh_core::{EndpointId, NodeName};
 
@@ -66,6 +66,21 @@ impl FleetMoment {
         report.is_connected && (leaf.is_own || is_current())
     }
 
+    /// Returns the milliseconds until a leaf that has hung up is due, which are negative afterwards, and whether it is overdue.
+    pub(crate) fn due(&self, leaf: &KnownLeaf) -> Option<(i64, bool)> {
+        let sleep_ms = leaf.report.sleep_ms()?;
+        let slept_ms = self.last_contact(leaf).as_millis() as u64;
+        Some((
+            sleep_ms.cast_signed() - slept_ms.cast_signed(),
+            slept_ms > sleep_ms + sleep_grace_ms(sleep_ms),
+        ))
+    }
+
+    /// Returns whether a leaf has hung up until its next sync, and is not overdue.
+    pub(crate) fn is_asleep(&self, leaf: &KnownLeaf) -> bool {
+        self.due(leaf).is_some_and(|(_, is_overdue)| !is_overdue)
+    }
+
     /// Orders the keys of one name: the key that counts has the least value. Of those that are connected, it has connected last.
     pub(crate) fn absence(&self, leaf: Option<&KnownLeaf>) -> (bool, Duration) {
         let Some(leaf) = leaf else { return (true, Duration::MAX) };
@@ -119,6 +134,10 @@ pub struct LeafStatus {
     pub is_connected: bool,
     /// Whether it is connected, and each end has all that it may get from the other.
     pub is_in_sync: bool,
+    /// Whether it has hung up until its next sync, and is not overdue.
+    pub is_asleep: bool,
+    /// When that sync is due, or was. `None` unless it has ended its last connection to sleep.
+    pub due_at: Option<SystemTime>,
     /// How long ago the hub heard it. Up to a minute for a connected device.
     pub last_contact: Option<Duration>,
     /// How long ago it was last in sync.
@@ -157,18 +176,20 @@ pub enum LeafState {
     Syncing,
     /// It is connected, and a collection waits for a setting that the hubs have lost.
     Paused,
-    /// It is not connected.
+    /// It is not connected, and does not sleep or is overdue.
     Off,
     /// It has never connected.
     Invited,
     /// It has asked to enroll, and waits for an admin.
     Pending,
+    /// It has hung up until its next sync, and is not overdue.
+    Asleep,
 }
 
 impl LeafState {
     /// All states.
     pub const ALL: &[Self] =
-        &[Self::InSync, Self::Syncing, Self::Paused, Self::Off, Self::Invited, Self::Pending];
+        &[Self::InSync, Self::Syncing, Self::Paused, Self::Off, Self::Invited, Self::Pending, Self::Asleep];
 
     /// Returns the name in the HTTP API and in metrics.
     #[must_use]
@@ -180,6 +201,7 @@ impl LeafState {
             Self::Off => "off",
             Self::Invited => "invited",
             Self::Pending => "pending",
+            Self::Asleep => "asleep",
         }
     }
 }
@@ -191,6 +213,7 @@ impl LeafStatus {
         match (self.is_connected, self.is_in_sync) {
             _ if self.pending.is_some() => LeafState::Pending,
             _ if self.hub.is_none() => LeafState::Invited,
+            (false, _) if self.is_asleep => LeafState::Asleep,
             (false, _) => LeafState::Off,
             _ if !self.lost_settings.is_empty() => LeafState::Paused,
             (_, false) => LeafState::Syncing,
@@ -341,6 +364,10 @@ impl Node {
                 hub: report.map(|report| report.hub.clone()),
                 is_connected,
                 is_in_sync: is_connected && report.is_some_and(|report| report.is_in_sync),
+                is_asleep: leaf.is_some_and(|leaf| moment.is_asleep(leaf)),
+                due_at: leaf.and_then(|leaf| moment.due(leaf)).map(|(in_ms, _)| {
+                    SystemTime::UNIX_EPOCH + Duration::from_millis(moment.now_ms.saturating_add_signed(in_ms))
+                }),
                 last_contact: leaf.map(|leaf| moment.last_contact(leaf)),
                 last_in_sync: leaf
                     .filter(|it| it.report.in_sync_ms > 0)

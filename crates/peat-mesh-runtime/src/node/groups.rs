@@ -47,10 +47,12 @@ pub struct GroupSettings {
     pub refused: Vec<String>,
     /// The hubs that the leaves dial first: `name@host:port` or `name@relay`.
     pub peers: Vec<String>,
+    /// How often the leaves sync, unless a device has its own setting. With `None`, they stay connected.
+    pub sync_interval: Option<Duration>,
 }
 
 impl GroupSettings {
-    fn of(group: &Group) -> Self {
+    fn of(list: &MemberList, group: &Group) -> Self {
         let names = |set: &Collections| set.to_string().split_terminator(',').map(str::to_owned).collect();
         Self {
             own: names(&group.own),
@@ -60,6 +62,7 @@ impl GroupSettings {
             former_write: names(&group.former_write),
             refused: names(&group.refused),
             peers: group.hubs.iter().map(printed).collect(),
+            sync_interval: list.sync_interval(&group.name),
         }
     }
 }
@@ -153,7 +156,7 @@ impl Node {
         let list = self.member_list();
         let info = |group: &Group| GroupInfo {
             name: group.name.clone(),
-            settings: GroupSettings::of(group),
+            settings: GroupSettings::of(&list, group),
             devices: Vec::new(),
             enrollments: Vec::new(),
         };

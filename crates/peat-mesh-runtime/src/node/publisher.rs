@@ -122,6 +122,15 @@ impl Publisher {
         self.latest.borrow().contains_key(collection)
     }
 
+    /// Returns the collections that have a ttl, each with that ttl in milliseconds, ordered by name.
+    pub(crate) fn ttls(&self) -> Vec<(String, u64)> {
+        let settings = self.latest.borrow();
+        let ttls = settings.iter().filter_map(|(name, it)| Some((name.clone(), it.ttl?.as_millis() as u64)));
+        let mut all = Vec::from_iter(ttls);
+        all.sort_unstable();
+        all
+    }
+
     /// Returns whether a document is of another kind than its collection. Clients do not see these.
     pub(crate) fn is_aside(&self, doc: &DocId) -> bool {
         doc.is_row() != self.has_rows(doc.collection())

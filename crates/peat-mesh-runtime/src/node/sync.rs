@@ -64,6 +64,7 @@ impl Node {
         until: Instant,
     ) -> Result<(Vec<NodeName>, Vec<MissingBlob>), WriteError> {
         let me = self.name().clone();
+        let _need = self.shared.sleep.need_hub();
         // No peer counts while the blobs are unknown.
         let Ok(hashes) = self.blobs_of(&doc).await else { return Ok((vec![me], Vec::new())) };
         let what = WaitFor::Document { doc: doc.clone(), heads };
@@ -141,11 +142,12 @@ impl Node {
         stream::unfold((Vec::new(), 0), next).flatten().boxed()
     }
 
-    /// Waits until a peer is connected.
+    /// Waits until a peer is connected. A leaf that sleeps connects for this.
     ///
     /// # Errors
     /// When the node stops.
     pub async fn wait_for_peer(&self) -> Result<(), SyncError> {
+        let _need = self.shared.sleep.need_hub();
         let is_connected = |view: &PeerView| view.state == PeerState::Connected;
         let mut peers = self.shared.peers.clone();
         tokio::select! {
@@ -159,12 +161,22 @@ impl Node {
     /// Sync needs no call: the node sends each change at once, and regularly compares its documents with those of each peer.
     ///
     /// A node that knows of peers, or still looks for them, needs at least one connected peer. Pods that Kubernetes has removed
-    /// do not count.
+    /// do not count. A leaf that sleeps connects for this, unless `timeout` is zero.
     ///
     /// # Errors
     /// When that takes longer than `timeout`. The error has the status of each peer, with the reason.
     #[doc(alias("AutomergeSyncCoordinator", "SyncChannelManager", "polling task"))]
     pub async fn wait_in_sync(&self, timeout: Duration) -> Result<SyncStatus, SyncError> {
+        let _need = (!timeout.is_zero()).then(|| self.shared.sleep.need_hub());
+        self.look_for_sync(timeout).await
+    }
+
+    /// Works like [`Node::wait_in_sync`], but neither wakes a leaf nor keeps it awake.
+    ///
+    /// # Errors
+    /// As [`Node::wait_in_sync`].
+    #[doc(hidden)]
+    pub async fn look_for_sync(&self, timeout: Duration) -> Result<SyncStatus, SyncError> {
         let until = Instant::now() + timeout;
         loop {
             let status = self.wait_for_connected(until).await?;
@@ -225,14 +237,19 @@ impl Node {
         }
     }
 
+    /// Returns which peers have a document. `may_wake`: a leaf that sleeps connects for this.
     pub(crate) async fn replicas(
         &self,
         doc: DocId,
         timeout: Duration,
+        may_wake: bool,
     ) -> Result<Option<Replicas>, ReadError> {
         let Some(meta) = self.shared.store()?.record(&doc)? else { return Ok(None) };
         let what = WaitFor::Document { doc: doc.clone(), heads: meta.heads.clone() };
-        let reply = self.query(what, None, Instant::now() + timeout).await;
+        let until = Instant::now() + timeout;
+        let need = if may_wake { self.shared.sleep.connect(timeout).await } else { None };
+        let reply = self.query(what, None, until).await;
+        drop(need);
         if self.shared.stopping.is_cancelled() {
             return Err(ReadError::Stopped);
         }
@@ -249,6 +266,10 @@ impl Node {
                 (false, self.shared.peers.borrow().iter().map(unknown).collect())
             }
         };
+        // A leaf that has hung up has asked no hub.
+        let is_apart =
+            self.shared.sleep.view().is_some() && !peers.iter().any(|(peer, _)| peer.is_connected());
+        let all_connected_have = all_connected_have && !is_apart;
         let version = meta.heads.version();
         let blobs = self.blob_risks_of(&doc, &peers).await;
         Ok(Some(Replicas { version, is_deleted: meta.deleted, all_connected_have, peers, blobs }))

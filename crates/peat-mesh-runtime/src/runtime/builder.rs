@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use peat_mesh_core::NodeName;
+use peat_mesh_core::duration::check_interval;
 use peat_mesh_core::id::NameError;
 use peat_mesh_core::index::blob_refs::Policies;
 use peat_mesh_core::limits::{LEAF_REPORTS_COUNT_MAX, LEAVES_COUNT_DEFAULT, PEER_ADDRESSES_COUNT_MAX};
@@ -61,6 +62,7 @@ pub enum Setting {
     MaxLeaves,
     RelayProxy,
     CompactionInterval,
+    SyncInterval,
 }
 
 /// A setting that is not valid.
@@ -128,6 +130,7 @@ impl NodeBuilder {
             peer_bandwidths: Vec::new(),
             max_peers: MAX_PEERS_DEFAULT,
             max_leaves: LEAVES_COUNT_DEFAULT,
+            sync_interval: None,
             cache_bytes: CACHE_BYTES_DEFAULT,
             take: Take::ALL,
             store_bytes_max: None,
@@ -318,6 +321,25 @@ impl NodeBuilder {
     /// Sets how many leaves can be connected to this node. Further ones use another hub. Default: 10,000.
     pub fn max_leaves(mut self, leaves: usize) -> Self {
         self.config.max_leaves = leaves;
+        self
+    }
+
+    /// Makes a leaf connect, sync and hang up about this often, from 10 seconds to 12 hours. In between, it sends nothing. It connects
+    /// at once for a call that waits for a hub, and before an unsent write expires. Changes of its group, revocations and erasures
+    /// reach it at its next sync.
+    ///
+    /// This wins against the interval of its group. Other nodes ignore it. Default: that of the group, or else none.
+    pub fn sync_interval(mut self, interval: Duration) -> Self {
+        if let Err(reason) = check_interval(interval) {
+            self.wrong(Setting::SyncInterval, reason);
+        }
+        self.config.sync_interval = Some(Some(interval));
+        self
+    }
+
+    /// Keeps a leaf connected although its group has a [sync interval](Self::sync_interval).
+    pub fn stay_connected(mut self) -> Self {
+        self.config.sync_interval = Some(None);
         self
     }
 

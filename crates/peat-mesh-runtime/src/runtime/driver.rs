@@ -16,7 +16,7 @@ use peat_mesh_core::shares::ShareNews;
 use peat_mesh_core::store::Store;
 use peat_mesh_core::sync::io::{DialError, Disconnect, Effect, Event, Input, merge_requests};
 use peat_mesh_core::sync::{Engine, PeerView, StartReport, Violation, Violations};
-use peat_mesh_core::wire::LeafHealth;
+use peat_mesh_core::wire::{LeafHealth, LeafReport};
 use peat_mesh_core::write::{PeerWrites, WriteOutcome, WriterNews};
 use peat_mesh_core::{ConnId, NodeName};
 use tokio::sync::{OwnedSemaphorePermit, broadcast, mpsc, oneshot, watch};
@@ -28,6 +28,7 @@ use super::clock_log::ClockLog;
 use super::evictions::EvictTasks;
 use super::fleet::FleetPublisher;
 use super::fleet_files::StoredFleet;
+use super::parting::PartingFiles;
 use super::parts::PartWorker;
 use super::preparing::ParseStage;
 use super::presence;
@@ -57,6 +58,7 @@ pub(super) struct Driver {
     pub(super) fleet: FleetPublisher,
     pub(super) stored_fleet: StoredFleet,
     pub(super) receipts: ReceiptWorker,
+    pub(super) parting: PartingFiles,
     /// At a leaf: its last measurement, and what a hub has confirmed.
     pub(super) health: watch::Receiver<Option<Arc<LeafHealth>>>,
     pub(super) confirmation: watch::Sender<Option<Arc<HubConfirmation>>>,
@@ -176,6 +178,7 @@ impl Driver {
                 (conn, reply) = state.parts.next() => self.feed(&mut state, Input::PartsDone { conn, reply }, None),
                 input = self.evictions.next() => self.feed(&mut state, input, None),
                 input = self.receipts.next() => self.feed(&mut state, input, None),
+                input = self.parting.next() => self.feed(&mut state, input, None),
                 () = state.merges.advance() => {}
                 Ok(slot) = merges.reserve(), if state.merges.has_ready() => {
                     if let Some(merge) = state.merges.take_ready() {
@@ -210,8 +213,10 @@ impl Driver {
         };
         let now_ms = self.now_ms();
         self.fleet.look(now_ms, &mut self.engine);
-        let Self { discovery, network, engine, database, evictions, members, fleet, receipts, .. } = self;
-        drop((evictions, fleet, receipts));
+        let Self {
+            discovery, network, engine, database, evictions, members, fleet, receipts, parting, ..
+        } = self;
+        drop((evictions, fleet, receipts, parting));
         // Ends the task that stores the list.
         drop(members);
         let lacking = engine.lacking();
@@ -337,6 +342,7 @@ impl Driver {
         self.engine.set_awaits_apply(self.apply.holds_any());
         let effects = self.engine.handle(now_ms, input);
         self.probes.set_connections_count(self.engine.connections_count());
+        self.parting.sleep.publish(self.engine.sleep());
         if effects.iter().any(|effect| matches!(effect, Effect::Notify(_))) {
             // Update the topology before the events are sent, so that subscribers see the new state.
             self.renew_topology(state);
@@ -386,6 +392,7 @@ impl Driver {
                 Effect::Clock(decided) => _ = self.clock.state.send_replace(decided),
                 Effect::Read { conn, requests } => state.answers.start(conn, requests),
                 Effect::Receipt { conn, draft } => self.receipts.start(conn, draft),
+                Effect::FinishFiles { conn } => self.parting.start(conn),
                 Effect::Evict(step) => self.evictions.start(step),
                 Effect::Withdrawal(read) => self.evictions.start_read(*read),
                 Effect::Parts { conn, work } => state.parts.start(conn, work),
@@ -406,7 +413,15 @@ impl Driver {
     }
 
     fn tell(&self, event: Event) {
+        let is_sleeper = |peer| self.engine.fleet().report(peer).is_some_and(LeafReport::is_sleeper);
         match &event {
+            // Thousands of leaves would fill the log with their syncs.
+            Event::PeerConnected { peer, name, .. } if is_sleeper(*peer) => {
+                debug!(peer = %name, "leaf has woken up")
+            }
+            Event::PeerDisconnected { peer, name, reason } if is_sleeper(*peer) => {
+                debug!(peer = %name, %reason, "leaf has disconnected");
+            }
             Event::PeerConnected { peer, name, addresses } => {
                 info!(peer = %name, endpoint_id = %peer.short(), ?addresses, "Peer connected to Iroh");
             }

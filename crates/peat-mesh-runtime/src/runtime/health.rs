@@ -53,6 +53,8 @@ struct MeterState {
     limit_refusals_count: u64,
     /// When the limit was last seen to refuse a write; `None` once there is space again.
     refused_at: Option<Instant>,
+    /// The warning about a ttl that the log has last had.
+    short_ttl: Option<String>,
 }
 
 impl HealthMeter {
@@ -155,6 +157,12 @@ impl HealthMeter {
             problems.push(DeviceProblem::new("store", "the store is near PEAT_STORE_MAX_BYTES"));
         }
         problems.extend(self.other_problems());
+        let short_ttl = self.node.short_ttl_warning();
+        if let Some(warning) = short_ttl.as_ref().filter(|_| state.short_ttl != short_ttl) {
+            warn!("Short ttl: {warning}");
+        }
+        problems.extend(short_ttl.iter().map(|warning| DeviceProblem::new("short_ttl", warning)));
+        state.short_ttl = short_ttl;
         let blobs = self.node.blobs().counts();
         LeafHealth {
             store: self.database.space_use(),

@@ -15,6 +15,7 @@ use crate::blobs;
 use crate::config::{Config, LeafShare};
 use crate::discovery::{self, RunningSources};
 use crate::identity::Identity;
+use crate::sleep::SleepHandle;
 use crate::transport::{Protocol, Transport, TransportEvent, TransportSettings};
 
 /// Events of connections that may wait for the driver.
@@ -28,6 +29,7 @@ pub(super) struct NetworkParts {
     pub(super) probes: Arc<probes::NodeProbes>,
     pub(super) blob_store: blobs::BlobStore,
     pub(super) blobs: blobs::BlobTasks,
+    pub(super) sleep: SleepHandle,
 }
 
 pub(super) async fn connect(
@@ -62,6 +64,7 @@ pub(super) async fn connect(
     }
     let (events, connection_events) = mpsc::channel(CONNECTION_EVENTS_COUNT_MAX);
     let (blob_connections, asked_for_blobs) = mpsc::channel(blobs::WAITING_CONNECTIONS_COUNT_MAX);
+    let sleep = SleepHandle::default();
     let settings = TransportSettings {
         identity: identity.clone(),
         members: members.subscribe(),
@@ -73,6 +76,7 @@ pub(super) async fn connect(
         external: config.external_addresses.clone(),
         protocols: blob_protocols(&blob_connections),
         locality: sources::locality(config, identity),
+        sleep: sleep.clone(),
     };
     let network = match Transport::bind(settings, events).await {
         Ok(network) => network,
@@ -81,7 +85,7 @@ pub(super) async fn connect(
             return Err(error.into());
         }
     };
-    let sources = sources::make(config, identity, incarnation, &network.bound_addresses());
+    let sources = sources::make(config, identity, incarnation, &network.bound_addresses(), &sleep);
     let discovery = discovery::start(sources, identity.endpoint_id());
     let probes = Arc::new(probes::NodeProbes::new(
         Arc::clone(store),
@@ -96,13 +100,14 @@ pub(super) async fn connect(
         store: Arc::downgrade(store),
         probes: Arc::clone(&probes),
         stopping: stopping.clone(),
+        sleep: sleep.clone(),
     };
     let (blob_store, blobs) = blobs.start(Arc::new(providers), asked_for_blobs);
     info!(
         iroh_endpoint_id = %identity.endpoint_id().short(),
         "Iroh blob store ready (blobs + automerge sync)"
     );
-    Ok(NetworkParts { network, connection_events, discovery, probes, blob_store, blobs })
+    Ok(NetworkParts { network, connection_events, discovery, probes, blob_store, blobs, sleep })
 }
 
 /// Returns the protocols for blobs.

@@ -82,6 +82,9 @@ pub(super) fn open(
     if let Some(bytes) = process_memory::limit_bytes() {
         peat_mesh_core::memory::set_process_limit(bytes);
     }
+    if config.sync_interval.flatten().is_some() && !identity.keys.rights().is_leaf() {
+        warn!("Ignoring PEAT_SYNC_INTERVAL: only a leaf can sleep, so this node stays connected");
+    }
     let (node, clock) = (identity.endpoint_id(), Arc::new(NodeClock::default()));
     let setup = NodeSetup {
         actor: rand::random(),
@@ -97,6 +100,9 @@ pub(super) fn open(
         link_scopes: config.link_scopes.clone(),
         kept: sources::kept(config, identity),
         leaves_count_max: config.max_leaves,
+        sync_interval_ms: config
+            .sync_interval
+            .map(|interval| interval.unwrap_or_default().as_millis() as u64),
         take: config.take.clone(),
         catch_up: Some((0, StartOptions { start_alone: config.start_alone, is_pod: config.is_pod() })),
         cache_bytes: config.cache_bytes,

@@ -21,6 +21,7 @@ use crate::blobs::{BlobStart, LeafAccess, MissingDocuments, Provider, Providers,
 use crate::config::Config;
 use crate::error::SyncError;
 use crate::node::Node;
+use crate::sleep::SleepHandle;
 use crate::status::CheckName;
 use crate::transport::ProtocolDialer;
 
@@ -40,6 +41,7 @@ pub(super) struct Connected {
     pub(super) probes: Arc<NodeProbes>,
     /// Canceled when the node begins to stop.
     pub(super) stopping: CancellationToken,
+    pub(super) sleep: SleepHandle,
 }
 
 impl Connected {
@@ -121,8 +123,16 @@ impl Providers for Connected {
 
     fn are_more_expected(&self, unanswered: &BTreeSet<EndpointId>) -> bool {
         let is_silent = || self.opener.peers().iter().any(|peer| unanswered.contains(peer));
-        !self.stopping.is_cancelled()
-            && (!self.probes.has_caught_up() || self.opener.is_any_away() || is_silent())
+        // A leaf with a sync interval has left its hub by itself.
+        let is_coming = self
+            .sleep
+            .view()
+            .map_or_else(|| self.opener.is_any_away(), |it| it.is_asleep || it.is_connecting);
+        !self.stopping.is_cancelled() && (!self.probes.has_caught_up() || is_coming || is_silent())
+    }
+
+    fn sleep(&self) -> SleepHandle {
+        self.sleep.clone()
     }
 
     fn open(&self, peer: EndpointId, alpn: &'static [u8]) -> BoxFuture<'_, Result<Connection, String>> {

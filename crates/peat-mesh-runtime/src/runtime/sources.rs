@@ -4,15 +4,30 @@ use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
+use futures_util::future::BoxFuture;
 use peat_mesh_core::EndpointId;
 
 use crate::config::{self, Config};
 #[cfg(feature = "kubernetes")]
 use crate::discovery::kubernetes::Kubernetes;
-use crate::discovery::static_list::StaticList;
+use crate::discovery::static_list::{HostPort, Resolve, StaticList, SystemResolver};
 use crate::discovery::{EndpointOf, PeerSource, mdns};
 use crate::identity::Identity;
+use crate::sleep::SleepHandle;
 use crate::transport::Locality;
+
+/// The resolver of the system. A lookup waits while this node sleeps.
+struct AwakeResolver(SleepHandle);
+
+impl Resolve for AwakeResolver {
+    fn resolve(&self, host: HostPort) -> BoxFuture<'static, std::io::Result<Vec<SocketAddr>>> {
+        let sleep = self.0.clone();
+        Box::pin(async move {
+            sleep.until_awake().await;
+            SystemResolver.resolve(host).await
+        })
+    }
+}
 
 /// Returns the peers of other networks to which this gateway always stays connected: the static peers, if another source
 /// finds the peers of its own network.
@@ -47,6 +62,7 @@ pub(super) fn make(
     identity: &Identity,
     incarnation: u64,
     bound: &[SocketAddr],
+    sleep: &SleepHandle,
 ) -> Vec<Box<dyn PeerSource>> {
     let endpoint_of = endpoint_of(identity);
     let mut sources: Vec<Box<dyn PeerSource>> = Vec::new();
@@ -78,7 +94,12 @@ pub(super) fn make(
     }
     if config.is_gateway && !config.static_peers.is_empty() {
         let peers = config.static_peers.clone();
-        let list = StaticList::new(peers, identity.endpoint_id(), &endpoint_of);
+        let list = StaticList::with_resolver(
+            peers,
+            identity.endpoint_id(),
+            &endpoint_of,
+            Arc::new(AwakeResolver(sleep.clone())),
+        );
         sources.push(Box::new(if config.relays.is_empty() { list } else { list.relayed() }));
     }
     sources

@@ -15,6 +15,7 @@ use tracing::{error, info};
 use super::compaction::Compactor;
 use super::network::{self, NetworkParts};
 use super::opening::{self, OpenedFolder};
+use super::parting::PartingFiles;
 use super::stop::NodeTasks;
 use super::trials::HubTrials;
 use super::writer::{StoreShare, WriterThread};
@@ -68,8 +69,9 @@ pub(super) async fn start(
     let compaction = CompactionHandle::new(database.scrub_pending()?);
     let members = watch::Sender::new(Arc::clone(&list));
     let stopping = CancellationToken::new();
-    let NetworkParts { network, connection_events, discovery, probes, blob_store, blobs } =
+    let NetworkParts { network, connection_events, discovery, probes, blob_store, blobs, sleep } =
         network::connect(&config, &identity, incarnation, &folder, &store, &members, &stopping).await?;
+    sleep.publish(engine.sleep());
     progress.end();
 
     let changes = Arc::new(Publisher::new(&*store, queue.writer(), CHANGES_COUNT_MAX));
@@ -147,6 +149,7 @@ pub(super) async fn start(
         events: node_events.clone(),
         peers: peers_seen,
         fleet: fleet_seen.clone(),
+        sleep: sleep.clone(),
         health: health_seen.clone(),
         topology: topology_seen,
         faults: faults_seen,
@@ -161,6 +164,7 @@ pub(super) async fn start(
         providers::missing_documents(collecting.clone()),
         Box::new(move || collecting.waiting_leaves()),
     );
+    let safety_state = Arc::clone(&safety);
     let safety = safety.start(providers::blob_start(&config, engine.fingerprints().is_empty(), &probes));
     let parts_folder = folder.join("parts");
     let compactor = Compactor::new(
@@ -189,6 +193,7 @@ pub(super) async fn start(
         fleet: fleet::FleetPublisher::new(network.live(), fleet),
         stored_fleet: fleet_files::load(&folder, identity.name(), &shared.lives, &*store),
         receipts: receipts::ReceiptWorker::new(Arc::clone(&store), blob_store.clone()),
+        parting: PartingFiles::new(sleep, Arc::clone(&safety_state)),
         health: health_seen,
         confirmation,
         members,

@@ -96,6 +96,11 @@ pub enum Lag {
         /// How long the peer has been connected.
         time: Duration,
     },
+    /// This node is a leaf that has hung up until its next sync.
+    Asleep {
+        /// The time until then.
+        next: Duration,
+    },
 }
 
 /// When this node dials a peer that is not connected.
@@ -115,6 +120,9 @@ impl Lag {
     /// Returns the reason for a peer that is not in sync.
     pub(crate) fn of(view: &PeerView, now_ms: u64) -> Self {
         let since = |then_ms: u64| Duration::from_millis(now_ms.saturating_sub(then_ms));
+        if let Some(at_ms) = view.next_dial_ms.filter(|_| view.is_asleep) {
+            return Self::Asleep { next: Duration::from_millis(at_ms.saturating_sub(now_ms)) };
+        }
         if view.state != PeerState::Connected {
             let next = match (view.state, view.next_dial_ms) {
                 (PeerState::Dialing, _) => NextDial::Now,
@@ -182,6 +190,7 @@ impl fmt::Display for Lag {
                     NextDial::Unlisted => f.write_str("; discovery no longer lists this peer"),
                 }
             }
+            Self::Asleep { next } => write!(f, "this leaf sleeps; next sync in {}", Span(*next)),
             Self::Silent { time } => write!(
                 f,
                 "no packet for {}: the process or machine of the peer is down, or the network is interrupted",

@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 
 use futures_util::FutureExt;
 use futures_util::future::{Fuse, FusedFuture};
+use iroh::Endpoint;
 use iroh::endpoint::{Accepting, Connection, ConnectionError, Incoming};
 use peat_mesh_core::EndpointId;
 use tokio::task::JoinSet;
@@ -41,10 +42,10 @@ struct QuicAcceptor {
 }
 
 /// Runs until the endpoint closes or `cancel` is canceled.
-pub(super) async fn run(shared: Arc<TransportState>, cancel: CancellationToken) {
+pub(super) async fn run(shared: Arc<TransportState>, endpoint: &Endpoint, cancel: CancellationToken) {
     let mut acceptor = QuicAcceptor {
         shared: Arc::clone(&shared),
-        reception: Reception::new(&shared.endpoint, shared.protocols.alpns()),
+        reception: Reception::new(endpoint, shared.protocols.alpns()),
         backlog: Backlog::new(),
         slots: Slots::default(),
         handshakes: JoinSet::new(),
@@ -57,13 +58,11 @@ pub(super) async fn run(shared: Arc<TransportState>, cancel: CancellationToken) 
     reviews.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
         if acceptor.backlog.needs_catch_up() && catching_up.is_terminated() {
-            catching_up.set(
-                timeout(CATCH_UP_MAX, knock::until_caught_up(&shared.endpoint, acceptor.is_ipv6)).fuse(),
-            );
+            catching_up.set(timeout(CATCH_UP_MAX, knock::until_caught_up(endpoint, acceptor.is_ipv6)).fuse());
         }
         tokio::select! {
             () = cancel.cancelled() => break,
-            incoming = shared.endpoint.accept() => match incoming {
+            incoming = endpoint.accept() => match incoming {
                 Some(incoming) => acceptor.arrived(incoming),
                 None => break,
             },

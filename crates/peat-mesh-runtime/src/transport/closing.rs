@@ -9,8 +9,9 @@ use std::pin::pin;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::Duration;
 
+use iroh::Endpoint;
 use tokio::sync::mpsc;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, sleep, timeout, timeout_at};
 use tracing::{Dispatch, Level};
 
 use super::Transport;
@@ -22,6 +23,8 @@ const CLOSE_MAX: Duration = Duration::from_secs(65);
 const RELEASE_MAX: Duration = Duration::from_secs(4);
 /// Pause between two checks in this time.
 const CHECK_EVERY: Duration = Duration::from_millis(5);
+/// Time for the packets that close the connections of an endpoint that is replaced.
+const LAST_PACKETS: Duration = Duration::from_millis(200);
 
 /// The attempts to connect to far peers, for as long as QUIC has their connections.
 ///
@@ -45,34 +48,48 @@ impl Transport {
     /// Ends all tasks, and waits until a fixed port is free. Drops `parted` after `confirming` at the latest, which is the time for the
     /// last packets.
     pub(super) async fn close_endpoint(self, confirming: Duration, parted: mpsc::Sender<()>) {
-        let Self { shared, mut tasks, cancel, has_fixed_port, .. } = self;
-        let bound = shared.endpoint.bound_sockets();
+        let Self { shared, mut tasks, cancel, bound, has_fixed_port, .. } = self;
         cancel.cancel();
         let must_abort = !shared.far_attempts.unanswered().is_empty();
-        if must_abort {
-            sleep(confirming).await;
-            drop(parted);
-        } else {
-            let mut closing = pin!(shared.endpoint.close());
+        if let Some(endpoint) = shared.endpoint.now().filter(|_| !must_abort) {
+            let mut closing = pin!(endpoint.close());
             let is_closed = timeout(confirming, &mut closing).await.is_ok();
             drop(parted);
             if !is_closed {
                 let _ = timeout(CLOSE_MAX, closing).await;
             }
+        } else {
+            sleep(confirming).await;
+            drop(parted);
         }
         tasks.shutdown().await;
         // An aborted task leaves its connection in the table, which the handles of the node keep.
         shared.live.connections().into_iter().for_each(|(conn, _)| shared.live.remove(conn));
         let deadline = Instant::now() + RELEASE_MAX;
         poll_until(deadline, || !must_abort || Arc::strong_count(&shared) == 1).await;
-        if must_abort && tracing::enabled!(target: "iroh::socket", Level::ERROR) {
-            // A drop is the only way to abort the endpoint, and iroh logs it as a mistake.
-            tracing::dispatcher::with_default(&Dispatch::none(), || drop(shared));
-        } else {
-            drop(shared);
-        }
+        drop_endpoint(shared, must_abort);
         // iroh closes its sockets on another thread, and does not tell when.
         poll_until(deadline, || !has_fixed_port || !bound.iter().any(is_in_use)).await;
+    }
+}
+
+/// Closes an endpoint without connections that nobody else keeps, and waits until a fixed port is free.
+pub(super) async fn release(endpoint: Endpoint, attempts: &FarAttempts, has_fixed_port: bool) {
+    let (bound, deadline) = (endpoint.bound_sockets(), Instant::now() + RELEASE_MAX);
+    let must_abort = !attempts.unanswered().is_empty();
+    if must_abort {
+        sleep(LAST_PACKETS).await;
+    } else {
+        let _ = timeout_at(deadline, endpoint.close()).await;
+    }
+    drop_endpoint(endpoint, must_abort);
+    poll_until(deadline, || !has_fixed_port || !bound.iter().any(is_in_use)).await;
+}
+
+fn drop_endpoint<T>(owner: T, is_open: bool) {
+    if is_open && tracing::enabled!(target: "iroh::socket", Level::ERROR) {
+        // A drop is the only way to abort the endpoint, and iroh logs it as a mistake.
+        tracing::dispatcher::with_default(&Dispatch::none(), || drop(owner));
     }
 }
 

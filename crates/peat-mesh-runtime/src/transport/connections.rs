@@ -197,11 +197,11 @@ impl Connections {
         });
     }
 
-    pub(super) fn close_opened(&self, peer: EndpointId) {
+    pub(super) fn close_opened(&self, peer: EndpointId, code: u32, reason: &str) {
         let opened: Vec<Connection> =
             self.with(|table| table.opened.iter().filter_map(WeakConnectionHandle::upgrade).collect());
         for connection in opened.iter().filter(|connection| *connection.remote_id().as_bytes() == peer.0) {
-            peer::close(connection, peer::REVOKED, "revoked");
+            peer::close(connection, code, reason);
         }
     }
 

@@ -47,7 +47,8 @@ pub(super) async fn by_name(
     }
     let addresses = super::addresses::usable(addresses).unwrap_or_default();
     let answer =
-        timeout(Duration::from_millis(DIAL_MS_MAX), key_query::ask(&shared.endpoint, &addresses)).await;
+        timeout(Duration::from_millis(DIAL_MS_MAX), key_query::ask(&shared.endpoint.get().await, &addresses))
+            .await;
     let Some((key, address)) = answer.ok().flatten().filter(|(key, _)| *key != peer) else { return dialed };
     if shared.members.borrow().is_revoked(key) {
         return Err(DialError::RevokedPeer);
@@ -72,7 +73,9 @@ async fn paced(
         return thrifty(shared, peer, name, addresses).await;
     };
     let is_answered =
-        timeout(BRIEF, knock::until_answered(&shared.endpoint, &usable, KNOCK_EVERY)).await.is_ok();
+        timeout(BRIEF, knock::until_answered(&shared.endpoint.get().await, &usable, KNOCK_EVERY))
+            .await
+            .is_ok();
     if !first_dials.allows(Instant::now(), peer, is_answered) {
         return Err(DialError::NoAnswer);
     }
@@ -92,7 +95,7 @@ async fn thrifty(
     name: Option<&NodeName>,
     addresses: Vec<SocketAddr>,
 ) -> Result<(Connection, Authenticated), DialError> {
-    let endpoint = &shared.endpoint;
+    let endpoint = &shared.endpoint.get().await;
     let has_relay = shared.relays.is_on_standby()
         || endpoint.home_relay_status().get().iter().any(|relay| relay.is_connected());
     let ways = Ways {
@@ -167,7 +170,7 @@ async fn reach_directly_first(
     effort: Effort,
     is_far: bool,
 ) -> Result<Connection, DialError> {
-    let endpoint = &shared.endpoint;
+    let endpoint = &shared.endpoint.get().await;
     let addresses: Vec<SocketAddr> = address.ip_addrs().copied().collect();
     let direct = EndpointAddr::from_parts(address.id, addresses.iter().copied().map(TransportAddr::Ip));
     let mut directly = Box::pin(reach(shared, &direct, shaper, effort, is_far));
@@ -228,7 +231,7 @@ async fn reach(
     effort: Effort,
     is_far: bool,
 ) -> Result<Connection, DialError> {
-    let endpoint = &shared.endpoint;
+    let endpoint = &shared.endpoint.get().await;
     let addresses: Vec<SocketAddr> = address.ip_addrs().copied().collect();
     let is_leaf = shared.identity.keys.rights().is_leaf();
     if effort == Effort::Knock {

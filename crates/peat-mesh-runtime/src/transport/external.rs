@@ -25,11 +25,11 @@ pub(super) async fn run(
     places: &[String],
     resolved: watch::Sender<BTreeSet<SocketAddr>>,
 ) {
-    tokio::join!(resolve(places, &resolved), announce(shared, resolved.subscribe()));
+    tokio::join!(resolve(shared, places, &resolved), announce(shared, resolved.subscribe()));
 }
 
 /// Resolves `places` periodically. A name that stops resolving keeps its last addresses.
-async fn resolve(places: &[String], resolved: &watch::Sender<BTreeSet<SocketAddr>>) {
+async fn resolve(shared: &TransportState, places: &[String], resolved: &watch::Sender<BTreeSet<SocketAddr>>) {
     let mut known: Vec<Vec<SocketAddr>> = vec![Vec::new(); places.len()];
     let mut is_first = true;
     loop {
@@ -43,6 +43,7 @@ async fn resolve(places: &[String], resolved: &watch::Sender<BTreeSet<SocketAddr
         }
         is_first = false;
         sleep(LOOKUP_EVERY).await;
+        shared.sleep.until_awake().await;
     }
 }
 
@@ -55,10 +56,10 @@ async fn announce(shared: &TransportState, resolved: watch::Receiver<BTreeSet<So
         let wanted =
             if relayed.is_disjoint(&relayed_before) { BTreeSet::new() } else { resolved.borrow().clone() };
         for new in wanted.difference(&announced) {
-            shared.endpoint.add_external_addr(*new).await;
+            shared.endpoint.get().await.add_external_addr(*new).await;
         }
         for old in announced.difference(&wanted) {
-            shared.endpoint.remove_external_addr(old).await;
+            shared.endpoint.get().await.remove_external_addr(old).await;
         }
         (announced, relayed_before) = (wanted, relayed);
     }

@@ -16,12 +16,12 @@ use super::TransportEvent;
 
 /// Runs until the endpoint closes or `cancel` is canceled.
 pub(super) async fn watch(
-    endpoint: Endpoint,
-    external: watch::Receiver<BTreeSet<SocketAddr>>,
-    mut is_offline: watch::Receiver<bool>,
-    events: mpsc::Sender<TransportEvent>,
-    gained_at: watch::Sender<Option<Instant>>,
-    cancel: CancellationToken,
+    endpoint: &Endpoint,
+    external: &watch::Receiver<BTreeSet<SocketAddr>>,
+    is_offline: &mut watch::Receiver<bool>,
+    events: &mpsc::Sender<TransportEvent>,
+    gained_at: &watch::Sender<Option<Instant>>,
+    cancel: &CancellationToken,
 ) {
     let mut changes = endpoint.watch_addr().stream();
     let mut addresses = OwnAddresses::default();

@@ -231,7 +231,7 @@ impl ProtocolDialer {
         let hint = link.iter().map(|_| endpoint::FAR_HINT.to_vec()).collect();
         let options = ConnectOptions::new().with_transport_config(config).with_additional_alpns(hint);
         let opening = async {
-            let connecting = shared.endpoint.connect_with_opts(address, alpn, options).await;
+            let connecting = shared.endpoint.get().await.connect_with_opts(address, alpn, options).await;
             let connecting = connecting.map_err(|error| super::n0_chain(&error))?;
             connecting.await.map_err(|error| handshake::connecting_error(&error).to_string())
         };

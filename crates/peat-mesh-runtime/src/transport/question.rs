@@ -119,7 +119,9 @@ impl HubAsker {
 
     async fn key_at(&self, addresses: Vec<SocketAddr>) -> Option<(EndpointId, SocketAddr)> {
         let usable = super::addresses::usable(addresses).unwrap_or_default();
-        timeout(Duration::from_millis(DIAL_MS_MAX), key_query::ask(&self.0.endpoint, &usable)).await.ok()?
+        timeout(Duration::from_millis(DIAL_MS_MAX), key_query::ask(&self.0.endpoint.get().await, &usable))
+            .await
+            .ok()?
     }
 
     /// Returns a receiver that says whether the network is switched off.
@@ -165,7 +167,7 @@ impl HubAsker {
         let config = config.congestion_controller_factory(Arc::<Attempt>::clone(&attempt)).build();
         let options = ConnectOptions::new().with_transport_config(config).with_additional_alpns(hints);
         let connecting = async {
-            let connecting = self.0.endpoint.connect_with_opts(address, ALPN, options).await;
+            let connecting = self.0.endpoint.get().await.connect_with_opts(address, ALPN, options).await;
             let connecting = connecting.map_err(|error| DialError::Other(n0_chain(&error)))?;
             connecting.await.map_err(|error| match handshake::connecting_error(&error) {
                 // An older hub does not know the protocol. The failed handshake has said all that there is.

@@ -90,7 +90,7 @@ pub(super) async fn watch(
             && gained_at.is_some_and(|gained_at| may_lack_address(began, gained_at, Instant::now(), side));
         if has_moved
             || lacks_address
-            || is_silent && Box::pin(is_stuck(&shared.endpoint, connection, &addresses)).await
+            || is_silent && Box::pin(is_stuck(&shared.endpoint.get().await, connection, &addresses)).await
         {
             debug!(peer = %name, has_moved, lacks_address, "Replacing the connection");
             if let Ok(new) = Box::pin(dial::with_effort(shared, peer, None, addresses, Effort::Full)).await {

@@ -22,6 +22,7 @@ fn settings(secret: &FormationSecret, name: &str) -> TransportSettings {
         port: 0,
         relays: Vec::new(),
         relay_proxy: None,
+        sleep: SleepHandle::default(),
         external: Vec::new(),
         protocols: Vec::new(),
         locality: Locality::default(),
@@ -204,7 +205,8 @@ async fn failed_handshakes_on_a_slow_link_send_few_packets() {
     assert_eq!(dialed.unwrap_err(), DialError::OtherFormation);
     assert!((2..=5).contains(&count), "the dial has sent {count} packets");
     let address = [second.local_addr().unwrap()];
-    let (key, count) = tokio::join!(key_query::ask(&alice.shared.endpoint, &address), forward(&second));
+    let endpoint = alice.shared.endpoint.get().await;
+    let (key, count) = tokio::join!(key_query::ask(&endpoint, &address), forward(&second));
     assert_eq!(key.unwrap().0, bob.shared.identity.endpoint_id());
     assert!((2..=5).contains(&count), "the query has sent {count} packets");
 }

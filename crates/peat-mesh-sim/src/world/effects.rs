@@ -58,6 +58,9 @@ impl World {
             Effect::Receipt { conn, draft } => {
                 self.agenda.at(now_ms + self.answer_ms_max, Event::Receipt { site, epoch, conn, draft });
             }
+            Effect::FinishFiles { conn } => {
+                self.agenda.at(now_ms + self.answer_ms_max, Event::FilesFinished { site, epoch, conn });
+            }
             Effect::Evict(step) => {
                 let after_ms = self.rng.random_range(0..=self.commit_ms_max);
                 self.agenda.at(now_ms + after_ms, Event::Evict { site, epoch, step });

@@ -38,6 +38,7 @@ pub(super) enum Event {
     Withdrawal { site: Site, epoch: u64, read: Box<WithdrawalRead> },
     Answer { site: Site, epoch: u64, conn: ConnId, requests: Vec<ReadRequest> },
     Receipt { site: Site, epoch: u64, conn: ConnId, draft: ReceiptDraft },
+    FilesFinished { site: Site, epoch: u64, conn: ConnId },
     Renewal { site: Site, epoch: u64, step: Box<RenewalStep> },
     Trial { site: Site, epoch: u64, order: Box<TrialOrder> },
     PartsDone { site: Site, epoch: u64, conn: ConnId, reply: PartReply },
@@ -178,6 +179,9 @@ impl World {
             Event::Receipt { site, epoch, conn, draft } => {
                 let receipt = draft.complete(&self.machines[site.0].disk.store, &|_| false);
                 self.feed(site, epoch, Input::ReceiptDone { conn, receipt });
+            }
+            Event::FilesFinished { site, epoch, conn } => {
+                self.feed(site, epoch, Input::FilesFinished { conn })
             }
             Event::Tell { site, epoch } => self.tell(site, epoch, true),
             Event::PartsDone { site, epoch, conn, reply } => {

@@ -2,18 +2,20 @@
 
 use std::collections::BTreeMap;
 
+use peat_mesh::checks::{parse_interval, print_duration};
 use peat_mesh::{GroupChange, GroupPreview, GroupSettings};
+use serde::de::Error as _;
 use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::{Value, json};
 
-use crate::group::{GroupDifference, joined};
+use crate::group::{GroupDifference, joined, sync_interval};
 
 /// The bodies for `PUT /groups/{group}`, by name, each with its [lists without items](WrittenGroup::blank_lists).
 pub(super) type DeclaredGroups = BTreeMap<String, (Vec<&'static str>, Value)>;
 
 /// A list that is missing keeps its value. `refuse` is an order and no state, so it is not here.
 #[derive(Default, Deserialize, Serialize)]
-#[serde(deny_unknown_fields, expecting = "an object with `own`, `read`, `write` or `peers`")]
+#[serde(deny_unknown_fields, expecting = "an object with `own`, `read`, `write`, `peers` or `sync_interval`")]
 pub(super) struct WrittenGroup {
     #[serde(default, deserialize_with = "named")]
     own: WrittenList,
@@ -23,6 +25,9 @@ pub(super) struct WrittenGroup {
     write: WrittenList,
     #[serde(default, deserialize_with = "named")]
     peers: WrittenList,
+    /// Left out if the file does not name it, because a node of version 0.5 refuses the field.
+    #[serde(default, deserialize_with = "interval", skip_serializing_if = "Option::is_none")]
+    sync_interval: Option<String>,
 }
 
 /// `Some(None)`: the file names the list, but has no items below it. That keeps its value, too.
@@ -30,6 +35,16 @@ type WrittenList = Option<Option<Vec<String>>>;
 
 fn named<'de, D: Deserializer<'de>>(deserializer: D) -> Result<WrittenList, D::Error> {
     Option::deserialize(deserializer).map(Some)
+}
+
+/// In YAML 1.1, an unquoted `off` is the same as `false`.
+fn interval<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<String>, D::Error> {
+    let text = match Value::deserialize(deserializer)? {
+        Value::Bool(false) => "off".to_owned(),
+        Value::String(text) => text,
+        other => other.to_string(),
+    };
+    sync_interval(&text).map(Some).map_err(|reason| D::Error::custom(format!("sync_interval: {reason}")))
 }
 
 impl WrittenGroup {
@@ -66,19 +81,26 @@ pub(super) fn warnings(group: &str, blank_lists: &[&str], difference: &GroupDiff
 
 /// Returns a body as a change for the node in this process. Nobody is there to ask, so the file is the confirmation.
 pub(super) fn change(body: &Value) -> GroupChange {
-    let WrittenGroup { own, read, write, peers } = WrittenGroup::deserialize(body).unwrap_or_default();
+    let WrittenGroup { own, read, write, peers, sync_interval } =
+        WrittenGroup::deserialize(body).unwrap_or_default();
     let setters: [fn(GroupChange, String) -> GroupChange; 4] =
         [GroupChange::own, GroupChange::read, GroupChange::write, GroupChange::peers];
     let given =
         setters.into_iter().zip([own, read, write, peers]).filter_map(|(set, list)| Some((set, list??)));
-    given.fold(GroupChange::default().confirm(true), |change, (set, list)| set(change, list.join(",")))
+    let change =
+        given.fold(GroupChange::default().confirm(true), |change, (set, list)| set(change, list.join(",")));
+    sync_interval
+        .and_then(|text| parse_interval(&text).ok())
+        .into_iter()
+        .fold(change, GroupChange::sync_interval)
 }
 
 /// Returns the preview of the node in this process as its HTTP API would.
 pub(super) fn difference(preview: GroupPreview) -> GroupDifference {
     let lists = |it: &GroupSettings| {
         json!({"own": it.own, "read": it.read, "write": it.write, "peers": it.peers, "former_own": it.former_own,
-            "former_write": it.former_write, "refused": it.refused})
+            "former_write": it.former_write, "refused": it.refused,
+            "sync_interval": it.sync_interval.map(|interval| print_duration(interval.as_millis() as u64))})
     };
     GroupDifference {
         changed: preview.is_change(),

@@ -1,12 +1,16 @@
 //! Signs the edits of groups, and reads the notes about them. Only a part that changes gets a new version, so an edit of addresses wins
 //! against no edit of rights, also at nodes of version 0.5.
 
+use std::time::Duration;
+
 use super::edits::{check_fit, within_limits};
 use super::{GroupRule, MemberList};
+use crate::duration::check_interval;
 use crate::id::{EndpointId, NodeName, check_prefix};
 use crate::membership::group::{GroupPart, partitions};
 use crate::membership::group_note::{
-    AddressHash, HUBS_NOTE, HubsNote, NotedEdit, RIGHTS_NOTE, RemovalOrder, RightsNote, note_subject,
+    AddressHash, HUBS_NOTE, HubsNote, INTERVAL_NOTE, NotedEdit, RIGHTS_NOTE, RemovalOrder, RightsNote,
+    note_subject,
 };
 use crate::membership::group_record::{PLACE, group_subject};
 use crate::membership::{
@@ -53,11 +57,15 @@ impl MemberList {
         let is_same = self.listed_group(name) == Some(&group);
         let restated =
             Vec::from_iter(GroupPart::ALL.into_iter().filter(|part| is_same && edit.names_all_of(*part)));
-        match edit.removes_data {
-            true => self.sign_group(&group, &restated, FurtherOrder::RemoveData, now_ms),
-            false if is_same && restated.is_empty() => Ok(Vec::new()),
-            false => self.sign_group(&group, &restated, FurtherOrder::Nothing, now_ms),
+        let mut records = match edit.removes_data {
+            true => self.sign_group(&group, &restated, FurtherOrder::RemoveData, now_ms)?,
+            false if is_same && restated.is_empty() => Vec::new(),
+            false => self.sign_group(&group, &restated, FurtherOrder::Nothing, now_ms)?,
+        };
+        if let Some(interval) = edit.sync_interval {
+            records.push(self.sign_interval(&group.name, interval, now_ms)?);
         }
+        Ok(records)
     }
 
     /// Signs the removal of a group. A record without rights stays, because a leaf could bring back an earlier one.
@@ -69,12 +77,33 @@ impl MemberList {
         if self.is_in_use(&old.name) {
             return Err(GroupError::InUse(old.name.clone()));
         }
-        self.sign_group(
-            &Group { refused: old.refused.clone(), ..Group::new(name)? },
-            &[],
-            FurtherOrder::RemoveGroup,
-            now_ms,
-        )
+        let empty = Group { refused: old.refused.clone(), ..Group::new(name)? };
+        let mut records = self.sign_group(&empty, &[], FurtherOrder::RemoveGroup, now_ms)?;
+        if self.sync_interval(&old.name).is_some() {
+            records.push(self.sign_interval(&old.name, None, now_ms)?);
+        }
+        Ok(records)
+    }
+
+    fn sign_interval(
+        &self,
+        group: &NodeName,
+        interval: Option<Duration>,
+        now_ms: u64,
+    ) -> Result<GroupRecord, GroupError> {
+        let interval_ms = interval.map_or(Ok(0), check_interval).map_err(GroupError::Interval)?;
+        self.sign_edit(GroupFact::Note(GroupNote::Interval(group.clone(), interval_ms)), now_ms)
+    }
+
+    /// Returns the note with the sync interval of a group.
+    pub(crate) fn interval_note(&self, group: &NodeName) -> Option<&GroupRecord> {
+        self.winner(note_subject(INTERVAL_NOTE, group))
+    }
+
+    /// Returns the sync interval of a group; `None` if its leaves stay connected.
+    #[must_use]
+    pub fn sync_interval(&self, group: &NodeName) -> Option<Duration> {
+        self.interval_note(group)?.interval_ms().filter(|ms| *ms > 0).map(Duration::from_millis)
     }
 
     fn sign_group(

@@ -88,10 +88,11 @@ impl MemberList {
         true
     }
 
-    /// Returns the leaves whose rights or trial a record can change, or that it can order to remove data.
+    /// Returns the leaves whose rights, interval or trial a record can change, or that it can order to remove data.
     pub(crate) fn leaves_of(&self, record: &GroupRecord) -> Vec<EndpointId> {
         match record.fact() {
             GroupFact::Group(Group { name, .. })
+            | GroupFact::Note(GroupNote::Interval(name, _))
             | GroupFact::Note(GroupNote::Rights(RightsNote {
                 edit: NotedEdit { group: name, .. }, ..
             })) => self.places().filter(|place| place.group == *name).map(|place| place.key).collect(),

@@ -1,6 +1,7 @@
 //! Connects readiness after a start to the peers and to presence.
 
 use super::Engine;
+use crate::sync::io::Input;
 use crate::sync::replication::catch_up::{CatchUp, StartOptions, StartProgress};
 
 impl Engine {
@@ -21,12 +22,14 @@ impl Engine {
     /// This visits all known peers, so it is no part of each input. Call it soon after inputs, and at [`Engine::catch_up_wakeup`].
     pub fn advance_catch_up(&mut self, now_ms: u64, is_listed: bool) -> Option<StartProgress> {
         let mut catch_up = self.catch_up.take()?;
-        let progress = catch_up.advance(now_ms, self.peers(), is_listed, self.presence.peer_starts());
+        let mut progress = catch_up.advance(now_ms, self.peers(), is_listed, self.presence.peer_starts());
         self.presence.set_start_phase(now_ms, catch_up.phase);
         self.catch_up = (!progress.is_ready).then_some(catch_up);
         if progress.is_ready {
             // Their senders got no answer so far.
             self.intake.retry_unverified(None);
+            // A leaf with a sync interval can hang up now.
+            progress.input = progress.input.or(self.sleep.interval_ms().map(|_| Input::Tick));
         }
         Some(progress)
     }

@@ -260,8 +260,11 @@ impl Engine {
                 rules.push(doc.clone());
             }
             self.hurry_marker(&doc, &written);
-            if source == Source::Client && self.keep_write(now_ms, &doc, &written) {
-                continue;
+            if source == Source::Client {
+                self.note_unsent(now_ms, &doc, &written);
+                if self.keep_write(now_ms, &doc, &written) {
+                    continue;
+                }
             }
             match pushes.last_mut() {
                 Some((last, documents)) if *last == source => documents.push((doc, written.new)),

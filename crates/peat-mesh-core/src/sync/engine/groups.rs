@@ -4,6 +4,8 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use bytes::Bytes;
+
 use super::Engine;
 use super::trials::TrialState;
 use crate::id::{ConnId, EndpointId, NodeName};
@@ -29,6 +31,8 @@ pub(super) struct GroupState {
     pending: Arc<PendingDevices>,
     /// The standing that each connected leaf has told, and that of this hub when it last told the leaf to ask.
     pub(super) standings: BTreeMap<ConnId, (ListHash, Option<ListHash>)>,
+    /// The body of the note with the sync interval that each connected leaf has.
+    pub(super) intervals: BTreeMap<ConnId, Bytes>,
     /// When the time ends that this hub has planned for the leaves that it has told to ask.
     renewed_ms: u64,
     pub(super) trials: TrialState,
@@ -40,7 +44,14 @@ impl GroupState {
         self.asking.as_ref().and_then(|asking| asking.next_wakeup(peers)).into_iter().chain(trial_ms).min()
     }
 
+    /// Returns whether this leaf has a question or a trial for its hub.
+    pub(super) fn is_busy(&self, now_ms: u64) -> bool {
+        self.asking.as_ref().is_some_and(Asking::is_busy)
+            || self.trials.trying.as_ref().is_some_and(|trying| trying.is_busy(now_ms))
+    }
+
     pub(super) fn disconnected(&mut self, conn: ConnId) {
+        self.intervals.remove(&conn);
         self.standings.remove(&conn);
         self.trials.ordered.remove(&conn);
     }
@@ -143,6 +154,7 @@ impl Engine {
                 self.learn(now_ms, None, Vec::from_iter(holding.map(Into::into)));
             }
             self.order_removal(now_ms, conn, key);
+            self.tell_interval(now_ms, conn, key);
             if has_differed {
                 self.renew_copies(now_ms, conn);
             }

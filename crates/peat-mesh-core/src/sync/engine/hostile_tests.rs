@@ -49,6 +49,7 @@ fn written(doc: &str, source: Source) -> WriteOutcome {
         missing: false,
         fate: crate::write::WriteFate::Applied,
         deadline_ms: None,
+        half_life_ms: None,
         judged: None,
     };
     WriteOutcome { doc: doc.parse().unwrap(), source, result: Ok(written) }

@@ -104,6 +104,7 @@ impl Engine {
             self.apply_full_shares(now_ms, conn);
         } else {
             self.hub_found(now_ms, conn);
+            self.show_interval(now_ms, conn);
             self.tell_standing(now_ms, conn);
             self.begin_health(conn);
             self.count_backlog(conn);

@@ -26,6 +26,7 @@ impl Engine {
             if view.state == PeerState::Idle && self.uplink.is_some() && self.sessions.is_empty() {
                 // A leaf dials its hubs one after the other.
                 view.state = PeerState::Waiting;
+                (view.is_asleep, view.next_dial_ms) = (self.sleep.is_asleep(), self.sleep.next_ms());
             }
             let Some(conn) = view.conn else { continue };
             if let Some(session) = self.sessions.get(&conn) {
@@ -176,7 +177,7 @@ impl Engine {
     pub fn is_looking_for_peers(&self) -> bool {
         self.peers.views().into_iter().any(|view| {
             let has_failed = view.dial_error.is_some_and(|error| error != DialError::InUse);
-            matches!(view.state, PeerState::Dialing | PeerState::Waiting) && !has_failed
+            matches!(view.state, PeerState::Dialing | PeerState::Waiting) && !has_failed && !view.is_asleep
         })
     }
 

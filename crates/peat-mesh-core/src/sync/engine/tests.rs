@@ -69,6 +69,7 @@ fn written(doc: &str, number: u8, source: Source, bytes: usize) -> WriteOutcome 
         missing: false,
         fate: crate::write::WriteFate::Applied,
         deadline_ms: None,
+        half_life_ms: None,
         judged: None,
     };
     WriteOutcome { doc: doc.parse().unwrap(), source, result: Ok(written) }

@@ -1,6 +1,7 @@
 //! Refuses and leaves hubs for the [`Uplink`] of a leaf.
 
 use super::Engine;
+use super::sleep::HANG_UP_REASON;
 use crate::id::{ConnId, EndpointId};
 use crate::sync::io::{DialError, Disconnect};
 use crate::sync::topology::asking::Asking;
@@ -12,6 +13,10 @@ impl Engine {
         let (Some(uplink), Some(roster)) = (&self.uplink, &self.roster) else { return false };
         let reason = if !roster.has_secret(conn) {
             "a leaf connects only to nodes that have the formation secret"
+        } else if self.sleep.is_asleep() {
+            // This is no failure, and the hub is not dialed again.
+            self.close(conn, Disconnect::Unavailable(HANG_UP_REASON.to_owned()));
+            return true;
         } else if self.peers.conn(peer).is_none()
             && !uplink.wants(now_ms, peer, &self.sessions, &self.presence)
         {

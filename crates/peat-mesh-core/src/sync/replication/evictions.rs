@@ -27,6 +27,8 @@ const AGAIN_MS: u64 = 2_000;
 const DOUBLINGS_MAX: usize = 5;
 /// How long a confirmed collection waits for other ones, so that they share the new connections, in milliseconds.
 const GATHER_MS: u64 = 5_000;
+/// A leaf with a sync interval stays for this many attempts without progress.
+const AWAITED_ATTEMPTS_COUNT: usize = 3;
 
 /// Returns whether the request for an ack with this number comes from an eviction.
 pub(crate) fn is_for_eviction(id: u64) -> bool {
@@ -128,6 +130,15 @@ impl Evictions {
             .map(|(keyspace, _)| collection_of(keyspace).to_owned())
             .take(COLLECTIONS_COUNT_MAX)
             .collect();
+    }
+
+    /// Returns whether a connected peer brings an eviction forward.
+    pub(crate) fn is_busy(&self) -> bool {
+        self.open.values().any(|it| {
+            it.phase < EvictPhase::Removing
+                && it.pause != EvictPause::Peer
+                && it.attempts_count < AWAITED_ATTEMPTS_COUNT
+        })
     }
 
     /// Stops offering the confirmed collections if it is time. Returns whether the scope has changed.

@@ -72,6 +72,16 @@ impl ReceiptSender {
         self.has_draft
     }
 
+    /// Makes a receipt due now, whatever the rates are.
+    pub(crate) fn hurry(&mut self, now_ms: u64) {
+        self.due_ms[ReceiptCause::Arrival as usize] = self.hub.as_ref().map(|_| now_ms);
+    }
+
+    /// Returns whether a receipt is due, or is being made.
+    pub(crate) fn is_owed(&self, now_ms: u64) -> bool {
+        self.has_draft || self.next_wakeup().is_some_and(|due_ms| due_ms <= now_ms)
+    }
+
     /// Returns the connection for which a receipt must be drafted now.
     pub(crate) fn begin_draft(&mut self, now_ms: u64, is_stopping: bool) -> Option<ConnId> {
         self.next_wakeup().filter(|due_ms| *due_ms <= now_ms || is_stopping)?;

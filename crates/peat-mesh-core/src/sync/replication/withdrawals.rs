@@ -239,6 +239,16 @@ impl Withdrawals {
         self.forced.is_some() && self.attempts_count == 0
     }
 
+    /// Returns whether a pass under the order of a hub is running or due.
+    pub(crate) fn is_busy(&self, now_ms: u64) -> bool {
+        let is_running = match self.wait {
+            PassWait::Done => false,
+            PassWait::Until(at_ms) => at_ms <= now_ms,
+            PassWait::Page | PassWait::Answer { .. } | PassWait::Writer { .. } => true,
+        };
+        is_running && self.hub.is_some()
+    }
+
     pub(crate) fn next_wakeup(&self) -> Option<u64> {
         match self.wait {
             PassWait::Until(at_ms) | PassWait::Answer { until_ms: at_ms, .. } => self.spared().map(|_| at_ms),

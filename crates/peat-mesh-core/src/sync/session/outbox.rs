@@ -56,6 +56,8 @@ impl From<&Frame> for Encoded {
             Frame::Rows(RowFrame::Clock(_) | RowFrame::Time { .. }) => Lane::Settings,
             // The scope must not pass this frame.
             Frame::Hubs(HubFrame::Settings(_)) => Lane::Settings,
+            // The standing of a leaf must not pass this one.
+            Frame::Hubs(HubFrame::Interval(_)) => Lane::Settings,
             Frame::Share(_)
             | Frame::Standing(_)
             | Frame::Renew { .. }

@@ -48,6 +48,8 @@ pub(crate) struct Reconciler {
     asked_count: u64,
     /// Number of the last reconciliation that found both ends equal.
     equal_count: u64,
+    /// Number of the last reconciliation that the peer has not declined.
+    answered_count: u64,
     asked_at_ms: u64,
     /// Whether the last probe of this node has no answer yet.
     is_waiting: bool,
@@ -77,9 +79,18 @@ impl Reconciler {
 
     /// Starts again, because other documents are compared from now on.
     pub(crate) fn reset(&mut self, now_ms: u64) {
-        let Self { dialed, is_thrifty, asked_count, equal_count, last, round, .. } = *self;
+        let Self { dialed, is_thrifty, asked_count, equal_count, answered_count, last, round, .. } = *self;
         let round = round.wrapping_add(1);
-        *self = Self { dialed, is_thrifty, asked_count, equal_count, last, round, ..Self::default() };
+        *self = Self {
+            dialed,
+            is_thrifty,
+            asked_count,
+            equal_count,
+            answered_count,
+            last,
+            round,
+            ..Self::default()
+        };
         self.compare_now(if dialed { now_ms } else { now_ms + SETTLE_MS });
     }
 
@@ -194,6 +205,11 @@ impl Reconciler {
         self.asked_count
     }
 
+    /// Returns the number of the last reconciliation whose probe the peer has taken up. It had committed all earlier changes then.
+    pub(crate) fn answered_count(&self) -> u64 {
+        self.answered_count
+    }
+
     /// Returns whether a reconciliation after the first `asked` ones found both ends equal.
     pub(crate) fn was_equal_after(&self, asked: u64) -> bool {
         self.equal_count > asked
@@ -229,10 +245,14 @@ impl Reconciler {
             _ => return,
         }
         // If the answer to an earlier probe ended the wait, the next probe would again come before the answer to the last one.
+        let was_waiting = self.is_waiting;
         self.is_waiting &= match frame {
             Frame::InStep { round } => *round != self.round,
             _ => matches!(frame, Frame::Probe { .. }),
         };
+        if was_waiting && !self.is_waiting && !matches!(frame, Frame::Declined | Frame::Want(_)) {
+            self.answered_count = self.asked_count;
+        }
         let is_answer = std::mem::take(&mut self.is_our_turn_over);
         let current = self.current(now_ms);
         current.bytes_received += frame_bytes(frame) as u64;
@@ -269,7 +289,7 @@ impl Reconciler {
     pub(crate) fn confirmed(&mut self, now_ms: u64, round: u32) {
         if round == self.round {
             self.found_equal(now_ms, self.asked_with);
-            self.equal_count = self.asked_count;
+            (self.equal_count, self.answered_count) = (self.asked_count, self.asked_count);
         }
     }
 

@@ -25,6 +25,7 @@ pub(crate) struct Repairs {
     failure: Option<String>,
     received_documents: u64,
     repaired_documents: u64,
+    sent_documents: u64,
     /// Time at which reconciliation has last delivered a missing change.
     pub(crate) repaired_ms: u64,
 }
@@ -93,6 +94,7 @@ impl Repairs {
     /// Records a finished read, see [`RepairQueue::put_back`].
     pub(crate) fn read(&mut self, rest: Vec<ReadRequest>, is_begun: bool, sent: (usize, usize)) {
         self.reads_count = self.reads_count.saturating_sub(1);
+        self.sent_documents += sent.0 as u64;
         self.queue.put_back(rest, is_begun, sent);
         if self.reads_count == 0 {
             self.queue.nothing_is_read();
@@ -116,6 +118,11 @@ impl Repairs {
     pub(crate) fn repaired(&mut self, now_ms: u64) {
         self.repaired_ms = now_ms;
         self.repaired_documents += 1;
+    }
+
+    /// Returns the number of documents that were read for the peer.
+    pub(crate) fn sent_count(&self) -> u64 {
+        self.sent_documents
     }
 
     /// Returns the numbers of documents that wait to be sent, were received, and were repaired.

@@ -11,6 +11,8 @@ use crate::membership::LeafStanding;
 
 /// Wait before a question is repeated for the first time, in milliseconds.
 const RETRY_MS_MIN: u64 = 1_000;
+/// A leaf with a sync interval stays for repeats until their wait is longer than this, in milliseconds.
+const AWAITED_RETRY_MS_MAX: u64 = 16_000;
 /// Longest wait between two questions that bring nothing, in milliseconds.
 const WAIT_MS_MAX: u64 = 3_600_000;
 /// For how long after its first question a pending leaf asks often, in milliseconds. The person who has installed it may be waiting.
@@ -49,6 +51,11 @@ impl Asking {
     pub(crate) fn next_wakeup(&self, peers: &Peers) -> Option<u64> {
         let pending_ms = peers.next_pending().map(|(at_ms, _)| at_ms);
         self.due_ms.into_iter().chain(pending_ms).min().filter(|_| !self.is_running)
+    }
+
+    /// Returns whether a question is running, or is planned and has not failed often.
+    pub(crate) fn is_busy(&self) -> bool {
+        self.is_running || self.due_ms.is_some() && self.retry_ms <= AWAITED_RETRY_MS_MAX
     }
 
     /// Records that a hub has accepted this leaf. That hub decides anew whether the leaf must ask.

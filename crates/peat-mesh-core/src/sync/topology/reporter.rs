@@ -48,6 +48,8 @@ pub(crate) struct Reporter {
 pub(crate) struct LeafWatch {
     pub(crate) receipt: Option<DeliveryReceipt>,
     pub(crate) health: Option<Arc<LeafHealth>>,
+    /// For how long the leaf is about to hang up.
+    pub(crate) sleep_secs: Option<u64>,
     /// For a leaf that sends no receipts: the last reconciliation that was checked for one.
     pub(crate) equal_ms: Option<u64>,
     due_ms: Option<u64>,
@@ -152,6 +154,9 @@ impl Reporter {
         let watch = self.watches.entry(seen.conn).or_default();
         if std::mem::replace(&mut watch.was_in_sync, view.in_sync) || view.in_sync {
             watch.in_sync_ms = Some(view.silent_since_ms.unwrap_or(now_ms));
+        } else if watch.sleep_secs.is_some() {
+            // A whole sync can pass between two looks.
+            watch.in_sync_ms = watch.in_sync_ms.max(view.in_step_at_ms);
         }
         let wall = |at_ms: u64| wall_ms.saturating_sub(now_ms.saturating_sub(at_ms));
         let is_heard_since = known.is_none_or(|known| known.is_own || seen.frame_ms > known.learned_ms);
@@ -245,11 +250,17 @@ impl LeafWatch {
         warnings.set(LeafWarning::RefusesWrites, health.as_ref().is_some_and(|it| it.refuses_writes));
         warnings.set(LeafWarning::StrandedWrites, health.as_ref().is_some_and(|it| !it.stranded.is_empty()));
         let last_ms = view.silent_since_ms.unwrap_or(now_ms);
+        let end = match (&seen.end, self.sleep_secs) {
+            (end @ Some(SessionEnd::Stopped | SessionEnd::Renewed), _) => end.clone(),
+            // The packet that closes the connection can get lost.
+            (_, Some(secs)) if !is_connected => Some(SessionEnd::Asleep(secs)),
+            (end, _) => end.clone(),
+        };
         let session = LeafSession {
             hub: hub.clone(),
             id: view.since_ms,
             began_ms: wall(view.since_ms),
-            end: seen.end.clone().map(|end| (last_ms.saturating_sub(view.since_ms), end)),
+            end: end.map(|end| (last_ms.saturating_sub(view.since_ms), end)),
         };
         let uptime_ms = seen.started_ms.map(|started_ms| last_ms.cast_signed().abs_diff(started_ms));
         // The documents arrive some time after the remedy, and a new connection begins without a refusal.

@@ -44,6 +44,11 @@ impl Trying {
         self.next_ms.filter(|_| self.is_ordered && !self.order.is_done())
     }
 
+    /// Returns whether a trial is running or due.
+    pub(crate) fn is_busy(&self, now_ms: u64) -> bool {
+        self.next_ms.is_none() || self.next_wakeup().is_some_and(|at_ms| at_ms <= now_ms)
+    }
+
     /// Returns the trial that begins now. Without a hub, the link is probably down, so the trial waits for the next order.
     pub(crate) fn begin_due(&mut self, now_ms: u64, has_hub: bool) -> Option<TrialOrder> {
         self.is_ordered &= has_hub;

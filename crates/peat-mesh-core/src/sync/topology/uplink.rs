@@ -2,6 +2,8 @@
 //!
 //! Each leaf has its own order of the hubs, so that they share the load. It dials the first one, and a further one every few seconds
 //! until one has accepted it. It keeps a hub that is silent or cannot commit until another one has accepted it.
+//!
+//! A leaf with a sync interval dials its last hub first, and a further one only after that dial has failed.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -24,6 +26,8 @@ const RETURN_EVERY_MS: u64 = 3_600_000;
 const RETURN_MS_MAX: u64 = 10_000;
 /// Shortest stay at a hub that cannot commit, in milliseconds. The other ones may be no better.
 const STALLED_STAY_MS: u64 = 20_000;
+/// A leaf with a sync interval tries its first hub in one of this many syncs. The last hub knows most about it, and so costs least.
+const RETURN_SYNCS_COUNT: u32 = 16;
 
 #[derive(Debug, Default)]
 pub(crate) struct Uplink {
@@ -35,6 +39,12 @@ pub(crate) struct Uplink {
     dialed: BTreeSet<EndpointId>,
     /// The time of the next step.
     step_ms: Option<u64>,
+    /// Whether a further hub is dialed only after the dials so far have failed.
+    pub(crate) is_patient: bool,
+    /// Whether a step is due, and waits for that.
+    is_held: bool,
+    /// Whether the last session has ended for a sleep, and not for a fault of its hub.
+    has_slept: bool,
 }
 
 impl Uplink {
@@ -45,7 +55,18 @@ impl Uplink {
     /// Returns the state of a leaf that a hub has just accepted.
     pub(crate) fn accepted(now_ms: u64, hub: EndpointId, rng: &mut impl Rng) -> Self {
         let step_ms = Some(return_ms(now_ms, rng));
-        Self { last: Some(hub), is_content: true, dialed: BTreeSet::new(), step_ms }
+        Self { last: Some(hub), is_content: true, step_ms, ..Self::default() }
+    }
+
+    /// Plans no further step, because the leaf has hung up.
+    pub(crate) fn rest(&mut self) {
+        *self = Self { last: self.last, has_slept: true, ..Self::default() };
+    }
+
+    /// Plans the first dial after a sleep.
+    pub(crate) fn wake(&mut self, now_ms: u64, rng: &mut impl Rng) {
+        self.last.take_if(|_| rng.random_ratio(1, RETURN_SYNCS_COUNT));
+        self.step_ms = Some(now_ms);
     }
 
     /// Returns whether this leaf takes a connection to a further hub.
@@ -75,7 +96,14 @@ impl Uplink {
             let lost_ms = now_ms + rng.random_range(0..JITTER_MS_MAX);
             self.step_ms = Some(if is_content { return_ms(now_ms, rng) } else { lost_ms });
         }
-        let is_due = self.step_ms.take_if(|at_ms| *at_ms <= now_ms).is_some();
+        let is_due = self.step_ms.take_if(|at_ms| *at_ms <= now_ms).is_some() || self.is_held && !has_changed;
+        self.is_held = is_due
+            && !is_content
+            && self.is_patient
+            && self.dialed.iter().any(|hub| peers.is_in_first_try(*hub));
+        if self.is_held {
+            return;
+        }
         if is_content && is_due {
             let first = hubs(peers).into_iter().next().filter(|hub| peers.conn(*hub).is_none());
             self.dialed = first.filter(|_| self.dialed.is_empty()).into_iter().collect();
@@ -84,7 +112,7 @@ impl Uplink {
         } else if !is_content && self.step_ms.is_none() {
             let mut hubs = hubs(peers);
             hubs.retain(|hub| !self.dialed.contains(hub));
-            hubs.sort_by_key(|hub| Some(*hub) == self.last);
+            hubs.sort_by_key(|hub| (Some(*hub) == self.last) != self.has_slept);
             self.dialed.extend(hubs.first().filter(|_| is_due));
             self.step_ms = hubs.first().map(|_| now_ms + if is_due { NEXT_HUB_MS } else { LISTING_MS });
         }
@@ -110,7 +138,7 @@ fn return_ms(now_ms: u64, rng: &mut impl Rng) -> u64 {
     now_ms + rng.random_range(RETURN_EVERY_MS / 2..3 * RETURN_EVERY_MS / 2)
 }
 
-fn has_fine_hub(now_ms: u64, sessions: &BTreeMap<ConnId, Session>, presence: &Presence) -> bool {
+pub(crate) fn has_fine_hub(now_ms: u64, sessions: &BTreeMap<ConnId, Session>, presence: &Presence) -> bool {
     let is_stalled = |session: &Session| {
         now_ms >= session.since_ms + STALLED_STAY_MS
             && session.site.theirs.as_ref().is_some_and(|it| it.is_stalled)

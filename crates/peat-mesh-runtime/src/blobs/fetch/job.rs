@@ -11,6 +11,7 @@ use tokio::sync::{Notify, mpsc, watch};
 use crate::blobs::api::{BlobError, BlobHash, FetchStep, Fetching};
 use crate::blobs::files::ChunkRanges;
 use crate::blobs::quota;
+use crate::sleep::HubNeed;
 
 /// Readers are notified each time this many bytes have arrived. Smaller blobs are always fetched as a whole.
 pub(super) const READABLE_BYTES: u64 = 1024 * 1024;
@@ -109,6 +110,8 @@ struct FetchReasons {
     /// The range in bytes that each reader waits for. `None` is a reader that still waits for the size.
     readers: HashMap<u64, Option<Range<u64>>>,
     next_reader: u64,
+    /// Keeps a leaf with a sync interval connected until an attempt with its hub has ended.
+    need: Option<HubNeed>,
     ended: bool,
 }
 
@@ -247,6 +250,18 @@ impl BlobFetch {
         end.unwrap_or(FetchEnd::NotWanted)
     }
 
+    /// Keeps a leaf with a sync interval connected for the next attempt.
+    pub(in crate::blobs) fn call_hub(&self, need: Option<HubNeed>) {
+        let mut wants = self.wants();
+        wants.need = need.filter(|_| !wants.ended);
+    }
+
+    /// Ends the wait between two attempts, as a new reader does.
+    pub(in crate::blobs) fn try_again(&self) {
+        self.wants().next_reader += 1;
+        self.changed.notify_one();
+    }
+
     /// Returns how many readers the fetch has had.
     pub(super) fn readers_count(&self) -> u64 {
         self.wants().next_reader
@@ -275,7 +290,7 @@ impl BlobFetch {
     pub(super) fn end(&self, end: FetchEnd) {
         let is_set_aside = {
             let mut wants = self.wants();
-            wants.ended = true;
+            (wants.ended, wants.need) = (true, None);
             wants.is_set_aside
         };
         let end = if end == FetchEnd::NotWanted && is_set_aside { FetchEnd::SetAside } else { end };
@@ -353,6 +368,10 @@ impl Jobs {
 
     fn get(&self, hash: BlobHash) -> Option<Arc<BlobFetch>> {
         self.all().get(&hash).cloned()
+    }
+
+    pub(in crate::blobs) fn running(&self) -> Vec<Arc<BlobFetch>> {
+        self.all().values().cloned().collect()
     }
 
     pub(in crate::blobs) fn len(&self) -> usize {

@@ -109,6 +109,9 @@ impl FetchTask {
             if matches!(end, FetchEnd::Whole | FetchEnd::NotWanted) || !self.job.is_lasting() {
                 return end;
             }
+            if !self.asked.connected.is_empty() {
+                self.job.call_hub(None);
+            }
             if self.progress_at > begun {
                 wait_secs = WAIT_SECS;
             }

@@ -47,6 +47,8 @@ pub(in crate::blobs) struct References {
     changes: Mutex<ReferenceChanges>,
     /// Notified when there are changes.
     pub(super) changed: Notify,
+    /// Callers that wait until the garbage collector has started the fetches for all changes so far.
+    pub(super) looks: Mutex<Vec<tokio::sync::oneshot::Sender<()>>>,
     /// Missing blobs that documents want here. A canceled fetch removes its blob.
     wanted: Mutex<WantedBlobs>,
 }
@@ -80,6 +82,7 @@ impl References {
             clock,
             changes: Mutex::default(),
             changed: Notify::new(),
+            looks: Mutex::default(),
             wanted: Mutex::default(),
         }
     }
@@ -141,6 +144,15 @@ impl References {
         if !changes.blobs.is_empty() || changes.is_cut {
             self.changed.notify_one();
         }
+    }
+
+    /// Waits until the garbage collector has started the fetches for all changes so far, as far as it has room for them.
+    pub(in crate::blobs) async fn until_looked(&self) {
+        let (look, looked) = tokio::sync::oneshot::channel();
+        self.looks.lock().unwrap_or_else(PoisonError::into_inner).push(look);
+        self.changed.notify_one();
+        // The garbage collector drops the sender.
+        let _ = looked.await;
     }
 
     pub(super) fn take_changes(&self) -> ReferenceChanges {

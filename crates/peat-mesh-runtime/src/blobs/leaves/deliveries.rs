@@ -121,6 +121,8 @@ pub(in crate::blobs) struct DeliveryLedger {
     blobs: BTreeMap<BlobHash, BlobDelivery>,
     /// The connection of the last reply, and the run of its hub.
     hub: Option<(ConnId, u64)>,
+    /// The last connection, the incarnation of its hub, and the number of settings that this hub had lost.
+    process: Option<(ConnId, (u64, u64))>,
     /// When a blob with this answer last got another one. The others are likely to follow soon.
     progress: BTreeMap<HubAnswer, Instant>,
     /// Blobs whose tags are outdated.
@@ -164,6 +166,34 @@ impl DeliveryLedger {
                 blob.offer_again();
             }
         }
+    }
+
+    /// Records a new connection. The same process has the same run, and asking for that would cost a further QUIC connection.
+    pub(in crate::blobs) fn connected(&mut self, conn: ConnId, process: Option<(u64, u64)>) {
+        let before = std::mem::replace(&mut self.process, process.map(|process| (conn, process)));
+        if let Some(run) =
+            before.filter(|(_, known)| Some(*known) == process).and_then(|(old, _)| self.run(old))
+        {
+            self.hub = Some((conn, run));
+        }
+    }
+
+    /// Lets the repeats that are due count as unanswered. Returns all blobs.
+    pub(in crate::blobs) fn offer_due(&mut self, now: Instant) -> Vec<BlobHash> {
+        let run = self.hub.map(|(_, run)| run);
+        let due = HubAnswer::ALL.into_iter().filter_map(|answer| self.repeated(answer, run?));
+        for hash in Vec::from_iter(due.filter(|(at, _)| *at <= now).flat_map(|(_, hashes)| hashes)) {
+            self.blobs.entry(hash).and_modify(|blob| blob.run = None);
+        }
+        self.blobs.keys().copied().collect()
+    }
+
+    /// Returns whether a blob is gone, or the hub on this connection has answered for it and does not fetch it from this leaf.
+    pub(in crate::blobs) fn is_answered(&self, hash: BlobHash, conn: ConnId) -> bool {
+        let run = self.run(conn);
+        self.blobs
+            .get(&hash)
+            .is_none_or(|blob| run.is_some() && blob.run == run && blob.answer != Some(HubAnswer::Wanted))
     }
 
     fn run(&self, conn: ConnId) -> Option<u64> {
@@ -259,10 +289,7 @@ impl DeliveryLedger {
 
     /// Returns whether the hub on this connection has answered for all blobs, and fetches none from this leaf.
     pub(in crate::blobs) fn is_done(&self, conn: Option<ConnId>) -> bool {
-        let run = conn.and_then(|conn| self.run(conn));
-        self.blobs
-            .values()
-            .all(|blob| run.is_some() && blob.run == run && blob.answer != Some(HubAnswer::Wanted))
+        self.blobs.keys().all(|hash| conn.is_some_and(|conn| self.is_answered(*hash, conn)))
     }
 
     pub(in crate::blobs) fn undelivered(&self) -> UndeliveredBlobs {

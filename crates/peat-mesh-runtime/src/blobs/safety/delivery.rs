@@ -60,6 +60,28 @@ impl BlobSafety {
         }
     }
 
+    /// Works like [`BlobSafety::until_delivered`], but only for the blobs that are here now.
+    pub(super) async fn until_offered(&self, conn: ConnId, begun: Instant) {
+        let Some(deliveries) = self.references.deliveries.get() else { return };
+        let mut open = {
+            let mut ledger = self.current_ledger(deliveries);
+            ledger.synced(begun);
+            ledger.offer_due(begun)
+        };
+        deliveries.changed.notify_one();
+        loop {
+            let updated = deliveries.updated.notified();
+            {
+                let ledger = deliveries.ledger();
+                open.retain(|hash| !ledger.is_answered(*hash, conn));
+            }
+            if open.is_empty() {
+                return;
+            }
+            updated.await;
+        }
+    }
+
     /// Returns the ledger with the blobs that are here now.
     fn current_ledger<'a>(&self, deliveries: &'a Deliveries) -> MutexGuard<'a, DeliveryLedger> {
         let mut ledger = deliveries.ledger();
@@ -91,6 +113,11 @@ impl BlobSafety {
         if let Some((_, conn)) = hub {
             let mut views = self.views.clone();
             let _ = timeout(SYNC_WITHIN, views.wait_for(|views| has_synced(views, conn))).await;
+            let process =
+                self.views().iter().find(|view| view.conn == Some(conn)).and_then(|view| view.incarnation);
+            deliveries
+                .ledger()
+                .connected(conn, process.map(|process| (process, lost_settings_count(&self.views(), conn))));
         }
         let mut retry = RETRY_MIN;
         let mut is_older = false;

@@ -10,7 +10,7 @@ use futures_util::future::join_all;
 use peat_mesh_core::index::blob_refs::Policy;
 use peat_mesh_core::wire::LeafWarning;
 use peat_mesh_core::{ConnId, EndpointId};
-use tokio::time::{Instant, sleep_until};
+use tokio::time::{Instant, sleep_until, timeout};
 use tracing::{debug, info};
 
 use super::BlobSafety;
@@ -20,6 +20,7 @@ use crate::blobs::find::Availability;
 use crate::blobs::quota::{SpaceNeed, WholeBlob, in_blocks};
 use crate::blobs::stored::room::{ARRIVED, BlobArrival, DROPPED};
 use crate::blobs::stored::{PINNED, tag};
+use crate::sleep::HubNeed;
 
 /// A leaf with a link keeps this part of its space for blobs free.
 const HEADROOM_PARTS: u64 = 10;
@@ -29,6 +30,10 @@ const HEADROOM_EVERY: Duration = Duration::from_secs(10);
 const ASKED_COUNT_MAX: usize = 16;
 /// After this time, the hub is asked again about the blobs that it lacked.
 const DENIED_FOR: Duration = Duration::from_secs(3_600);
+/// How long a request for space waits until a leaf that has slept has a hub.
+const CONNECT_WITHIN: Duration = Duration::from_secs(12);
+/// How long the views can then take to show that hub.
+const VIEWS_WITHIN: Duration = Duration::from_millis(200);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum DropCause {
@@ -56,18 +61,36 @@ impl BlobSafety {
             tokio::select! {
                 Some((need, reply)) = requests.recv() => {
                     if !reply.is_closed() {
+                        let _need = self.connect_for_space().await;
                         // The caller can give up meanwhile.
                         let _ = reply.send(self.free(need, DropCause::Transfer, &mut denied).await);
                     }
                 }
                 () = room.arrived.notified() => look_at = look_at.or(Some(Instant::now() + HEADROOM_EVERY)),
                 () = sleep_until(look_at.unwrap_or_else(Instant::now)), if look_at.is_some() => {
-                    let bytes = stored.space.capacity_bytes() / HEADROOM_PARTS;
-                    let is_free = self.free(SpaceNeed::of(bytes), DropCause::Headroom, &mut denied).await;
+                    let is_free = self.free(self.headroom(), DropCause::Headroom, &mut denied).await;
                     look_at = (!is_free).then(|| Instant::now() + HEADROOM_EVERY);
                 }
             }
         }
+    }
+
+    fn headroom(&self) -> SpaceNeed {
+        SpaceNeed::of(self.fetcher.stored.space.capacity_bytes() / HEADROOM_PARTS)
+    }
+
+    /// Makes space for the uploads of the next sleep.
+    pub(super) async fn make_headroom(&self) {
+        if self.fetcher.stored.room.get().is_some() {
+            self.free(self.headroom(), DropCause::Headroom, &mut None).await;
+        }
+    }
+
+    /// Wakes a leaf that sleeps, and waits until the views have its hub.
+    async fn connect_for_space(&self) -> Option<HubNeed> {
+        let need = self.fetcher.sleep.connect(CONNECT_WITHIN).await?;
+        let _ = timeout(VIEWS_WITHIN, self.views.clone().wait_for(|views| hub(views).is_some())).await;
+        Some(need)
     }
 
     /// Drops blobs until a need can be met. Returns whether it can.

@@ -1,6 +1,7 @@
 //! Sets the rights and the hubs of a group.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use peat_mesh_core::membership::{Group, GroupEdit, GroupError, HubAddress, MemberList, MemberRights};
 
@@ -8,6 +9,7 @@ use super::{GroupSettings, known_group, places_in};
 use crate::discovery::static_list::StaticPeer;
 use crate::error::first_names;
 use crate::node::older_nodes::is_before;
+use crate::node::sleep::ttl_warning;
 use crate::node::{MemberError, Node};
 
 /// A change of a group. What it does not name stays as it is. Each list has commas between its entries, and can be empty.
@@ -48,6 +50,13 @@ impl GroupChange {
     /// Sets the hubs that the leaves dial first: `name@host:port` or `name@relay`.
     pub fn peers(mut self, peers: impl Into<String>) -> Self {
         self.peers = Some(peers.into());
+        self
+    }
+
+    /// Sets how often the leaves [sync](crate::NodeBuilder::sync_interval), unless a device has its own setting. With `None`, they
+    /// stay connected. So do leaves before version 0.6, and those at a hub before that version.
+    pub fn sync_interval(mut self, interval: Option<Duration>) -> Self {
+        self.edit.sync_interval = Some(interval);
         self
     }
 
@@ -248,7 +257,9 @@ impl Node {
             known_group(list, name)?;
         }
         let group = list.edited_group(name, &edit)?;
-        let (before, after) = (list.listed_group(name).map(GroupSettings::of), GroupSettings::of(&group));
+        let before = list.listed_group(name).map(|group| GroupSettings::of(list, group));
+        let mut after = GroupSettings::of(list, &group);
+        after.sync_interval = edit.sync_interval.unwrap_or(after.sync_interval);
         let devices_count = places_in(list, name).count();
         let old = before.clone().unwrap_or_default();
         let wider = if list.is_in_use(&group.name) { gained(&old, &after) } else { Vec::new() };
@@ -256,6 +267,9 @@ impl Node {
         preview.warnings = warnings(list, &group, &preview, edit.removes_data);
         preview.warnings.extend(edit.removes_data.then(|| self.unable_to_remove(list, name)).flatten());
         preview.warnings.extend(self.new_write_only(&old, &preview.after));
+        if old.sync_interval != preview.after.sync_interval {
+            preview.warnings.extend(self.sleep_warnings(list, name, &preview.after));
+        }
         let mut refused = edit.refuse.iter().flat_map(|list| list.split(',')).map(str::trim);
         let is_present = |right: &&str| {
             !["", "*"].contains(right)
@@ -289,16 +303,34 @@ impl Node {
         Ok(preview)
     }
 
+    /// Returns what an admin should know about a new sync interval.
+    fn sleep_warnings(&self, list: &MemberList, group: &str, after: &GroupSettings) -> Vec<String> {
+        let Some(interval_ms) = after.sync_interval.map(|interval| interval.as_millis() as u64) else {
+            return Vec::new();
+        };
+        let rights = after.own.iter().chain(&after.read).chain(&after.write);
+        let is_used = |name: &str| rights.clone().any(|right| ["*", name].contains(&collection_in(right)));
+        let short = self.short_ttls(interval_ms, is_used).into_iter();
+        let older = self
+            .older_leaves(list, group)
+            .map(|names| format!("these devices stay connected until they have version 0.6: {names}"));
+        short.filter_map(|it| ttl_warning(Some(it), interval_ms)).chain(older).collect()
+    }
+
     /// Returns a warning about the leaves of a group that are too old to remove data.
     fn unable_to_remove(&self, list: &MemberList, group: &str) -> Option<String> {
+        self.older_leaves(list, group)
+            .map(|names| format!("these devices remove nothing until they have version 0.6: {names}"))
+    }
+
+    /// Returns the first names of the leaves of a group that are older than version 0.6.
+    fn older_leaves(&self, list: &MemberList, group: &str) -> Option<String> {
         let known = self.shared.fleet.borrow().known.clone();
         let reports = places_in(list, group).filter_map(|place| known.report(place.key));
         let older = BTreeSet::from_iter(
             reports.filter(|it| is_before(it.version.as_str(), [0, 6])).map(|it| &it.name),
         );
-        (!older.is_empty()).then(|| {
-            format!("these devices remove nothing until they have version 0.6: {}", first_names(older))
-        })
+        (!older.is_empty()).then(|| first_names(older))
     }
 
     /// A hub turns away each leaf that may write what the hub does not take. Only what a change adds is checked.

@@ -150,7 +150,7 @@ impl Node {
         self.check_admin()?;
         let list = self.member_list();
         let known = known_group(&list, group)?;
-        let peers = GroupSettings::of(known).peers.join(",");
+        let peers = GroupSettings::of(&list, known).peers.join(",");
         let invitation = self.shared.members.secret.invite(name, known.rights(name), &peers, &[])?;
         let invitation = list.keyring().mark_for_group(invitation);
         let place =

@@ -32,10 +32,10 @@ pub(in crate::transport) async fn run(shared: &TransportState, status: watch::Se
 
 /// Publishes the status. Logs once when a relay works, and once when none does.
 async fn publish(shared: &TransportState, status: &watch::Sender<RelayStatus>) {
-    let mut homes = shared.endpoint.home_relay_status();
     let started = Instant::now();
     let mut logged: Option<RelayStatus> = None;
     loop {
+        let mut homes = shared.endpoint.get().await.home_relay_status();
         let now = status.borrow().next(&shared.relays, &homes.get(), carrier(shared).as_ref());
         let has_changed = status.send_replace(now.clone()) != now;
         if !now.is_problem() {
@@ -49,7 +49,8 @@ async fn publish(shared: &TransportState, status: &watch::Sender<RelayStatus>) {
             debug!("relay: {now}");
         }
         if let Ok(Err(_)) = timeout(CHECK_EVERY, homes.updated()).await {
-            return;
+            // The endpoint has closed.
+            sleep(CHECK_EVERY).await;
         }
     }
 }
@@ -64,6 +65,10 @@ async fn test(shared: &TransportState, status: &watch::Sender<RelayStatus>) {
     let mut has_worked = false;
     loop {
         sleep(CHECK_EVERY).await;
+        if shared.sleep.is_asleep() {
+            shared.sleep.until_awake().await;
+            due = due.max(Instant::now() + TEST_AFTER);
+        }
         let is_needed = is_needed();
         let is_connected = status.borrow().is_connected();
         if is_connected {
@@ -76,7 +81,10 @@ async fn test(shared: &TransportState, status: &watch::Sender<RelayStatus>) {
         if Instant::now() < due || has_worked && !is_needed || !shared.live.is_online() {
             continue;
         }
-        let failure = client.test().await.err();
+        let failure = tokio::select! {
+            tested = client.test() => tested.err(),
+            () = shared.sleep.until_asleep() => continue,
+        };
         let is_urgent = is_needed && failure.as_ref().is_some_and(|failure| failure.is_unreachable);
         due = Instant::now() + if is_urgent { TEST_EVERY } else { RARE_TEST_EVERY };
         has_worked = failure.is_none();
@@ -97,7 +105,10 @@ async fn discover_on_demand(shared: &TransportState) {
     let mut relayed_at = None;
     loop {
         sleep(CHECK_EVERY).await;
-        if carrier(shared).is_some() {
+        if shared.sleep.is_asleep() {
+            // Its new endpoint discovers nothing.
+            relayed_at = None;
+        } else if carrier(shared).is_some() {
             if relayed_at.replace(Instant::now()).is_none() {
                 configure(shared, true).await;
             }
@@ -110,7 +121,7 @@ async fn discover_on_demand(shared: &TransportState) {
 /// Replaces the relays of the endpoint. None is ever removed: iroh would keep its connection, and open new ones without the token.
 async fn configure(shared: &TransportState, discovers_address: bool) {
     for config in shared.relays.configs(discovers_address) {
-        shared.endpoint.insert_relay(config.url.clone(), Arc::new(config)).await;
+        shared.endpoint.get().await.insert_relay(config.url.clone(), Arc::new(config)).await;
     }
 }
 

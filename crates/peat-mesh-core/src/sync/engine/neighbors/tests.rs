@@ -191,6 +191,7 @@ fn committed(number: u8) -> Input {
             missing: false,
             fate: crate::write::WriteFate::Applied,
             deadline_ms: None,
+            half_life_ms: None,
             judged: None,
         }),
     };

@@ -47,6 +47,7 @@ fn written(doc: &str, number: u8) -> Input {
         missing: false,
         fate: crate::write::WriteFate::Applied,
         deadline_ms: None,
+        half_life_ms: None,
         judged: None,
     };
     Input::Committed(vec![WriteOutcome {

@@ -114,6 +114,11 @@ impl Inbound {
         Some(Crossed { frame: Frame::Changes(changes), uncommitted: Some(Uncommitted { bytes, offer }) })
     }
 
+    /// Returns whether a large change has partly arrived.
+    pub(crate) fn is_assembling(&self) -> bool {
+        self.assemblies.iter().any(Option::is_some)
+    }
+
     /// Records that the writer has got changes. `received_count`: all changes of the peer so far.
     pub(crate) fn passed(&mut self, received_count: u64, changes: Uncommitted) {
         self.uncommitted.push_back((received_count, changes));

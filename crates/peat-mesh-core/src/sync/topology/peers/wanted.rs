@@ -60,6 +60,26 @@ impl Peers {
         self.peers.get(&id).map_or(0, |peer| peer.backoff.failures)
     }
 
+    /// Returns whether the first dial of a peer, or the connection from it, has not ended yet.
+    pub(crate) fn is_in_first_try(&self, id: EndpointId) -> bool {
+        self.peers
+            .get(&id)
+            .is_some_and(|peer| peer.backoff.failures == 0 && !matches!(peer.status, DialState::Idle { .. }))
+    }
+
+    pub(crate) fn is_dialing(&self) -> bool {
+        self.peers.values().any(|peer| peer.status == DialState::Dialing)
+    }
+
+    /// Dials no peer, and forgets all failures, because this leaf has hung up after a sync.
+    pub(crate) fn rest(&mut self, now_ms: u64) {
+        self.want(now_ms, Some(BTreeSet::new()), false);
+        self.was_accepted();
+        for peer in self.peers.values_mut() {
+            (peer.backoff, peer.last_error, peer.dial_error) = Default::default();
+        }
+    }
+
     pub(crate) fn forget_failures(&mut self, id: EndpointId) {
         if let Some(peer) = self.peers.get_mut(&id) {
             peer.backoff.failures = 0;

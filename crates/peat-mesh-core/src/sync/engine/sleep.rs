@@ -1,0 +1,183 @@
+//! Connects [`Sleep`](crate::sync::topology::sleep) to the engine. A leaf hangs up when its sync is done, and dials again when that is due.
+//! A hub tells the interval of the group, and reports when its leaf comes back.
+
+use bytes::Bytes;
+
+use super::Engine;
+use crate::id::{ConnId, DocId, EndpointId};
+use crate::latest::Lifetime;
+use crate::membership::{Capabilities, GroupRecord, ListRecord};
+use crate::sync::io::{Disconnect, Effect};
+use crate::sync::session::parting::{PartingOrder, PartingState};
+use crate::sync::topology::sleep::SleepView;
+use crate::sync::topology::uplink::has_fine_hub;
+use crate::wire::{Frame, HubFrame};
+use crate::write::Committed;
+
+/// A hub of version 0.5 shows this as the cause.
+pub(super) const HANG_UP_REASON: &str = "the leaf sleeps until its next sync";
+
+fn interval_note(bytes: &[u8]) -> Option<GroupRecord> {
+    GroupRecord::decode(bytes).filter(|note| note.interval_ms().is_some())
+}
+
+/// At a leaf.
+impl Engine {
+    /// Sets the sync interval of this device, in milliseconds. With 0 it stays connected, and with `None` its group decides.
+    pub(crate) fn set_sync_interval(&mut self, interval_ms: Option<u64>) {
+        self.sleep.own_ms = interval_ms.filter(|_| self.uplink.is_some());
+    }
+
+    /// Returns the schedule of this node; `None` unless it is a leaf with a sync interval.
+    #[must_use]
+    pub fn sleep(&self) -> Option<SleepView> {
+        self.sleep.interval_ms()?;
+        let has_hub = self.sessions.values().any(|session| session.scope.is_settled());
+        let has_hope = self.peers.reachable().any(|hub| self.peers.failures(hub) == 0);
+        self.sleep.view(!self.sleep.is_asleep() && !has_hub && has_hope)
+    }
+
+    pub(super) fn sleep_wakeup(&self) -> Option<u64> {
+        self.sleep.interval_ms()?;
+        let steps = self.sessions.values().filter_map(|session| session.parting.wakeup_ms);
+        steps.chain(self.sleep.next_wakeup()).min()
+    }
+
+    /// Plans the next sync for a write of a client.
+    pub(super) fn note_unsent(&mut self, now_ms: u64, doc: &DocId, written: &Committed) {
+        if self.sleep.interval_ms().is_none() {
+            return;
+        }
+        self.sessions.values_mut().for_each(|session| session.parting.written_count += 1);
+        let Some(half_life_ms) = written.half_life_ms else { return };
+        self.sleep.hurry(now_ms.saturating_add(half_life_ms.saturating_sub(self.clocks.now_ms())));
+        if let Some(ttl_ms) = Lifetime::read(&written.new).and_then(Lifetime::ttl_ms) {
+            self.sleep.note_ttl(now_ms, doc.collection(), ttl_ms);
+        }
+    }
+
+    /// Ends the sleep, or takes the next steps towards it.
+    pub(super) fn run_sleep(&mut self, now_ms: u64) {
+        let Some(uplink) = &mut self.uplink else { return };
+        self.sleep.follow_clock(now_ms, self.clocks.reading.running_ms);
+        if self.sleep.wake_if_due(now_ms) {
+            uplink.wake(now_ms, &mut self.rng);
+        }
+        if self.sleep.interval_ms().is_none() && !self.sessions.values().any(|it| it.parting.is_announced()) {
+            return;
+        }
+        for conn in self.conns() {
+            while let Some(order) = self.next_parting_order(now_ms, conn) {
+                self.obey_parting(now_ms, conn, order);
+            }
+        }
+    }
+
+    fn next_parting_order(&mut self, now_ms: u64, conn: ConnId) -> Option<PartingOrder> {
+        let (is_held, owes_receipt) = (self.needs_hub(now_ms), self.receipts.is_owed(now_ms));
+        let session = self.sessions.get_mut(&conn)?;
+        session.part(
+            now_ms,
+            PartingState { is_held, owes_receipt, pending: self.intake.pending(&session.hello.name) },
+        )
+    }
+
+    /// Returns whether this leaf stays for something other than documents and files.
+    fn needs_hub(&self, now_ms: u64) -> bool {
+        self.sleep.interval_ms().is_none()
+            || self.sleep.is_needed()
+            || self.catch_up.is_some()
+            || self.drain.has_begun()
+            || self.sessions.len() > 1
+            || self.peers.is_dialing()
+            || !has_fine_hub(now_ms, &self.sessions, &self.presence)
+            // The leaf looks for another hub after a while.
+            || self.sessions.values().any(|it| it.site.theirs.as_ref().is_some_and(|hub| hub.is_stalled))
+            || self.clocks.holds_rows() && !self.clocks.is_stalled()
+            || self.groups.is_busy(now_ms)
+            || self.withdrawals.is_busy(now_ms)
+            || self.evictions.is_busy()
+    }
+
+    fn obey_parting(&mut self, now_ms: u64, conn: ConnId, order: PartingOrder) {
+        match order {
+            PartingOrder::FinishFiles => self.effects.push(Effect::FinishFiles { conn }),
+            PartingOrder::RenewReceipt => {
+                self.receipts.hurry(now_ms);
+                self.draft_receipt(now_ms);
+            }
+            PartingOrder::Announce => {
+                let sleep_ms = self.sleep.plan(self.sleep.interval_ms().unwrap_or_default(), &mut self.rng);
+                self.tell_sleep(now_ms, conn, sleep_ms.div_ceil(1_000));
+                if let Some(session) = self.sessions.get_mut(&conn) {
+                    session.confirm_parting(now_ms, sleep_ms);
+                }
+            }
+            PartingOrder::Stay => self.tell_sleep(now_ms, conn, 0),
+            PartingOrder::HangUp(sleep_ms) => {
+                let why = Disconnect::Unavailable(HANG_UP_REASON.to_owned());
+                self.closed(now_ms, conn, why.clone());
+                self.close(conn, why);
+                // The hub is not lost, so this is neither a failure nor a partition.
+                self.peers.rest(now_ms);
+                self.presence.remove_others();
+                self.uplink.iter_mut().for_each(|uplink| uplink.rest());
+                self.sleep.begin(now_ms, sleep_ms);
+            }
+        }
+    }
+
+    fn tell_sleep(&mut self, now_ms: u64, conn: ConnId, secs: u64) {
+        if self.knows_sleep(conn) {
+            self.say(now_ms, conn, &Frame::Hubs(HubFrame::Sleep(secs)));
+        }
+    }
+
+    fn knows_sleep(&self, conn: ConnId) -> bool {
+        let session = self.sessions.get(&conn).or_else(|| self.leaves.parked(conn));
+        session.is_some_and(|session| session.capabilities.has(Capabilities::SLEEP))
+    }
+
+    /// Shows a hub that has accepted this leaf the note with its interval. A hub from a backup can lack that.
+    pub(super) fn show_interval(&mut self, now_ms: u64, conn: ConnId) {
+        if let Some(note) = self.sleep.note.as_ref().filter(|_| self.knows_sleep(conn)) {
+            self.say(now_ms, conn, &Frame::Hubs(HubFrame::Interval(note.bytes().clone())));
+        }
+    }
+
+    pub(super) fn interval_told(&mut self, bytes: &[u8]) {
+        self.sleep.note = interval_note(bytes);
+    }
+}
+
+/// At a hub.
+impl Engine {
+    pub(super) fn interval_shown(&mut self, now_ms: u64, conn: ConnId, bytes: &[u8]) {
+        let Some(note) = interval_note(bytes) else { return };
+        self.groups.intervals.insert(conn, Bytes::copy_from_slice(note.body()));
+        let record = ListRecord::Group(note);
+        // A note of a former secret is no forgery.
+        if self.members().is_some_and(|list| list.lacks_any(&record) && list.trusts(&record)) {
+            self.learn(now_ms, None, vec![record]);
+        }
+    }
+
+    /// Tells a leaf with the standing of this hub the interval of its group, unless it has that.
+    pub(super) fn tell_interval(&mut self, now_ms: u64, conn: ConnId, leaf: EndpointId) {
+        let note = self.members().and_then(|list| list.interval_note(&list.place(leaf)?.group));
+        let body = note.map_or(&[][..], GroupRecord::body);
+        if body != self.groups.intervals.get(&conn).map_or(&[][..], |known| known) && self.knows_sleep(conn) {
+            let frame = HubFrame::Interval(note.map(GroupRecord::bytes).cloned().unwrap_or_default());
+            let body = Bytes::copy_from_slice(body);
+            self.groups.intervals.insert(conn, body);
+            self.leaves.wake_key(leaf, &mut self.sessions);
+            self.say(now_ms, conn, &Frame::Hubs(frame));
+        }
+    }
+
+    pub(super) fn sleep_told(&mut self, conn: ConnId, secs: u64) {
+        if let Some(reporter) = &mut self.reporter {
+            reporter.watch(conn).sleep_secs = Some(secs).filter(|secs| *secs > 0);
+        }
+    }
+}

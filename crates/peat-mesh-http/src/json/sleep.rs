@@ -1,0 +1,43 @@
+//! The JSON of a leaf's sync schedule.
+
+use std::time::Duration;
+
+use peat_mesh_core::document::print_moment;
+use peat_mesh_core::duration;
+use peat_mesh_runtime::Node;
+use serde::Serialize;
+use utoipa::ToSchema;
+
+/// When a leaf with a sync interval syncs.
+#[derive(Debug, Serialize, ToSchema)]
+pub(super) struct SyncSchedule {
+    #[schema(example = "15m")]
+    interval: String,
+    /// Who has set the interval: `device` or `group`.
+    source: &'static str,
+    /// Whether the leaf has hung up, and waits for its next sync.
+    pub(super) asleep: bool,
+    /// When its last sync has ended (RFC 3339). Null before the first one since its start.
+    last_sync: Option<String>,
+    /// When its next sync begins (RFC 3339). Null while it is connected or dials.
+    next_sync: Option<String>,
+    /// Only present if a ttl is below twice the interval.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    warning: Option<String>,
+}
+
+impl SyncSchedule {
+    pub(super) fn of(node: &Node) -> Option<Self> {
+        let sleep = node.sleep_status()?;
+        let now_ms = node.wall_clock_ms(node.uptime().as_millis() as i64);
+        let ms = |time: Duration| time.as_millis() as i64;
+        Some(Self {
+            interval: duration::print(sleep.interval.as_millis() as u64),
+            source: if sleep.is_from_group { "group" } else { "device" },
+            asleep: sleep.is_asleep,
+            last_sync: sleep.last_sync.map(|ago| print_moment(now_ms - ms(ago))),
+            next_sync: sleep.next_sync.map(|left| print_moment(now_ms + ms(left))),
+            warning: node.short_ttl_warning(),
+        })
+    }
+}

@@ -1,0 +1,68 @@
+//! The schedule of a leaf with a sync interval, for its clients.
+
+use std::time::Duration;
+
+use peat_mesh_core::duration;
+use peat_mesh_core::sync::is_ttl_short;
+
+use super::Node;
+
+/// When a leaf with a [sync interval](crate::NodeBuilder::sync_interval) syncs.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct SleepStatus {
+    /// The mean time between two syncs.
+    pub interval: Duration,
+    /// Whether the group of the leaf has set the interval, and not the device.
+    pub is_from_group: bool,
+    /// Whether the leaf has hung up, and waits for its next sync.
+    pub is_asleep: bool,
+    /// How long ago its last sync has ended; `None` before the first one since its start.
+    pub last_sync: Option<Duration>,
+    /// The time until its next sync; `None` while it is connected or dials.
+    pub next_sync: Option<Duration>,
+    /// Whether it sleeps, or its sync is not overdue yet. False before the first one, and while its network is switched off.
+    pub is_on_time: bool,
+}
+
+impl Node {
+    /// Returns the schedule of this node; `None` unless it is a leaf with a sync interval.
+    #[must_use]
+    pub fn sleep_status(&self) -> Option<SleepStatus> {
+        let (view, now_ms) = (self.shared.sleep.view()?, self.uptime().as_millis() as u64);
+        Some(SleepStatus {
+            interval: Duration::from_millis(view.interval_ms),
+            is_from_group: !view.is_own,
+            is_asleep: view.is_asleep,
+            last_sync: view.last_ms.map(|at_ms| Duration::from_millis(now_ms.cast_signed().abs_diff(at_ms))),
+            next_sync: view.next_ms.map(|at_ms| Duration::from_millis(at_ms.saturating_sub(now_ms))),
+            is_on_time: view.overdue_ms.is_some_and(|at_ms| now_ms < at_ms) && self.is_online(),
+        })
+    }
+
+    /// Returns a warning if this leaf has a collection or a recent write whose ttl is short for its sync interval.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn short_ttl_warning(&self) -> Option<String> {
+        let view = self.shared.sleep.view()?;
+        let rights = &self.shared.members.rights;
+        let set = self.short_ttls(view.interval_ms, |name| rights.has_part(name));
+        ttl_warning(set.into_iter().next().or(view.short_ttl), view.interval_ms)
+    }
+
+    /// Returns the collections whose ttl is short for a sync interval, each with that ttl in milliseconds.
+    pub(super) fn short_ttls(&self, interval_ms: u64, is_used: impl Fn(&str) -> bool) -> Vec<(String, u64)> {
+        let mut all = self.shared.changes.ttls();
+        all.retain(|(name, ttl_ms)| is_ttl_short(*ttl_ms, interval_ms) && is_used(name));
+        all
+    }
+}
+
+pub(super) fn ttl_warning(short: Option<(String, u64)>, interval_ms: u64) -> Option<String> {
+    let (collection, ttl_ms) = short?;
+    Some(format!(
+        "the ttl of {collection} ({}) is below twice the sync interval ({}): writes cause more syncs, and documents can expire unseen",
+        duration::print(ttl_ms.next_multiple_of(1_000)),
+        duration::print(interval_ms)
+    ))
+}

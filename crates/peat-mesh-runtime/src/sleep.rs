@@ -1,0 +1,82 @@
+//! What the parts of a leaf with a sync interval share: whether it sleeps, and who needs its hub.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use peat_mesh_core::sync::SleepView;
+use tokio::sync::watch;
+
+/// The schedule as the driver has last published it, and the callers that wait for a hub.
+#[derive(Debug, Clone, Default)]
+pub struct SleepHandle(Arc<SleepState>);
+
+#[derive(Debug, Default)]
+struct SleepState {
+    /// `None` unless this node is a leaf with a sync interval.
+    view: watch::Sender<Option<SleepView>>,
+    /// Each [`HubNeed`] is a receiver, so the channel counts them.
+    needs: watch::Sender<()>,
+    needed: tokio::sync::Notify,
+}
+
+/// Makes a leaf with a sync interval connect, and keeps it connected until this is dropped.
+#[derive(Debug)]
+pub(crate) struct HubNeed {
+    _counted: watch::Receiver<()>,
+}
+
+impl SleepHandle {
+    pub(crate) fn view(&self) -> Option<SleepView> {
+        self.0.view.borrow().clone()
+    }
+
+    pub(crate) fn watch(&self) -> watch::Receiver<Option<SleepView>> {
+        self.0.view.subscribe()
+    }
+
+    pub(crate) fn publish(&self, view: Option<SleepView>) {
+        self.0.view.send_if_modified(|old| std::mem::replace(old, view.clone()) != view);
+    }
+
+    pub(crate) fn is_asleep(&self) -> bool {
+        self.0.view.borrow().as_ref().is_some_and(|view| view.is_asleep)
+    }
+
+    /// Returns at once unless this node sleeps.
+    pub(crate) async fn until_awake(&self) {
+        // This handle keeps the sender.
+        let _ = self.watch().wait_for(|view| view.as_ref().is_none_or(|view| !view.is_asleep)).await;
+    }
+
+    /// Never returns on a node without a sync interval.
+    pub(crate) async fn until_asleep(&self) {
+        let _ = self.watch().wait_for(|view| view.as_ref().is_some_and(|view| view.is_asleep)).await;
+    }
+
+    /// Returns `None` on a node without a sync interval, which needs no call to connect.
+    pub(crate) fn need_hub(&self) -> Option<HubNeed> {
+        self.0.view.borrow().as_ref()?;
+        let need = HubNeed { _counted: self.0.needs.subscribe() };
+        self.0.needed.notify_one();
+        Some(need)
+    }
+
+    /// Works like [`SleepHandle::need_hub`], and waits until a hub has accepted this leaf or all have failed.
+    pub(crate) async fn connect(&self, timeout: Duration) -> Option<HubNeed> {
+        let need = (!timeout.is_zero()).then(|| self.need_hub()).flatten()?;
+        let is_settled =
+            |view: &Option<SleepView>| view.as_ref().is_none_or(|it| !it.is_asleep && !it.is_connecting);
+        let _ = tokio::time::timeout(timeout, self.watch().wait_for(is_settled)).await;
+        Some(need)
+    }
+
+    /// Waits until the first need begins, or with `is_needed`, until the last one has ended.
+    pub(crate) async fn until_need_changes(&self, is_needed: bool) {
+        if is_needed {
+            return self.0.needs.closed().await;
+        }
+        while self.0.needs.is_closed() {
+            self.0.needed.notified().await;
+        }
+    }
+}
