@@ -14,6 +14,7 @@ mod restarts;
 mod retention;
 mod secrets;
 mod shares;
+mod sleep;
 mod slips;
 mod space;
 mod tokens;

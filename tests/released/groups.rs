@@ -284,3 +284,43 @@ fn fifth_release_follows_separate_edits_and_reads_all_files() {
     until_group(&back, "peers", json!(peers));
     assert!(!format!("{}{}", back.out.text(), back.err.text()).contains("damaged"));
 }
+
+#[test]
+#[ignore = "extended: needs released programs"]
+fn leaf_sleeps_at_a_hub_of_the_fifth_release_whose_leaves_stay_connected() {
+    let Some(released) = released_program(FIFTH) else { return };
+    let site = Site(tempfile::tempdir().unwrap());
+    let setup = site.hub("new");
+    let old_setup = site.hub("old").program(&released).peers(&[entry(&setup)]);
+    let (hub, old) = (setup.serve(), old_setup.serve());
+    command(&hub, &format!("group set vans --own orders --sync-interval 10s --peer {}", entry(&setup)));
+    let old_van = site.device("van", &command(&hub, "invite van --group vans")).program(&released);
+    let van = old_van.listen();
+    write(&hub, "orders/van:1");
+    until_has(&van, "orders/van:1");
+    command(&hub, "group set vans --read depots --sync-interval 20s --yes");
+    write(&hub, "depots/1");
+    until_has(&van, "depots/1");
+    old.until_answer("/api/v1/groups/vans", |it| it["read"] == json!(["depots"]) && it["outdated"] == 0);
+
+    let line = command(&old, &format!("invite bike --own orders --peer {}", entry(&old_setup)));
+    let bike = site.device("bike", &line).set("PEAT_SYNC_INTERVAL", "10s").listen();
+    let until_asleep = || bike.until_answer("/api/v1/sync", |sync| sync["schedule"]["asleep"] == true);
+    until_asleep();
+    write(&bike, "orders/bike:up");
+    write(&old, "orders/bike:down");
+    until_has(&old, "orders/bike:up");
+    until_has(&bike, "orders/bike:down");
+    until_asleep();
+    old.until_answer("/api/v1/fleet/devices/bike", |page| page["state"] == "off");
+    assert_eq!(hub.get("/api/v1/fleet/devices/van").1["connected"], true);
+
+    // Both can read what they have stored meanwhile, and the old program also the files of the new hub.
+    [van, hub].into_iter().for_each(|node| _ = node.stop());
+    let (back, van) = (setup.program(&released).listen(), old_van.listen());
+    write(&back, "depots/2");
+    until_has(&van, "depots/2");
+    assert!(
+        ![back, van].iter().any(|node| format!("{}{}", node.out.text(), node.err.text()).contains("damaged"))
+    );
+}

@@ -166,6 +166,10 @@ pub(crate) struct Machine {
     /// Most leaves that the node accepts.
     pub(crate) leaves_count_max: usize,
     pub(crate) leaf_share_bytes: Option<u64>,
+    /// The device's own sync interval, in milliseconds.
+    pub(crate) sync_interval_ms: Option<u64>,
+    /// Whether a client of each process waits for a hub.
+    pub(crate) needs_hub: bool,
     /// The fingerprints of another copy of the disk, which the next start uses.
     pub(crate) stale_fingerprints: Option<Fingerprints>,
     /// Peers with a persistent connection.
@@ -250,6 +254,7 @@ impl Machine {
             link_scopes: self.scopes.clone(),
             kept: self.kept.clone(),
             leaves_count_max: self.leaves_count_max,
+            sync_interval_ms: self.sync_interval_ms.filter(|_| self.capabilities().has(Capabilities::SLEEP)),
             catch_up: catches_up.then(|| (now_ms, StartOptions::default())),
             thresholds: self.thresholds,
             backlog_count_min: self.backlog_count_min,

@@ -19,6 +19,7 @@ mod row_acks;
 mod rows;
 mod rules;
 mod run;
+mod sleep;
 mod taking;
 mod trials;
 mod trouble;
@@ -264,6 +265,8 @@ impl World {
             is_disk_failing: false,
             leaves_count_max: limits::LEAVES_COUNT_DEFAULT,
             leaf_share_bytes: None,
+            sync_interval_ms: None,
+            needs_hub: false,
             stale_fingerprints: None,
             kept: Default::default(),
             followed: 0,

@@ -12,8 +12,9 @@
 //! 10. All of this also holds after writes have waited for the share of their leaf.
 //! 11. A purge marker reaches each device that has its document. Except that of a cut, it also returns from each leaf to the hubs.
 //! 12. No write ends before its time, although the clocks of some devices stand still while they are off.
+//! 13. A leaf with a sync interval hangs up, and its syncs move all that a lasting connection would.
 //!
-//! In half of the scenarios, an admin also manages `groups`.
+//! In half of the scenarios, an admin also manages `groups`. In a third, leaves `sleep`.
 
 mod checks;
 mod deliveries;
@@ -22,6 +23,7 @@ mod lost_settings;
 mod parking;
 mod purges;
 mod removals;
+mod sleep;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -72,6 +74,8 @@ struct FleetScenario {
     omitted: Option<OmittedRule>,
     /// `None` in a scenario without purge markers.
     purge_rng: Option<StdRng>,
+    /// `None` in a scenario in which all leaves stay connected.
+    sleep_rng: Option<StdRng>,
     has_groups: bool,
     admin: groups::AdminPast,
 }
@@ -174,6 +178,7 @@ impl FleetScenario {
             doubting,
             omitted,
             purge_rng,
+            sleep_rng: sleep::rng_of(seed, omitted),
             has_groups,
             admin,
         };
@@ -198,6 +203,7 @@ impl FleetScenario {
         if self.has_groups {
             self.recall_devices();
         }
+        self.begin_sleep();
         // One node goes back to an older version, until the faults end.
         let older = Some(self.pick(&self.fleet.world.sites())).filter(|_| self.rng.random_bool(0.2));
         if let Some(site) = older {
@@ -220,6 +226,7 @@ impl FleetScenario {
                 self.trouble();
             }
             self.purge();
+            self.disturb_sleep();
             if self.has_groups {
                 self.manage()?;
             }
@@ -255,6 +262,7 @@ impl FleetScenario {
         if self.has_groups {
             self.admit_devices()?;
         }
+        self.settle_asleep()?;
         self.replace_lost_settings()?;
         self.settle()?;
         if self.rng.random_bool(0.6) {

@@ -9,7 +9,7 @@ use peat_mesh_core::membership::{
 };
 use peat_mesh_core::sync::LaneReader;
 use peat_mesh_core::sync::io::{DialError, Effect, Input};
-use peat_mesh_core::wire::{FarFrame, Frame, HEADER_BYTES};
+use peat_mesh_core::wire::{FarFrame, Frame, HEADER_BYTES, HubFrame};
 use peat_mesh_core::write::{AuthorityKey, are_markers};
 use peat_mesh_core::{ConnId, EndpointId};
 
@@ -202,6 +202,9 @@ impl World {
                 all.iter().filter_map(|it| ListRecord::decode(it)).any(|it| !own.capabilities.has(it.needs()))
             }
             Frame::Withdrawal(_) => !own.capabilities.has(Capabilities::WITHDRAWAL),
+            Frame::Hubs(HubFrame::Sleep(_) | HubFrame::Interval(_)) => {
+                !own.capabilities.has(Capabilities::SLEEP)
+            }
             Frame::TryHubs(_) | Frame::HubsTried(_) => !own.capabilities.has(Capabilities::GROUP_NOTES),
             _ => false,
         };

@@ -91,6 +91,9 @@ impl World {
             let after_ms = self.rng.random_range(0..=50);
             self.discover(site, peer, after_ms);
         }
+        if self.machines[site.0].needs_hub {
+            self.set_hub_needed(site, true);
+        }
         self.wake(site);
     }
 

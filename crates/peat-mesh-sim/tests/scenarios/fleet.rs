@@ -13,6 +13,7 @@ mod readings;
 mod removals;
 mod restores;
 mod shares;
+mod sleep;
 mod star;
 mod unsent;
 mod verdict;

@@ -17,6 +17,8 @@
 mod slips;
 mod verdict;
 
+use std::time::Duration;
+
 use peat_mesh_core::NodeName;
 use peat_mesh_core::membership::{
     EnrollmentLine, GroupEdit, GroupRecord, KeptMembership, Keyring, ListRecord, MemberKind, derived_name,
@@ -126,6 +128,9 @@ impl FleetScenario {
             20..23 => self.visit(hub),
             23 => self.revoke(hub, device),
             _ => {}
+        }
+        if let Some(interval_ms) = self.draw_interval_ms().filter(|_| (6..16).contains(&kind)) {
+            edit.sync_interval = Some(Some(Duration::from_millis(interval_ms)).filter(|it| !it.is_zero()));
         }
         if can_sign
             && (6..16).contains(&kind)

@@ -14,7 +14,7 @@ fn rights(own: &str, read: &str) -> GroupEdit {
     GroupEdit { own: Some(own.to_owned()), read: Some(read.to_owned()), ..GroupEdit::default() }
 }
 
-fn edit(fleet: &mut FleetWorld, edit: &GroupEdit) {
+pub(super) fn edit(fleet: &mut FleetWorld, edit: &GroupEdit) {
     fleet.set_group(fleet.hubs[0], "trucks", edit).unwrap();
 }
 

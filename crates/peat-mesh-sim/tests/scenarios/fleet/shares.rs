@@ -33,7 +33,7 @@ fn set_shares(fleet: &mut FleetWorld, bytes: u64) {
 }
 
 /// Returns about 4 kB of JSON.
-fn log(number: u32) -> Value {
+pub(super) fn log(number: u32) -> Value {
     let lines = (0..64).map(|line| blake3::hash(format!("{number} {line}").as_bytes()).to_string());
     json!({ "text": String::from_iter(lines) })
 }

@@ -38,7 +38,9 @@ impl FleetScenario {
         let (until_ms, restarts) = (self.fleet.world.now_ms() + ADMITTED_MS_MAX, self.rng.random_bool(0.8));
         loop {
             let mut absent = self.fleet.devices.clone();
-            absent.retain(|device| self.fleet.uplink(*device).is_none());
+            let has_synced =
+                |device: &Site| self.fleet.world.has_synced_since(*device, until_ms - ADMITTED_MS_MAX);
+            absent.retain(|device| self.fleet.uplink(*device).is_none() && !has_synced(device));
             let world = &self.fleet.world;
             world.violations().first().cloned().map_or(Ok(()), Err)?;
             match absent.first() {

@@ -1,0 +1,169 @@
+//! Leaves that sleep between their syncs.
+
+use peat_mesh_testing::{Process, until};
+use serde_json::{Value, json};
+
+use super::managing::with_line;
+use super::{ACKS, Fleet, command, in_sync, put};
+
+const INTERVAL: &str = "PEAT_SYNC_INTERVAL";
+
+/// Returns the status of a leaf that sleeps.
+fn until_asleep(leaf: &Process) -> Value {
+    leaf.until_answer("/api/v1/sync", |sync| sync["schedule"]["asleep"] == true)
+}
+
+fn upload(node: &Process, content: &[u8]) -> String {
+    let answer = node.http().exchange("POST", "/api/v1/blobs", "", content).unwrap().json();
+    answer["hash"].as_str().unwrap().to_owned()
+}
+
+#[test]
+fn sleeping_leaf_explains_itself_and_connects_for_whatever_needs_the_hub() {
+    let fleet = Fleet::new();
+    let hub = fleet.hub("hub").serve();
+    command(&hub, &format!("group set vans --own orders --sync-interval 1h --peer {}", hub.entry()));
+    let van = with_line(&fleet, "van", "van", &command(&hub, "invite van --group vans"))
+        .set("PEAT_BLOB_POLICY", "*=lazy")
+        .listen();
+    let sync = until_asleep(&van);
+    let schedule = &sync["schedule"];
+    assert_eq!(
+        [&sync["in_sync"], &schedule["interval"], &schedule["source"]],
+        [&json!(false), &json!("1h"), &json!("group")]
+    );
+    assert!(schedule["last_sync"].as_str().unwrap() < schedule["next_sync"].as_str().unwrap());
+    assert!(command(&van, "status").contains("van: ready\nthis leaf sleeps; next sync in"));
+    let orders = van.get("/api/v1/collections/orders/sync").1;
+    assert_eq!([&orders["complete"], &orders["on_schedule"]], [false, true]);
+    let listed = hub.until_answer("/api/v1/fleet", |fleet| fleet["devices"][0]["state"] == "asleep");
+    assert!(listed["asleep"] == 1 && listed["devices"][0]["due_at"].is_string(), "{listed}");
+    assert!(command(&hub, "fleet asleep").contains("van"));
+
+    let map = upload(&hub, b"a map");
+    put(&hub, "orders/van:down", &json!({"map": {"$blob": map}}));
+    let delivery = hub.get("/api/v1/documents/orders/van:down/sync").1;
+    assert_eq!(delivery["delivery"]["devices"][0]["cause"], "asleep", "{delivery}");
+    // Without `acks`, a file goes along with the next sync, whatever causes that.
+    let photo = upload(&van, b"a photo");
+    put(&van, "orders/van:photo", &json!({"photo": {"$blob": photo}}));
+    assert_eq!(van.get("/api/v1/documents/orders/van:photo/sync").1["all_connected_have"], false);
+    assert_eq!(hub.document("orders/van:photo"), None);
+    put(&van, &format!("orders/van:up{ACKS}"), &json!({}));
+    until_asleep(&van);
+    assert!(hub.get("/api/v1/blobs").1.to_string().contains(&photo));
+    assert!(hub.document("orders/van:up").is_some() && van.document("orders/van:down").is_some());
+    assert_eq!(van.http().exchange("GET", &format!("/api/v1/blobs/{map}"), "", b"").unwrap().body, b"a map");
+    until_asleep(&van);
+
+    let set_online = |online: bool| {
+        van.http().request("PUT", "/api/v1/network", Some(&json!({ "online": online }))).unwrap()
+    };
+    set_online(false);
+    assert_eq!(van.put("orders/van:late?acks=2&timeout_ms=300", &json!({})).0, 504);
+    assert!(hub.document("orders/van:late").is_none());
+    assert!(van.get("/api/v1/collections/orders/sync").1["on_schedule"].is_null());
+    set_online(true);
+    in_sync(&van);
+    assert!(hub.document("orders/van:late").is_some());
+}
+
+#[test]
+#[ignore = "extended: a long run of real processes"]
+fn overdue_leaf_is_off_also_after_a_kill_of_its_hub() {
+    let fleet = Fleet::new();
+    let setup = fleet.hub("hub");
+    let hub = setup.serve();
+    let van = fleet.invite("van", "--own orders", &[&hub]).set(INTERVAL, "10s").listen();
+    until_asleep(&van);
+    put(&van, "orders/van:1", &json!({}));
+    hub.until_document("orders/van:1", &json!({}));
+    until_asleep(&van);
+    assert_eq!(peat_mesh_testing::warnings(&van.stop().all()), [""; 0]);
+    let log = fleet.0.path().join("hub/fleet-log");
+    until("the stored report", || log.exists());
+    hub.kill();
+    let hub = setup.serve();
+    let silent = || hub.http().exchange("GET", "/metrics", "", b"").unwrap().body;
+    assert!(!String::from_utf8_lossy(&silent()).contains(r#"device="van""#));
+    hub.until_answer("/api/v1/fleet", |fleet| fleet["devices"][0]["state"] == "off");
+    assert!(String::from_utf8_lossy(&silent()).contains(r#"device="van""#));
+}
+
+#[cfg(feature = "relay")]
+mod relayed {
+    use std::net::{Ipv4Addr, SocketAddr};
+    use std::sync::Arc;
+
+    use peat_mesh::{FormationSecret, Relay, RelaySettings};
+    use peat_mesh_testing::{reserve_port, secret_text};
+    use tokio::io::copy_bidirectional;
+    use tokio::net::{TcpListener, TcpStream};
+
+    use super::*;
+
+    const SECRET: &str = "PEAT_FORMATION_SECRET";
+    const RELAYS: &str = "PEAT_IROH_RELAY_URLS";
+
+    /// Forwards connections to the relay. Each open one has a clone of `open`.
+    async fn forward(listener: TcpListener, relay: SocketAddr, open: Arc<()>) {
+        while let Ok((mut client, _)) = listener.accept().await {
+            let open = Arc::clone(&open);
+            tokio::spawn(async move {
+                if let Ok(mut relay) = TcpStream::connect(relay).await {
+                    let _ = copy_bidirectional(&mut client, &mut relay).await;
+                }
+                drop(open);
+            });
+        }
+    }
+
+    #[test]
+    fn sleeping_leaf_leaves_its_relay_and_follows_a_change_of_the_secret() {
+        let (fleet, runtime) = (Fleet::new(), tokio::runtime::Runtime::new().unwrap());
+        let both = format!("{}\nprevious:{}", secret_text(2), secret_text(1));
+        let keys = both.parse::<FormationSecret>().unwrap().relay_keys();
+        let start = |keys, port| {
+            let settings = RelaySettings { keys, bind: Some(Ipv4Addr::LOCALHOST.into()), port, tls: true };
+            runtime.block_on(Relay::start(settings)).unwrap()
+        };
+        let relay = start(keys, reserve_port());
+        let (listener, open) = (runtime.block_on(TcpListener::bind("127.0.0.1:0")).unwrap(), Arc::new(()));
+        let url = format!("https://{}", listener.local_addr().unwrap());
+        runtime.spawn(forward(listener, relay.address(), Arc::clone(&open)));
+
+        let setup = fleet.hub("hub").set(RELAYS, &format!("https://{}", relay.address()));
+        let hub = setup.serve();
+        command(&hub, "group set vans --own orders --sync-interval 1h --peer hub@relay");
+        let van = with_line(&fleet, "van", "van", &command(&hub, "invite van --group vans"))
+            .set(RELAYS, &url)
+            .set("PEAT_IROH_BIND_PORT", &reserve_port().to_string())
+            .listen();
+        let sync_once = |hub: &Process, number: u32| {
+            let doc = format!("orders/van:{number}");
+            // The leaf restarts in its process when it gets the new secret, which ends a request.
+            let path = format!("/api/v1/documents/{doc}{ACKS}");
+            until("the ack", || {
+                van.http().request("PUT", &path, Some(&json!({}))).is_ok_and(|it| it.0 < 300)
+            });
+            assert!(hub.document(&doc).is_some());
+            until_asleep(&van);
+            until("the end of all connections to the relay", || Arc::strong_count(&open) == 2);
+        };
+        sync_once(&hub, 1);
+        let old = hub.get("/api/v1/members").1["secrets"][0].take();
+        hub.stop();
+
+        let hub = setup.clone().set(SECRET, &both).serve();
+        hub.until_answer("/api/v1/fleet", |fleet| fleet["warnings"] == json!({"not_renewed": 1}));
+        sync_once(&hub, 2);
+        hub.until_answer("/api/v1/fleet", |fleet| fleet["warnings"].is_null() && fleet["asleep"] == 1);
+        let retired = command(&hub, &format!("secret retire {}", old.as_str().unwrap()));
+        hub.stop();
+
+        let (lines, port) = (format!("{}\n{retired}", secret_text(2)), relay.address().port());
+        runtime.block_on(relay.shutdown());
+        let _relay = start(lines.parse::<FormationSecret>().unwrap().relay_keys(), port);
+        sync_once(&setup.set(SECRET, &lines).serve(), 3);
+    }
+}
