@@ -24,6 +24,7 @@ class Options:
 
     seconds: float
     layout: str
+    syncs: int
     phases: list[str]
     hubs: int
     rate: float

@@ -14,6 +14,7 @@ from fleet import Fleet, Options
 from mqtt import MQTT_PHASES, measure_mqtt
 from nodes import RIGHTS
 from phases import AFTER_IDLE, ON_REQUEST, PHASES, REFUSALS, measure_nodes
+from sleep import measure_sleep
 
 BUILT_PROGRAM = Path(__file__).resolve().parents[2] / "target/release/peat-mesh-node"
 
@@ -33,6 +34,7 @@ def command_line() -> argparse.ArgumentParser:
     add("devices", type=counts, metavar="DEVICES", help="sizes of fleets, such as 5,60; at least 2")
     add("seconds", type=float, metavar="SECONDS", help="length of the phases idle, write, silence and refusal")
     add("--layout", choices=[*RIGHTS, "mqtt"], default="leaf", help="default: leaf")
+    add("--sleep", type=int, default=0, metavar="SYNCS", help="the leaves sync every SECONDS, this often in idle and write")
     add("--phases", help=f"some of {','.join(PHASES)}; default: those up to kill that the layout allows")
     add("--hubs", type=int, help="default: 2; for star and mqtt, 1")
     add("--rate", type=float, default=1, help="writes per second and device; default: 1")
@@ -47,8 +49,8 @@ def command_line() -> argparse.ArgumentParser:
     return parser
 
 
-def choose_phases(wanted: str | None, layout: str, hubs: int) -> list[str]:
-    possible = list(MQTT_PHASES) if layout == "mqtt" else [name for name in PHASES if name != "kill" or hubs > 1]
+def choose_phases(wanted: str | None, is_brief: bool, hubs: int) -> list[str]:
+    possible = list(MQTT_PHASES) if is_brief else [name for name in PHASES if name != "kill" or hubs > 1]
     chosen = set(wanted.split(",")) if wanted else set(possible) - ON_REQUEST
     if unknown := chosen.difference(possible):
         sys.exit(f"cannot run {','.join(sorted(unknown))} with this layout and these hubs; use {','.join(possible)}")
@@ -63,13 +65,16 @@ def read_options(given: argparse.Namespace) -> Options:
     hubs = given.hubs if given.hubs is not None else 1 if given.layout in ("star", "mqtt") else 2
     if min(given.devices) < 2 or min(hubs, given.seconds, given.rate) <= 0:
         sys.exit("DEVICES must be at least 2, and SECONDS, --hubs and --rate above 0")
-    phases = choose_phases(given.phases, given.layout, hubs)
+    if given.sleep and (given.layout not in ("leaf", "group") or given.seconds < 10):
+        sys.exit("--sleep needs the layout leaf or group, and at least 10 SECONDS")
+    phases = choose_phases(given.phases, given.layout == "mqtt" or given.sleep > 0, hubs)
     program = os.environ.get("PEAT_BIN", str(BUILT_PROGRAM))
     if given.layout != "mqtt" and not os.access(program, os.X_OK):
         sys.exit(f"cannot run {program}; run `cargo build --release`, or set PEAT_BIN to the path of the program")
     return Options(
         seconds=given.seconds,
         layout=given.layout,
+        syncs=given.sleep,
         phases=phases,
         hubs=hubs,
         rate=given.rate,
@@ -104,7 +109,7 @@ def main() -> None:
     columns = []
     for count in given.devices:
         with work_folder(given.keep, count) as folder, closing(Fleet(options, count, folder)) as fleet:
-            (measure_mqtt if options.layout == "mqtt" else measure_nodes)(fleet)
+            (measure_mqtt if options.layout == "mqtt" else measure_sleep if options.syncs else measure_nodes)(fleet)
             columns.append(fleet.figures)
     print(f"| {options.layout}; devices: | {' | '.join(map(str, given.devices))} |")
     print("|---|" + "--:|" * len(columns))

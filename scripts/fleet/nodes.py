@@ -40,13 +40,15 @@ class Formation:
         with fleet.counting() as traffic:
             for device in fleet.devices:
                 device.start_node(fleet.options.program)
-            until(60, self.are_all_connected)
+            if not fleet.options.syncs:
+                until(60, self.are_all_connected)
             if fleet.options.relay == "earlier":
                 fleet.network.block_udp(False)
                 time.sleep(DIRECT_AGAIN_SECS)
             time.sleep(fleet.options.settle_secs)
         fleet.report("start: kB", traffic.mean(fleet.devices) / 1000)
-        fleet.report("start: devices, by hub", "; ".join(str(len(self.devices_at(hub))) for hub in fleet.hubs))
+        if not fleet.options.syncs:
+            fleet.report("start: devices, by hub", "; ".join(str(len(self.devices_at(hub))) for hub in fleet.hubs))
 
     def _start_hubs(self) -> None:
         options = self.fleet.options
@@ -87,12 +89,15 @@ class Formation:
     def _invite(self, device: Machine) -> None:
         options = self.fleet.options
         request = {"peers": self.addresses} | RIGHTS[options.layout]
+        interval = f"{options.seconds:g}s" if options.syncs else None
         if options.layout == "group":
-            self.fleet.hubs[0].must("PUT", "/groups/devices", request)
+            self.fleet.hubs[0].must("PUT", "/groups/devices", request | ({"sync_interval": interval} if interval else {}))
             request = {"group": "devices"}
         request |= {"name": device.name}
         invitation = self.fleet.hubs[0].must("POST", "/members/invite", request)["invitation"]
         variables = {"PEAT_FORMATION_SECRET": invitation, "PEAT_IROH_RELAY_URLS": self.relay_urls}
+        if interval and options.layout != "group":
+            variables["PEAT_SYNC_INTERVAL"] = interval
         device.variables = variables | options.variables
 
     def devices_at(self, hub: Machine) -> set[str]:
