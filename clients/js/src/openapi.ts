@@ -72,6 +72,7 @@ export interface components {
             absent_hubs?: string[] | null;
             complete: boolean;
             lone_hub: boolean;
+            on_schedule?: boolean;
             reason?: string | null;
             unheard_peer?: string | null;
             used?: boolean | null;

@@ -34,6 +34,17 @@ test('phone leaves a truck that is cut off, and returns with its uplink', async 
   await anna.has({ node: anna.radios[0].url, upToDate: true });
 });
 
+test('phone prefers a truck that sleeps, until that cannot sync', async (t) => {
+  const truck = await startLeaf(t, hub, 'dozing', { own: ['dozing'] }, { PEAT_SYNC_INTERVAL: '1h' });
+  await until(async () => (await truck.call('GET', '/sync')).schedule.asleep);
+  const anna = await phone(t, [truck, hub], { keep: { dozing: 'true' }, token: () => token });
+  await anna.moveTo(1);
+  anna.radios[0].set('on');
+  await anna.has({ node: anna.radios[0].url, live: true, upToDate: false });
+  await truck.setOnline(false);
+  await anna.has({ node: anna.radios[1].url, upToDate: true });
+});
+
 test('phone prefers a hub without its peer to a truck that is cut off', async (t) => {
   const lone = await startNode('lone', { peer: { name: 'away', quic: 1 } });
   t.after(lone.stop);

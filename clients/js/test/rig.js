@@ -145,9 +145,9 @@ export async function startNode(name, { peer, ...variables } = {}) {
 }
 
 /** Starts an invited node for one test. */
-export async function startLeaf(test, hub, name, rights) {
+export async function startLeaf(test, hub, name, rights, variables = {}) {
   const { invitation } = await hub.call('POST', '/members/invite', { name, ...rights });
-  const leaf = await startNode(name, { peer: hub, PEAT_FORMATION_SECRET: invitation });
+  const leaf = await startNode(name, { peer: hub, PEAT_FORMATION_SECRET: invitation, ...variables });
   test.after(leaf.stop);
   return leaf;
 }
