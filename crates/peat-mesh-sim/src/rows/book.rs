@@ -7,6 +7,9 @@ use peat_mesh_core::Heads;
 use peat_mesh_core::id::NodeTag;
 use peat_mesh_core::latest::{HORIZON_MS, REMOVED_FIELDS_COUNT_MAX, Row, Stamp, WRITERS_COUNT_MAX, heads_of};
 
+/// A leaf that follows the time of its hub ignores a smaller difference, in milliseconds.
+const FOLLOWING_MS_MAX: u64 = 250;
+
 /// The numbers of the writes that have reached a copy of the document.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Knowledge {
@@ -99,6 +102,11 @@ impl RowBook {
                 knew: here.heard.clone(),
             });
             here.heard.insert(self.writes.len() - 1);
+            // Such a delete goes by the stamps, and so also covers a write that follows it within the difference of two right clocks.
+            let (stamp, floor) = (row.newest.stamp, self.deleted_until);
+            if stamp <= floor && floor.ms() < stamp.ms() + FOLLOWING_MS_MAX {
+                self.deleted.insert(self.writes.len() - 1);
+            }
         }
         self.copies.entry(heads_of(bytes)).or_default().add(here);
         self.rows.push(bytes.clone());
