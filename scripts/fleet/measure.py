@@ -34,7 +34,13 @@ def command_line() -> argparse.ArgumentParser:
     add("devices", type=counts, metavar="DEVICES", help="sizes of fleets, such as 5,60; at least 2")
     add("seconds", type=float, metavar="SECONDS", help="length of the phases idle, write, silence and refusal")
     add("--layout", choices=[*RIGHTS, "mqtt"], default="leaf", help="default: leaf")
-    add("--sleep", type=int, default=0, metavar="SYNCS", help="the leaves sync every SECONDS, this often in idle and write")
+    add(
+        "--sleep",
+        type=int,
+        default=0,
+        metavar="SYNCS",
+        help="the leaves sync every SECONDS, this often in idle and write",
+    )
     add("--phases", help=f"some of {','.join(PHASES)}; default: those up to kill that the layout allows")
     add("--hubs", type=int, help="default: 2; for star and mqtt, 1")
     add("--rate", type=float, default=1, help="writes per second and device; default: 1")

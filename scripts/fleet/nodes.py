@@ -91,7 +91,9 @@ class Formation:
         request = {"peers": self.addresses} | RIGHTS[options.layout]
         interval = f"{options.seconds:g}s" if options.syncs else None
         if options.layout == "group":
-            self.fleet.hubs[0].must("PUT", "/groups/devices", request | ({"sync_interval": interval} if interval else {}))
+            self.fleet.hubs[0].must(
+                "PUT", "/groups/devices", request | ({"sync_interval": interval} if interval else {})
+            )
             request = {"group": "devices"}
         request |= {"name": device.name}
         invitation = self.fleet.hubs[0].must("POST", "/members/invite", request)["invitation"]

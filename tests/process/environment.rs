@@ -20,6 +20,12 @@ const WRONG: &[Wrong] = &[
         example: "openssl rand -base64 32",
     },
     Wrong {
+        variable: "PEAT_SYNC_INTERVAL",
+        value: "900",
+        problem: "write a number with a unit",
+        example: "PEAT_SYNC_INTERVAL=15m",
+    },
+    Wrong {
         variable: "HOSTNAME",
         value: "has space",
         problem: "' ' at position 4",

@@ -29,7 +29,7 @@ pub(crate) struct GroupArguments {
 
 #[derive(Debug, Subcommand)]
 enum GroupCommand {
-    /// Create a group, or change the options that you give; '' clears one. Each leaf gets the change when it next connects
+    /// Create a group, or change the options that you give; '' clears a list. Each leaf gets the change when it next connects
     Set(GroupSetArguments),
     /// Put invited leaves into a group, or move them there
     Add {
@@ -151,7 +151,8 @@ impl GroupDifference {
     pub(crate) fn describe(&self, group: &str) -> String {
         let change = |list: &str| {
             let (old, new) = (self.before.as_ref().map(|it| joined(&it[list])), joined(&self.after[list]));
-            let shown = |names: &str| if names.is_empty() { "none".to_owned() } else { names.to_owned() };
+            let none = if list == "sync_interval" { "off" } else { "none" };
+            let shown = |names: &str| if names.is_empty() { none } else { names }.to_owned();
             match old {
                 None => (!new.is_empty()).then(|| format!("{list} {new}")),
                 Some(old) => {
@@ -187,9 +188,9 @@ pub(crate) fn group_name(text: &str) -> Result<String, String> {
     is_valid.then(|| text.to_owned()).ok_or_else(|| "use letters a-z A-Z, digits and - _ .".to_owned())
 }
 
-/// Checks a sync interval, and returns it as a node prints it. An empty one is `off`.
+/// Checks a sync interval, and returns it as a node prints it.
 pub(crate) fn sync_interval(text: &str) -> Result<String, String> {
-    let interval = if text.is_empty() { None } else { parse_interval(text)? };
+    let interval = parse_interval(text)?;
     Ok(interval.map_or_else(|| "off".to_owned(), |interval| print_duration(interval.as_millis() as u64)))
 }
 

@@ -206,7 +206,7 @@ Environment of `run`:
   PEAT_IROH_BIND_PORT    UDP port of QUIC [11204]
   PEAT_MAX_PEERS         largest formation, in nodes, in which each node connects to all others [16]
   PEAT_MAX_LEAVES        most leaves that are connected to this node; further ones use another hub [10000]
-  PEAT_SYNC_INTERVAL     a leaf syncs this often and sleeps in between: 15m, or off [that of its group, or off]
+  PEAT_SYNC_INTERVAL     a leaf syncs this often, and sleeps in between: 15m, or off [as its group, or off]
   PEAT_LEAF_STORE_MAX_BYTES  most space for the documents of one leaf [25-75 % of the limit, or of the disk]
   PEAT_LEAF_BLOB_MAX_BYTES   most space for the blobs of one leaf [25-75 % of the limit, or of the disk]
   PEAT_TAKE              collections that this node keeps, separated by commas [*: all]

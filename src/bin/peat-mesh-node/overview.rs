@@ -98,10 +98,12 @@ async fn status(client: &Client, output: Format) -> Result<(), ClientError> {
     }
     screen.push_str(&format!("{}\n", text(&sync, "summary")));
     if let Some(schedule) = sync.get("schedule") {
-        let moment = |name: &str| {
-            schedule[name].as_str().unwrap_or(if name == "last_sync" { "none yet" } else { "now" })
-        };
-        let (interval, last, next) = (text(schedule, "interval"), moment("last_sync"), moment("next_sync"));
+        let awake = if sync["connected"] == 0 { "when it reaches a hub" } else { "under way" };
+        let (last, next) = (
+            schedule["last_sync"].as_str().unwrap_or("none yet"),
+            schedule["next_sync"].as_str().unwrap_or(awake),
+        );
+        let interval = text(schedule, "interval");
         screen.push_str(&format!("syncs every {interval}; last sync: {last}, next sync: {next}\n"));
         screen.extend(schedule["warning"].as_str().map(|warning| format!("warning: {warning}\n")));
     }

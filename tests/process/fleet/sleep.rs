@@ -42,7 +42,8 @@ fn sleeping_leaf_explains_itself_and_connects_for_whatever_needs_the_hub() {
 
     let map = upload(&hub, b"a map");
     put(&hub, "orders/van:down", &json!({"map": {"$blob": map}}));
-    let delivery = hub.get("/api/v1/documents/orders/van:down/sync").1;
+    put(&hub, "orders/van:plain", &json!({}));
+    let delivery = hub.get("/api/v1/documents/orders/van:plain/sync").1;
     assert_eq!(delivery["delivery"]["devices"][0]["cause"], "asleep", "{delivery}");
     // Without `acks`, a file goes along with the next sync, whatever causes that.
     let photo = upload(&van, b"a photo");
@@ -66,6 +67,22 @@ fn sleeping_leaf_explains_itself_and_connects_for_whatever_needs_the_hub() {
     set_online(true);
     in_sync(&van);
     assert!(hub.document("orders/van:late").is_some());
+
+    until_asleep(&van);
+    put(&van, "orders/van:last", &json!({}));
+    van.stop();
+    assert!(hub.document("orders/van:last").is_some());
+}
+
+#[test]
+fn file_that_is_too_large_for_a_leaf_does_not_keep_it_awake() {
+    let fleet = Fleet::new();
+    let hub = fleet.hub("hub").serve();
+    let map = upload(&hub, &peat_mesh_testing::content(1, 3_000_000));
+    put(&hub, "orders/van:1", &json!({"map": {"$blob": map}}));
+    let setup = fleet.invite("van", "--own orders", &[&hub]).set(INTERVAL, "1h");
+    let van = setup.set("PEAT_BLOB_MAX_BYTES", "2MB").listen();
+    assert_eq!(until_asleep(&van)["blobs"]["missing_count"], 1);
 }
 
 #[test]

@@ -4,7 +4,7 @@
 //! each sync, as it does behind a NAT.
 
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use peat_mesh::internals::transport::{Locality, TransportSettings};
 use peat_mesh::{FormationSecret, Identity};
@@ -101,7 +101,7 @@ impl Leaf {
                         self.kept = *renewed;
                     }
                 }
-                Some(()) = async { Some(tokio::time::sleep_until(wakeup?.into()).await) } => self.device.tick()?,
+                () = tokio::time::sleep_until(wakeup.unwrap_or_else(Instant::now).into()), if wakeup.is_some() => self.device.tick()?,
                 changed = positions.changed() => if changed.is_err() { return Ok(()) },
             }
         }

@@ -106,7 +106,7 @@ fn snapshot_gets_the_marks_that_have_advanced_and_notices_one_that_was_wrong() {
 #[test]
 fn orders_of_many_leaves_wait_since_their_first_write() {
     let store = MemoryStore::default();
-    let mut writer = DocumentWriter::new(&store, [1; 16]).unwrap();
+    let mut writer = DocumentWriter::new(&store, [255; 16]).unwrap();
     // More sections than one turn lists, so that the change index serves the others.
     let leaves = Vec::from_iter((0..200_u8).map(|number| {
         let name = crate::id::NodeName::new(&format!("van-{number}")).unwrap();

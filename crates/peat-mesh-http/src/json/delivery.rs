@@ -33,8 +33,8 @@ pub(crate) struct DeviceDelivery {
     key: String,
     /// `delivered`, `pending` or `unknown`.
     state: &'static str,
-    /// Only if pending: `not_taken`, `paused`, `policy`, `no_space`, `needs_upgrade`, `off`, `over_share`, `file_missing` or
-    /// `in_transit`.
+    /// Only if pending: `not_taken`, `paused`, `policy`, `no_space`, `needs_upgrade`, `off`, `asleep`, `over_share`,
+    /// `file_missing` or `in_transit`.
     #[serde(skip_serializing_if = "Option::is_none")]
     cause: Option<&'static str>,
     /// The cause, for people.

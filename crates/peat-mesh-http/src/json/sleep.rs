@@ -21,6 +21,9 @@ pub(super) struct SyncSchedule {
     last_sync: Option<String>,
     /// When its next sync begins (RFC 3339). Null while it is connected or dials.
     next_sync: Option<String>,
+    /// Why the last sync has left documents behind. Only present if the cause lasts.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) unfinished: Option<String>,
     /// Only present if a ttl is below twice the interval.
     #[serde(skip_serializing_if = "Option::is_none")]
     warning: Option<String>,
@@ -38,6 +41,7 @@ impl SyncSchedule {
             last_sync: sleep.last_sync.map(|ago| print_moment(now_ms - ms(ago))),
             next_sync: sleep.next_sync.map(|left| print_moment(now_ms + ms(left))),
             warning: node.short_ttl_warning(),
+            unfinished: sleep.unfinished,
         })
     }
 }

@@ -289,6 +289,8 @@ impl Sync {
             .find(|lag| matches!(lag, Lag::Asleep { .. }));
         let mut summary =
             asleep.filter(|_| is_asleep).map_or_else(|| summary(&status, node.is_hub()), Lag::to_string);
+        let unfinished = schedule.as_ref().and_then(|it| it.unfinished.as_ref()).filter(|_| is_asleep);
+        summary.extend(unfinished.map(|cause| format!("; its last sync is unfinished: {cause}")));
         let UndeliveredBlobs { pending, refused, .. } = undelivered.unwrap_or_default();
         if pending > 0 {
             summary.push_str(&format!("; {} not delivered yet", count(pending, "blob")));

@@ -90,7 +90,7 @@ struct ListedConnection {
     /// How long ago it began.
     began_secs: u64,
     duration_secs: u64,
-    /// `stopped`, `silence`, `reconnected`, `restarted`, `renewed`, `hub_stopped`, `moved`, `other` or `unknown`. Null while it works.
+    /// `stopped`, `silence`, `reconnected`, `restarted`, `renewed`, `hub_stopped`, `moved`, `asleep`, `other` or `unknown`. Null while it works.
     end: Option<&'static str>,
     /// Why it has ended, for people.
     reason: Option<String>,

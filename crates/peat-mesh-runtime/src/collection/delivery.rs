@@ -151,10 +151,10 @@ impl Node {
             let leaf = known.leaf(record.key());
             let is_connected = leaf.is_some_and(|leaf| moment.is_connected(leaf));
             let verdict = known.delivery(record.key(), asked);
-            let cause = match known.pending_cause((record, is_connected), asked, &file_bytes) {
-                Some(PendingCause::Off) if leaf.is_some_and(|leaf| moment.is_asleep(leaf)) => {
-                    Some(PendingCause::Asleep)
-                }
+            // What a whole sync has not delivered has another cause than sleep.
+            let is_asleep = !is_connected && leaf.is_some_and(|leaf| moment.is_asleep(leaf));
+            let cause = match known.pending_cause((record, is_connected || is_asleep), asked, &file_bytes) {
+                Some(PendingCause::InTransit) if is_asleep => Some(PendingCause::Asleep),
                 cause => cause,
             };
             devices.push(DeviceDelivery {

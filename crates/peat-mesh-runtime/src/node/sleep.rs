@@ -6,6 +6,7 @@ use peat_mesh_core::duration;
 use peat_mesh_core::sync::is_ttl_short;
 
 use super::Node;
+use crate::Lag;
 
 /// When a leaf with a [sync interval](crate::NodeBuilder::sync_interval) syncs.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -23,6 +24,8 @@ pub struct SleepStatus {
     pub next_sync: Option<Duration>,
     /// Whether it sleeps, or its sync is not overdue yet. False before the first one, and while its network is switched off.
     pub is_on_time: bool,
+    /// Why its last sync has left documents behind, for people. `None` unless the cause lasts.
+    pub unfinished: Option<String>,
 }
 
 impl Node {
@@ -37,6 +40,12 @@ impl Node {
             last_sync: view.last_ms.map(|at_ms| Duration::from_millis(now_ms.cast_signed().abs_diff(at_ms))),
             next_sync: view.next_ms.map(|at_ms| Duration::from_millis(at_ms.saturating_sub(now_ms))),
             is_on_time: view.overdue_ms.is_some_and(|at_ms| now_ms < at_ms) && self.is_online(),
+            unfinished: view.unfinished.and_then(|hub| match Lag::of(&hub, now_ms) {
+                lag @ (Lag::LostSetting { .. } | Lag::NeedsUpgrade { .. } | Lag::OverShare) => {
+                    Some(lag.to_string())
+                }
+                _ => hub.last_error.clone(),
+            }),
         })
     }
 
@@ -61,7 +70,7 @@ impl Node {
 pub(super) fn ttl_warning(short: Option<(String, u64)>, interval_ms: u64) -> Option<String> {
     let (collection, ttl_ms) = short?;
     Some(format!(
-        "the ttl of {collection} ({}) is below twice the sync interval ({}): writes cause more syncs, and documents can expire unseen",
+        "a ttl in {collection} ({}) is below twice the sync interval ({}): writes cause more syncs, and documents can expire unseen",
         duration::print(ttl_ms.next_multiple_of(1_000)),
         duration::print(interval_ms)
     ))

@@ -55,6 +55,8 @@ struct MeterState {
     refused_at: Option<Instant>,
     /// The warning about a ttl that the log has last had.
     short_ttl: Option<String>,
+    /// The same for the cause of an unfinished sync.
+    unfinished: Option<String>,
 }
 
 impl HealthMeter {
@@ -163,6 +165,12 @@ impl HealthMeter {
         }
         problems.extend(short_ttl.iter().map(|warning| DeviceProblem::new("short_ttl", warning)));
         state.short_ttl = short_ttl;
+        let unfinished = self.node.sleep_status().and_then(|sleep| sleep.unfinished);
+        if let Some(cause) = unfinished.as_ref().filter(|_| state.unfinished.is_none()) {
+            warn!("The last sync is unfinished: {cause}");
+        }
+        problems.extend(unfinished.iter().map(|cause| DeviceProblem::new("unfinished_sync", cause)));
+        state.unfinished = unfinished;
         let blobs = self.node.blobs().counts();
         LeafHealth {
             store: self.database.space_use(),

@@ -41,6 +41,7 @@ impl NodeTasks {
             error!("The HTTP server did not stop in time and is aborted");
         }
         servers.shutdown().await;
+        last_sync(node).await;
         self.collector.shutdown().await;
         self.safety.shutdown().await;
         let handover = async {
@@ -64,6 +65,23 @@ impl NodeTasks {
         }
         info!("Mesh stopped node_id={}", node.name());
     }
+}
+
+/// Lets a leaf that sleeps hand in its writes, which a connected leaf would have done by now.
+async fn last_sync(node: &Node) {
+    let sleep = &node.shared().sleep;
+    if !sleep.view().is_some_and(|view| view.is_asleep && view.has_unsent) || !node.is_online() {
+        return;
+    }
+    let time = Duration::from_millis(LEAVE_MS_MAX);
+    let syncing = async {
+        drop(sleep.connect(time).await);
+        if node.peers().iter().any(PeerStatus::is_connected) {
+            sleep.until_asleep().await;
+        }
+    };
+    // What is left stays on the disk.
+    let _ = timeout(time, syncing).await;
 }
 
 /// Waits until the connected peers have the documents of this node.

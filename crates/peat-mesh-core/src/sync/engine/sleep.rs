@@ -1,6 +1,8 @@
 //! Connects [`Sleep`](crate::sync::topology::sleep) to the engine. A leaf hangs up when its sync is done, and dials again when that is due.
 //! A hub tells the interval of the group, and reports when its leaf comes back.
 
+use std::sync::Arc;
+
 use bytes::Bytes;
 
 use super::Engine;
@@ -8,10 +10,12 @@ use crate::id::{ConnId, DocId, EndpointId};
 use crate::latest::Lifetime;
 use crate::membership::{Capabilities, GroupRecord, ListRecord};
 use crate::sync::io::{Disconnect, Effect};
+use crate::sync::session::Session;
 use crate::sync::session::parting::{PartingOrder, PartingState};
 use crate::sync::topology::sleep::SleepView;
 use crate::sync::topology::uplink::has_fine_hub;
-use crate::wire::{Frame, HubFrame};
+use crate::sync::view::PeerView;
+use crate::wire::{Frame, HubFrame, LeafWarning};
 use crate::write::Committed;
 
 /// A hub of version 0.5 shows this as the cause.
@@ -19,6 +23,10 @@ pub(super) const HANG_UP_REASON: &str = "the leaf sleeps until its next sync";
 
 fn interval_note(bytes: &[u8]) -> Option<GroupRecord> {
     GroupRecord::decode(bytes).filter(|note| note.interval_ms().is_some())
+}
+
+fn is_stalled(session: &Session) -> bool {
+    session.site.theirs.as_ref().is_some_and(|hub| hub.is_stalled)
 }
 
 /// At a leaf.
@@ -48,6 +56,7 @@ impl Engine {
         if self.sleep.interval_ms().is_none() {
             return;
         }
+        self.sleep.has_unsent = true;
         self.sessions.values_mut().for_each(|session| session.parting.written_count += 1);
         let Some(half_life_ms) = written.half_life_ms else { return };
         self.sleep.hurry(now_ms.saturating_add(half_life_ms.saturating_sub(self.clocks.now_ms())));
@@ -74,6 +83,8 @@ impl Engine {
     }
 
     fn next_parting_order(&mut self, now_ms: u64, conn: ConnId) -> Option<PartingOrder> {
+        let session = self.sessions.get_mut(&conn)?;
+        session.parting.is_given_up = is_stalled(session) && self.sleep.gives_up(now_ms);
         let (is_held, owes_receipt) = (self.needs_hub(now_ms), self.receipts.is_owed(now_ms));
         let session = self.sessions.get_mut(&conn)?;
         session.part(
@@ -90,9 +101,9 @@ impl Engine {
             || self.drain.has_begun()
             || self.sessions.len() > 1
             || self.peers.is_dialing()
-            || !has_fine_hub(now_ms, &self.sessions, &self.presence)
-            // The leaf looks for another hub after a while.
-            || self.sessions.values().any(|it| it.site.theirs.as_ref().is_some_and(|hub| hub.is_stalled))
+            || !self.sessions.values().any(|it| it.parting.is_given_up)
+                // The leaf looks for another hub after a while.
+                && (!has_fine_hub(now_ms, &self.sessions, &self.presence) || self.sessions.values().any(is_stalled))
             || self.clocks.holds_rows() && !self.clocks.is_stalled()
             || self.groups.is_busy(now_ms)
             || self.withdrawals.is_busy(now_ms)
@@ -115,6 +126,7 @@ impl Engine {
             }
             PartingOrder::Stay => self.tell_sleep(now_ms, conn, 0),
             PartingOrder::HangUp(sleep_ms) => {
+                self.sleep.unfinished = self.unfinished(conn).map(Arc::new);
                 let why = Disconnect::Unavailable(HANG_UP_REASON.to_owned());
                 self.closed(now_ms, conn, why.clone());
                 self.close(conn, why);
@@ -125,6 +137,20 @@ impl Engine {
                 self.sleep.begin(now_ms, sleep_ms);
             }
         }
+    }
+
+    /// Returns the view of a hub with which documents wait for a cause that the next sync will meet again.
+    fn unfinished(&self, conn: ConnId) -> Option<PeerView> {
+        let session = self.sessions.get(&conn)?;
+        let mut view = self.peers().into_iter().find(|view| view.conn == Some(conn))?;
+        let refused =
+            || "the hub cannot store the writes of this leaf; its store is full or fails".to_owned();
+        let complaint = session.full_store.complaint().or_else(|| session.parting.is_given_up.then(refused));
+        view.last_error = complaint.filter(|_| !view.in_sync);
+        let waits = !view.lost_settings.is_empty()
+            || !view.withheld.is_empty()
+            || view.warnings.has(LeafWarning::OverShare);
+        (waits || view.last_error.is_some()).then_some(view)
     }
 
     fn tell_sleep(&mut self, now_ms: u64, conn: ConnId, secs: u64) {

@@ -25,6 +25,8 @@ pub(crate) struct Parting {
     received_count: u64,
     /// The writes of clients during this session.
     pub(crate) written_count: u64,
+    /// Whether the hub cannot store what it gets, and the leaf has found no better one.
+    pub(crate) is_given_up: bool,
     /// The start of the period in which progress is measured, and the counters then.
     period: Option<(u64, SyncCounts)>,
     /// The next time at which a step can end without any input.
@@ -107,7 +109,7 @@ impl Session {
             }
             PartingStep::Syncing if !state.is_held => {
                 if !(self.reconciler.is_equal() && is_idle) {
-                    (self.has_stalled(now_ms) && is_idle).then_some(())?;
+                    ((self.parting.is_given_up || self.has_stalled(now_ms)) && is_idle).then_some(())?;
                     self.parting.rounds_count = ROUNDS_COUNT_MAX;
                 }
                 (self.parting.received_count, self.parting.period) = (self.repairs.counts()[1], None);
@@ -164,7 +166,7 @@ impl Session {
 
     /// Returns whether one end has no space, so that reconciliations are rare.
     fn may_not_compare(&self, now_ms: u64) -> bool {
-        self.share.is_limited() || self.full_store.is_paused(now_ms)
+        self.share.is_limited() || self.full_store.is_paused(now_ms) || self.parting.is_given_up
     }
 
     /// Returns whether the reconciliations of a whole period have moved no more than what was written in it. A difference that stays

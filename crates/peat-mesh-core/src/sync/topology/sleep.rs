@@ -2,10 +2,13 @@
 //!
 //! The engine's clock stands still while a machine is suspended, but hubs and deadlines do not. So such a pause moves all times here.
 
+use std::sync::Arc;
+
 use rand::{Rng, RngExt};
 
 use crate::limits::{SYNC_INTERVAL_MS_MAX, SYNC_INTERVAL_MS_MIN};
 use crate::membership::GroupRecord;
+use crate::sync::view::PeerView;
 
 /// Each sleep is longer or shorter than the interval by up to this part of it. A fleet that has started at one moment spreads out.
 const JITTER_PARTS: u64 = 10;
@@ -17,6 +20,8 @@ const GRACE_MS_MIN: u64 = 20_000;
 const GRACE_MS_MAX: u64 = 300_000;
 /// How long a leaf stays for the next call of a client that has needed the hub, in milliseconds.
 const LINGER_MS: u64 = 2_000;
+/// How long a leaf looks for a hub that can store its writes, in milliseconds. That is enough to try three.
+const SEARCH_MS: u64 = 45_000;
 /// A smaller difference between the two clocks is no suspension, in milliseconds.
 const SUSPENSION_MS_MIN: i64 = 1_000;
 /// A ttl can seem shorter by this much, because stamps never repeat, in milliseconds.
@@ -48,6 +53,8 @@ pub struct SleepView {
     pub is_asleep: bool,
     /// Whether it is awake, has no hub yet, and can still reach one that has not failed.
     pub is_connecting: bool,
+    /// Whether a client has written since the hub last confirmed all writes.
+    pub has_unsent: bool,
     /// When it last hung up. Negative if the machine was suspended since.
     pub last_ms: Option<i64>,
     /// When it connects again; `None` while it is awake.
@@ -56,6 +63,8 @@ pub struct SleepView {
     pub overdue_ms: Option<u64>,
     /// A collection in which clients write with [a short ttl](is_ttl_short), and that ttl in milliseconds.
     pub short_ttl: Option<(String, u64)>,
+    /// The hub at the end of the last sync, if a lasting cause has kept documents from crossing.
+    pub unfinished: Option<Arc<PeerView>>,
 }
 
 #[derive(Debug, Default)]
@@ -68,12 +77,18 @@ pub(crate) struct Sleep {
     due_ms: Option<u64>,
     /// When a write that no hub has confirmed must leave.
     urgent_ms: Option<u64>,
+    pub(crate) has_unsent: bool,
+    pub(crate) unfinished: Option<Arc<PeerView>>,
     last_ms: Option<i64>,
     overdue_ms: Option<u64>,
     /// Whether a client waits for a hub.
     has_caller: bool,
     /// Until when the leaf stays for the next one.
     linger_ms: Option<u64>,
+    /// The end of the search for a hub that can store, while it runs.
+    search_ms: Option<u64>,
+    /// Whether it has ended, in the present sync.
+    has_searched: bool,
     /// By how much the time since the start is ahead of the engine's clock, in milliseconds.
     lead_ms: Option<i64>,
     /// The collection and the ttl of the last short-lived write, and the end of its report.
@@ -121,7 +136,16 @@ impl Sleep {
     }
 
     pub(crate) fn next_wakeup(&self) -> Option<u64> {
-        self.next_ms().into_iter().chain(self.linger_ms).min()
+        self.next_ms().into_iter().chain(self.linger_ms).chain(self.search_ms).min()
+    }
+
+    /// Records that the present hub cannot store what it gets. Returns whether to give up until the next sync. Otherwise, a
+    /// hub that is full would soon have its whole fleet connected.
+    pub(crate) fn gives_up(&mut self, now_ms: u64) -> bool {
+        if !self.has_searched {
+            self.search_ms.get_or_insert(now_ms + SEARCH_MS);
+        }
+        self.has_searched
     }
 
     /// Makes the next sync begin at this time at the latest.
@@ -143,13 +167,14 @@ impl Sleep {
 
     /// Returns the length of the next sleep, in milliseconds. The caller then asks the hub to confirm all writes so far.
     pub(crate) fn plan(&mut self, interval_ms: u64, rng: &mut impl Rng) -> u64 {
-        self.urgent_ms = None;
+        (self.urgent_ms, self.has_unsent) = (None, false);
         let jitter_ms = interval_ms / JITTER_PARTS;
         rng.random_range(interval_ms - jitter_ms..=interval_ms + jitter_ms)
     }
 
     pub(crate) fn begin(&mut self, now_ms: u64, sleep_ms: u64) {
         self.last_ms = Some(now_ms.cast_signed());
+        (self.search_ms, self.has_searched) = (None, false);
         self.due_ms = Some(now_ms + sleep_ms);
         self.overdue_ms = Some(now_ms + sleep_ms + sleep_grace_ms(sleep_ms));
         self.short_ttl.take_if(|(_, _, until_ms)| *until_ms <= now_ms);
@@ -158,6 +183,7 @@ impl Sleep {
     /// Ends the present sleep if that is due. Returns whether it did.
     pub(crate) fn wake_if_due(&mut self, now_ms: u64) -> bool {
         self.linger_ms.take_if(|until_ms| *until_ms <= now_ms);
+        self.has_searched |= self.search_ms.take_if(|until_ms| *until_ms <= now_ms).is_some();
         let is_due = self.has_caller || self.next_ms().is_some_and(|at_ms| at_ms <= now_ms);
         self.due_ms.take_if(|_| is_due).is_some()
     }
@@ -170,6 +196,8 @@ impl Sleep {
             is_own: self.own_ms.is_some(),
             is_asleep: self.is_asleep(),
             is_connecting,
+            has_unsent: self.has_unsent,
+            unfinished: self.unfinished.clone(),
             last_ms: self.last_ms,
             next_ms: self.next_ms(),
             overdue_ms: self.overdue_ms,

@@ -102,7 +102,7 @@ impl FetchTask {
             let begun = Instant::now();
             let end = FetchAttempt::new(self).run().await;
             if let Some(bytes) = self.lacked_bytes.take()
-                && self.fetcher.stored.make_room(SpaceNeed::of(bytes)).await
+                && self.fetcher.stored.make_room(SpaceNeed::of(bytes), false).await
             {
                 continue;
             }

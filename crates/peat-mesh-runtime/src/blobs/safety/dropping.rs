@@ -55,13 +55,20 @@ impl BlobSafety {
         let stored = &self.fetcher.stored;
         let Some(room) = stored.room.get() else { return };
         let mut requests = room.drops.requested.lock().await;
+        let mut urgent = room.urgent_drops.requested.lock().await;
         let mut denied = None;
         let mut look_at = Some(Instant::now() + HEADROOM_EVERY);
         loop {
+            let next_request = async {
+                tokio::select! {
+                    request = urgent.recv() => request.zip(Some(true)),
+                    request = requests.recv() => request.zip(Some(false)),
+                }
+            };
             tokio::select! {
-                Some((need, reply)) = requests.recv() => {
+                Some(((need, reply), is_urgent)) = next_request => {
                     if !reply.is_closed() {
-                        let _need = self.connect_for_space().await;
+                        let _need = if is_urgent { self.connect_for_space().await } else { None };
                         // The caller can give up meanwhile.
                         let _ = reply.send(self.free(need, DropCause::Transfer, &mut denied).await);
                     }

@@ -78,6 +78,8 @@ impl BlobArrival {
 pub(in crate::blobs) struct LeafRoom {
     /// The answer says whether the space is free.
     pub(in crate::blobs) drops: RoomRequests<bool>,
+    /// The same for uploads. Their client waits, so these wake a leaf that sleeps.
+    pub(in crate::blobs) urgent_drops: RoomRequests<bool>,
     next_number: AtomicU64,
     pub(in crate::blobs) arrived: Notify,
 }
@@ -90,6 +92,7 @@ impl StoredBlobs {
         let last = tags.iter().map(|(_, bytes)| BlobArrival::unpack(bytes).number).max().unwrap_or(0);
         self.room.get_or_init(|| LeafRoom {
             drops: RoomRequests::new(),
+            urgent_drops: RoomRequests::new(),
             next_number: AtomicU64::new(last + 1),
             arrived: Notify::new(),
         });
@@ -103,18 +106,19 @@ impl StoredBlobs {
     ) -> Result<(), BlobError> {
         loop {
             match reservation.grow(need) {
-                Err(_) if self.make_room(need).await => {}
+                Err(_) if self.make_room(need, true).await => {}
                 grown => return grown,
             }
         }
     }
 
     /// Removes abandoned uploads. A leaf drops blobs for what these cannot free. Returns whether that was enough.
-    pub(in crate::blobs) async fn make_room(&self, need: SpaceNeed) -> bool {
+    pub(in crate::blobs) async fn make_room(&self, need: SpaceNeed, is_upload: bool) -> bool {
         while let Some(eviction) = self.part_room.ask(need).await {
             let PartEviction::TooLittle { abandoned_bytes } = eviction else { return true };
             let Some(room) = self.room.get() else { break };
-            if room.drops.ask(need.less(abandoned_bytes)).await != Some(true) {
+            let drops = if is_upload { &room.urgent_drops } else { &room.drops };
+            if drops.ask(need.less(abandoned_bytes)).await != Some(true) {
                 break;
             }
         }

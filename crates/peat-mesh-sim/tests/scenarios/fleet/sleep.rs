@@ -160,10 +160,32 @@ fn leaf_beyond_its_share_hangs_up_and_delivers_later() {
     for _ in 0..2 {
         next_sync(&mut fleet, leaf, ROUND_MS + MINUTE_MS);
     }
-    assert!(delivered_count(&fleet) < 40);
+    assert!(delivered_count(&fleet) < 40 && fleet.world.sleep(leaf).unwrap().unfinished.is_some());
     fleet.world.set_leaf_share(hub, u64::MAX);
     next_sync(&mut fleet, leaf, ROUND_MS);
     assert_eq!(delivered_count(&fleet), 40);
+}
+
+#[test]
+fn leaf_hangs_up_and_says_why_while_its_own_store_or_that_of_its_hub_is_full() {
+    for (is_hub_full, hubs_count) in [(true, 1), (true, 2), (false, 1)] {
+        let (mut fleet, hub, leaf) = sleeper(hubs_count);
+        let (from, full) = if is_hub_full { (leaf, fleet.hubs.clone()) } else { (hub, vec![leaf]) };
+        full.iter().for_each(|site| fleet.world.store(*site).set_at_limit(true));
+        (0..10)
+            .for_each(|number| _ = fleet.world.put(from, &format!("orders/truck-7:{number}"), log(number)));
+        for _ in 0..2 {
+            next_sync(&mut fleet, leaf, ROUND_MS + MINUTE_MS);
+            assert!(
+                fleet.world.sleep(leaf).unwrap().unfinished.unwrap().last_error.is_some(),
+                "{is_hub_full}"
+            );
+        }
+        let to = full[0];
+        fleet.world.store(to).set_at_limit(false);
+        next_sync(&mut fleet, leaf, ROUND_MS + MINUTE_MS);
+        assert!(has(&fleet, to, "orders/truck-7:9") && fleet.world.sleep(leaf).unwrap().unfinished.is_none());
+    }
 }
 
 #[test]
