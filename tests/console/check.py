@@ -12,7 +12,7 @@ from playwright.sync_api import expect, sync_playwright
 from admins import expiry, members, proxy, tables
 from erasure import erasure
 from fleet import fleet, large_fleet
-from groups import enrollment, groups, large_group
+from groups import enrollment, groups, large_group, sleep
 from links import lost_phone
 from moves import moves
 from space import space
@@ -181,7 +181,7 @@ def formations(browser):
 
 def main():
     tests = {test.__name__: test for test in (partition, cut, collections, large, formations, lost_phone, people, provider, tables, expiry, members, proxy, fleet, large_fleet)}
-    tests.update(schema=schema, schema_form=schema_form, prefix=prefix, erasure=erasure, moves=moves, space=space, groups=groups, enrollment=enrollment, large_group=large_group)
+    tests.update(schema=schema, schema_form=schema_form, prefix=prefix, erasure=erasure, moves=moves, space=space, groups=groups, enrollment=enrollment, large_group=large_group, sleep=sleep)
     options = argparse.ArgumentParser()
     options.add_argument("--pictures", type=Path)
     options.add_argument("names", nargs="*", help=f"some of: {', '.join(tests)}")

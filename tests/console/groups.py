@@ -91,6 +91,24 @@ def groups(browser: Browser) -> None:
         browser.close()
 
 
+def sleep(browser: Browser) -> None:
+    with node("hub") as hub:
+        hub.call("PUT", "/groups/meters", {"own": ["readings"], "peers": [hub.as_peer()]})
+        line = hub.call("POST", "/members/invite", {"name": "meter-1", "group": "meters"})["invitation"]
+        page = browser.open(f"{hub.url}/#token={hub.admin}")
+        link(page, "Groups").click()
+        link(page, "meters").click()
+        fill(page, {"Sync interval": "15m"})
+        button(page, "Preview the change").click()
+        expect(row(page, "Difference", "Sync interval")).to_contain_text("off15m")
+        button(page, "Change group").click()
+        sees(page, "The group is changed")
+        with device("meter-1", hub, line):
+            link(page, "Fleet").click()
+            expect(row(page, "Devices", "meter-1")).to_contain_text("asleep, due")
+        browser.close()
+
+
 def enrollment(browser: Browser) -> None:
     with node("hub") as hub:
         hub.call("PUT", "/groups/trucks", {"own": ["orders"], "peers": [hub.as_peer()]})

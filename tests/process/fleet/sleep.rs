@@ -3,7 +3,7 @@
 use peat_mesh_testing::{Process, until};
 use serde_json::{Value, json};
 
-use super::managing::with_line;
+use super::managing::{group, refused, with_line};
 use super::{ACKS, Fleet, command, in_sync, put};
 
 const INTERVAL: &str = "PEAT_SYNC_INTERVAL";
@@ -72,6 +72,40 @@ fn sleeping_leaf_explains_itself_and_connects_for_whatever_needs_the_hub() {
     put(&van, "orders/van:last", &json!({}));
     van.stop();
     assert!(hub.document("orders/van:last").is_some());
+}
+
+#[test]
+fn interval_of_a_group_comes_from_a_file_and_outlasts_other_edits_and_a_restore() {
+    let fleet = Fleet::new();
+    let [file, backup] =
+        ["mesh.yaml", "backup.tar"].map(|name| fleet.0.path().join(name).display().to_string());
+    let declare = |interval: &str| {
+        std::fs::write(&file, format!("groups:\n  vans:\n    sync_interval: {interval}\n")).unwrap()
+    };
+    let interval = |hub: &Process| group(hub, "vans")["sync_interval"].take();
+    declare("900s");
+    let hub = fleet.hub("hub").set("PEAT_APPLY_FILE", &file).serve();
+    command(&hub, "group set vans --own orders");
+    assert_eq!(interval(&hub), "15m");
+    refused(&hub, "group set vans --sync-interval 13h", "12h");
+    refused(&hub, "group set vans --sync-interval=", "a number with a unit");
+    put(&hub, "orders/1", &json!({}));
+    command(&hub, &format!("backup {backup}"));
+    hub.stop();
+
+    let hub = fleet.hub("other").serve();
+    command(&hub, &format!("restore {backup} --with-history"));
+    assert_eq!(interval(&hub), "15m");
+    declare("900");
+    refused(&hub, &format!("apply {file}"), "a number with a unit");
+    declare("off");
+    command(&hub, &format!("apply {file}"));
+    assert_eq!(interval(&hub), Value::Null);
+
+    for words in ["set vans --sync-interval 1h", "rm vans", "set vans --own orders"] {
+        command(&hub, &format!("group {words}"));
+    }
+    assert_eq!(interval(&hub), Value::Null);
 }
 
 #[test]
