@@ -1,8 +1,11 @@
 //! Leaves that sleep between their syncs.
 
-use peat_mesh_testing::{Process, until};
+use std::time::Duration;
+
+use peat_mesh_testing::{PATIENCE, Process, until, until_within};
 use serde_json::{Value, json};
 
+use super::erasure::files_with;
 use super::managing::{group, refused, with_line};
 use super::{ACKS, Fleet, command, in_sync, put};
 
@@ -125,20 +128,26 @@ fn overdue_leaf_is_off_also_after_a_kill_of_its_hub() {
     let fleet = Fleet::new();
     let setup = fleet.hub("hub");
     let hub = setup.serve();
-    let van = fleet.invite("van", "--own orders", &[&hub]).set(INTERVAL, "10s").listen();
+    let van_setup = fleet.invite("van", "--own orders", &[&hub]).set(INTERVAL, "10s");
+    let van = van_setup.listen();
     until_asleep(&van);
-    put(&van, "orders/van:1", &json!({}));
-    hub.until_document("orders/van:1", &json!({}));
-    until_asleep(&van);
-    assert_eq!(peat_mesh_testing::warnings(&van.stop().all()), [""; 0]);
-    let log = fleet.0.path().join("hub/fleet-log");
-    until("the stored report", || log.exists());
+    van.stop();
+    until("the stored report", || !files_with(&fleet.0.path().join("hub"), "asleep for").is_empty());
     hub.kill();
     let hub = setup.serve();
     let silent = || hub.http().exchange("GET", "/metrics", "", b"").unwrap().body;
     assert!(!String::from_utf8_lossy(&silent()).contains(r#"device="van""#));
-    hub.until_answer("/api/v1/fleet", |fleet| fleet["devices"][0]["state"] == "off");
+    // The sleep and its grace take 31 s at most.
+    until_within(PATIENCE + Duration::from_secs(31), "the overdue leaf", || {
+        hub.get("/api/v1/fleet").1["devices"][0]["state"] == "off"
+    });
     assert!(String::from_utf8_lossy(&silent()).contains(r#"device="van""#));
+
+    let van = van_setup.listen();
+    until_asleep(&van);
+    put(&van, "orders/van:1", &json!({}));
+    hub.until_document("orders/van:1", &json!({}));
+    assert_eq!(peat_mesh_testing::warnings(&van.stop().all()), [""; 0]);
 }
 
 #[cfg(feature = "relay")]
