@@ -12,6 +12,7 @@ pub struct SleepHandle(Arc<SleepState>);
 
 #[derive(Debug, Default)]
 struct SleepState {
+    is_leaf: bool,
     /// `None` unless this node is a leaf with a sync interval.
     view: watch::Sender<Option<SleepView>>,
     /// Each [`HubNeed`] is a receiver, so the channel counts them.
@@ -26,6 +27,10 @@ pub(crate) struct HubNeed {
 }
 
 impl SleepHandle {
+    pub(crate) fn new(is_leaf: bool) -> Self {
+        Self(Arc::new(SleepState { is_leaf, ..SleepState::default() }))
+    }
+
     pub(crate) fn view(&self) -> Option<SleepView> {
         self.0.view.borrow().clone()
     }
@@ -53,9 +58,10 @@ impl SleepHandle {
         let _ = self.watch().wait_for(|view| view.as_ref().is_some_and(|view| view.is_asleep)).await;
     }
 
-    /// Returns `None` on a node without a sync interval, which needs no call to connect.
+    /// Returns `None` unless this node is a leaf. The need also counts without a sync interval, because that of a group arrives only
+    /// with the first connection after a start.
     pub(crate) fn need_hub(&self) -> Option<HubNeed> {
-        self.0.view.borrow().as_ref()?;
+        self.0.is_leaf.then_some(())?;
         let need = HubNeed { _counted: self.0.needs.subscribe() };
         self.0.needed.notify_one();
         Some(need)
@@ -78,5 +84,23 @@ impl SleepHandle {
         while self.0.needs.is_closed() {
             self.0.needed.notified().await;
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures_util::FutureExt as _;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn need_counts_before_a_leaf_knows_its_interval() {
+        let sleep = SleepHandle::new(true);
+        let need = sleep.need_hub();
+        assert!(sleep.until_need_changes(false).now_or_never().is_some());
+        assert!(sleep.until_need_changes(true).now_or_never().is_none());
+        drop(need);
+        assert!(sleep.until_need_changes(true).now_or_never().is_some());
+        assert!(SleepHandle::new(false).need_hub().is_none());
     }
 }

@@ -64,7 +64,7 @@ pub(super) async fn connect(
     }
     let (events, connection_events) = mpsc::channel(CONNECTION_EVENTS_COUNT_MAX);
     let (blob_connections, asked_for_blobs) = mpsc::channel(blobs::WAITING_CONNECTIONS_COUNT_MAX);
-    let sleep = SleepHandle::default();
+    let sleep = SleepHandle::new(rights.is_leaf());
     let settings = TransportSettings {
         identity: identity.clone(),
         members: members.subscribe(),

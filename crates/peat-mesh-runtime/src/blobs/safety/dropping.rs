@@ -95,9 +95,11 @@ impl BlobSafety {
 
     /// Wakes a leaf that sleeps, and waits until the views have its hub.
     async fn connect_for_space(&self) -> Option<HubNeed> {
-        let need = self.fetcher.sleep.connect(CONNECT_WITHIN).await?;
-        let _ = timeout(VIEWS_WITHIN, self.views.clone().wait_for(|views| hub(views).is_some())).await;
-        Some(need)
+        let need = self.fetcher.sleep.connect(CONNECT_WITHIN).await;
+        if self.fetcher.sleep.view().is_some() {
+            let _ = timeout(VIEWS_WITHIN, self.views.clone().wait_for(|views| hub(views).is_some())).await;
+        }
+        need
     }
 
     /// Drops blobs until a need can be met. Returns whether it can.
