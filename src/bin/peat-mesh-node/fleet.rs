@@ -14,7 +14,7 @@ use crate::env::Strings;
 #[derive(Debug, Args)]
 #[command(after_help = AFTER_HELP)]
 pub(crate) struct FleetArguments {
-    /// List only devices with this text in their name, group, hub or version, with this warning, or `pending`, `asleep` or `off`
+    /// List only devices with this text in their name, group, hub or version, with this warning, or `pending` or `asleep`
     search: Option<String>,
     /// Field of the JSON output to sort by; a minus sign reverses the order: -last_contact_secs
     #[arg(long, value_name = "FIELD", default_value = "name", allow_hyphen_values = true)]

@@ -166,7 +166,7 @@ fn is_match(leaf: &LeafStatus, text: &str) -> bool {
     let names = [&leaf.name].into_iter().chain(&leaf.group).chain(&leaf.hub).map(NodeName::as_str);
     names.chain(leaf.version.as_deref()).any(|name| name.to_lowercase().contains(text))
         || warning_names(leaf).any(|warning| warning == text)
-        || ["pending", "asleep", "off"].contains(&text) && leaf.state().as_str() == text
+        || ["pending", "asleep"].contains(&text) && leaf.state().as_str() == text
         || text.len() >= KEY_DIGITS_MIN && leaf.key.to_string().contains(text)
 }
 
@@ -209,7 +209,7 @@ fn by_age(a: Option<Duration>, b: Option<Duration>) -> Ordering {
 #[utoipa::path(
     get, path = "/api/v1/fleet", tag = "Status", operation_id = "list_fleet",
     params(
-        ("search" = Option<String>, Query, description = "A part of the name, group, hub or version, a warning, `pending`, `asleep`, `off`, or 6 digits of the key"),
+        ("search" = Option<String>, Query, description = "A part of the name, group, hub or version, a warning, `pending`, `asleep`, or 6 digits of the key"),
         ("order" = Option<String>, Query, example = "-last_contact_secs",
             description = "A field of a device. A minus sign reverses the order. The default is `name`."),
         ("limit" = Option<u64>, Query, description = "Maximum number of devices. The default is all.", maximum = 100_000),
