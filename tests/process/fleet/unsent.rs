@@ -67,6 +67,7 @@ fn leaf_and_its_page_count_the_writes_that_expire_without_a_hub() {
     in_sync(&van);
     assert_eq!(ids(&hub, "readings"), json!(["van:late"]));
     assert!(command(&hub, "device van").contains("writes that expired before a hub got them: 3"));
+    van.until_ready();
     assert!(command(&van, "status").contains("3 writes expired unsent"));
     assert!(metrics(&van).contains("peat_writes_expired_total 3"));
 }
