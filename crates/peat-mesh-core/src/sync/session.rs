@@ -260,6 +260,11 @@ impl Session {
             .or(view.last_error.take());
     }
 
+    /// Returns whether the peer has said that it cannot commit.
+    pub(crate) fn is_peer_stalled(&self) -> bool {
+        self.site.theirs.as_ref().is_some_and(|report| report.is_stalled)
+    }
+
     /// Returns the summary of all documents that this session compares.
     pub(crate) fn summary(&self, fingerprints: &Fingerprints) -> Summary {
         self.documents(fingerprints).summary(Prefix::ALL)

@@ -15,6 +15,7 @@ use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use crate::error::ApiError;
+use crate::request::deadlines::print_ttl;
 use crate::request::{GroupInPath, Params, flag, read_json};
 use crate::response::annotations::Fails;
 use crate::state::AppState;
@@ -46,7 +47,7 @@ impl From<GroupSettings> for GroupRights {
         let GroupSettings {
             own, read, write, former_own, former_write, refused, peers, sync_interval, ..
         } = settings;
-        let sync_interval = sync_interval.map(|interval| duration::print(interval.as_millis() as u64));
+        let sync_interval = sync_interval.map(print_ttl);
         Self { own, read, write, former_own, former_write, refused, peers, sync_interval }
     }
 }

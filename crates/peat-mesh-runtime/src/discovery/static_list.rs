@@ -81,14 +81,7 @@ impl fmt::Debug for StaticList {
 }
 
 impl StaticList {
-    /// Creates a source that uses the system's resolver. Ignores entries for `own`, which is this node, so all nodes can
-    /// have the same list.
-    #[must_use]
-    pub fn new(entries: Vec<StaticPeer>, own: EndpointId, endpoint_of: &EndpointOf) -> Self {
-        Self::with_resolver(entries, own, endpoint_of, Arc::new(SystemResolver))
-    }
-
-    /// Creates a source with a custom resolver. See [`StaticList::new`].
+    /// Creates the source. Ignores entries for `own`, which is this node, so all nodes can have the same list.
     #[must_use]
     pub fn with_resolver(
         entries: Vec<StaticPeer>,

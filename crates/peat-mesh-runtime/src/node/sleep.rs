@@ -56,7 +56,7 @@ impl Node {
         let view = self.shared.sleep.view()?;
         let rights = &self.shared.members.rights;
         let set = self.short_ttls(view.interval_ms, |name| rights.has_part(name));
-        ttl_warning(set.into_iter().next().or(view.short_ttl), view.interval_ms)
+        set.into_iter().next().or(view.short_ttl).map(|short| ttl_warning(short, view.interval_ms))
     }
 
     /// Returns the collections whose ttl is short for a sync interval, each with that ttl in milliseconds.
@@ -67,11 +67,10 @@ impl Node {
     }
 }
 
-pub(super) fn ttl_warning(short: Option<(String, u64)>, interval_ms: u64) -> Option<String> {
-    let (collection, ttl_ms) = short?;
-    Some(format!(
+pub(super) fn ttl_warning((collection, ttl_ms): (String, u64), interval_ms: u64) -> String {
+    format!(
         "a ttl in {collection} ({}) is below twice the sync interval ({}): writes cause more syncs, and documents can expire unseen",
         duration::print(ttl_ms.next_multiple_of(1_000)),
         duration::print(interval_ms)
-    ))
+    )
 }

@@ -25,10 +25,6 @@ fn interval_note(bytes: &[u8]) -> Option<GroupRecord> {
     GroupRecord::decode(bytes).filter(|note| note.interval_ms().is_some())
 }
 
-fn is_stalled(session: &Session) -> bool {
-    session.site.theirs.as_ref().is_some_and(|hub| hub.is_stalled)
-}
-
 /// At a leaf.
 impl Engine {
     /// Sets the sync interval of this device, in milliseconds. With 0 it stays connected, and with `None` its group decides.
@@ -84,7 +80,7 @@ impl Engine {
 
     fn next_parting_order(&mut self, now_ms: u64, conn: ConnId) -> Option<PartingOrder> {
         let session = self.sessions.get_mut(&conn)?;
-        session.parting.is_given_up = is_stalled(session) && self.sleep.gives_up(now_ms);
+        session.parting.is_given_up = session.is_peer_stalled() && self.sleep.gives_up(now_ms);
         let (is_held, owes_receipt) = (self.needs_hub(now_ms), self.receipts.is_owed(now_ms));
         let session = self.sessions.get_mut(&conn)?;
         session.part(
@@ -103,7 +99,7 @@ impl Engine {
             || self.peers.is_dialing()
             || !self.sessions.values().any(|it| it.parting.is_given_up)
                 // The leaf looks for another hub after a while.
-                && (!has_fine_hub(now_ms, &self.sessions, &self.presence) || self.sessions.values().any(is_stalled))
+                && (!has_fine_hub(now_ms, &self.sessions, &self.presence) || self.sessions.values().any(Session::is_peer_stalled))
             || self.clocks.holds_rows() && !self.clocks.is_stalled()
             || self.groups.is_busy(now_ms)
             || self.withdrawals.is_busy(now_ms)

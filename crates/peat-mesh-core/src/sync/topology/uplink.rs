@@ -139,10 +139,8 @@ fn return_ms(now_ms: u64, rng: &mut impl Rng) -> u64 {
 }
 
 pub(crate) fn has_fine_hub(now_ms: u64, sessions: &BTreeMap<ConnId, Session>, presence: &Presence) -> bool {
-    let is_stalled = |session: &Session| {
-        now_ms >= session.since_ms + STALLED_STAY_MS
-            && session.site.theirs.as_ref().is_some_and(|it| it.is_stalled)
-    };
+    let is_stalled =
+        |session: &Session| now_ms >= session.since_ms + STALLED_STAY_MS && session.is_peer_stalled();
     sessions.iter().any(|(conn, session)| {
         session.scope.is_settled() && presence.silent_since_ms(*conn).is_none() && !is_stalled(session)
     })

@@ -101,6 +101,11 @@ impl BlobDelivery {
         }
     }
 
+    /// Returns whether this run of the hub has answered, and does not fetch the blob from this leaf.
+    fn is_answered(&self, run: Option<u64>) -> bool {
+        run.is_some() && self.run == run && self.answer != Some(HubAnswer::Wanted)
+    }
+
     fn offer_again(&mut self) {
         self.run = None;
         self.is_in_offer = false;
@@ -190,10 +195,7 @@ impl DeliveryLedger {
 
     /// Returns whether a blob is gone, or the hub on this connection has answered for it and does not fetch it from this leaf.
     pub(in crate::blobs) fn is_answered(&self, hash: BlobHash, conn: ConnId) -> bool {
-        let run = self.run(conn);
-        self.blobs
-            .get(&hash)
-            .is_none_or(|blob| run.is_some() && blob.run == run && blob.answer != Some(HubAnswer::Wanted))
+        self.blobs.get(&hash).is_none_or(|blob| blob.is_answered(self.run(conn)))
     }
 
     fn run(&self, conn: ConnId) -> Option<u64> {
@@ -289,7 +291,8 @@ impl DeliveryLedger {
 
     /// Returns whether the hub on this connection has answered for all blobs, and fetches none from this leaf.
     pub(in crate::blobs) fn is_done(&self, conn: Option<ConnId>) -> bool {
-        self.blobs.keys().all(|hash| conn.is_some_and(|conn| self.is_answered(*hash, conn)))
+        let run = conn.and_then(|conn| self.run(conn));
+        self.blobs.values().all(|blob| blob.is_answered(run))
     }
 
     pub(in crate::blobs) fn undelivered(&self) -> UndeliveredBlobs {

@@ -314,7 +314,7 @@ impl Node {
         let older = self
             .older_leaves(list, group)
             .map(|names| format!("these devices stay connected until they have version 0.6: {names}"));
-        short.filter_map(|it| ttl_warning(Some(it), interval_ms)).chain(older).collect()
+        short.map(|it| ttl_warning(it, interval_ms)).chain(older).collect()
     }
 
     /// Returns a warning about the leaves of a group that are too old to remove data.
