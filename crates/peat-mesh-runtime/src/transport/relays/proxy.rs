@@ -54,7 +54,7 @@ impl RelayProxy {
     /// Returns whether the proxy may be used. iroh has one proxy for all relays.
     pub(super) fn applies_to(&self, relays: &[RelayUrl]) -> bool {
         // Only the exceptions matter. The library applies `*` to names, but not to addresses.
-        let matcher = Matcher::builder().all("proxy").no(&self.exceptions).build();
+        let matcher = Matcher::builder().all("proxy").no(&self.exceptions).build_lossy();
         let excepts_all = self.exceptions.split(',').any(|host| host.trim() == "*");
         let is_proxied =
             |relay: &RelayUrl| relay.as_str().parse().is_ok_and(|uri| matcher.intercept(&uri).is_some());
