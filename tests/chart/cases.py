@@ -5,7 +5,7 @@ SECRET = "++//+/0123456789abcdefABCDEFghijklmnop/+//8="
 
 # Golden file → (values file or None, `--set` expressions)
 RENDERED = {
-    # The `helm install` of the operator guide, unchanged.
+    # The shortest `helm install` that operators use.
     "default": (None, [f"formationSecret={SECRET}", "replicaCount=3"]),
     "high-availability": ("high-availability.yaml", []),
     "existing-secret": ("existing-secret.yaml", []),
@@ -207,8 +207,8 @@ HTTP_HOSTS = (
     (("peat-mesh", "xn--p1ai", []), ["peat-mesh-broker.xn--p1ai.svc"], ["peat-mesh-broker.xn--p1ai"]),
 )
 
-# The values of the operator guide, with their defaults.
-GUIDE = {
+# The values that operators rely on, with their promised defaults.
+PROMISED = {
     "replicaCount": 3,
     "image": {"repository": "peat-mesh-node", "tag": "latest", "pullPolicy": "IfNotPresent"},
     "formationSecret": "",

@@ -135,7 +135,7 @@ def differing(expected, found, path=""):
         if isinstance(value, dict):
             yield from differing(value, found.get(key, {}), f"{path}{key}.")
         elif found.get(key) != value:
-            yield f"{path}{key} is {found.get(key)!r}, but {value!r} in the operator guide"
+            yield f"{path}{key} is {found.get(key)!r}, but {value!r} is promised"
 
 
 def secrets_are_rendered_correctly(helm, load):
@@ -234,7 +234,7 @@ def checks_of_objects(helm):
     defaults = yaml.safe_load((CHART / "values.yaml").read_text())
     schema = json.loads((CHART / "values.schema.json").read_text())
     check("values.yaml and values.schema.json have the same keys", keys(schema, schema["definitions"], defaults))
-    check("defaults match the operator guide", differing(cases.GUIDE, defaults))
+    check("defaults are the promised ones", differing(cases.PROMISED, defaults))
     check(f"{SECRETS} random secrets are rendered correctly", secrets_are_rendered_correctly(helm, yaml.safe_load))
     check("the checksum of the pods does not help to guess the secret", checksum_hides_the_secret(helm, yaml.safe_load))
     check("the HTTP API accepts host names of the cluster and no public domain", http_hosts(helm, yaml.safe_load))

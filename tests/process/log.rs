@@ -1,4 +1,4 @@
-//! The log: lines that the operator guide quotes, levels, and the JSON format.
+//! The log: lines that operators search for, levels, and the JSON format.
 
 use std::io::{BufRead, BufReader};
 use std::net::{SocketAddr, UdpSocket};
@@ -18,7 +18,7 @@ fn field<'a>(line: &'a str, name: &str) -> &'a str {
 }
 
 #[test]
-fn log_has_the_lines_of_the_operator_guide() {
+fn log_has_the_lines_that_operators_search_for() {
     let pair = Pair::new();
     let (alice, bob) = pair.serve();
 

@@ -17,7 +17,7 @@ use super::tables::CHANGES;
 pub(super) const FILE: &str = "documents.redb";
 /// The name of the file until it is complete.
 pub(super) const NEW_FILE: &str = "documents.redb.new";
-/// Memory for cached pages of the file, in bytes. The operator guide quotes the log line with this number.
+/// Memory for cached pages of the file, in bytes. Operators search their logs for the line with this number.
 pub(super) const CACHE_SIZE_BYTES: usize = 16_777_216;
 
 /// Returns the largest sequence number in the database.
