@@ -48,6 +48,7 @@ pub(crate) use list::{Asker, Enrolling};
 pub use list::{GroupRule, ListHash, MemberList, RecordSource, ReturnObstacle};
 pub use pending::{
     PENDING_COUNT_MAX, PENDING_PER_ORIGIN_COUNT_MAX, PendingDevice, PendingDevices, PendingReason,
+    PendingVisits,
 };
 pub use proof::{EXPORTER_BYTES, EXPORTER_LABEL, OPENING_BYTES, ProofError, ProofInput, Role};
 pub use question::{ANSWER_BYTES_MAX, LeafRefusal, QUESTION_BYTES_MAX};

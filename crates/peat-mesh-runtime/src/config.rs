@@ -10,6 +10,7 @@ use peat_mesh_core::membership::MemberList;
 use peat_mesh_core::scope::{LinkScopes, PeerPattern};
 use peat_mesh_core::shares::default_share;
 use peat_mesh_core::take::Take;
+use peat_mesh_core::wire::HostName;
 
 use crate::discovery::static_list::StaticPeer;
 use crate::identity::FormationSecret;
@@ -59,6 +60,8 @@ pub struct Config {
     pub max_leaves: usize,
     /// The sync interval of a leaf. With `Some(None)` it stays connected, and with `None` its group decides.
     pub sync_interval: Option<Option<Duration>>,
+    /// What a leaf calls its machine before its hubs.
+    pub host_name: Option<HostName>,
     /// Memory for recently changed documents, in bytes (estimated).
     pub cache_bytes: usize,
     /// The collections that the node keeps.

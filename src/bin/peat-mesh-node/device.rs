@@ -75,9 +75,18 @@ fn page(device: &Value) -> String {
         ("store share", space(&device["store_share"])),
         ("files share", space(&device["files_share"])),
     ];
-    let due = device.get("due_at").map(|due| ("due", due.clone()));
+    let rarer_facts = [
+        ("due", device["due_at"].clone()),
+        ("claimed host", device["host"].clone()),
+        ("address", device["address"].clone()),
+        ("pending for", json!(device["pending_secs"].as_u64().map(span))),
+        ("attention", names("attention")),
+    ];
     let mut page = String::from_iter(
-        facts.iter().chain(&due).map(|(name, value)| format!("{name:<14}{}\n", text(value))),
+        facts
+            .iter()
+            .chain(rarer_facts.iter().filter(|(_, value)| !value.is_null()))
+            .map(|(name, value)| format!("{name:<14}{}\n", text(value))),
     );
     let mut section = |title: &str, lines: Vec<String>| {
         if !lines.is_empty() {

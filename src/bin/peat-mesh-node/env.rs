@@ -291,6 +291,7 @@ impl EnvReader<'_> {
                 None => self.wrong(variable, format!("{text:?} is not a time with a unit"), example),
             }
         }
+        node = node.host_name(&self.claimed_host());
         let (variable, example) = self::variable(Setting::SyncInterval);
         if let Some(text) = self.text(variable) {
             match parse_interval(&text) {

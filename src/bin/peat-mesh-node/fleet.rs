@@ -16,6 +16,15 @@ use crate::env::Strings;
 pub(crate) struct FleetArguments {
     /// List only devices with this text in their name, group, hub or version, with this warning, or `pending` or `asleep`
     search: Option<String>,
+    /// List only devices in these states, such as off,paused
+    #[arg(long, value_name = "STATES")]
+    state: Option<String>,
+    /// List only devices that someone should look at, and say why
+    #[arg(long)]
+    attention: bool,
+    /// Show and search the host name that each device claims, and its last address
+    #[arg(long)]
+    hosts: bool,
     /// Field of the JSON output to sort by; a minus sign reverses the order: -last_contact_secs
     #[arg(long, value_name = "FIELD", default_value = "name", allow_hyphen_values = true)]
     order: String,
@@ -28,14 +37,31 @@ pub(crate) async fn run(
     strings: &dyn Strings,
     stop: impl Future<Output = ()>,
 ) -> ExitCode {
-    let FleetArguments { search, order, options: Options { node, output } } = arguments;
+    let FleetArguments { search, state, attention, hosts, order, options: Options { node, output } } =
+        arguments;
     let query = [("search", search.unwrap_or_default()), ("order", order)];
-    let query = Url::parse_with_params("http://localhost", query).ok();
+    // Older hubs refuse these parameters.
+    let filters = [
+        ("state", state),
+        ("attention", attention.then(|| "any".to_owned())),
+        ("hosts", hosts.then(|| "true".to_owned())),
+    ];
+    let filters = filters.into_iter().filter_map(|(name, value)| Some((name, value?)));
+    let query = Url::parse_with_params("http://localhost", query.into_iter().chain(filters)).ok();
+    let unasked = [("claimed host", hosts), ("address", hosts), ("attention", attention)];
+    let hidden =
+        Vec::from_iter(unasked.into_iter().filter_map(|(head, is_asked)| (!is_asked).then_some(head)));
     let path = format!("/fleet?{}", query.as_ref().and_then(Url::query).unwrap_or_default());
-    client::run(node, strings, async |client| or_stopped(list(client, &path, output), stop).await).await
+    client::run(node, strings, async |client| or_stopped(list(client, &path, output, &hidden), stop).await)
+        .await
 }
 
-async fn list(client: &Client, path: &str, output: Format) -> Result<(), ClientError> {
+async fn list(
+    client: &Client,
+    path: &str,
+    output: Format,
+    hidden: &[&'static str],
+) -> Result<(), ClientError> {
     let fleet: Value = client.get(path).await?.good().await?.json().await?;
     let devices = fleet["devices"].as_array().into_iter().flatten();
     match output {
@@ -47,6 +73,8 @@ async fn list(client: &Client, path: &str, output: Format) -> Result<(), ClientE
     }
     let heads = [
         "device",
+        "claimed host",
+        "address",
         "group",
         "hub",
         "state",
@@ -59,6 +87,7 @@ async fn list(client: &Client, path: &str, output: Format) -> Result<(), ClientE
         "clock",
         "ahead",
         "warnings",
+        "attention",
     ];
     let mut table = PrintedTable::new(heads, output);
     for device in devices {
@@ -74,8 +103,17 @@ async fn list(client: &Client, path: &str, output: Format) -> Result<(), ClientE
         let bytes = |field: &str| {
             json!(device[field].as_u64().map(|bytes| indicatif::DecimalBytes(bytes).to_string()))
         };
+        let names = |field: &str| {
+            json!(
+                device[field]
+                    .as_array()
+                    .map(|all| Vec::from_iter(all.iter().filter_map(Value::as_str)).join(","))
+            )
+        };
         table.row([
             device["name"].clone(),
+            device["host"].clone(),
+            device["address"].clone(),
             device["group"].clone(),
             device["hub"].clone(),
             if device["inactive_key"] == true { format!("{state}, inactive key") } else { state.to_owned() }
@@ -88,13 +126,11 @@ async fn list(client: &Client, path: &str, output: Format) -> Result<(), ClientE
             device["version"].clone(),
             json!(device["clock_ahead_secs"].as_i64().map(|secs| format!("{secs:+} s"))),
             device["ahead"].clone(),
-            json!(
-                device["warnings"]
-                    .as_array()
-                    .map(|all| Vec::from_iter(all.iter().filter_map(Value::as_str)).join(","))
-            ),
+            names("warnings"),
+            names("attention"),
         ]);
     }
+    hidden.iter().for_each(|head| table.hide(head));
     let ahead = fleet["ahead"].as_u64().unwrap_or_default();
     if fleet["warnings"].is_null() {
         table.hide("warnings");

@@ -16,7 +16,7 @@ use peat_mesh_core::store::{MemoryStore, Store as _};
 use peat_mesh_core::sync::io::{Effect, Input, merge_requests};
 use peat_mesh_core::sync::{Engine, StartOptions};
 use peat_mesh_core::take::Take;
-use peat_mesh_core::wire::{Hello, LeafHealth, PartHash, SpaceUse};
+use peat_mesh_core::wire::{Hello, HostName, LeafHealth, PartHash, SpaceUse};
 use peat_mesh_core::write::{SlowJob, WriteOp, WriteQueue, WriteRequest};
 
 use super::{ORDERS, POSITIONS, order_id, position};
@@ -51,6 +51,7 @@ fn health() -> LeafHealth {
         disk: SpaceUse::new(8 * GIB, Some(32 * GIB)),
         policies: Some(Default::default()),
         take: Some(Take::ALL),
+        host: HostName::new("sensor-gateway"),
         ..LeafHealth::default()
     }
 }

@@ -40,6 +40,8 @@ impl Capabilities {
     pub const BACKLOG: Self = Self(1 << 18);
     /// Tells or reads when a leaf that hangs up comes back, and the sync interval of its group.
     pub const SLEEP: Self = Self(1 << 19);
+    /// Sends or reads the host name in the health of a leaf, and its address in a report.
+    pub const HOSTS: Self = Self(1 << 20);
     /// The set of version 0.3.
     pub const VERSION_0_3: Self = Self(Self::LEAVES.0 | Self::MIRRORS.0 | Self::DICTIONARIES.0);
     /// The set of version 0.4.
@@ -56,7 +58,12 @@ impl Capabilities {
     );
     /// All that this version has.
     pub const ALL: Self = Self(
-        Self::VERSION_0_5.0 | Self::GROUP_NOTES.0 | Self::WITHDRAWAL.0 | Self::BACKLOG.0 | Self::SLEEP.0,
+        Self::VERSION_0_5.0
+            | Self::GROUP_NOTES.0
+            | Self::WITHDRAWAL.0
+            | Self::BACKLOG.0
+            | Self::SLEEP.0
+            | Self::HOSTS.0,
     );
 
     /// Returns whether this set has all of another one.

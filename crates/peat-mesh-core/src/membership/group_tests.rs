@@ -317,15 +317,20 @@ fn flood_from_one_origin_displaces_no_pending_device_of_another() {
     let device = |number: usize| PendingDevice {
         key: EndpointId(*blake3::hash(&number.to_le_bytes()).as_bytes()),
         name: name("v7"),
+        host: None,
         group: name("vans"),
         enrollment: Some(HUB),
         reason: PendingReason::Approval,
     };
     let mut table = PendingDevices::default();
-    table.note(0, 0, device(0));
-    (1..PENDING_PER_ORIGIN_COUNT_MAX + 10).for_each(|number| table.note(number as u64, 1, device(number)));
+    table.note(0, (0, None), device(0));
+    (1..PENDING_PER_ORIGIN_COUNT_MAX + 10)
+        .for_each(|number| table.note(number as u64, (1, None), device(number)));
     assert_eq!(table.iter().count(), 1 + PENDING_PER_ORIGIN_COUNT_MAX);
     assert_eq!([0, 1].map(|number| table.iter().any(|it| *it == device(number))), [true, false]);
-    table.note(86_400_000, 2, device(1));
+    table.note(5_000, (2, Some([192, 0, 2, 7].into())), device(0));
+    let (_, visits) = table.with_visits().find(|(it, _)| **it == device(0)).unwrap();
+    assert_eq!((visits.first_ms, visits.last_ms, visits.address), (0, 5_000, Some([192, 0, 2, 7].into())));
+    table.note(86_400_000, (2, None), device(1));
     assert_eq!(table.iter().count(), 1);
 }

@@ -23,6 +23,7 @@ use super::{
 };
 use crate::id::{EndpointId, NodeName};
 use crate::scope::Collections;
+use crate::wire::HostName;
 
 /// Most addresses that a leaf keeps because they have worked. It forgets the one that has not worked for the longest time.
 const WORKED_COUNT_MAX: usize = 16;
@@ -235,13 +236,19 @@ impl KeptMembership {
     /// Returns the question for a hub.
     #[must_use]
     pub fn question(&self) -> Vec<u8> {
+        self.question_from(None)
+    }
+
+    /// Returns the question with the host name that the hub shows while this device is pending.
+    #[must_use]
+    pub fn question_from(&self, host: Option<HostName>) -> Vec<u8> {
         let mut records = Vec::new();
         for grant in &self.grants {
             let signed = self.records.iter().filter(|record| record.signer() == grant.formation.id());
             records.push(ListRecord::Member(grant.record.clone()));
             records.extend(signed.cloned().map(ListRecord::Group));
         }
-        LeafQuestion { name: self.name.clone(), records }.encode()
+        LeafQuestion { name: self.name.clone(), records, host }.encode()
     }
 
     /// Returns the membership after the answer of the node that has proved the key `hub`.

@@ -1,7 +1,7 @@
 //! The one question that a leaf asks a hub, and its answer. It enrolls a device, and changes its rights, its hubs and its secret.
 //!
 //! ```text
-//! question  1 │ name │ list of records
+//! question  1 │ name │ list of records │ host name, if known
 //! answer    1 │ verdict: u8 │ for a member: list of proofs │ list of successions │ list of { id of a secret, public token key }
 //!                                           │ list of invitations without the private key │ list of records │ 1, if the hub turns the leaf away
 //! ```
@@ -15,6 +15,7 @@ use super::invitation::Grant;
 use super::{GroupRecord, ListRecord, MemberRecord, SecretId, Succession};
 use crate::id::NodeName;
 use crate::limits::SECRETS_COUNT_MAX;
+use crate::wire::HostName;
 
 /// Largest question, in bytes.
 pub const QUESTION_BYTES_MAX: usize = 8 * 1024;
@@ -32,6 +33,7 @@ pub(super) struct LeafQuestion {
     pub(super) name: NodeName,
     /// The most important ones first.
     pub(super) records: Vec<ListRecord>,
+    pub(super) host: Option<HostName>,
 }
 
 /// Why a hub has given a leaf nothing. Nothing proves it, so it only decides what the leaf reports.
@@ -70,7 +72,7 @@ pub(super) struct RenewalAnswer {
 }
 
 impl LeafQuestion {
-    /// Leaves out the records that do not fit.
+    /// Leaves out the records that do not fit, and the host name if that does not.
     pub(super) fn encode(&self) -> Vec<u8> {
         let mut out = vec![VERSION];
         put_sized(&mut out, self.name.as_str().as_bytes());
@@ -82,15 +84,20 @@ impl LeafQuestion {
                 out[count_at] += 1;
             }
         }
+        if let Some(host) =
+            self.host.as_ref().filter(|it| out.len() + 2 + it.as_str().len() <= QUESTION_BYTES_MAX)
+        {
+            put_sized(&mut out, host.as_str().as_bytes());
+        }
         out
     }
 
-    /// Ignores bytes after the records, which later versions can use.
+    /// Ignores bytes after the host name, which later versions can use.
     pub(super) fn decode(bytes: &[u8]) -> Option<Self> {
         let mut fields = UnreadFields(bytes.strip_prefix(&[VERSION])?);
         let name = fields.name()?;
         let records = fields.list(RECORDS_COUNT_MAX, |fields| ListRecord::decode(fields.sized()?))?;
-        Some(Self { name, records })
+        Some(Self { name, records, host: fields.text().and_then(HostName::new) })
     }
 }
 

@@ -6,7 +6,7 @@
 mod dial;
 
 use std::collections::HashSet;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -537,6 +537,8 @@ pub enum GroupInput {
         key: EndpointId,
         /// The same number for all devices at one address.
         origin: u64,
+        /// That address; `None` through a relay.
+        address: Option<IpAddr>,
         /// The bytes of the device.
         question: Vec<u8>,
     },

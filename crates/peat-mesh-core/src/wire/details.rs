@@ -1,13 +1,17 @@
 //! The part of a leaf's report that needs [`Capabilities::HEALTH`](crate::membership::Capabilities::HEALTH), and its encoding.
 //!
 //! ```text
-//! uptime: var, n: var, n × { hub: text, id: var, began: var, duration: var, end: u8, cause: text }, has health: u8, health
+//! uptime: var, n: var, n × { hub: text, id: var, began: var, duration: var, end: u8, cause: text }, flags: u8, health, address: text
 //! ```
+//!
+//! The flags, from the lowest bit: has health, has an address. Only a node with
+//! [`Capabilities::HOSTS`](crate::membership::Capabilities::HOSTS) can read an address.
 //!
 //! An uptime of 0 is unknown. The end is 0 for an open connection, or counts the variants of [`SessionEnd`] from 1.
 //! The cause of [`SessionEnd::Asleep`] is `asleep for N s`, which version 0.5 shows as it is.
 
 use std::fmt;
+use std::net::IpAddr;
 use std::sync::Arc;
 
 use bytes::{BufMut, BytesMut};
@@ -18,6 +22,8 @@ use super::health::{DETAIL_BYTES_MAX, put_number, shortened};
 use super::{LeafHealth, WireError};
 use crate::id::NodeName;
 
+/// Longest text of an IPv6 address, in bytes.
+const ADDRESS_BYTES_MAX: usize = 45;
 /// The text around the seconds of [`SessionEnd::Asleep`]. Part of the protocol.
 const ASLEEP: (&str, &str) = ("asleep for ", " s");
 
@@ -30,6 +36,8 @@ pub struct LeafDetails {
     pub sessions: Vec<LeafSession>,
     /// What it has last said about itself. `None` for a leaf of version 0.4.
     pub health: Option<Arc<LeafHealth>>,
+    /// From where its packets have last come. `None` if they came through a relay, or to a hub of version 0.5.
+    pub address: Option<IpAddr>,
 }
 
 /// One connection between a leaf and a hub.
@@ -110,6 +118,12 @@ impl LeafDetails {
     /// Most sessions in a report.
     pub const SESSIONS_COUNT_MAX: usize = 8;
 
+    /// Returns the details as version 0.5 can read them.
+    pub(super) fn for_version_0_5(&self) -> Self {
+        let health = self.health.as_ref().map(|health| Arc::new(health.for_version_0_5()));
+        Self { health, address: None, ..self.clone() }
+    }
+
     pub(super) fn put(&self, out: &mut BytesMut) {
         put_number(out, self.uptime_ms.unwrap_or(0));
         put_var(out, self.sessions.len() as u64);
@@ -137,23 +151,25 @@ impl LeafDetails {
             out.put_u8(code);
             put_text(out, cause);
         }
-        out.put_u8(self.health.is_some().into());
+        out.put_u8(u8::from(self.health.is_some()) | u8::from(self.address.is_some()) << 1);
         if let Some(health) = &self.health {
             health.put(out);
+        }
+        if let Some(address) = self.address {
+            put_text(out, &address.to_string());
         }
     }
 }
 
 impl FrameBody {
     pub(super) fn leaf_details(&mut self) -> Result<LeafDetails, WireError> {
-        Ok(LeafDetails {
-            uptime_ms: Some(self.var()?).filter(|ms| *ms > 0),
-            sessions: self.list("sessions", LeafDetails::SESSIONS_COUNT_MAX, 7, Self::leaf_session)?,
-            health: match self.choice("has health", [false, true])? {
-                true => Some(Arc::new(self.leaf_health()?)),
-                false => None,
-            },
-        })
+        let uptime_ms = Some(self.var()?).filter(|ms| *ms > 0);
+        let sessions = self.list("sessions", LeafDetails::SESSIONS_COUNT_MAX, 7, Self::leaf_session)?;
+        let [has_health, has_address] = self.two_flags()?;
+        let health = has_health.then(|| self.leaf_health().map(Arc::new)).transpose()?;
+        let address = has_address.then(|| self.text("address", ADDRESS_BYTES_MAX)).transpose()?;
+        let address = address.map(|text| text.parse().map_err(|_| self.bad("address", text))).transpose()?;
+        Ok(LeafDetails { uptime_ms, sessions, health, address })
     }
 
     fn leaf_session(&mut self) -> Result<LeafSession, WireError> {

@@ -8,6 +8,7 @@
 //!
 //! The flags, from the lowest bit: connected, in sync, has a clock, and one for each field of the last line that is present.
 
+use std::net::IpAddr;
 use std::sync::Arc;
 
 use bytes::{BufMut, BytesMut};
@@ -87,6 +88,11 @@ impl LeafReport {
         self.newer_fields().contains(&true)
     }
 
+    /// Returns whether the report has something that version 0.5 cannot read.
+    pub(crate) fn needs_version_0_6(&self) -> bool {
+        self.address().is_some() || self.health().is_some_and(|health| health.host.is_some())
+    }
+
     fn newer_fields(&self) -> [bool; 5] {
         [
             self.ahead.is_some(),
@@ -129,6 +135,21 @@ impl LeafReport {
             }
             _ => None,
         })
+    }
+
+    /// Returns from where the packets of the leaf have last come.
+    #[must_use]
+    pub fn address(&self) -> Option<IpAddr> {
+        self.details.as_ref()?.address
+    }
+
+    /// Returns the report as version 0.5 can read it.
+    #[must_use]
+    pub fn for_version_0_5(&self) -> Self {
+        Self {
+            details: self.details.as_ref().map(|details| Arc::new(details.for_version_0_5())),
+            ..self.clone()
+        }
     }
 
     /// Returns the report as version 0.4 can read it.

@@ -1,11 +1,12 @@
 //! What a leaf tells its hub about itself, and its encoding.
 //!
 //! ```text
-//! store, files, disk: { used: var, limit: var }, refuses writes: u8, n: var, n × { kind: text, detail: text },
-//! m: var, m × { collection: text, documents: var }, policies: setting, take: setting
+//! store, files, disk: { used: var, limit: var }, flags: u8, n: var, n × { kind: text, detail: text },
+//! m: var, m × { collection: text, documents: var }, policies: setting, take: setting, host: text
 //! ```
 //!
-//! A limit of 0 stands for none. A setting is `is known: u8, text`.
+//! A limit of 0 stands for none. A setting is `is known: u8, text`. The flags, from the lowest bit: refuses writes, has a host.
+//! Only a node with [`Capabilities::HOSTS`](crate::membership::Capabilities::HOSTS) can read a host.
 
 use std::fmt;
 
@@ -47,6 +48,31 @@ pub struct LeafHealth {
     pub policies: Option<Policies>,
     /// Which collections it keeps; `None` if that is not known.
     pub take: Option<Take>,
+    /// What it calls its machine. `None` for a leaf of version 0.5.
+    pub host: Option<HostName>,
+}
+
+/// What a device calls its machine. Nothing proves it, so it is only for people.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct HostName(Box<str>);
+
+impl HostName {
+    /// Longest host name, in bytes. Linux has the same limit.
+    pub(crate) const BYTES_MAX: usize = 64;
+
+    /// Cuts a longer name, and puts `?` for each character that is not printable ASCII. Returns `None` for an empty name.
+    #[must_use]
+    pub fn new(text: &str) -> Option<Self> {
+        let printable = |letter: char| if letter.is_ascii_graphic() || letter == ' ' { letter } else { '?' };
+        let name = String::from_iter(text.trim().chars().take(Self::BYTES_MAX).map(printable));
+        (!name.is_empty()).then(|| Self(name.into()))
+    }
+
+    /// Returns the name as text.
+    #[must_use]
+    pub fn as_str(&self) -> &str {
+        &self.0
+    }
 }
 
 /// How much of some space is used.
@@ -120,12 +146,17 @@ pub(super) fn put_number(out: &mut BytesMut, number: u64) {
 }
 
 impl LeafHealth {
+    /// Returns the health as version 0.5 can read it.
+    pub(crate) fn for_version_0_5(&self) -> Self {
+        Self { host: None, ..self.clone() }
+    }
+
     pub(super) fn put(&self, out: &mut BytesMut) {
         for space in [self.store, self.files, self.disk] {
             put_number(out, space.bytes);
             put_number(out, space.bytes_max.unwrap_or(0));
         }
-        out.put_u8(self.refuses_writes.into());
+        out.put_u8(u8::from(self.refuses_writes) | u8::from(self.host.is_some()) << 1);
         put_var(out, self.problems.len().min(LISTED_COUNT_MAX) as u64);
         for problem in self.problems.iter().take(LISTED_COUNT_MAX) {
             put_text(out, &problem.kind);
@@ -143,16 +174,21 @@ impl LeafHealth {
             out.put_u8(setting.is_some().into());
             put_text(out, &setting.unwrap_or_default());
         }
+        if let Some(host) = &self.host {
+            put_text(out, host.as_str());
+        }
     }
 }
 
 impl FrameBody {
     pub(super) fn leaf_health(&mut self) -> Result<LeafHealth, WireError> {
+        let (store, files, disk) = (self.space_use()?, self.space_use()?, self.space_use()?);
+        let [refuses_writes, has_host] = self.two_flags()?;
         Ok(LeafHealth {
-            store: self.space_use()?,
-            files: self.space_use()?,
-            disk: self.space_use()?,
-            refuses_writes: self.choice("refuses writes", [false, true])?,
+            store,
+            files,
+            disk,
+            refuses_writes,
             problems: self.list("problems", LISTED_COUNT_MAX, 2, |body| {
                 let kind = body.text("kind", KIND_BYTES_MAX)?;
                 Ok(DeviceProblem { kind, detail: body.text("detail", DETAIL_BYTES_MAX)? })
@@ -165,7 +201,13 @@ impl FrameBody {
             // A newer leaf can have a value that this version does not know.
             policies: self.setting()?.and_then(|text| Policies::parse(&text).ok()),
             take: self.setting()?.and_then(|text| text.parse().ok()),
+            host: if has_host { HostName::new(&self.text("host", HostName::BYTES_MAX)?) } else { None },
         })
+    }
+
+    /// Reads a byte of which only the two lowest bits can be set, and returns the lowest one first.
+    pub(super) fn two_flags(&mut self) -> Result<[bool; 2], WireError> {
+        self.choice("flags", [[false, false], [true, false], [false, true], [true, true]])
     }
 
     fn space_use(&mut self) -> Result<SpaceUse, WireError> {

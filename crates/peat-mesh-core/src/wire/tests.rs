@@ -136,6 +136,11 @@ fn examples() -> Vec<(Frame, &'static str)> {
              027437 026830 0133 05 ac02 01 02 03 04 09 01 07 02 026830 01 02 00 00 00 026830 01 02 03 07 0178 \
              01 0102 0300 0405 01 01 0173 0178 01 0163 06 01 06 2a3d6c617a79 00 00",
         ),
+        (
+            Frame::Fleet(vec![LeafReport { details: Some(details_with_host()), ..report() }]),
+            "1b0000000048 01 aaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaa \
+             027437 026830 0133 05 ac02 01 02 03 04 09 01 00 00 03 0000 0000 0000 02 00 00 0000 0000 0176 033a3a31",
+        ),
         (Frame::Hubs(HubFrame::LeftOut(["p~".to_owned()].into())), "2c0000000004 01 02707e"),
         (Frame::Hubs(HubFrame::Sleep(900)), "2d0000000002 8407"),
         (Frame::Hubs(HubFrame::Interval(vec![14].into())), "2e0000000002 010e"),
@@ -229,13 +234,23 @@ fn health() -> Arc<LeafHealth> {
         stranded: vec![StrandedWrites { collection: "c".to_owned(), documents: 6 }],
         policies: crate::index::blob_refs::Policies::parse("*=lazy").ok(),
         take: None,
+        host: None,
     })
 }
 
 fn details() -> Arc<LeafDetails> {
     let session = |end| LeafSession { hub: NodeName::new("h0").unwrap(), id: 1, began_ms: 2, end };
     let sessions = vec![session(None), session(Some((3, SessionEnd::other("x"))))];
-    Arc::new(LeafDetails { uptime_ms: Some(7), sessions, health: Some(health()) })
+    Arc::new(LeafDetails { uptime_ms: Some(7), sessions, health: Some(health()), address: None })
+}
+
+fn details_with_host() -> Arc<LeafDetails> {
+    let health = LeafHealth { host: HostName::new("v\n"), ..LeafHealth::default() };
+    Arc::new(LeafDetails {
+        health: Some(health.into()),
+        address: "::1".parse().ok(),
+        ..LeafDetails::default()
+    })
 }
 
 fn report() -> LeafReport {

@@ -43,6 +43,14 @@ pub(crate) struct ListedPending {
 struct UnapprovedDevice {
     /// The name that it claims. Anyone who has the line can claim any name.
     name: String,
+    /// What it calls its machine, which is a claim, too. Null for a device of version 0.5.
+    host: Option<String>,
+    /// The IP address from which it has last asked. Null through a relay.
+    address: Option<String>,
+    /// For how long it has asked this hub. A restart of the hub begins the count again.
+    pending_secs: u64,
+    /// How long ago it has last asked.
+    last_asked_secs: u64,
     key: String,
     /// The group of its line, or the one that it claims.
     group: String,
@@ -58,6 +66,10 @@ impl From<PendingLeaf> for UnapprovedDevice {
     fn from(device: PendingLeaf) -> Self {
         Self {
             name: device.name.to_string(),
+            host: device.host,
+            address: device.address.map(|address| address.to_string()),
+            pending_secs: device.pending_for.as_secs(),
+            last_asked_secs: device.last_asked.as_secs(),
             key: device.key.to_string(),
             group: device.group.to_string(),
             enrollment: device.enrollment.to_string(),

@@ -1,17 +1,19 @@
 //! Routes for the devices of a fleet.
 
-use std::cmp::Ordering;
+mod attention;
+mod choice;
+
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::Duration;
 
 use axum::Json;
 use axum::body::Body;
 use axum::http::{HeaderMap, StatusCode};
 use peat_mesh_core::limits;
-use peat_mesh_runtime::{EndpointId, LeafStatus, NodeName, RequiredSetting};
+use peat_mesh_runtime::{EndpointId, LeafState, LeafStatus, RequiredSetting};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
+use self::choice::FleetChoice;
 use crate::auth::Caller;
 use crate::error::ApiError;
 use crate::json::{self, StrandedCollection};
@@ -37,7 +39,15 @@ pub(crate) struct ListedFleet {
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     #[schema(required = false)]
     warnings: BTreeMap<String, usize>,
-    /// How many of them match the search.
+    /// How many of them are in each state.
+    states: BTreeMap<&'static str, usize>,
+    /// How many of them are in each group.
+    groups: BTreeMap<String, usize>,
+    /// How many of them have any `attention`.
+    need_attention: usize,
+    /// How many of them have each name in `attention`, for the 64 most common names.
+    attention: BTreeMap<String, usize>,
+    /// How many of them match the search and the filters.
     matches: usize,
     /// The settings that leaves have, and of which the hubs have no trace. Only present if there are any.
     #[serde(skip_serializing_if = "Vec::is_empty")]
@@ -86,8 +96,20 @@ pub(super) struct FleetDevice {
     name: String,
     /// The endpoint id.
     key: String,
+    /// What it calls its machine. That is its own claim, which nothing proves. Only present if it and its hub run version 0.6.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(required = false, nullable = false)]
+    host: Option<String>,
+    /// The IP address from which its packets have last come. Only present for admins, and not if they came through a relay.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(required = false, nullable = false)]
+    address: Option<String>,
     /// `in_sync`, `syncing`, `paused`, `asleep`, `off`, `invited` if it has never connected, or `pending` if it waits for approval.
     state: &'static str,
+    /// For how long it has asked this hub. Only present if it is pending. A restart of the hub begins the count again.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(required = false, nullable = false)]
+    pending_secs: Option<u64>,
     /// Only present if it is in a group. For a pending device, the group of its enrollment line.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(required = false, nullable = false)]
@@ -123,6 +145,16 @@ pub(super) struct FleetDevice {
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[schema(required = false)]
     warnings: Vec<&'static str>,
+    /// Why someone should look at it: its warnings, `paused`, `ahead`, `overdue`, `silent` after 4 days, `refused`, `wrong_clock`,
+    /// `low_space` from 75 in `used_percent`, and `reports:` with the kind of each problem that it reports itself.
+    /// `outdated` and `not_renewed` count only while it is connected. Only present if there are any.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    #[schema(required = false)]
+    attention: Vec<String>,
+    /// How full its disk or its store was at the last contact, whichever is fuller. Only present if it has reported that.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(required = false, nullable = false, maximum = 100)]
+    used_percent: Option<u8>,
     /// Up to 16 collections in which it has writes that it can no longer deliver. Only present if there are any.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[schema(required = false)]
@@ -140,6 +172,11 @@ impl From<LeafStatus> for FleetDevice {
             name: leaf.name.to_string(),
             key: leaf.key.to_string(),
             state: leaf.state().as_str(),
+            attention: attention::reasons(&leaf).collect(),
+            host: leaf.host,
+            address: leaf.address.map(|address| address.to_string()),
+            pending_secs: leaf.pending_for.map(|time| time.as_secs()),
+            used_percent: leaf.used_percent,
             group: leaf.group.map(|group| group.to_string()),
             hub: leaf.hub.map(|hub| hub.to_string()),
             connected: leaf.is_connected,
@@ -161,46 +198,46 @@ impl From<LeafStatus> for FleetDevice {
     }
 }
 
-/// `text` is in lower case. Only a longer text finds a key, because most keys have any short number.
-fn is_match(leaf: &LeafStatus, text: &str) -> bool {
-    let names = [&leaf.name].into_iter().chain(&leaf.group).chain(&leaf.hub).map(NodeName::as_str);
-    names.chain(leaf.version.as_deref()).any(|name| name.to_lowercase().contains(text))
-        || warning_names(leaf).any(|warning| warning == text)
-        || ["pending", "asleep"].contains(&text) && leaf.state().as_str() == text
-        || text.len() >= KEY_DIGITS_MIN && leaf.key.to_string().contains(text)
-}
-
 fn warning_names(leaf: &LeafStatus) -> impl Iterator<Item = &'static str> {
     leaf.warnings.iter().map(|warning| warning.as_str())
 }
 
-/// Fewest hex digits that find a key.
-const KEY_DIGITS_MIN: usize = 6;
+/// Returns how often each name occurs.
+fn tally(names: impl Iterator<Item = impl AsRef<str>>) -> BTreeMap<String, usize> {
+    let mut counts = BTreeMap::new();
+    for name in names {
+        match counts.get_mut(name.as_ref()) {
+            Some(count) => *count += 1,
+            None => _ = counts.insert(name.as_ref().to_owned(), 1),
+        }
+    }
+    counts
+}
 
-type DeviceOrder = fn(&LeafStatus, &LeafStatus) -> Ordering;
-
-/// The fields to sort by. "Never" is the longest time ago.
-const ORDERS: [(&str, DeviceOrder); 15] = [
-    ("name", |a, b| a.name.cmp(&b.name)),
-    ("key", |a, b| a.key.cmp(&b.key)),
-    ("group", |a, b| a.group.cmp(&b.group)),
-    ("hub", |a, b| a.hub.cmp(&b.hub)),
-    ("connected", |a, b| (a.is_connected, a.is_asleep).cmp(&(b.is_connected, b.is_asleep))),
-    ("in_sync", |a, b| a.is_in_sync.cmp(&b.is_in_sync)),
-    ("last_contact_secs", |a, b| by_age(a.last_contact, b.last_contact)),
-    ("last_in_sync_secs", |a, b| by_age(a.last_in_sync, b.last_in_sync)),
-    ("waiting", |a, b| a.documents_waiting.cmp(&b.documents_waiting)),
-    ("bytes_sent", |a, b| a.bytes_sent.cmp(&b.bytes_sent)),
-    ("bytes_received", |a, b| a.bytes_received.cmp(&b.bytes_received)),
-    ("version", |a, b| a.version.cmp(&b.version)),
-    ("clock_ahead_secs", |a, b| a.clock_ahead_secs.cmp(&b.clock_ahead_secs)),
-    ("ahead", |a, b| a.ahead.cmp(&b.ahead)),
-    ("warnings", |a, b| warning_names(a).cmp(warning_names(b))),
-];
-
-fn by_age(a: Option<Duration>, b: Option<Duration>) -> Ordering {
-    let secs = |age: Option<Duration>| age.map_or(u64::MAX, |age| age.as_secs());
-    secs(a).cmp(&secs(b))
+impl ListedFleet {
+    /// Returns the numbers of the whole fleet, and no devices.
+    fn summary(leaves: &[LeafStatus]) -> Self {
+        let count =
+            |is_counted: &dyn Fn(&LeafStatus) -> bool| leaves.iter().filter(|leaf| is_counted(leaf)).count();
+        Self {
+            count: leaves.len(),
+            connected: count(&|leaf| leaf.is_connected),
+            in_sync: count(&|leaf| leaf.is_in_sync),
+            asleep: Some(count(&|leaf| leaf.is_asleep)).filter(|count| *count > 0),
+            ahead: leaves.iter().filter_map(|leaf| leaf.ahead).fold(0, u64::saturating_add),
+            warnings: tally(leaves.iter().flat_map(warning_names)),
+            states: LeafState::ALL
+                .iter()
+                .map(|state| (state.as_str(), count(&|leaf| leaf.state() == *state)))
+                .collect(),
+            groups: tally(leaves.iter().filter_map(|leaf| Some(leaf.group.as_ref()?.as_str()))),
+            need_attention: count(&|leaf| attention::reasons(leaf).next().is_some()),
+            attention: attention::most_common(tally(leaves.iter().flat_map(attention::reasons))),
+            matches: 0,
+            lost_settings: LostSetting::all(leaves),
+            devices: Vec::new(),
+        }
+    }
 }
 
 /// Lists the leaves of the formation. Each hub has the same list.
@@ -210,55 +247,50 @@ fn by_age(a: Option<Duration>, b: Option<Duration>) -> Ordering {
     get, path = "/api/v1/fleet", tag = "Status", operation_id = "list_fleet",
     params(
         ("search" = Option<String>, Query, description = "A part of the name, group, hub or version, a warning, `pending`, `asleep`, or 6 digits of the key"),
+        ("hosts" = Option<bool>, Query, description = "Let `search` also find a part of the host name, or the beginning of the address"),
+        ("state" = Option<String>, Query, example = "off,paused", description = "Only devices in one of these states"),
+        ("group" = Option<String>, Query, description = "Only devices of this group"),
+        ("attention" = Option<String>, Query, example = "any", description = "Only devices with this name in `attention` or `warnings`. `any` finds all with an `attention`."),
         ("order" = Option<String>, Query, example = "-last_contact_secs",
             description = "A field of a device. A minus sign reverses the order. The default is `name`."),
+        ("natural" = Option<bool>, Query, description = "Order the numbers in texts by value: van-2 before van-10"),
+        ("offset" = Option<u64>, Query, description = "Number of matching devices to skip", maximum = 100_000),
         ("limit" = Option<u64>, Query, description = "Maximum number of devices. The default is all.", maximum = 100_000),
     ),
     responses((status = 200, description = "The devices", body = ListedFleet)),
 )]
 pub(crate) async fn list(Caller(node): Caller, params: Params) -> Result<Json<ListedFleet>, ApiError> {
-    let [search, order, limit] = params.only(["search", "order", "limit"])?;
-    let limit =
-        limit.map(|text| number("limit", &text, 0, limits::LEAF_REPORTS_COUNT_MAX as u64)).transpose()?;
-    let order = order.as_deref().unwrap_or("name");
-    let (is_reversed, field) = order.strip_prefix('-').map_or((false, order), |field| (true, field));
-    let Some((_, compare)) = ORDERS.into_iter().find(|(name, _)| *name == field) else {
-        let known = ORDERS.map(|(name, _)| name).join(", ");
-        return Err(ApiError::Malformed(format!("cannot order by {field:?}; the fields are {known}")));
-    };
-    // What waits for a device that is off must be counted, which is spared for those that are not returned.
-    let needs_all = ["waiting", "last_in_sync_secs"].contains(&field);
-    let list = move || {
-        let mut leaves = if needs_all { node.fleet() } else { node.reported_fleet() };
-        let lost_settings = LostSetting::all(&leaves);
-        let (count, search) = (leaves.len(), search.unwrap_or_default().trim().to_lowercase());
-        let connected = leaves.iter().filter(|leaf| leaf.is_connected).count();
-        let in_sync = leaves.iter().filter(|leaf| leaf.is_in_sync).count();
-        let asleep = Some(leaves.iter().filter(|leaf| leaf.is_asleep).count()).filter(|count| *count > 0);
-        let ahead = leaves.iter().filter_map(|leaf| leaf.ahead).fold(0, u64::saturating_add);
-        let mut warnings = BTreeMap::new();
-        for warning in leaves.iter().flat_map(warning_names) {
-            *warnings.entry(warning.to_owned()).or_default() += 1;
-        }
-        leaves.retain(|leaf| search.is_empty() || is_match(leaf, &search));
-        leaves.sort_by(|a, b| if is_reversed { compare(b, a) } else { compare(a, b) });
-        let matches = leaves.len();
-        leaves.truncate(limit.map_or(usize::MAX, |limit| limit as usize));
-        if !needs_all {
-            node.add_waiting(&mut leaves);
-        }
-        let devices = leaves.into_iter().map(FleetDevice::from).collect();
-        Json(ListedFleet {
-            count,
-            connected,
-            in_sync,
-            asleep,
-            ahead,
-            warnings,
-            matches,
-            lost_settings,
-            devices,
+    let [search, hosts, state, group, attention, order, natural, offset, limit] = params.only([
+        "search",
+        "hosts",
+        "state",
+        "group",
+        "attention",
+        "order",
+        "natural",
+        "offset",
+        "limit",
+    ])?;
+    let choice = FleetChoice::new([search, hosts, state, group, attention, order, natural])?;
+    let count = |name, text: Option<String>| {
+        text.map(|text| {
+            number(name, &text, 0, limits::LEAF_REPORTS_COUNT_MAX as u64).map(|count| count as usize)
         })
+        .transpose()
+    };
+    let (offset, limit) =
+        (count("offset", offset)?.unwrap_or(0), count("limit", limit)?.unwrap_or(usize::MAX));
+    let list = move || {
+        // What waits for a device that is off must be counted, which is spared for those that are not returned.
+        let mut leaves = if choice.needs_waiting() { node.fleet() } else { node.reported_fleet() };
+        let summary = ListedFleet::summary(&leaves);
+        choice.apply(&mut leaves);
+        let matches = leaves.len();
+        let mut page = Vec::from_iter(leaves.into_iter().skip(offset).take(limit));
+        if !choice.needs_waiting() {
+            node.add_waiting(&mut page);
+        }
+        Json(ListedFleet { matches, devices: page.into_iter().map(FleetDevice::from).collect(), ..summary })
     };
     tokio::task::spawn_blocking(list).await.map_err(|_| ApiError::Stopping)
 }

@@ -1,6 +1,7 @@
 //! What a hub knows about the leaves of the formation.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant, SystemTime};
 
@@ -10,7 +11,7 @@ use peat_mesh_core::membership::{MemberKind, MemberList, MemberRecord, PendingRe
 use peat_mesh_core::presence::NodeState;
 use peat_mesh_core::required::RequiredSetting;
 use peat_mesh_core::sync::{PeerView, REPORT_EVERY_MS, sleep_grace_ms};
-use peat_mesh_core::wire::{LeafReport, LeafWarning, StrandedWrites};
+use peat_mesh_core::wire::{LeafReport, LeafWarning, SpaceUse, StrandedWrites};
 use peat_mesh_core::{EndpointId, NodeName};
 
 use super::Node;
@@ -99,6 +100,11 @@ impl FleetMoment {
     }
 }
 
+fn used_percent(space: SpaceUse) -> Option<u8> {
+    let percent = (u128::from(space.bytes) * 100).checked_div(space.bytes_max?.into())?;
+    Some(percent.min(100) as u8)
+}
+
 /// Returns the invitation of each leaf that is not revoked, ordered by key.
 pub(crate) fn invited_leaves(list: &MemberList) -> impl Iterator<Item = &MemberRecord> {
     let mut last = None;
@@ -124,10 +130,16 @@ pub struct LeafStatus {
     pub name: NodeName,
     /// The endpoint id of the device.
     pub key: EndpointId,
+    /// What it calls its machine. Nothing proves that. `None` unless it and its hub run version 0.6.
+    pub host: Option<String>,
+    /// From where its packets have last come. `None` through a relay, at a hub of version 0.5, and for a caller who is no admin.
+    pub address: Option<IpAddr>,
     /// Its group. For a pending device, that of its enrollment line.
     pub group: Option<NodeName>,
     /// Why it waits for an admin; `None` for a member. Only the hubs that it has asked list it.
     pub pending: Option<PendingReason>,
+    /// For how long it has asked this hub, which counts from the start of the hub at most. `None` for a member.
+    pub pending_for: Option<Duration>,
     /// Its hub; `None` if it has never connected.
     pub hub: Option<NodeName>,
     /// Whether it is connected to that hub.
@@ -162,6 +174,12 @@ pub struct LeafStatus {
     pub warnings: Vec<LeafWarning>,
     /// Up to 16 collections in which it has writes that it can no longer deliver.
     pub stranded: Vec<StrandedWrites>,
+    /// The [kinds](crate::DeviceProblem::kind) of the problems that it has last reported.
+    pub problem_kinds: Vec<String>,
+    /// How full its disk or its store was at the last contact, whichever is fuller, from 0 to 100.
+    pub used_percent: Option<u8>,
+    /// Whether it is connected to no hub, and this hub has refused its last attempt to connect here.
+    pub is_refused: bool,
     /// Whether another key of its name has connected later, and so counts in deliveries and metrics. This key can still sync.
     pub is_inactive_key: bool,
 }
@@ -325,6 +343,11 @@ impl Node {
         listed.filter(|it| it.warnings.do_documents_wait()).map(|it| it.name.clone()).collect()
     }
 
+    /// Returns the age of a time on the engine's clock.
+    pub(super) fn time_since(&self, at_ms: u64) -> Duration {
+        self.uptime().saturating_sub(Duration::from_millis(at_ms))
+    }
+
     pub(crate) fn fleet_moment(&self) -> FleetMoment {
         let topology = self.topology();
         let others = topology.nodes.iter().filter(|node| node.state == NodeState::Reachable && !node.is_self);
@@ -350,17 +373,23 @@ impl Node {
         // The report of a device that is off can be older than the remedy.
         let mut lost = BTreeSet::from_iter(known.reports().flat_map(|report| &report.lost_settings));
         lost.retain(|setting| self.lacks_trace(setting));
+        // An address tells where a driver is, which the right to see the fleet does not.
+        let sees_addresses = self.check_admin().is_ok();
         let row = |name: &NodeName, key| {
             let leaf = known.leaf(key);
             let report = leaf.map(|leaf| &leaf.report);
             let is_connected = leaf.is_some_and(|leaf| moment.is_connected(leaf));
             let mut version = report.into_iter().flat_map(|report| report.version.as_str().split('+'));
             let reported = report.into_iter().flat_map(|report| &report.lost_settings);
+            let health = report.and_then(LeafReport::health);
             LeafStatus {
                 name: name.clone(),
                 key,
+                host: health.and_then(|it| it.host.as_ref()).map(|host| host.as_str().to_owned()),
+                address: report.and_then(LeafReport::address).filter(|_| sees_addresses),
                 group: list.place(key).map(|place| place.group.clone()),
                 pending: None,
+                pending_for: None,
                 hub: report.map(|report| report.hub.clone()),
                 is_connected,
                 is_in_sync: is_connected && report.is_some_and(|report| report.is_in_sync),
@@ -381,10 +410,10 @@ impl Node {
                 features: version.map(str::to_owned).collect(),
                 clock_ahead_secs: report.and_then(|report| report.clock_ahead_secs),
                 warnings: report.into_iter().flat_map(|report| report.warnings.iter()).collect(),
-                stranded: report
-                    .and_then(LeafReport::health)
-                    .map(|it| it.stranded.clone())
-                    .unwrap_or_default(),
+                stranded: health.map(|it| it.stranded.clone()).unwrap_or_default(),
+                problem_kinds: health.iter().flat_map(|it| &it.problems).map(|it| it.kind.clone()).collect(),
+                used_percent: health.and_then(|it| used_percent(it.disk).max(used_percent(it.store))),
+                is_refused: !is_connected && known.refusal(key).is_some(),
                 is_inactive_key: false,
             }
         };
@@ -412,9 +441,14 @@ impl Node {
             }
         }
         // Anyone can claim a name, so a pending device is never one of the keys of a member.
-        fleet.extend(self.waiting_devices().into_iter().map(|device| LeafStatus {
-            group: Some(device.group),
+        let pending = self.shared.members.pending.borrow().clone();
+        let pending = pending.with_visits().filter(|(device, _)| list.is_pending(device));
+        fleet.extend(pending.map(|(device, visits)| LeafStatus {
+            host: device.host.as_ref().map(|host| host.as_str().to_owned()),
+            address: visits.address.filter(|_| sees_addresses),
+            group: Some(device.group.clone()),
             pending: Some(device.reason),
+            pending_for: Some(self.time_since(visits.first_ms)),
             ..row(&device.name, device.key)
         }));
         fleet.sort_by(|one, other| one.name.cmp(&other.name));

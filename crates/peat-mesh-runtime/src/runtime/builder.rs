@@ -17,6 +17,7 @@ use peat_mesh_core::index::blob_refs::Policies;
 use peat_mesh_core::limits::{LEAF_REPORTS_COUNT_MAX, LEAVES_COUNT_DEFAULT, PEER_ADDRESSES_COUNT_MAX};
 use peat_mesh_core::scope::{LinkScopes, PeerPattern};
 use peat_mesh_core::take::Take;
+use peat_mesh_core::wire::HostName;
 
 pub use crate::config::Discovery;
 #[cfg(feature = "kubernetes")]
@@ -130,6 +131,7 @@ impl NodeBuilder {
             peer_bandwidths: Vec::new(),
             max_peers: MAX_PEERS_DEFAULT,
             max_leaves: LEAVES_COUNT_DEFAULT,
+            host_name: None,
             sync_interval: None,
             cache_bytes: CACHE_BYTES_DEFAULT,
             take: Take::ALL,
@@ -321,6 +323,13 @@ impl NodeBuilder {
     /// Sets how many leaves can be connected to this node. Further ones use another hub. Default: 10,000.
     pub fn max_leaves(mut self, leaves: usize) -> Self {
         self.config.max_leaves = leaves;
+        self
+    }
+
+    /// Sets what a leaf tells its hubs about its machine, so that people can tell it from others. Hubs show the first 64 characters as
+    /// the device's own claim. Other nodes ignore it. Default: none.
+    pub fn host_name(mut self, name: &str) -> Self {
+        self.config.host_name = HostName::new(name);
         self
     }
 

@@ -144,7 +144,12 @@ impl FleetWriter {
         let (all, mut bytes) = (Vec::from_iter(known.reports()), 0);
         private::replace_file(&self.folder.join(REPORTS_FILE), |file| {
             // An older version reads up to its own list, and stops in the next one.
-            for copy in [LeafReport::for_version_0_3, LeafReport::for_version_0_4, LeafReport::clone] {
+            for copy in [
+                LeafReport::for_version_0_3,
+                LeafReport::for_version_0_4,
+                LeafReport::for_version_0_5,
+                LeafReport::clone,
+            ] {
                 for frame in pack_reports(&all, copy) {
                     file.write_all(&frame)?;
                     bytes += frame.len();

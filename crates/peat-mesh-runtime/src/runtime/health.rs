@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use peat_mesh_core::fleet::{HubConfirmation, stranded_writes};
 use peat_mesh_core::index::blob_refs::Policies;
-use peat_mesh_core::wire::{DeviceProblem, LeafHealth, SpaceUse, StrandedWrites};
+use peat_mesh_core::wire::{DeviceProblem, HostName, LeafHealth, SpaceUse, StrandedWrites};
 use tokio::sync::watch;
 use tracing::{debug, warn};
 
@@ -35,6 +35,7 @@ pub(super) struct HealthMeter {
     pub(super) database: Arc<RedbStore>,
     pub(super) folder: PathBuf,
     pub(super) policies: Policies,
+    pub(super) host: Option<HostName>,
     pub(super) writer: Arc<WriterProgress>,
     pub(super) confirmations: watch::Receiver<Option<Arc<HubConfirmation>>>,
     pub(super) health: watch::Sender<Option<Arc<LeafHealth>>>,
@@ -182,6 +183,7 @@ impl HealthMeter {
             stranded: state.stranded.as_ref().map(|(found, _)| found.clone()).unwrap_or_default(),
             policies: Some(self.policies.clone()),
             take: Some(self.node.shared().changes.taken().clone()),
+            host: self.host.clone(),
         }
     }
 

@@ -11,6 +11,7 @@ use peat_mesh_core::membership::{FirstPeer, KeptMembership, LeafRefusal, LeafSta
 use peat_mesh_core::store::Store;
 use peat_mesh_core::sync::PeerView;
 use peat_mesh_core::sync::io::{DialError, GroupInput};
+use peat_mesh_core::wire::HostName;
 use peat_mesh_core::{EndpointId, NodeName};
 use tokio::net::lookup_host;
 use tokio::sync::{mpsc, watch};
@@ -124,6 +125,7 @@ pub(super) struct MembershipKeeper {
     kept: KeptMembership,
     folder: PathBuf,
     asker: HubAsker,
+    host: Option<HostName>,
     news: watch::Sender<LeafNews>,
     last_refusal: Option<LeafRefusal>,
     /// The key that has answered for each hub at which this leaf is pending. After a change of the secret, finding it takes two handshakes.
@@ -149,6 +151,7 @@ impl MembershipKeeper {
             kept,
             folder,
             asker,
+            host: config.host_name.clone(),
             news,
             last_refusal: None,
             pending_keys: BTreeMap::new(),
@@ -219,7 +222,8 @@ impl MembershipKeeper {
     /// Returns an answer only when it is on disk.
     async fn ask(&mut self, hub: EndpointId, addresses: Vec<SocketAddr>) -> Result<LeafStanding, DialError> {
         let expected = self.pending_keys.remove(&hub).unwrap_or(hub);
-        let (key, address, answer) = self.asker.ask(expected, addresses, &self.kept.question()).await?;
+        let question = self.kept.question_from(self.host.clone());
+        let (key, address, answer) = self.asker.ask(expected, addresses, &question).await?;
         let answered = self.kept.answered(key, &answer);
         let refusal = answered.as_ref().err().copied();
         self.pending_keys.extend((refusal == Some(LeafRefusal::Pending)).then_some((hub, key)));

@@ -180,6 +180,7 @@ pub(super) async fn start(
         folder: folder.clone(),
         policies: config.attachments.policies.clone(),
         writer: probes.writer(),
+        host: config.host_name.clone(),
         confirmations,
         health,
     });

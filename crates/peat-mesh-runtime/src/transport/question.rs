@@ -66,7 +66,8 @@ pub(super) async fn serve(
     let id = questions.next_id.fetch_add(1, Ordering::Relaxed);
     questions.replies().insert(id, reply);
     let (key, origin) = (EndpointId(*connection.remote_id().as_bytes()), questions.origins.hash_one(source));
-    permit.send(Input::Group(GroupInput::Question { id, key, origin, question }).into());
+    let address = liveness::path(connection).address.map(|address| address.ip().to_canonical());
+    permit.send(Input::Group(GroupInput::Question { id, key, origin, address, question }).into());
     let answer = answer.await.ok()?;
     if shared.members.borrow().invitation(key).is_some() {
         slot.has_proved();

@@ -45,7 +45,7 @@ pub(super) fn groups(input: &mut Input<'_>) {
     let (hub, key, before) = (fleet.hub, fleet.key, fleet.list().clone());
     if kind % 3 == 0 {
         let question = changed(&fleet.kept.question(), input);
-        let question = GroupInput::Question { id: 0, key, origin: 0, question };
+        let question = GroupInput::Question { id: 0, key, origin: 0, address: None, question };
         fleet.world.feed(hub, fleet.world.machine(hub).epoch, EngineInput::Group(question));
     }
     let answer = fleet.world.question(hub, key, &fleet.kept).expect("the hub runs");

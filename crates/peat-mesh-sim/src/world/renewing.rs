@@ -8,6 +8,7 @@ use peat_mesh_core::membership::{
     FirstPeer, HubAddress, KeptMembership, LeafStanding, MemberRights, RestartNeed,
 };
 use peat_mesh_core::sync::io::{DialError, Disconnect, GroupInput, Input};
+use peat_mesh_core::wire::HostName;
 use rand::RngExt;
 
 use super::run::Event;
@@ -97,7 +98,13 @@ impl World {
     /// Lets a device with this key and this membership ask a hub. Returns `None` if the hub is down, or knows no questions.
     pub fn question(&mut self, hub: Site, key: EndpointId, kept: &KeptMembership) -> Option<Vec<u8>> {
         let before = self.members(hub).filter(|_| self.machine(hub).knows_groups())?.clone();
-        let question = GroupInput::Question { id: 0, key, origin: 0, question: kept.question() };
+        let question = GroupInput::Question {
+            id: 0,
+            key,
+            origin: 0,
+            address: None,
+            question: kept.question_from(HostName::new("van")),
+        };
         self.feed(hub, self.machines[hub.0].epoch, Input::Group(question));
         self.check_enrollment(hub, &before, key, kept);
         self.last_answer.take()

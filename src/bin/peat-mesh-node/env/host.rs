@@ -118,6 +118,11 @@ impl EnvReader<'_> {
         }
     }
 
+    /// Returns what a leaf calls its machine before its hubs.
+    pub(super) fn claimed_host(&self) -> String {
+        self.text("HOSTNAME").unwrap_or_else(machine_name)
+    }
+
     /// Returns the configured name of a device with an enrollment line. The node takes a change for a sign of another machine, so the
     /// name must be the same at each start on this one.
     pub(super) fn enrolling_host(&mut self, line: &FormationSecret) -> String {

@@ -36,6 +36,16 @@ impl Asker {
         LeafQuestion::decode(bytes).map(|question| Self { key, question })
     }
 
+    fn pending(
+        &self,
+        group: NodeName,
+        enrollment: Option<EndpointId>,
+        reason: PendingReason,
+    ) -> PendingDevice {
+        let LeafQuestion { name, host, .. } = &self.question;
+        PendingDevice { key: self.key, name: name.clone(), host: host.clone(), group, enrollment, reason }
+    }
+
     /// Returns the records about the key and the name of the asker: its invitations, and what an enrollment key has signed.
     fn own_records(&self) -> impl Iterator<Item = &MemberRecord> {
         let all = self.question.records.iter();
@@ -119,8 +129,7 @@ impl MemberList {
             // Version 0 undoes no move that this hub has not heard of.
             return Enrolling::Placed(Box::new(GroupRecord::sign(secret, GroupFact::Place(place), 0, 0)));
         };
-        let (name, group) = (name.clone(), enrollment.group.clone());
-        Enrolling::Pending(PendingDevice { key, name, group, enrollment: Some(enrollment.key), reason })
+        Enrolling::Pending(asker.pending(enrollment.group.clone(), Some(enrollment.key), reason))
     }
 
     /// Returns a leaf that was in a group, if only a retired secret says so. Whoever had that secret can have signed all that it shows.
@@ -138,8 +147,7 @@ impl MemberList {
         // A leaf that has never met a hub does not know the name of its group.
         let group =
             claimed.or_else(|| NodeName::new("unknown").ok().filter(|_| invitation.is_for_group()))?;
-        let name = invitation.name().clone();
-        Some(PendingDevice { key: asker.key, name, group, enrollment: None, reason: PendingReason::Retired })
+        Some(asker.pending(group, None, PendingReason::Retired))
     }
 
     /// Returns the rights of the next invitation of a leaf that has had the write rights `earlier`. If these do not fit into a record,

@@ -2,6 +2,7 @@
 //! and asks.
 
 use std::collections::BTreeMap;
+use std::net::IpAddr;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -69,8 +70,10 @@ impl GroupState {
 impl Engine {
     pub(super) fn group_input(&mut self, now_ms: u64, input: GroupInput) {
         match input {
-            GroupInput::Question { id, key, origin, question } => {
-                let answer = self.answer(now_ms, key, origin, &question).unwrap_or_else(LeafRefusal::encode);
+            GroupInput::Question { id, key, origin, address, question } => {
+                let answer = self
+                    .answer(now_ms, key, (origin, address), &question)
+                    .unwrap_or_else(LeafRefusal::encode);
                 self.effects.push(Effect::Answer { id, answer });
             }
             GroupInput::Tried { result, is_last } => self.hubs_tried(now_ms, result, is_last),
@@ -91,7 +94,7 @@ impl Engine {
         &mut self,
         now_ms: u64,
         key: EndpointId,
-        origin: u64,
+        origin: (u64, Option<IpAddr>),
         bytes: &[u8],
     ) -> Result<Vec<u8>, LeafRefusal> {
         // A hub that has not caught up can lack a revocation, or the places that use up an enrollment.

@@ -32,6 +32,9 @@ impl Engine {
         self.note_confirmation();
         self.note_reach(now_ms);
         if let Some((conn, health)) = self.health.take_due(now_ms) {
+            let reads_hosts =
+                self.sessions.get(&conn).is_some_and(|it| it.capabilities.has(Capabilities::HOSTS));
+            let health = if reads_hosts { health } else { Arc::new(health.for_version_0_5()) };
             self.say(now_ms, conn, &Frame::Hubs(HubFrame::Health(health)));
         }
     }

@@ -228,8 +228,10 @@ impl Engine {
             if queued_bytes >= limits::SEND_WINDOW_BYTES / 4 {
                 return None;
             }
-            let copy = if session.capabilities.has(Capabilities::HEALTH) {
+            let copy = if session.capabilities.has(Capabilities::HOSTS) {
                 LeafReport::clone
+            } else if session.capabilities.has(Capabilities::HEALTH) {
+                LeafReport::for_version_0_5
             } else if session.capabilities.has(Capabilities::RECEIPTS) {
                 LeafReport::for_version_0_4
             } else {

@@ -294,7 +294,12 @@ impl LeafWatch {
             warnings,
             run: Some(LeafRun { id: seen.run, previous, heard_ms }),
             receipt: self.receipt.clone().or_else(|| of_this_run?.receipt.clone()),
-            details: Some(Arc::new(LeafDetails { uptime_ms, sessions: sessions(session, known), health })),
+            details: Some(Arc::new(LeafDetails {
+                uptime_ms,
+                sessions: sessions(session, known),
+                health,
+                address: view.addresses.first().map(|address| address.ip().to_canonical()),
+            })),
         })
     }
 
@@ -306,6 +311,7 @@ impl LeafWatch {
             || (seen.ahead, seen.warnings) != (reported.ahead, reported.warnings)
             || (&seen.lost_settings, &seen.receipt) != (&reported.lost_settings, &reported.receipt)
             || (seen.health(), last_end(seen)) != (reported.health(), last_end(reported))
+            || seen.address().is_some() != reported.address().is_some()
             || seen.clock_ahead_secs.is_some() != reported.clock_ahead_secs.is_some()
             || seen.is_in_sync != reported.is_in_sync && (seen.is_in_sync || is_behind)
             || is_behind

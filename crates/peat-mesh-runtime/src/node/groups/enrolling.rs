@@ -2,8 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
+use std::net::IpAddr;
+use std::time::Duration;
 
-use peat_mesh_core::membership::{MemberList, PendingDevice, PendingReason};
+use peat_mesh_core::membership::{MemberList, PendingDevice, PendingReason, PendingVisits};
 use peat_mesh_core::{EndpointId, NodeName};
 use zeroize::Zeroizing;
 
@@ -34,6 +36,14 @@ impl fmt::Debug for NewEnrollment {
 pub struct PendingLeaf {
     /// The name that it claims. Anyone who has the line can claim any name.
     pub name: NodeName,
+    /// What it calls its machine, which is a claim, too. `None` for a device of version 0.5.
+    pub host: Option<String>,
+    /// From where its last question came; `None` through a relay.
+    pub address: Option<IpAddr>,
+    /// For how long it has asked this hub, which counts from the start of the hub at most.
+    pub pending_for: Duration,
+    /// How long ago it has last asked.
+    pub last_asked: Duration,
     /// The endpoint id of the device.
     pub key: EndpointId,
     /// The group of its line, or the one that it claims.
@@ -88,8 +98,12 @@ impl Node {
         let mut taken = BTreeSet::from_iter(topology.nodes.iter().map(|node| &node.name));
         taken.extend(list.groups().flat_map(|group| &group.hubs).map(|hub| &hub.name));
         taken.extend(known.reports().map(|report| &report.name).chain([self.name()]));
-        let judged = |device: &PendingDevice| PendingLeaf {
+        let judged = |(device, visits): (&PendingDevice, PendingVisits)| PendingLeaf {
             name: device.name.clone(),
+            host: device.host.as_ref().map(|host| host.as_str().to_owned()),
+            address: visits.address,
+            pending_for: self.time_since(visits.first_ms),
+            last_asked: self.time_since(visits.last_ms),
             key: device.key,
             group: device.group.clone(),
             enrollment: device.enrollment.unwrap_or(NO_LINE),
@@ -98,7 +112,8 @@ impl Node {
                 .objection(device, &all)
                 .or(taken.contains(&device.name).then_some("another node has this name, or had it")),
         };
-        let mut devices = Vec::from_iter(all.iter().filter(|device| list.is_pending(device)).map(judged));
+        let mut devices =
+            Vec::from_iter(all.with_visits().filter(|(device, _)| list.is_pending(device)).map(judged));
         devices.sort_by(|one, other| one.name.cmp(&other.name));
         devices
     }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use peat_mesh_core::fleet::PendingCause;
 use peat_mesh_core::membership::Capabilities;
-use peat_mesh_core::wire::{DeviceProblem, LeafHealth, LeafReport, LeafWarning, SpaceUse};
+use peat_mesh_core::wire::{DeviceProblem, HostName, LeafHealth, LeafReport, LeafWarning, SpaceUse};
 use peat_mesh_sim::{FleetWorld, Site, Weather};
 use serde_json::json;
 
@@ -97,6 +97,31 @@ fn hub_of_version_0_4_gets_no_details_and_passes_on_the_warning() {
     settle(&mut fleet);
     assert_eq!(report(&fleet, other), report(&fleet, own).for_version_0_4());
     assert!(report(&fleet, other).warnings.has(LeafWarning::RefusesWrites));
+}
+
+#[test]
+fn host_name_and_address_reach_all_hubs_but_one_of_version_0_5_and_outlast_the_connection() {
+    let named = LeafHealth { host: HostName::new("van-17"), ..with_store(MB) };
+    let seen = |fleet: &FleetWorld, hub| {
+        let report = report(fleet, hub);
+        (report.health().unwrap().host.is_some(), report.address().is_some())
+    };
+    let (mut fleet, [leaf, own, other]) = one_leaf(1);
+    fleet.world.set_health(leaf, named.clone());
+    settle(&mut fleet);
+    fleet.world.crash(leaf);
+    fleet.world.run_for(SETTLE_MS);
+    assert_eq!([own, other].map(|hub| seen(&fleet, hub)), [(true, true); 2]);
+
+    let (mut fleet, [leaf, own, other]) = one_leaf(1);
+    fleet.world.set_capabilities(other, Capabilities::VERSION_0_5);
+    fleet.world.set_health(leaf, named.clone());
+    settle(&mut fleet);
+    assert_eq!([own, other].map(|hub| seen(&fleet, hub)), [(true, true), (false, false)]);
+    fleet.world.crash(own);
+    fleet.world.run_for(SETTLE_MS);
+    assert_eq!(report(&fleet, other).hub.as_str(), fleet.world.name(other));
+    assert_eq!(report(&fleet, other).health(), Some(&with_store(MB)));
 }
 
 #[test]
