@@ -11,8 +11,9 @@ from playwright.sync_api import expect, sync_playwright
 
 from admins import expiry, members, proxy, tables
 from erasure import erasure
-from fleet import fleet, large_fleet
+from fleet import fleet
 from groups import enrollment, groups, large_group, sleep
+from hub import crowd, large_fleet, overview
 from links import lost_phone
 from moves import moves
 from space import space
@@ -181,14 +182,16 @@ def formations(browser):
 
 def main():
     tests = {test.__name__: test for test in (partition, cut, collections, large, formations, lost_phone, people, provider, tables, expiry, members, proxy, fleet, large_fleet)}
-    tests.update(schema=schema, schema_form=schema_form, prefix=prefix, erasure=erasure, moves=moves, space=space, groups=groups, enrollment=enrollment, large_group=large_group, sleep=sleep)
+    tests.update(schema=schema, schema_form=schema_form, prefix=prefix, erasure=erasure, moves=moves, space=space, groups=groups, enrollment=enrollment, large_group=large_group, sleep=sleep, overview=overview)
+    usual = list(tests)
+    tests.update(crowd=crowd)
     options = argparse.ArgumentParser()
     options.add_argument("--pictures", type=Path)
     options.add_argument("names", nargs="*", help=f"some of: {', '.join(tests)}")
     arguments = options.parse_args()
     with sync_playwright() as playwright:
         browser = Browser(playwright, arguments.pictures)
-        for name in arguments.names or tests:
+        for name in arguments.names or usual:
             browser.test = name
             tests[name](browser)
         if browser.problems:

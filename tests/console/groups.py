@@ -105,7 +105,7 @@ def sleep(browser: Browser) -> None:
         sees(page, "The group is changed")
         with device("meter-1", hub, line):
             link(page, "Fleet").click()
-            expect(row(page, "Devices", "meter-1")).to_contain_text("asleep, due")
+            expect(row(page, "Devices", "meter-1")).to_contain_text("asleepdue")
         browser.close()
 
 
@@ -130,7 +130,7 @@ def enrollment(browser: Browser) -> None:
             # The pending device claims the name of a member, which must keep its key.
             link(page, "Fleet").click()
             row(page, "Devices", "pending").get_by_role("link", name="truck-7").click()
-            sees(page, "approve it in its group")
+            sees(page, "Be careful: another device has this name")
             button(page, "Reject").click()
             browser.check(page, "reject")
             button(page, "Revoke it, and keep the line").click()
@@ -163,7 +163,8 @@ def enrollment(browser: Browser) -> None:
 def large_group(browser: Browser) -> None:
     """The answers of the node are made here, because so many devices need more than one machine."""
     devices = [{"name": f"truck-{n}", "key": f"{n:04}" * 16} for n in range(4096)]
-    pending = [{**one, "group": "trucks", "reason": "used_up", "objection": MARKUP} for one in devices]
+    asks = {"group": "trucks", "reason": "used_up", "objection": MARKUP, "pending_secs": 90, "last_asked_secs": 9}
+    pending = [{**one, **asks} for one in devices]
     with node("hub") as hub:
         hub.call("PUT", "/groups/trucks", {"own": ["orders"], "peers": [hub.as_peer()]})
         group = {**hub.call("GET", "/groups/trucks"), "count": len(devices), "devices": devices}

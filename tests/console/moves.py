@@ -1,7 +1,7 @@
 """A dispatcher moves an order, uses the work that came late, and learns the other id after an erasure."""
 
 from playwright.sync_api import expect
-from rig import Browser, button, fill, go, node, sees
+from rig import Browser, button, fill, go, link, node, sees
 
 
 def moves(browser: Browser) -> None:
@@ -24,6 +24,8 @@ def moves(browser: Browser) -> None:
         sees(page, "Resolved.")
         assert office.document("orders/van-2:7") == {"customer": "Dairy", "note": "gas leak"}
 
+        go(page, "documents/orders")
+        expect(link(page.get_by_role("row", name="van-1:7 moved to"), "van-2:7")).to_be_visible()
         go(page, "documents/orders/van-1:7")
         sees(page, "This document has moved to")
         page.get_by_role("tab", name="History").click()

@@ -61,7 +61,7 @@ def schema_form(browser: Browser) -> None:
         for title in ("to (required)", "qty", "state", "place"):
             button(page, f"+ {title}").click()
         fill(page, {"Id": "1", "to": "Ulm", "qty": "3", "place zip": "01067"})
-        field(page, "Choices for state").select_option(label="done")
+        field(page, "state").select_option(label="done")
         browser.check(page, "schema-form")
         button(page, "Create").click()
         expect(page.locator("h1")).to_have_text("1")

@@ -31,7 +31,7 @@ function Tokens() {
   const state = token => token.revoked ? "revoked" : token.expires ? (token.expires * 1000 < Date.now() ? "expired" : `${token.renews ? "renews while it is used, " : ""}until ${moment(token.expires * 1000)}`) : "does not expire";
   const row = token => html`<tr><td>${token.name}</td><td><code>${token.rights}</code></td><td>${token.roles.join(", ")}</td><td>${state(token)}</td>
     <td>${!token.revoked && html`<${Action} ask=${`Log ${token.name} out in all browsers and apps? Today's links and tokens stop working, and you can create new ones.`} run=${() => revoke(token, "?before=now")}>Log out everywhere<//> `}
-      ${!token.blocked && html`<${Action} ask=${`Revoke all tokens named ${token.name} for good? The name cannot be used again.`} run=${() => revoke(token)}>Revoke<//>`}</td></tr>`;
+      ${!token.blocked && html`<${Action} class="danger" ask=${`Revoke all tokens named ${token.name} for good? The name cannot be used again.`} run=${() => revoke(token)}>Revoke<//>`}</td></tr>`;
   return html`<section aria-label="Tokens"><h2>Tokens for people and programs</h2><${Problem} error=${error} />
     <${Table} label="List of tokens" heads=${["name", "rights", "roles", "state", ""]} rows=${found?.tokens.map(row)} />
     ${revoked && html`<p role="status">The earlier tokens of ${revoked.name} are revoked. New ones work.</p>`}
@@ -66,7 +66,7 @@ function Rules() {
     ${found?.rules.map(({ collection, rule, warnings }) => html`<div class="rule" key=${collection}><h3>${collection}</h3><dl>${Object.entries(rule ?? {}).filter(([, text]) => text).map(([kind, text]) => html`<dt>${kind}</dt><dd><code>${text}</code></dd>`)}</dl>
       ${warnings?.map(warning => html`<p class="notice" role="alert">${warning}</p>`)}
       <button onClick=${() => setDraft({ collection, read: rule?.read ?? "", write: rule?.write ?? "" })}>Edit</button>
-      <${Action} ask=${`Delete the rule of ${collection}? Then rights alone decide.`} run=${async () => { await call("DELETE", `/rules/${encodeURIComponent(collection)}`); again(); }}>Delete<//></div>`)}
+      <${Action} class="danger" ask=${`Delete the rule of ${collection}? Then rights alone decide.`} run=${async () => { await call("DELETE", `/rules/${encodeURIComponent(collection)}`); again(); }}>Delete<//></div>`)}
     ${found?.rules.length === 0 && html`<p class="faint">No collection has a rule. So a token can use all documents of the collections that its rights name.</p>`}
     <div class="form"><${Input} label="Collection" placeholder="orders" ...${field("collection")} /><${Input} label="Read if" placeholder="doc.driver == auth.name" ...${field("read")} /><${Input} label="Write if" placeholder="new.driver == auth.name" ...${field("write")} />
       <div class="bar"><${Action} class="primary" run=${save}>Save rule<//></div></div>

@@ -18,6 +18,7 @@ import { Members } from "./members.js";
 import { Mesh } from "./mesh.js";
 import { NodeView } from "./node.js";
 import { Nodes, connected } from "./nodes.js";
+import { Overview } from "./overview.js";
 
 const DATA_VIEWS = { documents: ["Documents", Documents], files: ["Files", Files], conflicts: ["Conflicts", Conflicts] };
 
@@ -30,6 +31,7 @@ const ADMIN = {
     text: [sync.in_sync ? "in sync" : sync.connected ? "not in sync" : "no peer connected", ...risks(sync.blobs).map(risk => risk.text), ...(sync.clock ? ["wrong clock"] : [])].join(", "),
   }),
 };
+const HUB_ADMINS = { ...ADMIN, views: { overview: ["Overview", Overview], fleet: ADMIN.views.fleet, groups: ADMIN.views.groups, ...ADMIN.views } };
 const OTHERS = { views: { ...DATA_VIEWS, mesh: ["Nodes", Nodes] }, statePath: "/nodes", describe: connected };
 const DISPATCHERS = { ...OTHERS, views: { ...OTHERS.views, fleet: ADMIN.views.fleet } };
 
@@ -42,16 +44,27 @@ function useListener(name, listen) {
 
 function readRoute() {
   try {
-    return location.hash.replace(/^#\/?/, "").split("/").filter(Boolean).map(decodeURIComponent);
+    // The list of a fleet reads its own filters.
+    return location.hash.replace(/^#\/?/, "").replace(/^fleet\?.*/, "fleet").split("/").filter(Boolean).map(decodeURIComponent);
   } catch {
     return [];
   }
 }
 
+/** Returns whether an admin is at a node that knows leaves; `undefined` at first. A large fleet is costly to list, so a hub is asked once. */
+function useIsHub(isAdmin) {
+  const [isHub, setHub] = useState(isAdmin ? undefined : false);
+  const [, error] = usePoll("/fleet?limit=0", 5000, async (...request) => {
+    if (isAdmin && !isHub) setHub((await call(...request)).count > 0);
+  }, isHub === true);
+  return isHub ?? (error && false);
+}
+
 function Frame({ exchanged, warning, leave }) {
   const who = useSession();
   const expires = useRenewal();
-  const { views, statePath, describe } = who.isAdmin ? ADMIN : who.seesFleet ? DISPATCHERS : OTHERS;
+  const isHub = useIsHub(who.isAdmin);
+  const { views, statePath, describe } = isHub ? HUB_ADMINS : who.isAdmin ? ADMIN : who.seesFleet ? DISPATCHERS : OTHERS;
   const [[wanted, ...rest], setRoute] = useState(readRoute);
   const [node, error] = usePoll("/node", 5000);
   const [state] = usePoll(statePath, 1000);
@@ -60,10 +73,13 @@ function Frame({ exchanged, warning, leave }) {
   useEffect(() => { document.title = node ? `${node.node_id} – peat-mesh` : "peat-mesh"; }, [node?.node_id]);
   const view = Object.hasOwn(views, wanted) ? wanted : Object.keys(views)[0];
   const summary = error ? { text: "no answer" } : state && describe(state);
+  // On a phone, the views are one row that scrolls.
+  useEffect(() => { document.querySelector("header [aria-current]")?.scrollIntoView({ block: "nearest", inline: "center" }); }, [view, isHub]);
+  if (isHub === undefined) return null;
   return html`<a class="skip" href="#main" onClick=${event => { event.preventDefault(); document.querySelector("main").focus(); }}>Skip to the content</a>
-    <header><a class="name" href="#/"><img src=${nodeUrl("/console/icon.svg")} alt="" width="22" height="22" />${node?.node_id ?? "peat-mesh"}</a>
+    <header><a class="name" href="#/"><img src=${nodeUrl("/console/icon.svg")} alt="" width="22" height="22" /><span title=${node?.node_id}>${node?.node_id ?? "peat-mesh"}</span></a>
       <nav aria-label="Views">${Object.entries(views).map(([name, [title]]) => html`<a href=${`#/${name}`} aria-current=${name === view ? "page" : undefined}>${title}</a>`)}</nav>
-      <span class="end">${summary && html`<a href="#/mesh" class=${`state ${summary.isGood ? "" : "behind"}`}>${summary.isGood ? "✓" : "✗"} ${summary.text}</a>`}
+      <span class="end">${summary && html`<a href="#/mesh" title=${summary.text} class=${`state ${summary.isGood ? "" : "behind"}`}>${summary.isGood ? "✓" : "✗"} ${summary.text}</a>`}
         ${!who.open && html`<${Action} run=${leave} title=${expires ? `Logged in until ${moment(expires * 1000)}` : ""}>${who.name ? `Log out ${who.name}` : "Log in"}<//>`}
         ${who.isAdmin && html`<a href=${nodeUrl("/api/docs")}>API</a>`}</span></header>
     <main id="main" tabindex="-1"><${Problem} error=${error} />

@@ -7,6 +7,7 @@ import { useSession } from "./session.js";
 import { NewDocument } from "./document.js";
 import { DropCollection, Retention } from "./erase.js";
 import { Located, positionFields } from "./located.js";
+import { MovedMark, hasMoved } from "./move.js";
 import { Schema } from "./schema.js";
 import { Search, filterOf } from "./search.js";
 import { CollectionSettings } from "./settings.js";
@@ -19,7 +20,7 @@ const COLUMNS_COUNT_MAX = 8;
 /** Returns the fields that most documents have. */
 function columns(rows) {
   const counts = new Map();
-  for (const { document } of rows) for (const name of Object.keys(document)) counts.set(name, (counts.get(name) ?? 0) + 1);
+  for (const { document } of rows) for (const name of Object.keys(document)) if (name !== "moved_to" || !hasMoved(document)) counts.set(name, (counts.get(name) ?? 0) + 1);
   const weight = name => counts.get(name) * (/^(name|title)$/i.test(name) ? 2 : 1);
   return [...counts.keys()].sort((a, b) => weight(b) - weight(a)).slice(0, COLUMNS_COUNT_MAX);
 }
@@ -32,7 +33,8 @@ function Rows({ collection, rows, order, sort }) {
     ${Object.hasOwn(document, name) && html`<${Value} value=${document[name]} />`}</td>`;
   return html`<div class="scroll" tabindex="0" role="region" aria-label=${`Documents of ${collection}`}><table>
     <thead><tr>${heading("id", "id")}${names.map(name => heading(pathOf([name]), name))}</tr></thead>
-    <tbody>${rows.map(row => html`<tr key=${row.id}><td><a href=${documentLink(collection, row.id)}>${row.id}</a></td>${names.map(name => cell(row, name))}</tr>`)}</tbody></table></div>`;
+    <tbody>${rows.map(row => html`<tr key=${row.id} class=${hasMoved(row.document) ? "faint" : ""}>
+      <td><a href=${documentLink(collection, row.id)}>${row.id}</a><${MovedMark} collection=${collection} document=${row.document} /></td>${names.map(name => cell(row, name))}</tr>`)}</tbody></table></div>`;
 }
 
 /** Applies live changes to the loaded rows. `unseen` counts changes of other documents. */
@@ -96,9 +98,9 @@ export function Collection({ collection, settings, configured, text, search }) {
   const [imports, setImports] = useState(0);
   const examples = useRef([]);
   const [filter, close, isLatest] = [filterOf(text), () => open(), settings?.history === "latest"];
-  const button = name => html`<button aria-expanded=${String(panel === name)} onClick=${() => open(panel === name ? undefined : name)}>${name}</button>`;
+  const button = (name, kind) => html`<button class=${kind} aria-expanded=${String(panel === name)} onClick=${() => open(panel === name ? undefined : name)}>${name}</button>`;
   return html`<div class="bar"><h1>${collection}</h1>${rights && (rights.write ? [button("New document"), button("Import")] : html`<span class="faint">You cannot add documents here.</span>`)}
-      ${canRead(collection) && html`<${Export} collection=${collection} filter=${filter} />`}${isAdmin && button("Schema")}${isAdmin && [button(isLatest ? "Expiry" : "Retention"), button("Drop")]}</div>
+      ${canRead(collection) && html`<${Export} collection=${collection} filter=${filter} />`}${isAdmin && button("Schema")}${isAdmin && [button(isLatest ? "Expiry" : "Retention"), button("Drop", "danger last")]}</div>
     ${isLatest && html`<p class="faint">Keeps only the latest version of each document.${settings.ttl && ` Documents expire ${settings.ttl} after their last write.`}</p>`}
     ${panel === "New document" && html`<${NewDocument} collection=${collection} settings=${settings} examples=${examples.current} prefixes=${rights?.write_prefixes} close=${close} />`}
     ${panel === "Schema" && html`<${Schema} collection=${collection} />`}

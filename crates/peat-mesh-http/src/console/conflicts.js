@@ -68,7 +68,7 @@ export function DocumentConflicts({ collection, id, version, none }) {
   const showFork = choice => html`<div class="conflict" key=${choice.id}><b>Moved twice</b>
     <div><span class="faint">This copy</span><span>${id}</span>${found.rights.write && html`<${Action} run=${() => resolve(choice.keep)}>Keep both<//>`}</div>
     <div><span class="faint">Other copy, by ${author(choice)}, ${moment(choice.at)}</span><a href=${documentLink(collection, choice.value)}>${choice.value}</a>
-      ${found.rights.delete && html`<${Action} run=${() => resolve(choice.use)} ask=${`Delete ${id}, and keep ${choice.value}?`}>Keep only the other<//>`}</div></div>`;
+      ${found.rights.delete && html`<${Action} class="danger" run=${() => resolve(choice.use)} ask=${`Delete ${id}, and keep ${choice.value}?`}>Keep only the other<//>`}</div></div>`;
   const show = choice => {
     if (choice.kind === "forked") return showFork(choice);
     const isDelete = choice.kind === "deleted";
@@ -84,7 +84,7 @@ export function DocumentConflicts({ collection, id, version, none }) {
 }
 
 /** Yields the pages of all collections, the small ones first. */
-async function* pages() {
+export async function* conflictPages() {
   const { collections } = await call("GET", "/documents");
   for (const { collection } of collections.filter(one => one.history !== "latest").sort((a, b) => a.count - b.count)) {
     let after;
@@ -98,7 +98,7 @@ async function* pages() {
 }
 
 function ConflictSearch() {
-  const [source] = useState(pages);
+  const [source] = useState(conflictPages);
   const [state, setState] = useState({ found: [], failed: [], checked: 0 });
   const [limit, setLimit] = useState(SHOWN_COUNT);
   const { found, failed, checked, isDone, error } = state;

@@ -2,9 +2,9 @@
 // @ts-check
 import { html, useState } from "./preact.js";
 import { call, query } from "./api.js";
-import { deviceLink } from "./device.js";
 import { useLoaded, usePoll } from "./hooks.js";
 import { Command, Problem, Select, Table, count, span } from "./parts.js";
+import { deviceLink } from "./states.js";
 
 /**
  * @typedef {object} Device

@@ -2,14 +2,18 @@
 // @ts-check
 import { html, useState } from "./preact.js";
 import { call } from "./api.js";
+import { PendingNotice } from "./enrollment.js";
 import { usePoll } from "./hooks.js";
-import { Command, Problem, Table, moment, size, span } from "./parts.js";
+import { Action, Command, Meter, Problem, Table, count, size, span } from "./parts.js";
 import { Revoke, RevokedNotice } from "./revoke.js";
 import { groupLink } from "./rights.js";
 import { useSession } from "./session.js";
+import { Claim, State, ago, clock, deviceLink, stateDetail, warning, warningName } from "./states.js";
 
 /**
  * @typedef {import("./revoke.js").Revoked} Revoked
+ * @typedef {import("./states.js").Leaf} Leaf
+ * @typedef {{ kind: string, message: string }} Reported
  * @typedef {{ bytes: number, bytes_max: number | null } | null} Space
  * @typedef {{ hub: string, began_secs: number, duration_secs: number, reason: string | null }} Connection
  * @typedef {{ key: string, last_contact_secs: number | null, inactive_key?: boolean }} Key
@@ -17,20 +21,23 @@ import { useSession } from "./session.js";
 
 const POLL_MS = 3000;
 
-/** @param {string} nameOrKey */
-export const deviceLink = nameOrKey => `#/fleet/${encodeURIComponent(nameOrKey)}`;
-
-/** @param {number | null} seconds */
-export const ago = seconds => seconds === null ? "never" : seconds < 1 ? "now" : `${span(seconds)} ago`;
-
-/** @param {{ state?: string, due_at?: string }} device One that is not connected. */
-export const absence = ({ state, due_at }) => !due_at ? "off" : state === "asleep" ? `asleep, due ${moment(due_at)}` : `off, was due ${moment(due_at)}`;
+/**
+ * What the warnings mean for which the node has no message.
+ * @type {Record<string, string>}
+ */
+const CAUSES = {
+  overdue: "it has not come back after its sleep; check its power and its network",
+  silent: "no hub has heard it; what it has written since is only on the device",
+  refused: "see the refusal above",
+  wrong_clock: "its system clock differs from that of its hub; set it, because programs on the device may use it",
+  low_space: "its applications cannot write once its disk is full, or its store has reached the reserve below its limit; free space on the device, or raise the limit there",
+};
 
 /** @param {{ name?: string }} properties Only admins have the page of a group. */
 export const GroupName = ({ name }) => useSession().isAdmin && name ? html`<a href=${groupLink(name)}>${name}</a>` : name;
 
-/** @param {Space} space */
-const used = space => space && size(space.bytes) + (space.bytes_max === null ? "" : ` of ${size(space.bytes_max)}`);
+/** @param {string} title @param {Space} space */
+const used = (title, space) => [title, space && (space.bytes_max === null ? size(space.bytes) : html`<${Meter} label=${title} used=${space} /> ${size(space.bytes)} of ${size(space.bytes_max)}`)];
 
 /** @param {string[] | null} names */
 const collections = names => names && (names.includes("*") ? "all" : names.join(", ") || "nothing");
@@ -44,28 +51,60 @@ const keyRow = other => html`<tr key=${other.key}><td><a href=${deviceLink(other
   <td>${ago(other.last_contact_secs)}</td><td>${other.inactive_key ? "no" : "yes"}</td></tr>`;
 
 /**
- * Returns the title and the content of each fact. The content is null if the hubs do not know it.
- * @param {Record<string, any>} device
+ * Returns the facts under their headings. The content of a fact is null if the hubs do not know it.
+ * @param {Leaf & Record<string, any>} device
  */
-const facts = device => [
-  ["State", device.due_at ? absence(device) : device.state.replace("_", " ")],
-  ["Group", device.group ? html`<${GroupName} name=${device.group} />` : "none"],
-  ["Hub", device.hub],
-  ["Last contact", ago(device.last_contact_secs)],
-  ["Version", device.version],
-  ["Running for", device.uptime_secs === null ? null : span(device.uptime_secs)],
-  ["Reads", collections(device.read)],
-  ["Writes", collections(device.write)],
-  ["Disk", used(device.disk)],
-  ["Store", used(device.store)],
-  ["Files", used(device.files)],
-  ["Share of this hub's store", used(device.store_share)],
-  ["Share of this hub's files", used(device.files_share)],
-  ["Key", html`<code>${device.key}</code>`],
-];
+const facts = device => ({
+  "Identity": [
+    ["Host name", device.host ? html`<${Claim} host=${device.host} />` : null],
+    ["Last address", device.address],
+    ["Group", device.group ? html`<${GroupName} name=${device.group} />` : "none"],
+    ["Reads", collections(device.read)],
+    ["Writes", collections(device.write)],
+    ["Key", html`<code>${device.key}</code>`],
+  ],
+  "At the last contact": [
+    ["Last contact", ago(device.last_contact_secs)],
+    ["Hub", device.hub],
+    ["Waiting", count(device.waiting, "document")],
+    ["Version", device.version],
+    ["Running for", device.uptime_secs === null ? null : span(device.uptime_secs)],
+    ["Clock", clock(device)],
+  ],
+  "Space": [
+    used("Disk", device.disk),
+    used("Store", device.store),
+    used("Files", device.files),
+    used("Store at hub", device.store_share),
+    used("Files at hub", device.files_share),
+  ],
+});
 
-/** @param {string} title */
-const heading = title => html`<p><a href="#/fleet">All devices</a></p><h1>${title}</h1>`;
+/** @param {{ device: Leaf & { problems: Reported[] } }} properties */
+function Problems({ device }) {
+  const attention = device.attention ?? [];
+  const reported = device.problems.filter(({ kind }) => kind !== "pending" || device.state !== "pending").map(({ kind, message }) => attention.includes(`reports:${kind}`)
+    ? html`<b>✗ ${warningName(`reports:${kind}`)}</b>, in its own words: <q>${message}</q>` : html`<b>✗ ${warningName(kind)}</b>: ${message}`);
+  const found = attention.filter(name => Object.hasOwn(CAUSES, name)).map(name => html`<b>✗ ${warning(device, name)}</b>: ${CAUSES[name]}`);
+  return reported.length + found.length > 0 && html`<section class="card wrong"><h2>Problems</h2><ul class="checks">${[...reported, ...found].map(content => html`<li>${content}</li>`)}</ul></section>`;
+}
+
+/** @param {{ device: Leaf }} properties */
+function DropAhead({ device: { name, key, ahead } }) {
+  const [ordered, setOrdered] = useState(/** @type {number | null} */ (null));
+  if (!ahead) return null;
+  const drop = async () => {
+    await call("POST", "/fleet/drop-ahead", { key, ahead });
+    setOrdered(ahead);
+  };
+  const ask = `Make ${name} drop the ${count(ahead, "document")} by which it is ahead? It may have the last copy. To keep that, run "peat-mesh-node backup --ahead" on the device first.`;
+  return html`<section class="hazard"><div><h2>Drop what the hubs lack</h2><p>The device may have the last copy of ${count(ahead, "document")}.</p></div>
+    ${ordered === ahead ? html`<span role="status">Drop ordered</span>` : html`<${Action} class="danger" ask=${ask} run=${drop}>Drop<//>`}</section>`;
+}
+
+/** @param {string} title @param {Leaf} [device] */
+const heading = (title, device) => html`<p><a href="#/fleet">← All devices</a></p>
+  <div class="bar"><h1>${title}</h1>${device && html`<${State} state=${device.state} /><span class="faint">${stateDetail(device)}</span>`}</div>`;
 
 /** Returns the requests of a page. A revocation ends the polls, which would report the key as unknown before its answer has arrived. */
 function pageRequests() {
@@ -91,24 +130,26 @@ function Page({ id, revoked }) {
   const { isAdmin } = useSession();
   const path = `/fleet/devices/${encodeURIComponent(id)}`;
   const [requests] = useState(pageRequests());
-  const [device, error] = usePoll(path, POLL_MS, requests.poll);
-  const head = heading(device?.name ?? id);
+  const [device, error, again] = usePoll(path, POLL_MS, requests.poll);
+  const head = heading(device?.name ?? id, device);
   if (!device) return html`${head}<${Problem} error=${error} />`;
-  /** @type {{ problems: { kind: string, message: string }[], other_keys: Key[] }} */
-  const { problems, other_keys } = device;
+  /** @type {{ other_keys: Key[] }} */
+  const { other_keys } = device;
   const isPending = device.state === "pending";
   return html`${head}<${Problem} error=${error} />
-    ${isPending && isAdmin && html`<p class="notice">This device gets nothing until you <a href=${groupLink(device.group)}>approve it in its group</a>.</p>`}
+    ${isPending && isAdmin && html`<${PendingNotice} endpoint=${device.key} approved=${again} />`}
     ${device.inactive_key && !isPending && html`<p class="notice">Another key of this name has connected later, and counts in deliveries. This key can still sync until you revoke it.</p>`}
     ${device.refusal && html`<p class="notice">This hub refused the device ${ago(device.refusal.ago_secs)}: ${device.refusal.reason}.</p>`}
-    ${problems.length > 0 && html`<section><h2>Problems</h2><ul class="checks">${problems.map(({ kind, message }) => html`<li class="behind"><b>✗ ${kind}</b> ${message}</li>`)}</ul></section>`}
+    <${Problems} device=${device} />
     ${device.withdrawn && html`<section><h2>Data that it may no longer read</h2><p>It can still have documents of ${device.withdrawn.collections.join(", ")}: ${device.withdrawn.remedy}.</p></section>`}
-    <section><h2>At the last contact</h2><dl>${facts(device).map(([title, content]) => html`<dt>${title}</dt><dd class=${content ? "" : "faint"}>${content ?? "unknown"}</dd>`)}</dl></section>
+    <div class="cards">${Object.entries(facts(device)).map(([heading, all]) => html`<section class="card"><h2>${heading}</h2>
+      <dl>${all.map(([title, content]) => html`<dt>${title}</dt><dd class=${content ? "" : "faint"}>${content ?? "unknown"}</dd>`)}</dl></section>`)}</div>
     ${device.connections.length > 0 && html`<section><h2>Last connections</h2>
       <${Table} label="Last connections" heads=${["began", "hub", "lasted", "end"]} rows=${device.connections.map(connectionRow)} /></section>`}
     ${other_keys.length > 0 && html`<section><h2>Other keys with this name</h2>
       <${Table} label="Other keys" heads=${["key", "last contact", "counts in deliveries"]} rows=${other_keys.map(keyRow)} /></section>`}
-    ${isAdmin && html`<div class="bar"><${Revoke} name=${device.name} endpoint=${device.key} others=${other_keys.map(other => other.key)} isPending=${isPending} send=${requests.revoke} done=${revoked} /></div>`}
+    ${isAdmin && html`<${DropAhead} device=${device} /><section class="hazard"><div><h2>Lock this device out</h2><p>This cannot be undone.</p></div>
+      <${Revoke} name=${device.name} endpoint=${device.key} others=${other_keys.map(other => other.key)} isPending=${isPending} send=${requests.revoke} done=${revoked} /></section>`}
     <${Command} path=${path} />`;
 }
 

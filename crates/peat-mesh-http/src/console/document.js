@@ -12,16 +12,18 @@ import { Fields, NewField, Place } from "./fields.js";
 import { MoveDocument, MovedNotice } from "./move.js";
 import { usePrefix, withPrefix } from "./prefix.js";
 import { Replacements, useReplacements } from "./replaced.js";
-import { SchemaChoices } from "./schema.js";
 import { Value, changedFields, isObject, isSame, position, replaced } from "./values.js";
 
-const Content = ({ value, change, marked, examples, named, children }) => html`<${Fields} value=${value} change=${change} marked=${marked} />
+const Content = ({ value, change, marked, examples, named }) => html`<${Fields} value=${value} change=${change} marked=${marked} named=${named} />
   ${position(value) && html`<${Place} label="the document" value=${value} change=${change} />`}
-  ${children}${change && html`<${NewField} value=${value} change=${change} examples=${examples} named=${named} />`}`;
+  ${change && html`<${NewField} value=${value} change=${change} examples=${examples} named=${named} />`}`;
+
+const useSchemaFields = collection => useLoaded(() => call("GET", `/schemas/${encodeURIComponent(collection)}/fields`), [collection])[0]?.fields ?? [];
 
 /** `edits` has for each edited field the `base` that the person saw, and the new `value`. Other fields follow the node. */
-function DocumentForm({ path, stored: { document, changed }, edits, setEdits, save }) {
+function DocumentForm({ collection, path, stored: { document, changed }, edits, setEdits, save }) {
   const [turn, setTurn] = useState(0);
+  const fields = useSchemaFields(collection);
   // After a save whose response was lost, the node has the edit. A second one would count or append twice.
   const unsaved = [...edits].filter(([name, edit]) => !isSame(edit.value, document[name]));
   const [base, value] = ["base", "value"].map(side => unsaved.reduce((whole, [name, edit]) => replaced(whole, [name], edit[side]), document));
@@ -37,7 +39,7 @@ function DocumentForm({ path, stored: { document, changed }, edits, setEdits, sa
   };
   const overtaken = changedFields(base, document);
   return html`<${Form} submit=${edits.size > 0 && save && `Save ${[...edits.keys()].join(", ")}`} run=${store} discard=${discard} isSticky>
-      <${Content} key=${turn} value=${value} change=${save && change} marked=${changed} />
+      <${Content} key=${turn} value=${value} change=${save && change} marked=${changed} named=${fields} />
       ${overtaken.map(name => html`<p class="notice" role="status">While you edited ${name}, it was changed to: <${Value} value=${document[name] ?? null} /></p>`)}<//>
     <${Command} method="PATCH" path=${path} type="application/merge-patch+json" body=${edits.size ? Object.fromEntries([...edits].map(([name, edit]) => [name, edit.value ?? null])) : { field: "value" }} />`;
 }
@@ -110,7 +112,7 @@ export function Document({ collection, id, settings }) {
     <div class="bar"><h1>${id}</h1>${stored && !save && html`<span class="faint">Read only</span>`}
       ${stored?.expires_at && html`<span class="behind">Expires ${moment(stored.expires_at)}</span>`}
       ${stored && save && !isLatest && stored.document.moved_to == null && html`<button type="button" aria-expanded=${isMoving} onClick=${() => setMoving(!isMoving)}>Move</button>`}
-      ${stored && rights.delete && html`<${Action} run=${remove} ask=${`Delete ${id} on all nodes? ${isLatest ? "It cannot be restored." : "Its history stays, so you can restore it."}`}>Delete<//>`}</div>
+      ${stored && rights.delete && html`<${Action} class="danger last" run=${remove} ask=${`Delete ${id} on all nodes? ${isLatest ? "It cannot be restored." : "Its history stays, so you can restore it."}`}>Delete<//>`}</div>
     <${Problem} error=${error} />
     ${stored && isMoving && html`<${MoveDocument} collection=${collection} id=${id} close=${() => setMoving(false)} />`}
     <${MovedNotice} collection=${collection} to=${stored?.document.moved_to} />
@@ -118,7 +120,7 @@ export function Document({ collection, id, settings }) {
     ${stored && html`<${Delivery} path=${path} version=${stored.version} />`}
     ${stored && html`<div role="tablist" class="tabs">${Object.entries(TABS).map(([name, title]) => html`<button role="tab" aria-selected=${String(tab === name)} onClick=${() => setTab(name)}>${title}</button>`)}</div>
       <div role="tabpanel" aria-label=${TABS[tab]}>
-      ${tab === "form" && html`<${DocumentForm} path=${path} stored=${stored} edits=${edits} setEdits=${setEdits} save=${save} />`}
+      ${tab === "form" && html`<${DocumentForm} collection=${collection} path=${path} stored=${stored} edits=${edits} setEdits=${setEdits} save=${save} />`}
       ${tab === "json" && html`<${Json} raw=${indent(rawDocument(stored.response))} save=${save} /><p class="faint">Version <code>${stored.version}</code></p><${Command} path=${path} />`}
       ${tab === "history" && history}
       ${tab === "nodes" && html`<h2>Nodes with this version</h2><${Replicas} path=${path} version=${stored.version} />
@@ -135,7 +137,7 @@ export function NewDocument({ collection, settings, examples, prefixes, close })
   const [value, change] = useState({});
   const [json, setJson] = useState();
   const [created, setCreated] = useState();
-  const [{ fields = [] } = {}] = useLoaded(() => call("GET", `/schemas/${encodeURIComponent(collection)}/fields`), [collection]);
+  const fields = useSchemaFields(collection);
   const save = async () => {
     const [id, body, parameters] = [withPrefix(prefix, draft.id.trim()), json ?? value, { ttl: draft.ttl.replaceAll(" ", "") }];
     const written = id ? await call("PUT", documentPath(collection, id) + query(parameters), body, { "if-none-match": "*" })
@@ -149,6 +151,6 @@ export function NewDocument({ collection, settings, examples, prefixes, close })
   return html`<section class="panel"><h2>New document</h2>${created && html`<p role="status">${created} is saved.</p>`}
     <${Form} submit="Create" run=${save} discard=${close}>${prefixInput}<${Input} label="Id" placeholder="generated" ...${field("id")} />
       ${settings?.history === "latest" && html`<${Input} label="Expires after" placeholder=${settings.ttl ?? "never, or such as 10m, 1h, 30d"} ...${field("ttl")} />`}
-      ${json === undefined ? html`<${Content} value=${value} change=${change} examples=${examples} named=${fields}><${SchemaChoices} fields=${fields} value=${value} change=${change} /><//><div><button type="button" onClick=${() => setJson(JSON.stringify(value, null, 2))}>Edit as JSON</button></div>`
+      ${json === undefined ? html`<${Content} value=${value} change=${change} examples=${examples} named=${fields} /><div><button type="button" onClick=${() => setJson(JSON.stringify(value, null, 2))}>Edit as JSON</button></div>`
         : html`<textarea aria-label="JSON" rows="8" spellcheck=${false} value=${json} onInput=${event => setJson(event.target.value)} />`}<//></section>`;
 }

@@ -4,15 +4,17 @@ import { html, useState } from "./preact.js";
 import { call } from "./api.js";
 import { usePoll } from "./hooks.js";
 import { PagedDevices } from "./paged.js";
-import { Action, Command, Copyable, Form, Input, Problem, Select, Table, count, useDraft } from "./parts.js";
+import { Action, Command, Copyable, Form, Input, Problem, Select, Table, count, span, useDraft } from "./parts.js";
 import { Revoke, RevokedNotice, some } from "./revoke.js";
 import { groupPath } from "./rights.js";
+import { DeviceName, ago } from "./states.js";
 
 /**
  * @typedef {import("./placing.js").Placement} Placement
  * @typedef {import("./revoke.js").Revoked} Revoked
  * @typedef {{ key: string, max: number | null, count: number, revoked: boolean }} Line
- * @typedef {{ name: string, key: string, group: string, enrollment: string, reason: string, objection: string | null }} Pending
+ * @typedef {{ name: string, key: string, host: string | null, address: string | null, pending_secs: number, last_asked_secs: number, group: string,
+ *   enrollment: string, reason: string, objection: string | null }} Pending
  */
 
 const POLL_MS = 3000;
@@ -43,7 +45,7 @@ export function Enrollment({ group, lines, again }) {
   };
   const ask = "Revoke this line for good? Its devices stay, and further ones wait for approval.";
   const row = (/** @type {Line} */ line) => html`<tr key=${line.key}><td><code>${line.key.slice(0, 10)}</code></td><td>${line.count.toLocaleString()}</td>
-    <td>${state(line)}</td><td>${!line.revoked && html`<${Action} ask=${ask} run=${() => revoke(line.key)}>Revoke the line<//>`}</td></tr>`;
+    <td>${state(line)}</td><td>${!line.revoked && html`<${Action} class="danger" ask=${ask} run=${() => revoke(line.key)}>Revoke the line<//>`}</td></tr>`;
   return html`<section><h2>One line for a disk image</h2><p>Each device that has an enrollment line makes a key of its own, and joins this group.</p>
     <${Table} label="Enrollment lines" heads=${["key", "devices", "state", ""]} rows=${lines.map(row)} /><${RevokedNotice} result=${revoked} />
     <${Form} submit="Create line" run=${create}><${Select} label="Devices join" options=${JOINING} ...${field("joining")} />
@@ -72,6 +74,17 @@ function Approve({ device, again }) {
   return html`<${Action} ask=${`Let ${name}, with key ${key.slice(0, 10)}, into ${group}?${doubt}`} run=${() => approve(group, [device]).finally(again)}>Approve<//>`;
 }
 
+/**
+ * Says why a device waits, on its own page.
+ * @param {{ endpoint: string, approved: () => void }} properties
+ */
+export function PendingNotice({ endpoint, approved }) {
+  /** @type {Pending | undefined} */
+  const device = usePoll("/members/pending", POLL_MS)[0]?.devices.find((/** @type {Pending} */ one) => one.key === endpoint);
+  return device && html`<div class="notice">This device gets nothing until you approve it, because ${REASONS[device.reason] ?? device.reason}. It has chosen its name itself, and last asked ${ago(device.last_asked_secs)}.
+    ${device.objection && html` <strong>Be careful: ${device.objection}.</strong>`} <${Approve} device=${device} again=${approved} /></div>`;
+}
+
 /** @param {{ group?: string }} properties Without a group, this lists the devices of all groups. */
 export function PendingDevices({ group }) {
   const [found, error, again] = usePoll("/members/pending", POLL_MS);
@@ -84,12 +97,13 @@ export function PendingDevices({ group }) {
     setRevoked(result);
     again();
   };
-  const row = (/** @type {Pending} */ device) => html`<tr key=${device.key}><td>${device.name}</td>
+  const row = (/** @type {Pending} */ device) => html`<tr key=${device.key}><td><${DeviceName} device=${device} /></td>
     <td><${Approve} device=${device} again=${again} /> <${Revoke} name=${device.name} endpoint=${device.key} others=${[]} isPending done=${rejected} /></td>
-    <td class=${isForgotten(device) ? "wrap" : ""}><code>${isForgotten(device) ? device.key : device.key.slice(0, 10)}</code></td><td>${device.group}</td><td>${REASONS[device.reason] ?? device.reason}</td><td class="behind">${device.objection}</td></tr>`;
+    <td class=${isForgotten(device) ? "wrap" : ""}><code>${isForgotten(device) ? device.key : device.key.slice(0, 10)}</code></td><td>${device.group}</td>
+    <td>for ${span(Math.max(1, device.pending_secs))}<small>last asked ${ago(device.last_asked_secs)}</small></td><td>${REASONS[device.reason] ?? device.reason}</td><td class="behind">${device.objection}</td></tr>`;
   const ask = `Let these devices into ${group}: ${some(plain.map(({ name }) => name))}? Anyone who has the line can claim any name.`;
   return html`<${Problem} error=${error} /><${RevokedNotice} result=${revoked} />
     ${devices.length > 0 && html`<section><h2>Pending devices</h2><p>These devices have asked this hub to enroll them. They get nothing until you approve them.</p>
-      <${PagedDevices} label="Pending devices" search="Find a pending device" heads=${["name", "", "key", "group", "reason", "objection"]} devices=${devices} row=${row} />
+      <${PagedDevices} label="Pending devices" search="Find a pending device" heads=${["name", "", "key", "group", "pending", "reason", "objection"]} devices=${devices} row=${row} />
       ${group && plain.length > 1 && html`<p><${Action} ask=${ask} run=${() => approve(group, plain).finally(again)}>Approve ${count(plain.length, "device")} without an objection<//></p>`}</section>`}`;
 }

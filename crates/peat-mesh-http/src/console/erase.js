@@ -45,8 +45,8 @@ export function EraseDocument({ collection, id, exists, isLatest, done }) {
     done();
   };
   return isAdmin && html`<div class="bar">
-    <${Action} run=${() => erase("")} ask=${`Erase ${id} with its files on all nodes? ${isLatest ? ONLY_DELETE : FINAL}`}>Erase document<//>
-    ${exists && !isLatest && html`<${Action} run=${() => erase("current")} ask=${`Erase all earlier versions of ${id} on all nodes? ${FINAL}`}>Erase earlier versions<//>`}
+    <${Action} class="danger" run=${() => erase("")} ask=${`Erase ${id} with its files on all nodes? ${isLatest ? ONLY_DELETE : FINAL}`}>Erase document<//>
+    ${exists && !isLatest && html`<${Action} class="danger" run=${() => erase("current")} ask=${`Erase all earlier versions of ${id} on all nodes? ${FINAL}`}>Erase earlier versions<//>`}
     ${result && html`<span role="status">${result}</span>`}</div>`;
 }
 
@@ -58,7 +58,7 @@ function RetentionForm({ collection, stored, close }) {
     await despiteOlderNodes(collection, force => call("PUT", retentionPath(collection) + query({ force }), body));
     close();
   };
-  return html`<${Form} submit="Save" run=${save} discard=${close}>
+  return html`<${Form} submit="Save" isDangerous=${Object.values(body).some(Boolean)} run=${save} discard=${close}>
       <${Input} label="Delete unchanged documents after" placeholder="never, or such as 365d" ...${field("delete_after")} />
       <${Input} label="Purge the history of deleted ones after" placeholder="never, or such as 30d" ...${field("purge_after")} /><//>
     <${Command} method="PUT" path=${retentionPath(collection)} body=${body} />`;
@@ -82,6 +82,6 @@ export function DropCollection({ collection, isLatest }) {
   };
   return html`<section class="panel"><h2>Drop the collection</h2>
     <p>This erases all its documents with their files on all nodes. Its rule and other settings stay. ${isLatest ? ONLY_DELETE : FINAL}</p>
-    <${Form} submit=${name === collection && "Erase all documents"} run=${drop}><${Input} label="To confirm, type its name" value=${name} set=${setName} /><//>
+    <${Form} submit=${name === collection && "Erase all documents"} isDangerous run=${drop}><${Input} label="To confirm, type its name" value=${name} set=${setName} /><//>
     ${result && html`<p role="status">${result}</p>`}</section>`;
 }

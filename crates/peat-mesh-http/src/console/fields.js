@@ -5,7 +5,7 @@ import { useNewest } from "./hooks.js";
 import { Action } from "./parts.js";
 import { Attachment, Upload } from "./attachment.js";
 import { WorldMap, around } from "./map.js";
-import { Value, kindOf, position, replaced } from "./values.js";
+import { Value, isSame, kindOf, position, replaced } from "./values.js";
 
 /** Most members of a list or an object that get an input at first. */
 const INPUTS_COUNT_MAX = 100;
@@ -114,8 +114,16 @@ function ListInput({ label, value, change }) {
       ${(kind === "file" || !value.length) && html`<${Upload} add=${withPreview(add)}>Add a file to ${label}<//>`}</div>`}`;
 }
 
-/** The input for a value. Without `change`, the value is only shown. */
-function Editor({ label, value, change: report, isInList }) {
+/** Offers the values that a schema lists. A stored value that it does not list stays, until someone chooses another one. */
+function Choice({ label, value, change, options }) {
+  const title = option => typeof option === "string" ? option : JSON.stringify(option);
+  const all = options.some(option => isSame(option, value)) ? options : [value, ...options];
+  return html`<select aria-label=${label} value=${all.findIndex(option => isSame(option, value))} onChange=${event => change(all[event.target.value])}>
+    ${all.map((option, index) => html`<option value=${index}>${title(option)}${all !== options && index === 0 && " (not in the schema)"}</option>`)}</select>`;
+}
+
+/** The input for a value. Without `change`, the value is only shown. `field` is what the schema says about it. */
+function Editor({ label, value, change: report, isInList, field }) {
   // A text must not turn into a date while it is typed, nor a date into a text.
   const typed = useRef();
   const kind = typed.current?.value === value ? typed.current.kind : kindOf(value);
@@ -127,8 +135,11 @@ function Editor({ label, value, change: report, isInList }) {
   const tagged = { label, value: value?.[kind], change: inner => change({ [kind]: inner }) };
   const textInput = ({ value, change }) => html`<textarea class="text" aria-label=${label} rows=${Math.min(12, (value ?? "").split("\n").length)} value=${value ?? ""}
     onInput=${event => change(event.target.value)} />`;
+  // Other kinds, such as a counter, would lose their type.
+  const isChoice = field?.options.length > 1 && (typeof value !== "object" || value === null || field.options.some(option => isSame(option, value)));
+  if (change && isChoice) return html`<${Choice} ...${own} options=${field.options} />`;
   switch (kind) {
-    case "object": return html`<${Fields} ...${own} />`;
+    case "object": return html`<${Fields} ...${own} named=${field?.fields} />`;
     case "list": return html`<${ListInput} ...${own} />`;
     case "position": return html`<${PositionInput} ...${own} />`;
     case "file": return html`<${Attachment} file=${value} local=${unsaved.get(value)} isLarge />${change && html`<div class="bar"><${Upload} add=${withPreview(change)}>Replace ${label}<//></div>`}`;
@@ -147,8 +158,8 @@ function Editor({ label, value, change: report, isInList }) {
   }
 }
 
-/** The members of an object or a list, except the `hidden` ones. The `marked` ones are highlighted. */
-export function Fields({ label, value, change, hidden = [], marked = [], isInList }) {
+/** The members of an object or a list, except the `hidden` ones. The `marked` ones are highlighted. `named` are the fields of its schema. */
+export function Fields({ label, value, change, hidden = [], marked = [], named = [], isInList }) {
   const [limit, setLimit] = useState(INPUTS_COUNT_MAX);
   const members = Array.isArray(value) ? [...value.entries()] : Object.entries(value).filter(([name]) => !hidden.includes(name));
   const field = ([step, member]) => {
@@ -156,7 +167,7 @@ export function Fields({ label, value, change, hidden = [], marked = [], isInLis
     const own = label ? `${label} ${name}` : name;
     const set = change && (member => change(replaced(value, [step], member)));
     return html`<div key=${step} class=${`field ${marked.includes(step) ? "new" : ""}`}><span>${name}</span>
-      <div><${Editor} label=${own} value=${member} change=${set} isInList=${isInList} /></div>
+      <div><${Editor} label=${own} value=${member} change=${set} isInList=${isInList} field=${named.find(field => field.name === step)} /></div>
       ${set && html`<button type="button" class="remove" title=${`Remove ${own}`} onClick=${() => set(undefined)}><span aria-hidden="true">×</span></button>`}</div>`;
   };
   return html`${members.slice(0, limit).map(field)}

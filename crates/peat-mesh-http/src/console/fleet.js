@@ -1,108 +1,123 @@
-// The leaves of all hubs, in one table. The node searches, sorts and limits, because a fleet can have thousands of devices.
-import { html, useEffect, useState } from "./preact.js";
-import { call, query } from "./api.js";
-import { Device, GroupName, absence, ago, deviceLink } from "./device.js";
+// The leaves of all hubs, in one table. The node filters, sorts and limits, because a fleet can have thousands of devices.
+// @ts-check
+import { html, useState } from "./preact.js";
+import { call } from "./api.js";
+import { BulkActions } from "./bulk.js";
+import { Device, GroupName } from "./device.js";
+import { Filters, fleetLink, fleetPath, readView } from "./filters.js";
 import { usePoll } from "./hooks.js";
-import { Action, Command, Finder, Problem, SortHead, count, size, span } from "./parts.js";
+import { Action, Command, Problem, SortHead, count, size } from "./parts.js";
 import { useSession } from "./session.js";
+import { DeviceName, STATES, State, Warnings, ago, clock, stateDetail, stateName } from "./states.js";
+
+/**
+ * @typedef {import("./states.js").Leaf} Leaf
+ * @typedef {import("./states.js").Listing} Listing
+ * @typedef {import("./filters.js").View} View
+ * @typedef {[title: string, field: string, content: (device: Leaf) => unknown]} Column `field` sorts the column, and is the class of its cells.
+ */
 
 const PAGE_COUNT = 100;
-/** Pause in typing after which the search starts, in milliseconds. */
-const TYPING_MS = 200;
-/** Smaller differences of clocks can come from the delay of a link. In seconds. */
-const CLOCK_SECS_MIN = 2;
+const POLL_MS = 3000;
 
-const WARNINGS = {
-  duplicate: "runs twice",
-  over_share: "beyond its share",
-  needs_upgrade: "needs an upgrade",
-  needs_invitation: "needs a group or a new invitation",
-  refuses_writes: "refuses writes",
-  stranded_writes: "cannot deliver writes",
-  outdated: "lacks a change of its group",
-  not_renewed: "lacks the new secret",
-  hubs_unreached: "reaches no address of its group",
-  group_lost: "has lost its group",
-};
-const warning = name => WARNINGS[name] ?? name;
-const warnings = device => device.warnings.map(name => warning(name) + (name === "stranded_writes" && device.stranded ? ` in ${device.stranded.map(one => one.collection).join(" and ")}` : "")).join(", ");
-
-function syncState({ connected, in_sync, last_in_sync_secs, paused }) {
-  if (paused) return `paused: ${paused.join(", ")}`;
-  if (connected && in_sync) return "✓ yes";
-  return [connected && "catching up", last_in_sync_secs !== null && `last ${ago(last_in_sync_secs)}`].filter(Boolean).join(", ");
-}
-
-function clock({ clock_ahead_secs: ahead }) {
-  if (ahead === null) return "";
-  return Math.abs(ahead) < CLOCK_SECS_MIN ? "right" : `${span(Math.abs(ahead))} ${ahead > 0 ? "ahead" : "behind"}`;
-}
-
-function Ahead({ device: { name, key, ahead } }) {
-  const { isAdmin } = useSession();
-  const [isOrdered, setOrdered] = useState(false);
-  useEffect(() => setOrdered(false), [ahead]);
-  if (!ahead) return ahead === 0 ? "0" : "";
-  const drop = async () => {
-    await call("POST", "/fleet/drop-ahead", { key, ahead });
-    setOrdered(true);
-  };
-  const ask = `Make ${name} drop the ${count(ahead, "document")} by which it is ahead? It may have the last copy. To keep that, run "peat-mesh-node backup --ahead" on the device first.`;
-  return html`${ahead.toLocaleString()} ${isOrdered ? html`<span role="status">(drop ordered)</span>` : isAdmin && html`<${Action} ask=${ask} run=${drop}>Drop<//>`}`;
-}
-
-/** The title of each column, the field that sorts it, and the content of its cells. */
+/** @type {Column[]} */
 const COLUMNS = [
-  ["device", "name", device => html`<a href=${deviceLink(device.key)} title=${`${device.name}, key ${device.key.slice(0, 10)}`}>${device.name}</a>`],
+  ["device", "name", device => html`<${DeviceName} device=${device} />`],
+  ["state", "state", device => html`<${State} state=${device.state} /><small>${stateDetail(device)}</small>`],
   ["group", "group", device => html`<${GroupName} name=${device.group} />`],
-  ["state", "connected", device => device.state === "pending" ? html`<span class="behind">pending</span>` : (device.connected ? "✓ connected" : absence(device)) + (device.inactive_key ? ", inactive key" : "")],
-  ["hub", "hub", device => device.hub],
-  ["last contact", "last_contact_secs", device => ago(device.last_contact_secs)],
-  ["in sync", "in_sync", syncState],
-  ["waiting", "waiting", device => device.waiting.toLocaleString()],
-  ["to device", "bytes_sent", device => size(device.bytes_sent)],
-  ["from device", "bytes_received", device => size(device.bytes_received)],
+  ["last contact", "last_contact_secs", device => device.state !== "pending" && ago(device.last_contact_secs)],
+  ["waiting", "waiting", device => device.waiting > 0 && count(device.waiting, "document")],
+  ["space used", "used_percent", device => device.used_percent !== undefined && `${device.used_percent} %`],
   ["version", "version", device => device.version],
-  ["clock", "clock_ahead_secs", clock],
-  ["ahead", "ahead", device => html`<${Ahead} device=${device} />`],
-  ["warnings", "warnings", device => device.warnings && html`<span class="behind">${warnings(device)}</span>`],
+  ["warnings", "attention", device => html`<${Warnings} device=${device} />`],
 ];
 
-const summary = fleet => `${count(fleet.count, "device")}, ${fleet.connected.toLocaleString()} connected, ${fleet.in_sync.toLocaleString()} in sync`
-  + (fleet.asleep ? `, ${fleet.asleep.toLocaleString()} asleep` : "")
-  + (fleet.ahead > 0 ? `, ${count(fleet.ahead, "document")} ahead` : "")
-  + Object.entries(fleet.warnings ?? {}).map(([name, number]) => `, ${warning(name)}: ${number.toLocaleString()}`).join("")
-  + (fleet.lost_settings ? `, ${count(fleet.lost_settings.length, "lost setting")}` : "");
+/** @type {Column[]} */
+const FURTHER_COLUMNS = [
+  ["hub", "hub", device => device.hub],
+  ["last in sync", "last_in_sync_secs", device => ago(device.last_in_sync_secs)],
+  ["to device", "bytes_sent", device => size(device.bytes_sent)],
+  ["from device", "bytes_received", device => size(device.bytes_received)],
+  ["clock", "clock_ahead_secs", clock],
+  ["ahead", "ahead", device => device.ahead?.toLocaleString()],
+];
 
-/** Points to the leaves, which the picture of the mesh leaves out. It does show `self`, the name of this node. */
-export function FleetLink({ self }) {
-  const [fleet] = usePoll("/fleet?limit=1", 5000);
-  return fleet?.count > 0 && fleet.devices[0].name !== self && html`<p>The picture leaves out the <a href="#/fleet">fleet</a>: ${summary(fleet)}.</p>`;
+/** @param {Listing} fleet */
+const summary = fleet => `${count(fleet.count, "device")}: `
+  + Object.keys(STATES).filter(state => fleet.states[state] > 0).map(state => `${fleet.states[state].toLocaleString()} ${stateName(state)}`).join(", ");
+
+/** Points to the leaves, which the picture of the mesh leaves out. */
+export function FleetLink() {
+  /** @type {Listing | undefined} */
+  const fleet = usePoll("/fleet?limit=0", 5000)[0];
+  return fleet && fleet.count > 0 && html`<p>The picture leaves out the <a href="#/fleet">fleet</a> of ${summary(fleet)}.</p>`;
 }
 
-export const Fleet = ({ path }) => path.length > 0 ? html`<${Device} key=${path.join("/")} id=${path.join("/")} />` : html`<${Devices} />`;
+/** @param {{ path: string[] }} properties */
+export const Fleet = ({ path }) => path.length > 0 ? html`<${Device} key=${path.join("/")} id=${path.join("/")} />` : html`<${Devices} view=${readView()} />`;
 
-function Devices() {
-  const [text, setText] = useState("");
-  const [view, setView] = useState({ search: "", order: "name", limit: PAGE_COUNT });
-  const change = changes => setView(view => ({ ...view, ...changes }));
-  useEffect(() => {
-    if (text.trim() === view.search) return;
-    const timer = setTimeout(change, TYPING_MS, { search: text.trim(), limit: PAGE_COUNT });
-    return () => clearTimeout(timer);
-  }, [text]);
-  const path = `/fleet${query(view)}`;
-  const [fleet, error] = usePoll(path, 3000);
-  const row = device => html`<tr key=${device.key} class=${device.connected || device.state === "asleep" ? "" : "faint"}>${COLUMNS.map(([, , content]) => html`<td>${content(device)}</td>`)}</tr>`;
-  return html`<h1>Fleet</h1><${Problem} error=${error} />
+/** @param {{ view: View, page: number, matches: number }} properties */
+function Pager({ view, page, matches }) {
+  const last = Math.ceil(matches / PAGE_COUNT);
+  /** @type {(number: number, title: string) => unknown} */
+  const turn = (number, title) => html`<a class="button" href=${fleetLink({ ...view, page: number > 1 ? String(number) : undefined })} onClick=${() => scrollTo(0, 0)}>${title}</a>`;
+  return (last > 1 || page > 1) && html`<nav class="bar" aria-label="Pages">${page > 1 && turn(Math.min(page - 1, last), "Previous")}
+    ${page <= last && html`<span>Page ${page} of ${last}</span>`}${page < last && turn(page + 1, "Next")}</nav>`;
+}
+
+/** @param {{ view: View }} properties */
+function Devices({ view }) {
+  const { isAdmin } = useSession();
+  // By key, so that an order reaches exactly the devices that the admin has seen, also after the list has changed.
+  const [selected, setSelected] = useState(/** @type {Map<string, Leaf>} */ (new Map()));
+  const page = Math.max(1, Math.floor(Number(view.page)) || 1);
+  const path = fleetPath(view, { offset: (page - 1) * PAGE_COUNT || undefined, limit: PAGE_COUNT });
+  const [answer, error, again] = usePoll(path, POLL_MS, async (method, path) => ({ path, fleet: await call(method, path) }));
+  /** @type {Listing | undefined} */
+  const fleet = answer?.fleet;
+  // The rows of the filter before must not pass for those of this one.
+  const isCurrent = answer?.path === path;
+  const isFiltered = Boolean(view.search || view.state || view.group || view.warning);
+  const columns = view.columns === "all" ? [...COLUMNS, ...FURTHER_COLUMNS] : COLUMNS;
+  const devices = fleet && (isCurrent || !error) ? fleet.devices : [];
+  /** @type {(some: Leaf[]) => void} */
+  const select = some => setSelected(now => new Map([...now, ...some.map(device => /** @type {const} */ ([device.key, device]))]));
+  /** @type {(keys: string[]) => void} */
+  const unselect = keys => setSelected(now => {
+    const next = new Map(now);
+    for (const key of keys) next.delete(key);
+    return next;
+  });
+  /** @type {(label: string, some: Leaf[]) => unknown} */
+  const box = (label, some) => {
+    const isChecked = some.every(({ key }) => selected.has(key));
+    return html`<input type="checkbox" aria-label=${label} checked=${isChecked} disabled=${!isCurrent} onChange=${() => isChecked ? unselect(some.map(({ key }) => key)) : select(some)} />`;
+  };
+  const row = (/** @type {Leaf} */ device) => html`<tr key=${device.key}>${isAdmin && html`<td class="choice">${box(`Select ${device.name}`, [device])}</td>`}
+    ${columns.map(([, field, content]) => html`<td class=${field}>${content(device)}</td>`)}</tr>`;
+  const sort = (/** @type {string} */ order) => { location.hash = fleetLink({ ...view, order, page: undefined }); };
+  const shown = new Map(devices.map(device => [device.key, device]));
+  const finish = (/** @type {string[]} */ keys) => {
+    unselect(keys);
+    again();
+  };
+  if (fleet?.count === 0) {
+    return html`<h1>Fleet</h1><${Problem} error=${error} />
+      <p>This node knows no leaves. A leaf is a device that connects only to a hub: a node that has the secret. To invite one, <a href="#/groups">create a group</a> at a hub.</p><${Command} path=${path} />`;
+  }
+  return html`<div class="bar"><h1>Fleet</h1>${fleet && html`<span class="faint">${summary(fleet)}</span>`}</div><${Problem} error=${error} />
     ${fleet?.lost_settings?.map(lost => html`<${Problem} error=${lost} />`)}
-    ${fleet?.count === 0 && html`<p>This node knows no leaves. A leaf is a device that connects only to a hub: a node that has the secret. To invite one, <a href="#/groups">create a group</a> at a hub.</p>`}
-    ${fleet?.count > 0 && html`<p>${summary(fleet)}.</p>
-      <${Finder} label="Find a device" placeholder="Name, group, hub, version or key" text=${text} set=${setText} shown=${fleet.devices.length} matches=${fleet.matches} />`}
-    ${fleet?.devices.length > 0 && html`<div class="scroll" tabindex="0" role="region" aria-label="Devices"><table>
-      <thead><tr>${COLUMNS.map(([title, field]) => html`<${SortHead} title=${title} field=${field} order=${view.order} sort=${order => change({ order, limit: PAGE_COUNT })} />`)}</tr></thead>
-      <tbody>${fleet.devices.map(row)}</tbody></table></div>
-      ${fleet.matches > fleet.devices.length && html`<p><button onClick=${() => change({ limit: view.limit + PAGE_COUNT })}>Show more</button></p>`}
-      <p class="faint">The row of a connected device can be a minute old. Bytes are those of its current or last connection.</p>`}
-    <${Command} path=${path} />`;
+    <${Filters} view=${view} fleet=${fleet} />
+    <div class="bar caption"><span role="status">${fleet && isCurrent && isFiltered && `${fleet.matches.toLocaleString()} of ${count(fleet.count, "device")}`}</span>
+      ${isFiltered && html`<a href=${fleetLink({ order: view.order, columns: view.columns })}>Show all devices</a>`}
+      ${isAdmin && fleet && isCurrent && fleet.matches > 1 && html`<${Action} class="plain" run=${async () => select((await call("GET", fleetPath(view))).devices)}>Select all ${fleet.matches.toLocaleString()}<//>`}
+      <a class="columns-switch" href=${fleetLink({ ...view, columns: view.columns ? undefined : "all" })}>${view.columns ? "Fewer columns" : "More columns"}</a></div>
+    ${devices.length > 0 && html`<div class="scroll" tabindex="0" role="region" aria-label="Devices" aria-busy=${!isCurrent}><table class="devices">
+      <thead><tr>${isAdmin && html`<td class="choice">${box("Select this page", devices)}</td>`}
+        ${columns.map(([title, field]) => html`<${SortHead} title=${title} field=${field} order=${view.order ?? "name"} sort=${sort} />`)}</tr></thead>
+      <tbody>${devices.map(row)}</tbody></table></div>`}
+    ${fleet && html`<${Pager} view=${view} page=${page} matches=${fleet.matches} />`}
+    ${devices.length > 0 && html`<p class="faint">The row of a connected device can be a minute old.${view.columns && " Bytes are those of its current or last connection."}</p>`}
+    <${Command} path=${path} />
+    ${isAdmin && html`<${BulkActions} selected=${[...selected].map(([key, device]) => shown.get(key) ?? device)} finish=${finish} />`}`;
 }

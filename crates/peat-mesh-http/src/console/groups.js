@@ -1,13 +1,13 @@
 // The groups of a fleet: their list, and the page of one.
 // @ts-check
 import { html } from "./preact.js";
-import { deviceLink } from "./device.js";
 import { Enrollment, PendingDevices } from "./enrollment.js";
 import { usePoll } from "./hooks.js";
 import { PagedDevices } from "./paged.js";
 import { Command, Problem, Table, count, moment } from "./parts.js";
 import { AddDevices, InviteInto } from "./placing.js";
 import { GroupRights, NewGroup, groupLink, groupPath, joined } from "./rights.js";
+import { deviceLink } from "./states.js";
 
 /**
  * @typedef {import("./rights.js").Rights & { name: string, count: number, outdated: number }} Listed
@@ -46,7 +46,7 @@ function View({ name }) {
   if (name) return html`<${Group} name=${name} groups=${found?.groups ?? []} />`;
   return html`<h1>Groups</h1><${Problem} error=${error} />
     <p>A group has the rights and the hubs of many leaves. Each leaf gets a change when it next connects, and needs no visit.</p>
-    <${Table} label="Groups" heads=${["name", "devices", "outdated", "own collections", "reads", "writes", "hubs"]} rows=${found?.groups.map(groupRow)} />
+    <${Table} label="Groups" heads=${["name", "devices", "outdated", "own collections", "also reads", "also writes", "hubs"]} rows=${found?.groups.map(groupRow)} />
     <${Command} path="/groups" /><${PendingDevices} /><${NewGroup} />`;
 }
 

@@ -4,6 +4,8 @@ import { apiUrl, call, parse } from "./api.js";
 
 /** Events of this time are passed on together, so that a flood of changes does not block the page. In milliseconds. */
 const EVENTS_MS = 100;
+/** Longest wait of a hidden page before it looks whether it is visible again, in milliseconds. */
+const HIDDEN_MS = 1000;
 /** Wait before a stream that the node has refused is opened again, in milliseconds. */
 const REOPEN_MS = 5000;
 
@@ -14,8 +16,8 @@ export function useNewest(value) {
   return newest;
 }
 
-/** Requests a path regularly while the page is visible. Returns the newest value, the error of the last request, and a function that asks now. */
-export function usePoll(path, everyMs, request = call) {
+/** Requests a path regularly while the page is visible. Returns the newest value, the error of the last request, and a function that asks now. A change of `cause` asks now, too. */
+export function usePoll(path, everyMs, request = call, cause) {
   const [state, setState] = useState({});
   const [turn, setTurn] = useState(0);
   useEffect(() => {
@@ -31,11 +33,11 @@ export function usePoll(path, everyMs, request = call) {
         if (ended) return;
         setState(last => ({ value: next.value ?? last.value, error: next.error }));
       }
-      timer = setTimeout(ask, everyMs);
+      timer = setTimeout(ask, document.hidden ? Math.min(everyMs, HIDDEN_MS) : everyMs);
     };
     ask();
     return () => { ended = true; clearTimeout(timer); };
-  }, [path, everyMs, turn]);
+  }, [path, everyMs, turn, cause]);
   return [state.value, state.error, () => setTurn(turn => turn + 1)];
 }
 

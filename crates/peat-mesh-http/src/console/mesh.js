@@ -1,4 +1,4 @@
-// The first view: all nodes of the formation, their connections, and why something is not in sync.
+// All nodes of the formation, their connections, and why something is not in sync.
 import { html, useMemo, useState } from "./preact.js";
 import { call } from "./api.js";
 import { usePoll } from "./hooks.js";
@@ -163,16 +163,18 @@ export function Mesh({ state: sync }) {
   const lost = formation.unreachable ? `, ${formation.unreachable} unreachable` : "";
   return html`
     <div class="bar"><h1>${count(formation.known - formation.left, "node")}${lost}</h1>
-      <${Action} run=${change} ask=${isOnline && question} class=${isOnline ? "" : "primary"}>${isOnline ? "Cut the network of this node" : "Connect this node again"}<//></div>
+      ${!isOnline && html`<${Action} run=${change} class="primary">Connect this node again<//>`}</div>
     <${Problem} error=${error} />
     ${!isOnline && html`<p class="notice" role="status">This node is offline, because someone has cut its network here. You can still edit documents, on both sides.</p>`}
     ${sync && html`<p role="status" class=${sync.in_sync ? "" : "behind"}>${sync.summary[0].toUpperCase() + sync.summary.slice(1)}.</p>`}
     ${sync?.clock && html`<p class="notice" role="status">Wrong clock: ${sync.clock.warning}.</p>`}
-    <${FleetLink} self=${topology.node_id} />
+    <${FleetLink} />
     <${Picture} nodes=${nodes} reasons=${reasons} chosen=${chosen} choose=${choose} />
     ${nodes.filter(node => node.node_id === chosen).map(node => html`<${Details} node=${node} />`)}
     <${Loads} peers=${sync?.peers ?? []} />
     <${Risks} blobs=${sync?.blobs} />
     <${Timeline} events=${past?.events ?? []} asOf=${topology.as_of} />
+    ${isOnline && html`<section class="hazard"><div><h2>Try a partition</h2><p>This node stops syncing with all others, for all its users, until you connect it again.</p></div>
+      <${Action} run=${change} ask=${question} class="danger">Cut the network of this node<//></section>`}
     <${Command} path="/topology" /><${Command} path="/sync" />`;
 }

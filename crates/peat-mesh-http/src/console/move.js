@@ -1,4 +1,4 @@
-// The form that moves a document to another id, and the notice in the old document.
+// The form that moves a document to another id, and the marks of the old document.
 // @ts-check
 import { html, useState } from "./preact.js";
 import { call, documentLink, documentPath } from "./api.js";
@@ -22,3 +22,10 @@ export function MoveDocument({ collection, id, close }) {
 /** @param {{ collection: string, to: unknown }} props */
 export const MovedNotice = ({ collection, to }) =>
   typeof to === "string" && html`<p class="notice" role="status">This document has moved to <a href=${documentLink(collection, to)}>${to}</a>.</p>`;
+
+/** @param {Record<string, unknown>} document */
+export const hasMoved = document => typeof document.moved_to === "string";
+
+/** @param {{ collection: string, document: Record<string, any> }} props */
+export const MovedMark = ({ collection, document }) =>
+  hasMoved(document) && html`<small>moved to <a href=${documentLink(collection, document.moved_to)}>${document.moved_to}</a></small>`;

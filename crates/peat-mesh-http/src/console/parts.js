@@ -34,6 +34,9 @@ export const list = text => text.split(/[\s,;]+/).filter(Boolean);
 /** Shows an error, if there is one. */
 export const Problem = ({ error }) => error ? html`<p class="problem" role="alert">${error.message}</p>` : null;
 
+/** Shows how full something is. `used` has `bytes` and `bytes_max`. */
+export const Meter = ({ label, used }) => html`<meter aria-label=${label} value=${used.bytes} max=${used.bytes_max} high=${0.75 * used.bytes_max} />`;
+
 const quoted = text => `'${text.replaceAll("'", `'"'"'`)}'`;
 
 export function Copyable({ text, label }) {
@@ -88,10 +91,10 @@ export function Action({ run, ask, disabled, children, ...attributes }) {
 }
 
 /** A form that runs an asynchronous action, and shows its error. `submit` is the title of its button; without one, nothing can be sent. */
-export function Form({ submit, run, discard, isSticky, children }) {
+export function Form({ submit, run, discard, isSticky, isDangerous, children }) {
   const { busy, error, start } = useAction(run);
   return html`<form class="form" onSubmit=${event => { event.preventDefault(); if (submit) start(); }}>${children}
-    ${submit && html`<div class=${`bar ${isSticky ? "sticky" : ""}`}><button class="primary" disabled=${busy}>${submit}</button>
+    ${submit && html`<div class=${`bar ${isSticky ? "sticky" : ""}`}><button class=${isDangerous ? "primary danger" : "primary"} disabled=${busy}>${submit}</button>
       ${discard && html`<button type="button" onClick=${discard}>Discard</button>`}<${Problem} error=${error} /></div>`}</form>`;
 }
 

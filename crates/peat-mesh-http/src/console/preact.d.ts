@@ -2,3 +2,4 @@
 
 export function html(strings: TemplateStringsArray, ...values: unknown[]): unknown;
 export function useState<T>(first: T): [T, (next: T | ((last: T) => T)) => void];
+export function useEffect(effect: () => void | (() => void), inputs: unknown[]): void;

@@ -27,6 +27,15 @@ async function tryOut(order) {
   }
 }
 
+/**
+ * Sends an order without a preview. If it needs force, the admin is asked.
+ * @param {Order} order
+ */
+export async function sendWithForce(order) {
+  const { objection } = await tryOut(order);
+  return send(order, { force: objection && confirm(`The hub refuses: ${objection}. Use force?`) || undefined });
+}
+
 /** @param {{ plan: Plan, description: Description, done: (answer: any) => void }} properties */
 function Preview({ plan: { order, objection }, description: { content, button, confirm }, done }) {
   const [isForced, setForced] = useState(false);

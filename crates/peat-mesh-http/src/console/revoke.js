@@ -49,18 +49,18 @@ export function Revoke({ name, endpoint, others, isPending, send = call, done })
   if (open) {
     return html`<div class="panel question" role="group" aria-label=${`Revoke ${name}`}>
       <p role="alert">${open.question} It has an enrollment line, with which a thief can enroll further devices. If you revoke the line, new devices with it wait for approval.</p>
-      <div class="bar"><${Action} class="primary" run=${() => revoke(open)}>Revoke it and its line<//>
-        <${Action} run=${() => revoke(open, { keep_enrollment: true })}>Revoke it, and keep the line<//><button onClick=${() => setOpen(undefined)}>Cancel</button></div></div>`;
+      <div class="bar"><${Action} class="primary danger" run=${() => revoke(open)}>Revoke it and its line<//>
+        <${Action} class="danger" run=${() => revoke(open, { keep_enrollment: true })}>Revoke it, and keep the line<//><button onClick=${() => setOpen(undefined)}>Cancel</button></div></div>`;
   }
   const key = endpoint.slice(0, 10);
   if (isPending) {
     const question = `Lock out the pending device ${name}, with key ${key}, for good?`;
-    return html`<${Action} run=${() => ask({ question, body: { key: endpoint }, kept: [], title: `Key ${key}, which has asked as ${name},` })}>Reject<//>`;
+    return html`<${Action} class="danger" run=${() => ask({ question, body: { key: endpoint }, kept: [], title: `Key ${key}, which has asked as ${name},` })}>Reject<//>`;
   }
   const all = `Lock ${name} out for good${others.length > 0 ? `, with all its ${others.length + 1} keys` : ""}?`;
   const one = `Revoke only key ${key}? ${name} can still connect with ${count(others.length, "other key")}.`;
-  return html`<${Action} run=${() => ask({ question: all, body: { name }, kept: [], title: name })}>Revoke<//>
-    ${others.length > 0 && html` <${Action} run=${() => ask({ question: one, body: { key: endpoint }, kept: others, title: name })}>Only this key<//>`}`;
+  return html`<${Action} class="danger" run=${() => ask({ question: all, body: { name }, kept: [], title: name })}>Revoke<//>
+    ${others.length > 0 && html` <${Action} class="danger" run=${() => ask({ question: one, body: { key: endpoint }, kept: others, title: name })}>Only this key<//>`}`;
 }
 
 /** @param {EnrollmentKey} line */

@@ -3,7 +3,7 @@
 import { html, useState } from "./preact.js";
 import { call, documentLink, query } from "./api.js";
 import { useLoaded } from "./hooks.js";
-import { Action, Command, Form, Problem, Select, Table, count } from "./parts.js";
+import { Action, Command, Form, Problem, Table, count } from "./parts.js";
 
 const EXAMPLE = { required: ["name"], properties: { name: { type: "string" } } };
 /** The search stops when it has this many documents. */
@@ -11,20 +11,6 @@ const UNFIT_COUNT_MAX = 100;
 
 /** @typedef {{ id: string, violations: { path: string, message: string }[] }} UnfitDocument */
 /** @typedef {{ documents: UnfitDocument[], checked: number, next: string | null }} UnfitPage */
-
-/** @typedef {{ name: string, options: unknown[] }} SchemaField */
-
-/**
- * Offers the values that the schema lists for the fields of a new document.
- * @param {{ fields: SchemaField[], value: Record<string, unknown>, change: (value: object) => void }} properties
- */
-export function SchemaChoices({ fields, value, change }) {
-  return fields.filter(({ name, options }) => options.length > 1 && Object.hasOwn(value, name)).map(({ name, options }) => {
-    const titled = options.map(option => [JSON.stringify(option), typeof option === "string" ? option : JSON.stringify(option)]);
-    return html`<${Select} key=${name} label=${`Choices for ${name}`} options=${titled} value=${JSON.stringify(value[name])}
-      set=${(/** @type {string} */ json) => change({ ...value, [name]: JSON.parse(json) })} />`;
-  });
-}
 
 /** @param {{ collection: string, path: string }} properties */
 function Unfit({ collection, path }) {
@@ -72,7 +58,7 @@ export function Schema({ collection }) {
         onInput=${(/** @type {{ target: HTMLTextAreaElement }} */ event) => edit(event.target.value)} /><//>`}
     ${(saved ?? found)?.warnings?.map((/** @type {string} */ warning) => html`<p class="notice" role="alert" key=${warning}>${warning}</p>`)}
     ${stored && html`<p class="bar">${found.lenient && html`<${Action} run=${() => send("PUT", JSON.stringify(stored))}>Set again<//>`}<button onClick=${() => setChecks(checks + 1)}>Check documents</button>
-      <${Action} ask=${`Delete the schema of ${collection}?`} run=${() => send("DELETE")}>Delete schema<//></p>`}
+      <${Action} class="danger" ask=${`Delete the schema of ${collection}?`} run=${() => send("DELETE")}>Delete schema<//></p>`}
     ${stored && checks > 0 && html`<${Unfit} key=${checks} collection=${collection} path=${path} />`}
     <${Command} method="PUT" path=${path} body=${stored ?? EXAMPLE} /></section>`;
 }

@@ -3,7 +3,7 @@
 import { html } from "./preact.js";
 import { documentLink } from "./api.js";
 import { usePoll } from "./hooks.js";
-import { Problem, Table, size, span } from "./parts.js";
+import { Meter, Problem, Table, size, span } from "./parts.js";
 
 /** @typedef {{ name: string, bytes: number, bytes_max: number, full_in_secs: number | null, warning: string | null }} Resource */
 /** @typedef {{ name: string, documents: number, bytes: number }} Collection */
@@ -20,7 +20,7 @@ export function SpaceWarnings() {
 
 /** @param {Resource} one */
 const resourceRow = one => html`<tr key=${one.name} class=${one.warning ? "behind" : ""}><td>${one.name}</td>
-  <td><meter aria-label=${`Used ${one.name}`} value=${one.bytes} max=${one.bytes_max} /> ${size(one.bytes)} of ${size(one.bytes_max)}</td>
+  <td><${Meter} label=${`Used ${one.name}`} used=${one} /> ${size(one.bytes)} of ${size(one.bytes_max)}</td>
   <td>${one.full_in_secs === null ? "no growth measured" : one.full_in_secs > YEAR_SECS ? "over a year" : span(one.full_in_secs)}</td></tr>`;
 
 /** @param {Collection} one */

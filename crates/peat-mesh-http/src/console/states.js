@@ -1,0 +1,155 @@
+// How a device is named, and what its state and its warnings are called. All views of a fleet use these words.
+// @ts-check
+import { html } from "./preact.js";
+import { moment, span } from "./parts.js";
+
+/**
+ * A row of `/fleet`.
+ * @typedef {object} Leaf
+ * @property {string} name
+ * @property {string} key
+ * @property {string} state
+ * @property {string} [host]
+ * @property {string} [address]
+ * @property {string} [group]
+ * @property {string | null} hub
+ * @property {number | null} last_contact_secs
+ * @property {number | null} last_in_sync_secs
+ * @property {number} [pending_secs]
+ * @property {string} [due_at]
+ * @property {number} waiting
+ * @property {number} bytes_sent
+ * @property {number} bytes_received
+ * @property {string | null} version
+ * @property {number | null} clock_ahead_secs
+ * @property {number | null} ahead
+ * @property {number} [used_percent]
+ * @property {string[]} [attention]
+ * @property {string[]} [warnings]
+ * @property {string[]} [paused]
+ * @property {{ collection: string }[]} [stranded]
+ * @property {boolean} [inactive_key]
+ */
+
+/**
+ * The response of `/fleet`.
+ * @typedef {object} Listing
+ * @property {number} count
+ * @property {number} matches
+ * @property {number} need_attention
+ * @property {Record<string, number>} states
+ * @property {Record<string, number>} groups
+ * @property {Record<string, number>} attention
+ * @property {Record<string, number>} [warnings]
+ * @property {{ message: string }[]} [lost_settings]
+ * @property {Leaf[]} devices
+ */
+
+/** Smaller differences of clocks can come from the delay of a link. In seconds. */
+const CLOCK_SECS_MIN = 2;
+/** Begins the name of a problem that a device reports itself. */
+const OWN_REPORT = "reports:";
+
+/**
+ * What each state means, in the order in which they are shown.
+ * @type {Record<string, string>}
+ */
+export const STATES = {
+  in_sync: "connected, and nothing waits",
+  syncing: "connected, and documents are on their way",
+  asleep: "hung up until its next sync",
+  paused: "connected, but a collection waits for a lost setting",
+  off: "not connected",
+  invited: "has never connected",
+  pending: "waits for approval",
+};
+
+/** @type {Record<string, string>} */
+const WARNINGS = {
+  duplicate: "runs twice",
+  over_share: "beyond its share",
+  needs_upgrade: "needs an upgrade",
+  needs_invitation: "needs a group or a new invitation",
+  refuses_writes: "refuses writes",
+  stranded_writes: "cannot deliver writes",
+  outdated: "outdated (lacks a change of its group)",
+  not_renewed: "lacks the new secret",
+  hubs_unreached: "reaches no address of its group",
+  group_lost: "has lost its group",
+  paused: "waits for a lost setting",
+  ahead: "has documents that the hubs lack",
+  overdue: "has missed its sync",
+  silent: "silent for over 4 days",
+  refused: "refused by this hub",
+  wrong_clock: "wrong clock",
+  low_space: "low on space",
+};
+
+/** @param {string} nameOrKey */
+export const deviceLink = nameOrKey => `#/fleet/${encodeURIComponent(nameOrKey)}`;
+
+/** @param {number | null} seconds */
+export const ago = seconds => seconds === null ? "never" : seconds < 1 ? "now" : `${span(seconds)} ago`;
+
+/**
+ * Returns the name that `peat-mesh-node fleet` prints.
+ * @param {string} state
+ */
+export const stateName = state => state.replace("_", " ");
+
+/** @param {string} name One of `attention`. */
+export const warningName = name => name.startsWith(OWN_REPORT) ? `reports a problem (${name.slice(OWN_REPORT.length).replaceAll("_", " ")})` : WARNINGS[name] ?? name;
+
+/** @param {Leaf} device */
+export function clock({ clock_ahead_secs: ahead }) {
+  if (ahead === null) return null;
+  return Math.abs(ahead) < CLOCK_SECS_MIN ? "right" : `${span(Math.abs(ahead))} ${ahead > 0 ? "ahead" : "behind"}`;
+}
+
+/**
+ * Returns a warning with its details.
+ * @param {Leaf} device @param {string} name
+ */
+export function warning(device, name) {
+  /** @type {Record<string, string | null | undefined>} */
+  const details = {
+    stranded_writes: device.stranded?.map(one => one.collection).join(" and "),
+    paused: device.paused?.join(" and "),
+    wrong_clock: clock(device),
+    low_space: `${device.used_percent} % used`,
+  };
+  return warningName(name) + (details[name] ? ` (${details[name]})` : "");
+}
+
+/**
+ * Only what needs attention stands out. The other warnings end when the device connects.
+ * @param {{ device: Leaf }} properties
+ */
+export const Warnings = ({ device }) => (device.attention ?? device.warnings) && html`<span class=${device.attention ? "behind" : "faint"}>${
+  [...new Set([...device.attention ?? [], ...device.warnings ?? []])].map(name => warning(device, name)).join(", ")}</span>`;
+
+/** @param {{ state: string }} properties */
+export const State = ({ state }) => html`<span class=${`status ${state}`} title=${STATES[state]}>${stateName(state)}</span>`;
+
+/**
+ * Returns what the state alone leaves open.
+ * @param {Leaf} device
+ */
+export const stateDetail = ({ state, due_at, pending_secs, inactive_key }) => [
+  due_at && `${state === "asleep" ? "due" : "was due"} ${moment(due_at)}`,
+  pending_secs !== undefined && `for ${span(Math.max(1, pending_secs))}`,
+  inactive_key && "inactive key",
+].filter(Boolean).join(", ");
+
+/** @param {{ host?: string | null }} properties */
+export const Claim = ({ host }) => host && html`<span title="The device says this about itself. Nothing proves it.">calls itself <q>${host}</q></span>`;
+
+/**
+ * The name as a link, and below it what else tells the device from others.
+ * @param {{ device: { name: string, key: string, host?: string | null, address?: string | null } }} properties
+ */
+export function DeviceName({ device: { name, key, host, address } }) {
+  const hasClaim = host && host !== name;
+  return html`<a href=${deviceLink(key)} title=${`${name}, key ${key.slice(0, 10)}`}>${name}</a>
+    ${(hasClaim || address) && html`<small>${hasClaim && html`<${Claim} host=${host} />`}${hasClaim && address && " · "}${address}</small>`}`;
+}
