@@ -71,12 +71,13 @@ RUN find src crates -name '*.rs' -exec touch {} + \
     && if [ "$(uname -m)" = x86_64 ]; then set -- -C link-arg=-Wl,--icf=all,-z,pack-relative-relocs; fi \
     && cargo rustc --locked --offline --profile image --bin peat-mesh-node -- "$@"
 
-# The image has one layer with Debian, without the files that were removed above, and one with the program.
+# Debian is one layer, without the files that were removed above.
 FROM scratch
 COPY --from=runtime / /
 # A copy between stages does not always keep owners.
 RUN chown 65532:65532 /data
 COPY --from=builder /src/target/image/peat-mesh-node /usr/local/bin/
+COPY LICENSE THIRD-PARTY-NOTICES /usr/share/doc/peat-mesh-node/
 
 ARG VERSION=0.6.0
 ARG REVISION=unknown

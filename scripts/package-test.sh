@@ -77,6 +77,7 @@ check_native_packages() {
     [ "$client/node_modules/.package-lock.json" -nt "$client/package-lock.json" ] || npm ci --prefix "$client" >>"$work/npm.log"
     env -C "$client" npm pack --pack-destination "$root" >>"$work/npm.log"
     npm install --prefix "$root/app" --prefer-offline "$root"/peat-mesh-[0-9]*.tgz >>"$work/npm.log"
+    grep -q '^@noble/hashes ' "$root/app/node_modules/peat-mesh/dist/THIRD-PARTY-NOTICES"
     env -C "$root/app" PATH=/nowhere "$(node -p process.execPath)" --input-type=module \
         -e "import { startNode } from 'peat-mesh/local-node'; await (await startNode()).close();"
 }
@@ -100,6 +101,11 @@ for architecture; do
     [[ $wheel == *manylinux_${glibc/./_}_* ]]
     choose_runner
     if is_native; then check_native_packages; else check_foreign_packages; fi
+    python3 -m zipfile --extract "$wheel" "$root/wheel"
+    for folder in "$root"/{.,usr/share/doc/peat-mesh-node,wheel/*.dist-info/licenses,app/node_modules/peat-mesh-node-linux-*}; do
+        cmp "$folder/LICENSE" "$repository/LICENSE"
+        cmp "$folder/THIRD-PARTY-NOTICES" "$repository/THIRD-PARTY-NOTICES"
+    done
     run=("${runner[@]}" "${run[@]}")
 
     # The node starts only if an upgrade keeps the secret and the variables.

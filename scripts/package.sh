@@ -73,7 +73,7 @@ read_needs() {
 
 make_archive() {
     local name=peat-mesh-node-$version-linux-$architecture
-    install -D -m 644 -t "$work/$name" "$root"/{LICENSE,deploy/peat-mesh-node{,-tls}.service,deploy/node.env}
+    install -D -m 644 -t "$work/$name" "$root"/{LICENSE,THIRD-PARTY-NOTICES,deploy/peat-mesh-node{,-tls}.service,deploy/node.env}
     install "$work/peat-mesh-node" "$work/$name"
     tar -C "$work" --owner=0 --group=0 --sort=name -czf "$packages/$name.tar.gz" "$name"
 }
@@ -86,7 +86,11 @@ Copyright the authors of peat-mesh.
 
 Licensed under the Apache License, Version 2.0. On Debian, its text is in
 /usr/share/common-licenses/Apache-2.0.
+
+The file THIRD-PARTY-NOTICES beside this one has the licenses of the libraries
+in the program.
 END
+    install -m 644 "$root"/{LICENSE,THIRD-PARTY-NOTICES} "$1"
     gzip -9n <"$root/CHANGELOG.md" >"$1/NEWS.gz"
     gzip -9n >"$1/changelog.gz" <<END
 peat-mesh-node (${version/-/\~}) stable; urgency=medium
@@ -149,7 +153,7 @@ make_wheel() {
     release=$(sed -E 's/-([a-z]+)\.?/\1/' <<<"$version")
     local name=peat_mesh_node-$release
     install -D -t "$tree/$name.data/scripts" "$work/peat-mesh-node"
-    install -D -m 644 -t "$tree/$name.dist-info/licenses" "$root/LICENSE"
+    install -D -m 644 -t "$tree/$name.dist-info/licenses" "$root"/{LICENSE,THIRD-PARTY-NOTICES}
     printf '%s\n' "Wheel-Version: 1.0" "Generator: package.sh" "Root-Is-Purelib: false" "Tag: $tag" >"$tree/$name.dist-info/WHEEL"
     cat >"$tree/$name.dist-info/METADATA" <<END
 Metadata-Version: 2.4
@@ -158,6 +162,7 @@ Version: $release
 Summary: $(manifest description)
 License-Expression: Apache-2.0
 License-File: LICENSE
+License-File: THIRD-PARTY-NOTICES
 Classifier: Operating System :: POSIX :: Linux
 Description-Content-Type: text/markdown
 
@@ -171,7 +176,7 @@ END
 make_npm_package() {
     local name=peat-mesh-node-linux-$cpu tree=$work/npm-$architecture/package
     install -D -t "$tree/bin" "$work/peat-mesh-node"
-    install -m 644 "$root/LICENSE" "$tree"
+    install -m 644 "$root"/{LICENSE,THIRD-PARTY-NOTICES} "$tree"
     describe npm startNode >"$tree/README.md"
     # npm cannot check the version of glibc. `preferUnplugged` keeps Yarn from leaving the program in an archive.
     cat >"$tree/package.json" <<END
@@ -187,7 +192,8 @@ make_npm_package() {
   "preferUnplugged": true
 }
 END
-    tar -C "$tree/.." --owner=0 --group=0 -czf "$packages/$name-$version.tgz" package/{package.json,LICENSE,README.md,bin/peat-mesh-node}
+    tar -C "$tree/.." --owner=0 --group=0 -czf "$packages/$name-$version.tgz" \
+        package/{package.json,LICENSE,THIRD-PARTY-NOTICES,README.md,bin/peat-mesh-node}
 }
 
 [ $# -gt 0 ] || set -- amd64 arm64

@@ -5,9 +5,9 @@ set -euo pipefail
 cd "$(dirname "$0")/.."
 source tests/suite.sh
 
-folders=(clients/python examples/field-service/truck.py examples/mqtt examples/sensors scripts/fleet scripts/load scripts/released-clients-test.py scripts/site scripts/zip-wheel.py tests/follow/signatures.py tests/mqtt)
+folders=(clients/python examples/field-service/truck.py examples/mqtt examples/sensors scripts/fleet scripts/load scripts/notices.py scripts/released-clients-test.py scripts/site scripts/zip-wheel.py tests/follow/signatures.py tests/mqtt)
 # These get no check of types.
-tests=(tests/console/{erasure,groups,moves,schemas}.py)
+tests=(tests/console/{erasure,groups,hub,moves,schemas}.py)
 [ $# = 0 ] || folders=("$@")
 
 venv=$target/python-lint-venv

@@ -33,6 +33,14 @@ fn image_is_small_and_has_correct_metadata() {
     } else {
         assert!(size < BYTES_MAX, "the image has {size} bytes");
     }
+    for name in ["LICENSE", "THIRD-PARTY-NOTICES"] {
+        let (_, text) =
+            run_image(image, &["--entrypoint=cat"], &[&format!("/usr/share/doc/peat-mesh-node/{name}")]);
+        assert!(
+            text.trim() == fs::read_to_string(root().join(name)).unwrap().trim(),
+            "the image lacks {name}"
+        );
+    }
 
     let config = &all[0]["Config"];
     assert_eq!(config["User"], "65532:65532");
