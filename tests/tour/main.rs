@@ -40,8 +40,7 @@ const LEFT_OUT: [(&str, &str); 2] = [
 ];
 
 /// What an example can need besides local nodes.
-const NEEDS: [&str; 9] =
-    ["cargo", "docker", "kubernetes", "root", "machines", "provider", "postgresql", "nats", "graphviz"];
+const NEEDS: [&str; 7] = ["cargo", "docker", "kubernetes", "root", "machines", "postgresql", "nats"];
 
 /// The pages of released versions whose examples must still work. The pages of one line run in one session.
 const RELEASED: [(&str, &[&str]); 18] = [
