@@ -2,6 +2,7 @@
 //!
 //! Its files are in the folder `console`, and part of the program. They need no build step.
 
+use std::borrow::Cow;
 use std::sync::LazyLock;
 
 use axum::extract::Path;
@@ -18,12 +19,12 @@ const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; i
 
 struct File {
     name: &'static str,
-    content: &'static [u8],
+    content: &'static str,
 }
 
 macro_rules! files {
     ($($name:literal)*) => {
-        [$(File { name: $name, content: include_bytes!(concat!("console/", $name)) }),*]
+        [$(File { name: $name, content: include_str!(concat!("console/", $name)) }),*]
     };
 }
 
@@ -71,7 +72,28 @@ fn respond(file: &File, headers: &HeaderMap) -> Option<Response> {
     if headers.get(header::IF_NONE_MATCH).is_some_and(|known| known.as_bytes() == VERSION.as_bytes()) {
         return Some((StatusCode::NOT_MODIFIED, common).into_response());
     }
-    Some((common, [(header::CONTENT_TYPE, kind)], file.content).into_response())
+    let content = if file.name.ends_with(".js") {
+        without_comments(file.content).into()
+    } else {
+        Cow::from(file.content)
+    };
+    Some((common, [(header::CONTENT_TYPE, kind)], content).into_response())
+}
+
+/// Leaves out the comments that begin a line, which are mostly types. Licenses stay, because they begin with only one star. Each line
+/// keeps its number, for the errors that a browser reports.
+fn without_comments(script: &str) -> String {
+    let mut is_in_comment = false;
+    let lines = script.lines().map(|line| {
+        let text = line.trim_start();
+        if is_in_comment || text.starts_with("/**") {
+            let rest = text.split_once("*/").map(|(_, rest)| rest);
+            is_in_comment = rest.is_none();
+            return rest.unwrap_or_default();
+        }
+        if text.starts_with("//") { "" } else { line }
+    });
+    Vec::from_iter(lines).join("\n")
 }
 
 /// Returns the console, a web page.
@@ -80,7 +102,7 @@ fn respond(file: &File, headers: &HeaderMap) -> Option<Response> {
     responses((status = 200, description = "The page", body = String, content_type = "text/html")),
 )]
 pub(super) async fn page(headers: HeaderMap) -> Result<Response, ApiError> {
-    respond(&File { name: "index.html", content: OUTER_PAGE.as_bytes() }, &headers)
+    respond(&File { name: "index.html", content: &OUTER_PAGE }, &headers)
         .ok_or_else(|| ApiError::NoRoute { path: "/".to_owned() })
 }
 

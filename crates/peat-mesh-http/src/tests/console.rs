@@ -38,6 +38,17 @@ async fn the_console_is_complete_and_small() {
 }
 
 #[tokio::test]
+async fn scripts_lose_their_types_and_keep_their_code_and_licenses() {
+    let rig = Rig::new();
+    let (sent, source) = (rig.get("/console/states.js").await.text, include_str!("../console/states.js"));
+    let line_of_code =
+        |text: &str| text.lines().position(|line| line.starts_with("export function clock")).unwrap();
+    assert_eq!(line_of_code(&sent), line_of_code(source));
+    assert!(source.contains("@typedef") && !sent.contains("@typedef"));
+    assert!(rig.get("/console/preact.js").await.text.contains("MIT License"));
+}
+
+#[tokio::test]
 async fn a_known_file_is_not_sent_again() {
     let rig = Rig::new();
     let etag = rig.get("/console/app.js").await.header("etag").to_owned();
