@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use peat_mesh_runtime::{ClockStatus, LeafState, LeafStatus, LeafWarning};
 
-/// A disk or a store is low on space from this fill, in percent, at which a node also warns of its own space. A store with a
-/// limit refuses writes before it is full, because it keeps a reserve.
+/// A disk or a store is low on space from this fill, in percent of its whole limit. That is below the fill at which a store
+/// reaches its reserve, and refuses writes.
 const LOW_SPACE_PERCENT: u8 = 75;
 /// A device is silent after this long without a contact, which a long weekend does not reach. The alert of the chart has the same time.
 const SILENT_AFTER: Duration = Duration::from_secs(96 * 3_600);
