@@ -441,9 +441,7 @@ impl Node {
             }
         }
         // Anyone can claim a name, so a pending device is never one of the keys of a member.
-        let pending = self.shared.members.pending.borrow().clone();
-        let pending = pending.with_visits().filter(|(device, _)| list.is_pending(device));
-        fleet.extend(pending.map(|(device, visits)| LeafStatus {
+        fleet.extend(self.waiting_devices(&list).into_iter().map(|(device, visits)| LeafStatus {
             host: device.host.as_ref().map(|host| host.as_str().to_owned()),
             address: visits.address.filter(|_| sees_addresses),
             group: Some(device.group.clone()),

@@ -77,9 +77,10 @@ impl Node {
     }
 
     /// Returns the devices that wait at this hub, without judging their names.
-    pub(crate) fn waiting_devices(&self) -> Vec<PendingDevice> {
-        let (list, all) = (self.member_list(), self.shared.members.pending.borrow().clone());
-        all.iter().filter(|device| list.is_pending(device)).cloned().collect()
+    pub(crate) fn waiting_devices(&self, list: &MemberList) -> Vec<(PendingDevice, PendingVisits)> {
+        let all = self.shared.members.pending.borrow().clone();
+        let waiting = all.with_visits().filter(|(device, _)| list.is_pending(device));
+        waiting.map(|(device, visits)| (device.clone(), visits)).collect()
     }
 
     /// Returns the devices that wait at this hub, ordered by name. After a restart of the hub, each is listed when it asks again.

@@ -201,7 +201,7 @@ impl Node {
             _ => None,
         };
         if let Some((name, key)) = &named {
-            if self.waiting_devices().iter().any(|device| device.key == *key && device.enrollment.is_some()) {
+            if self.waiting_devices(list).iter().any(|(it, _)| it.key == *key && it.enrollment.is_some()) {
                 return Err(MemberError::Refused(format!("{name} is pending; use `peat-mesh-node approve`")));
             }
             choice.names.clear();

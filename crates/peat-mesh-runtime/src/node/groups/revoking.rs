@@ -94,7 +94,8 @@ impl Node {
     ) -> Result<Revocation, MemberError> {
         let known = self.shared.fleet.borrow().known.clone();
         // A name must not select the spare device that waits for the name of the stolen one.
-        let pending = if selection.key.is_some() { self.waiting_devices() } else { Vec::new() };
+        let pending = if selection.key.is_some() { self.waiting_devices(list) } else { Vec::new() };
+        let pending = Vec::from_iter(pending.into_iter().map(|(device, _)| device));
         let mut lines = BTreeSet::from_iter(list.enrollments().map(|it| it.key));
         lines.extend(list.places().filter_map(|place| Some(place.enrolled?.0)));
         // So a scrapped device of an earlier secret can leave the fleet view.
