@@ -13,7 +13,7 @@ from admins import expiry, members, proxy, tables
 from erasure import erasure
 from fleet import fleet
 from groups import enrollment, groups, large_group, sleep
-from hub import crowd, large_fleet, overview
+from hub import crowd, large_fleet, overview, unready_hub
 from links import lost_phone
 from moves import moves
 from space import space
@@ -182,7 +182,7 @@ def formations(browser):
 
 def main():
     tests = {test.__name__: test for test in (partition, cut, collections, large, formations, lost_phone, people, provider, tables, expiry, members, proxy, fleet, large_fleet)}
-    tests.update(schema=schema, schema_form=schema_form, prefix=prefix, erasure=erasure, moves=moves, space=space, groups=groups, enrollment=enrollment, large_group=large_group, sleep=sleep, overview=overview)
+    tests.update(schema=schema, schema_form=schema_form, prefix=prefix, erasure=erasure, moves=moves, space=space, groups=groups, enrollment=enrollment, large_group=large_group, sleep=sleep, overview=overview, unready_hub=unready_hub)
     usual = list(tests)
     tests.update(crowd=crowd)
     options = argparse.ArgumentParser()

@@ -148,7 +148,7 @@ def enrollment(browser: Browser) -> None:
 
         go(page, "groups/trucks")
         with device("truck-3", hub, line):
-            expect(row(page, "Pending devices", "truck-3")).to_contain_text("its line is revoked")
+            expect(row(page, "Pending devices", "truck-3")).to_contain_text("its enrollment line is revoked")
             button(page, "Approve").click()
             expect(row(page, "Devices", "truck-3")).to_be_visible()
         field(page, "Devices join").select_option("max")

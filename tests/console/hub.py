@@ -127,6 +127,17 @@ def overview(browser: Browser) -> None:
         browser.close()
 
 
+def unready_hub(browser: Browser) -> None:
+    """The first page is needed most when `/ready` answers with an error status."""
+    with node(HUB, PEAT_STATIC_PEERS="hub-berlin@127.0.0.1:1") as hub:
+        hub.call("POST", "/members/invite", {"name": "van", "own": ["orders"]})
+        page = browser.open(f"{hub.url}/#token={hub.admin}", expected=["503"])
+        expect(page.get_by_role("heading", level=1)).to_have_text(re.compile(r"This hub has \d problem"))
+        card(page, "This hub").get_by_role("link", name=re.compile("^sync: .*hub-berlin")).click()
+        expect(page).to_have_url(re.compile("#/node$"))
+        browser.close()
+
+
 def crowd(browser: Browser) -> None:
     """Runs only if it is named, because its 300 real vans need minutes and several GB."""
     with depot(300, full=217, off=range(11, 300, 25), pending=3) as hub:

@@ -86,7 +86,7 @@ function Frame({ exchanged, warning, leave }) {
       ${!who.rights && html`<p class="notice" role="alert">Ask an admin, because ${warning ?? "this login has no rights: PEAT_ROLES has none of its roles"}.</p>`}
       ${who.isAdmin && html`<${SpaceWarnings} />`}
       ${exchanged && html`<details class="panel"><summary>Log in your phone, too</summary><${LoginLink} name=${who.name} token=${exchanged} /></details>`}
-      <${views[view][1]} path=${view === wanted ? rest : []} state=${state} /></main>`;
+      <${views[view][1]} path=${view === wanted ? rest : []} state=${state} node=${node} /></main>`;
 }
 
 function App() {

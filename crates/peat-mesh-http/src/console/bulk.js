@@ -2,6 +2,7 @@
 // @ts-check
 import { html, useState } from "./preact.js";
 import { call } from "./api.js";
+import { approvalQuestion, approveKeys } from "./enrollment.js";
 import { useLoaded } from "./hooks.js";
 import { Action, Select, count } from "./parts.js";
 import { sendWithForce } from "./preview.js";
@@ -68,9 +69,8 @@ async function approve(devices) {
   const left = asking.filter(({ objection }) => objection).map(({ name, objection }) => `${name} (${objection})`);
   if (asking.length < keys.size) left.push(`${count(keys.size - asking.length, "device")} (no longer pending here)`);
   if (plain.length === 0) return { done: [], left };
-  const groups = some([...new Set(plain.map(({ group }) => group))]);
-  if (!confirm(`Let ${count(plain.length, "device")} into ${groups}: ${some(plain.map(({ name }) => name))}? Anyone who has the line can claim any name.`)) return undefined;
-  const outcome = await sendAll(plain, ({ group = "", keys }) => call("POST", `${groupPath(group)}/approvals`, { keys }));
+  if (!confirm(approvalQuestion(plain))) return undefined;
+  const outcome = await sendAll(plain, ({ group = "", keys }) => approveKeys(group, keys));
   return { ...outcome, left: [...left, ...outcome.left] };
 }
 

@@ -20,7 +20,7 @@ import { DeviceName, ago } from "./states.js";
 const POLL_MS = 3000;
 const JOINING = [["approve", "after approval, under their host names"], ["max", "by themselves, under names that come from their keys"]];
 /** @type {Record<string, string>} */
-const REASONS = { approval: "its line needs approval", used_up: "its line is used up", revoked: "its line is revoked", retired: "it comes with a retired secret" };
+const REASONS = { approval: "its enrollment line needs approval", used_up: "its enrollment line is used up", revoked: "its enrollment line is revoked", retired: "it comes with a retired secret" };
 
 /** @param {Pending} device Whether it has no line, so that only a retired secret stands behind its name and its group. */
 const isForgotten = device => /^0+$/.test(device.enrollment);
@@ -58,11 +58,18 @@ export function Enrollment({ group, lines, again }) {
 
 /**
  * Approves devices by their keys, so that none gets in that has asked since the admin has looked.
- * @param {string} group @param {{ key: string }[]} devices
+ * @param {string} group @param {string[]} keys
+ * @returns {Promise<Placement>}
  */
+export const approveKeys = (group, keys) => call("POST", `${groupPath(group)}/approvals`, { keys });
+
+/** @param {Pending[]} devices */
+export const approvalQuestion = devices => `Let ${count(devices.length, "device")} into ${some([...new Set(devices.map(({ group }) => group))])}: ${
+  some(devices.map(({ name }) => name))}? Anyone who has the line can claim any name.`;
+
+/** @param {string} group @param {{ key: string }[]} devices */
 async function approve(group, devices) {
-  /** @type {Placement} */
-  const { skipped } = await call("POST", `${groupPath(group)}/approvals`, { keys: devices.map(({ key }) => key) });
+  const { skipped } = await approveKeys(group, devices.map(({ key }) => key));
   if (skipped.length > 0) throw new Error(`Not approved: ${some(skipped.map(({ name, note }) => `${name} (${note})`))}.`);
 }
 
@@ -101,9 +108,8 @@ export function PendingDevices({ group }) {
     <td><${Approve} device=${device} again=${again} /> <${Revoke} name=${device.name} endpoint=${device.key} others=${[]} isPending done=${rejected} /></td>
     <td class=${isForgotten(device) ? "wrap" : ""}><code>${isForgotten(device) ? device.key : device.key.slice(0, 10)}</code></td><td>${device.group}</td>
     <td>for ${span(Math.max(1, device.pending_secs))}<small>last asked ${ago(device.last_asked_secs)}</small></td><td>${REASONS[device.reason] ?? device.reason}</td><td class="behind">${device.objection}</td></tr>`;
-  const ask = `Let these devices into ${group}: ${some(plain.map(({ name }) => name))}? Anyone who has the line can claim any name.`;
   return html`<${Problem} error=${error} /><${RevokedNotice} result=${revoked} />
     ${devices.length > 0 && html`<section><h2>Pending devices</h2><p>These devices have asked this hub to enroll them. They get nothing until you approve them.</p>
       <${PagedDevices} label="Pending devices" search="Find a pending device" heads=${["name", "", "key", "group", "pending", "reason", "objection"]} devices=${devices} row=${row} />
-      ${group && plain.length > 1 && html`<p><${Action} ask=${ask} run=${() => approve(group, plain).finally(again)}>Approve ${count(plain.length, "device")} without an objection<//></p>`}</section>`}`;
+      ${group && plain.length > 1 && html`<p><${Action} ask=${approvalQuestion(plain)} run=${() => approve(group, plain).finally(again)}>Approve ${count(plain.length, "device")} without an objection<//></p>`}</section>`}`;
 }

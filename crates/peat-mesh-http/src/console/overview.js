@@ -102,11 +102,11 @@ const Space = ({ resources, low }) => html`<${Card} title="Space" number=${low +
     ${one.warning && one.full_in_secs !== null && `, full in ${span(one.full_in_secs)}`}</dd>`)}</dl>
   <p><a href=${fleetLink({ order: "-used_percent" })}>${low > 0 ? `${subject(low, "device is", "devices are")} low on space` : "Space of the devices"}</a></p><//>`;
 
-/** @param {{ state?: Record<string, any> }} properties The response of `/sync`. */
-export function Overview({ state: sync }) {
+/** @param {{ state?: Record<string, any>, node?: Record<string, any> }} properties The responses of `/sync` and `/node`. */
+export function Overview({ state: sync, node }) {
   const path = fleetPath(NEEDY, { limit: SHOWN_COUNT });
-  const polls = [usePoll(path, POLL_MS), usePoll("/ready", POLL_MS), usePoll("/node", POLL_MS), usePoll("/space", POLL_MS)];
-  const [fleet, ready, node, space] = polls.map(([value]) => value);
+  const polls = [usePoll(path, POLL_MS), usePoll("/ready", POLL_MS), usePoll("/space", POLL_MS)];
+  const [fleet, ready, space] = polls.map(([value]) => value);
   const error = polls.map(([, error]) => error).find(Boolean);
   const [conflicts, conflictsError] = usePoll("/conflicts", CONFLICTS_POLL_MS, countConflicts);
   if (!fleet || !ready || !node || !space || !sync) return html`<h1>Overview</h1><${Problem} error=${error} />`;
