@@ -30,6 +30,14 @@ fn check_write_arrives(leaf: &LabNode, hub: &LabNode, id: &str) {
     until(id, || if hub.documents("notes").contains_key(id) { Ok(()) } else { Err(leaf.log()) });
 }
 
+/// Waits until the fleet view has the only leaf in sync, with this address.
+fn until_shown(hub: &LabNode, address: Option<&str>) {
+    until("the leaf in the fleet view", || match hub.get("/api/v1/fleet")["devices"][0].take() {
+        device if device["state"] == "in_sync" && device["address"].as_str() == address => Ok(()),
+        device => Err(device.to_string()),
+    });
+}
+
 pub fn leaf_uses_the_relay_only_without_a_direct_path(lab: &Lab) {
     let world = lab.lan();
     let (_relay, relay_machine) = relay(&world);
@@ -48,6 +56,7 @@ pub fn leaf_uses_the_relay_only_without_a_direct_path(lab: &Lab) {
     leaf.until_peer("hub", "without an answer", |peer| peer["last_error"].is_string());
     let hub = depot.serve(&depot.knowing(&entry));
     check_write_arrives(&leaf, &hub, "truck:direct");
+    until_shown(&hub, Some("203.0.113.2"));
     lab.timeline.pass(SETTLING);
     let before = received(&relay_machine);
     lab.timeline.pass(QUIET);
@@ -61,6 +70,7 @@ pub fn leaf_uses_the_relay_only_without_a_direct_path(lab: &Lab) {
     check_write_arrives(&leaf, &hub, "truck:relayed");
     lab.timeline.measured("a write has crossed the relay", blocked);
     leaf.process.line_with("Relay: connected to");
+    until_shown(&hub, None);
 
     depot.space.exec("iptables -w -F INPUT");
     truck.space.exec("iptables -w -F INPUT");

@@ -36,7 +36,7 @@ pub struct LeafDetails {
     pub sessions: Vec<LeafSession>,
     /// What it has last said about itself. `None` for a leaf of version 0.4.
     pub health: Option<Arc<LeafHealth>>,
-    /// From where its packets have last come. `None` if they came through a relay, or to a hub of version 0.5.
+    /// From where it has last connected. `None` if that was through a relay, or to a hub of version 0.5.
     pub address: Option<IpAddr>,
 }
 

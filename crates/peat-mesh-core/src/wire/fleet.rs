@@ -137,7 +137,7 @@ impl LeafReport {
         })
     }
 
-    /// Returns from where the packets of the leaf have last come.
+    /// Returns from where the leaf has last connected.
     #[must_use]
     pub fn address(&self) -> Option<IpAddr> {
         self.details.as_ref()?.address

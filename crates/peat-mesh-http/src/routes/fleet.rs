@@ -100,7 +100,7 @@ pub(super) struct FleetDevice {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(required = false, nullable = false)]
     host: Option<String>,
-    /// The IP address from which its packets have last come. Only present for admins, and not if they came through a relay.
+    /// The IP address from which it has last connected. Only present for admins, and not if that was through a relay.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(required = false, nullable = false)]
     address: Option<String>,

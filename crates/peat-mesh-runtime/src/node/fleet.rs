@@ -132,7 +132,7 @@ pub struct LeafStatus {
     pub key: EndpointId,
     /// What it calls its machine. Nothing proves that. `None` unless it and its hub run version 0.6.
     pub host: Option<String>,
-    /// From where its packets have last come. `None` through a relay, at a hub of version 0.5, and for a caller who is no admin.
+    /// From where it has last connected. `None` through a relay, at a hub of version 0.5, and for a caller who is no admin.
     pub address: Option<IpAddr>,
     /// Its group. For a pending device, that of its enrollment line.
     pub group: Option<NodeName>,
