@@ -30,7 +30,7 @@ These need root and the program peat-mesh-node. --docs is the number of leaves, 
   swarm-compare    packets of swarm leaves and of real ones, `sleeping` and `connected` [100; an interval of 15 s]
 
 --json writes the figures to a file, --table also prints them as a table. --check exits with 1 if a budget is missed.
-For `documents` and the swarm: --node measures another build of peat-mesh-node.
+For `memory`, `documents` and the swarm: --node measures another build of peat-mesh-node.
 For `documents`, `lifecycle` and `swarm-compare`: --only measures the parts whose name contains the text.";
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -126,7 +126,7 @@ pub(crate) struct Task {
 pub(crate) struct Arguments {
     pub(crate) tasks: Vec<Task>,
     pub(crate) json: Option<PathBuf>,
-    /// A `peat-mesh-node` program. Only `documents` and the swarm use it.
+    /// A `peat-mesh-node` program. Only `memory`, `documents` and the swarm use it.
     pub(crate) node: Option<PathBuf>,
     /// The parts of `documents`, `lifecycle` or `swarm-compare` to measure: those whose name contains this text.
     pub(crate) only: String,

@@ -1,14 +1,19 @@
 //! Documents for the measurements: with about 200 bytes of JSON, the airports of the demo, and large ones.
 
+use std::net::SocketAddr;
+
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use peat_mesh::internals::put_bytes;
 use peat_mesh::{DocId, Node};
 use serde_json::{Map, Value, json};
 
+use crate::http::{Client, is_success};
 use crate::nodes::Failed;
 
 /// Default number of concurrent writes.
 pub(crate) const AT_ONCE_COUNT: usize = 512;
+/// Documents in one import.
+const IMPORT_COUNT: usize = 10_000;
 /// The 400 airports of `peat-mesh-node demo`.
 const AIRPORTS: &str = include_str!("../../../src/bin/peat-mesh-node/demo/airports.ndjson");
 /// Airports in each town.
@@ -132,6 +137,24 @@ pub(crate) async fn write(
         .buffer_unordered(at_once.max(1))
         .try_fold(0, |sum, bytes| async move { Ok(sum + bytes) })
         .await
+}
+
+/// Imports the first `count` documents over HTTP.
+pub(crate) async fn import(http: SocketAddr, collection: &str, count: usize) -> Result<(), Failed> {
+    let line = |number| {
+        let id = format!("x{number}");
+        format!("{}\n", json!({"collection": collection, "id": id, "document": document(number, 0)}))
+    };
+    for from in (0..count).step_by(IMPORT_COUNT) {
+        let lines: String = (from..count.min(from + IMPORT_COUNT)).map(line).collect();
+        let mut client = Client::connect(http).await?;
+        let (status, answer) =
+            client.post("/api/v1/import", lines.len() as u64, [Ok(lines.into_bytes())].into_iter()).await?;
+        if !is_success(status) {
+            return Err(format!("the import failed: {}", String::from_utf8_lossy(&answer)).into());
+        }
+    }
+    Ok(())
 }
 
 /// Changes one document `count` times. Returns the bytes of the changes.

@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use serde_json::{Value, json};
 
 use crate::figure::Figure;
-use crate::http::{Client, is_success};
+use crate::http::Client;
 use crate::machine::Machine;
 use crate::nodes::{Failed, Formation, Node};
 use crate::report::Report;
@@ -21,8 +21,6 @@ use crate::{fill, puts};
 const UPDATES_COUNT: usize = 10;
 /// The join has this many times as many documents.
 const JOIN_FACTOR: usize = 10;
-/// Documents in one import.
-const IMPORT_COUNT: usize = 10_000;
 /// Updates of the single document per second.
 const HOT_PER_S: u32 = 100;
 /// Long measurements compare the first of this many parts with the last one.
@@ -137,21 +135,7 @@ async fn writes(kept: Kept, docs: usize, has_updates: bool, report: &mut Report)
 
 async fn join(kept: Kept, docs: usize, report: &mut Report) -> Result<(), Failed> {
     let (formation, first) = kept.start().await?;
-    let line = |number| {
-        json!({"collection": "things", "id": format!("x{number}"), "document": fill::document(number, 0)})
-            .to_string()
-            + "\n"
-    };
-    for from in (0..docs).step_by(IMPORT_COUNT) {
-        let lines: String = (from..docs.min(from + IMPORT_COUNT)).map(line).collect();
-        let mut client = Client::connect(first.http).await?;
-        let path = "/api/v1/import";
-        let (status, answer) =
-            client.post(path, lines.len() as u64, [Ok(lines.into_bytes())].into_iter()).await?;
-        if !is_success(status) {
-            return Err(format!("the import failed: {}", String::from_utf8_lossy(&answer)).into());
-        }
-    }
+    fill::import(first.http, "things", docs).await?;
     let second = formation.start("second", &[&first]).await?;
     let rate = docs as f64 * 1e3 / second.holds(docs as u64).await?;
     report.add(

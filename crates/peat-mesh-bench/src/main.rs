@@ -125,7 +125,7 @@ async fn run(task: Task, arguments: &Arguments) -> Result<Report, Failed> {
         Scenario::Differ => reconnect::differ(docs).await,
         Scenario::Puts => puts::run(docs).await,
         Scenario::Queries => queries::run(docs).await,
-        Scenario::Memory => memory::run(docs).await,
+        Scenario::Memory => memory::run(docs, program).await,
         Scenario::Idle => idle::run(docs, secs).await,
         Scenario::Fanout => fanout::run(docs).await,
         Scenario::Bigdoc => bigdoc::run(docs).await,

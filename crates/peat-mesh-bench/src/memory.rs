@@ -1,5 +1,7 @@
 //! Measures the memory of an idle node with many documents, and its start time.
 
+use std::path::Path;
+
 use crate::figure::Figure;
 use crate::machine::Machine;
 use crate::nodes::{Failed, Formation};
@@ -9,18 +11,18 @@ use crate::{fill, usage};
 /// Measured numbers of documents, as divisors of the largest one.
 const PARTS: [usize; 3] = [100, 10, 1];
 
-pub(crate) async fn run(docs: usize) -> Result<Report, Failed> {
+pub(crate) async fn run(docs: usize, program: Option<&Path>) -> Result<Report, Failed> {
     let sizes = PARTS.map(|part| (docs / part).max(1));
     let [least, _, most] = sizes;
     let mut report =
         Report::new("memory", format!("a node is started again with {least} to {most} documents"));
-    let formation = Formation::new()?;
+    let formation = Formation::running(program)?;
     let machine = Machine::measure(formation.path(), &mut report).await?;
     let mut found = Vec::new();
     for size in sizes {
         let name = format!("node-{size}");
         let node = formation.start(&name, &[]).await?;
-        node.fill(size, 1, 0, fill::AT_ONCE_COUNT).await?;
+        fill::import(node.http, "airports", size).await?;
         let filled = node.usage()?.rss_bytes as f64 / 1e6;
         node.stop().await?;
         let store = usage::folder_bytes(&formation.folder(&name))? as f64;
@@ -42,7 +44,7 @@ pub(crate) async fn run(docs: usize) -> Result<Report, Failed> {
             "MB",
         ));
         report.add(Figure::new(
-            format!("{size} documents: RSS after writing, before the restart"),
+            format!("{size} documents: RSS after the import, before the restart"),
             filled,
             "MB",
         ));
