@@ -31,12 +31,17 @@ RUN groupadd --gid 65532 peat \
     # Last, because the removal of the others needs them.
     && $purge debconf perl-base \
     # Libraries that only the removed packages have needed.
-    && $purge libgcrypt20 libgpg-error0 liblz4-1 \
+    && $purge libaudit-common libaudit1 libcap-ng0 libcap2 libcrypt1 libgcrypt20 libgpg-error0 liblz4-1 libuuid1 \
     # Tables for old character sets, which only iconv uses.
     && rm -rf /usr/lib/*-linux-gnu/gconv \
     # Libraries that no program here loads, a second copy of tini, and what only the installation of packages needs.
-    && rm -f /usr/lib/*-linux-gnu/libmvec.so* /usr/lib/*-linux-gnu/libbrotlienc.so* /usr/bin/tini-static /usr/bin/localedef \
-        /sbin/ldconfig /var/lib/dpkg/info/*.symbols /var/lib/dpkg/info/*.templates \
+    && (cd /usr/lib/*-linux-gnu && rm -f libbrotlienc.so* libc_malloc_debug.so* libmemusage.so libmvec.so* libnsl.so.1 libpcprofile.so) \
+    && (cd /usr/bin && rm -f dpkg-deb dpkg-divert dpkg-split dpkg-statoverride dpkg-trigger localedef tini-static) \
+    && (cd /var/lib/dpkg && rm -f available status-old info/*.symbols info/*.templates) \
+    && rm -f /sbin/ldconfig \
+    # Manuals and changelogs. The licenses stay.
+    && find /usr/share/doc -type f ! -name copyright -delete \
+    && rm -rf /usr/share/bug /usr/share/lintian /usr/share/man /usr/share/polkit-1 /usr/share/zsh \
     && rm -rf /etc/apt /var/cache/apt /var/cache/debconf /var/lib/apt /var/log/* /tmp/* /etc/*- \
     && mkdir -p /data
 
