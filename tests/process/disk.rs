@@ -336,7 +336,7 @@ fn node_is_not_ready_after_the_read_that_finds_corruption() {
     fs::write(&path, bytes).unwrap();
 
     let node = setup.serve();
-    assert!((0..10_000).any(|_| node.get("/api/v1/ready").0 == 200));
+    node.until_ready();
     assert!(node.get("/api/v1/documents/maps/150").0 >= 500);
     let (status, ready) = node.get("/api/v1/ready");
     assert!(status == 503 && ready["checks"][0]["detail"].to_string().contains("corrupt"), "{ready}");

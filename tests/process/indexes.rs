@@ -34,6 +34,6 @@ fn index_beyond_the_limit_is_refused_or_says_why_it_is_not_built() {
         assert_eq!(define(node, "c/z").0, 422);
     }
     assert_eq!(alice.http().request("DELETE", "/api/v1/indexes/c/i0", None).unwrap().0, 204);
-    assert!((0..10_000).any(|_| alice.get("/api/v1/indexes/c/z").1["complete"] == true));
+    alice.until_answer("/api/v1/indexes/c/z", |index| index["complete"] == true);
     assert_eq!(alice.get("/api/v1/indexes/c/z").1["error"], Value::Null);
 }

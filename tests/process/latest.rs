@@ -1,6 +1,6 @@
 //! Collections without history, from outside: everything that works with documents, and expiry.
 
-use peat_mesh_testing::{Answer, Http, Pair, Process, Setup, secret_text};
+use peat_mesh_testing::{Answer, Http, Pair, Process, Setup, secret_text, until};
 use serde_json::{Value, json};
 
 const JSON: &str = "content-type: application/json\r\n";
@@ -153,9 +153,10 @@ fn imports_queries_indexes_and_backups_work() {
         check_with(&node, "POST import?ttl=1h", "content-type: application/x-ndjson\r\n", &lines, 200);
     assert_eq!(report["imported"], 600);
     assert!(check(&node, "GET documents/p/d599", "", 200)["expires_at"].is_string());
-    check(&node, "PUT indexes/p/n", r#"{"fields":["doc.n"]}"#, 202);
+    // The build runs beside the answer, and either can end first.
+    assert!(matches!(send(&node, "PUT indexes/p/n", JSON, r#"{"fields":["doc.n"]}"#).status, 201 | 202));
     let query = "GET documents/p?filter=doc.n%3E=598&explain=true";
-    assert!((0..10_000).any(|_| check(&node, query, "", 200)["explain"]["index"] == "n"));
+    until("the index is used", || check(&node, query, "", 200)["explain"]["index"] == "n");
     check(&node, "PUT documents/p/d000", r#"{"n":1000}"#, 200);
     check(&node, "DELETE documents/p/d599", "", 204);
     let found = check(&node, query, "", 200);
@@ -195,7 +196,7 @@ fn rules_apply_to_reads_writes_and_live_queries() {
     check_with(&node, "PUT collections/p", &admin, r#"{"history":"latest"}"#, 201);
     let rule = r#"{"read":"doc.of == auth.name","write":"new.of == auth.name"}"#;
     check_with(&node, "PUT rules/p", &admin, rule, 200);
-    assert!((0..10_000).any(|_| node.get("/api/v1/ready").0 == 200));
+    node.until_ready();
     let mut live = events(&node, "collection=p&snapshot=false", &anna);
     check_with(&node, "PUT documents/p/his", &admin, r#"{"of":"ben"}"#, 201);
     for (request, body, status) in [

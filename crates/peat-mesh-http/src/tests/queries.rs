@@ -1,6 +1,7 @@
 //! Queries, indexes, and deletes by a filter.
 
 use axum::http::{Request, StatusCode};
+use peat_mesh_testing::until_async;
 use serde_json::{Value, json};
 
 use super::rig::{Reply, Rig};
@@ -120,10 +121,18 @@ async fn an_index_is_used_once_it_is_complete() {
     let explained = async || rig.get(&query).await.json()["explain"].clone();
     assert_eq!(explained().await, json!({"index": null, "documents_read": 4}));
     let reply = put(r#"{"geo":"doc.position"}"#).await;
-    assert_eq!(reply.status, StatusCode::CREATED);
-    let index =
-        json!({"name": "place", "definition": {"geo": "doc.position"}, "complete": true, "progress": 1.0});
-    assert_eq!(reply.json(), index);
+    let state = |complete: bool, progress: f64| {
+        let definition = json!({"geo": "doc.position"});
+        json!({"name": "place", "definition": definition, "complete": complete, "progress": progress})
+    };
+    let index = state(true, 1.0);
+    // The answer does not wait for the build, not even for that of four documents.
+    let answers = [(StatusCode::CREATED, index.clone()), (StatusCode::ACCEPTED, state(false, 0.0))];
+    assert!(answers.contains(&(reply.status, reply.json())), "{reply:?}");
+    until_async("the index is complete", async || {
+        rig.get("/api/v1/indexes/airports/place").await.json() == index
+    })
+    .await;
     assert_eq!(put(r#"{"geo":"doc.position"}"#).await.status, StatusCode::OK);
     assert_eq!(explained().await, json!({"index": "place", "documents_read": 1}));
     assert_eq!(
