@@ -154,7 +154,9 @@ fn imports_queries_indexes_and_backups_work() {
     assert_eq!(report["imported"], 600);
     assert!(check(&node, "GET documents/p/d599", "", 200)["expires_at"].is_string());
     // The build runs beside the answer, and either can end first.
-    assert!(matches!(send(&node, "PUT indexes/p/n", JSON, r#"{"fields":["doc.n"]}"#).status, 201 | 202));
+    let defined = send(&node, "PUT indexes/p/n", JSON, r#"{"fields":["doc.n"]}"#);
+    let state = (defined.status, defined.json()["complete"].as_bool());
+    assert!(matches!(state, (201, Some(true)) | (202, Some(false))), "{state:?}");
     let query = "GET documents/p?filter=doc.n%3E=598&explain=true";
     until("the index is used", || check(&node, query, "", 200)["explain"]["index"] == "n");
     check(&node, "PUT documents/p/d000", r#"{"n":1000}"#, 200);

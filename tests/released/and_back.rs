@@ -66,6 +66,7 @@ impl Model {
             self.change_often(node, &doc, LONG_HISTORY);
         }
         send(node, "PUT", "/indexes/kinds/by-n", "application/json", br#"{"fields": ["doc.n"]}"#);
+        node.until_answer("/api/v1/indexes/kinds/by-n", |index| index["complete"] == true);
     }
 
     /// Makes this many changes of a document, which are one commit.
@@ -188,12 +189,12 @@ impl Model {
         }
         assert!(found["kinds/deleted"].len() > LONG_HISTORY);
         let round = &self.documents["kinds/small"]["n"];
-        let query = format!("/api/v1/documents/kinds?filter=doc.n=={round}&explain=true");
-        let page = node.until_answer(&query, |page| page["explain"]["index"] == "by-n");
+        let (_, page) = node.get(&format!("/api/v1/documents/kinds?filter=doc.n=={round}&explain=true"));
         let ids = page["documents"].as_array().unwrap().iter().map(|found| found["id"].as_str().unwrap());
         let wanted =
             self.documents.iter().filter(|(doc, value)| doc.starts_with("kinds/") && value["n"] == *round);
         assert!(ids.eq(wanted.map(|(doc, _)| &doc["kinds/".len()..])), "{page:.500}");
+        assert_eq!(page["explain"]["index"], "by-n", "{}", page["explain"]);
     }
 }
 
