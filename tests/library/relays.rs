@@ -1,13 +1,13 @@
 //! Nodes that know only the names of their peers and connect over a relay, all on loopback.
 
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener, UdpSocket};
 
 use bytes::Bytes;
 use futures_util::StreamExt;
 use peat_mesh::{
     CheckName, FormationSecret, MemberRights, MemberSelection, Node, NodeName, Relay, RelaySettings,
 };
-use peat_mesh_testing::{skip, until_async};
+use peat_mesh_testing::{reserve_port, skip, until_async};
 use serde_json::json;
 
 use crate::rig::{PATIENCE, TestNode, secret};
@@ -111,17 +111,28 @@ async fn relay_refuses_nodes_of_another_formation_with_the_reason() {
     assert!(standing(&alice).contains("another formation secret"), "{}", standing(&alice));
 }
 
+/// QUIC closes the UDP port in a task of its own, so this needs several threads and many rounds.
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+async fn both_ports_are_free_when_shutdown_returns() {
+    let port = reserve_port();
+    for round in 0..200 {
+        relay(secret(1), port, true).await.0.shutdown().await;
+        assert!(UdpSocket::bind((LOOPBACK, port)).is_ok(), "UDP, round {round}");
+        assert!(TcpListener::bind((LOOPBACK, port)).is_ok(), "TCP, round {round}");
+    }
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn nodes_reconnect_to_a_restarted_relay() {
     let v6 = IpAddr::V6(Ipv6Addr::LOCALHOST);
     if UdpSocket::bind((v6, 0)).is_err() {
         return skip("this machine has no IPv6");
     }
-    let (first, url) = relay(secret(1), 0, true).await;
+    let port = reserve_port();
+    let (first, url) = relay(secret(1), port, true).await;
     let alice = node(secret(1), "alice", LOOPBACK, &url, &[]).await;
     let bob = node(secret(1), "bob", v6, &url, &["alice"]).await;
     check_they_exchange(&alice, &bob).await;
-    let port = first.address().port();
     first.shutdown().await;
     until_async("the loss", async || standing(&alice).contains("not connected")).await;
     alice.put("c/while", json!({"relay": "away"})).await;

@@ -141,9 +141,7 @@ impl Relay {
     pub async fn shutdown(mut self) {
         self.listeners.shutdown().await;
         self.service.shutdown().await;
-        // In a task, so that the task of QUIC gets its turn, and releases the port before this function returns.
-        self.listeners.spawn(address_discovery::close(self.endpoint));
-        self.listeners.join_next().await;
+        address_discovery::close(self.endpoint, self.address).await;
         info!("Relay stopped");
     }
 }

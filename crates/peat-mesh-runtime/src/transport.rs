@@ -8,7 +8,7 @@ mod absence;
 mod accept;
 mod addresses;
 mod backlog;
-mod closing;
+pub(crate) mod closing;
 mod congestion;
 mod connections;
 mod dial;

@@ -11,6 +11,9 @@ use iroh_relay::quic::{ALPN_QUIC_ADDR_DISC, QUIC_ADDR_DISC_CLOSE_CODE, QUIC_ADDR
 use noq::{Endpoint, ServerConfig, TransportConfig, VarInt};
 use noq_proto::crypto::rustls::QuicServerConfig;
 use tokio::task::JoinSet;
+use tokio::time::Instant;
+
+use crate::transport::closing::{RELEASE_MAX, until_free};
 
 /// Most bytes that wait for a connection before the relay accepts it: a few packets of a handshake.
 const WAITING_BYTES_MAX: u64 = 16 * 1024;
@@ -46,10 +49,12 @@ pub(super) async fn run(endpoint: Endpoint) {
     }
 }
 
-/// Closes all connections, and waits until their clients can know it.
-pub(super) async fn close(endpoint: Endpoint) {
+/// Closes all connections, and waits until their clients can know it and the port is free.
+pub(super) async fn close(endpoint: Endpoint, address: SocketAddr) {
     endpoint.close(QUIC_ADDR_DISC_CLOSE_CODE, QUIC_ADDR_DISC_CLOSE_REASON);
     endpoint.wait_idle().await;
+    drop(endpoint);
+    until_free(&[address], Instant::now() + RELEASE_MAX).await;
 }
 
 #[cfg(test)]

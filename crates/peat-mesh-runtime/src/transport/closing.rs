@@ -20,7 +20,7 @@ use super::congestion::Attempt;
 /// Longest wait until the endpoint has closed. QUIC waits for three probe timeouts of a silent peer, but at most for a minute.
 const CLOSE_MAX: Duration = Duration::from_secs(65);
 /// Longest wait until the other parts of the node have dropped the endpoint and their connections.
-const RELEASE_MAX: Duration = Duration::from_secs(4);
+pub(crate) const RELEASE_MAX: Duration = Duration::from_secs(4);
 /// Pause between two checks in this time.
 const CHECK_EVERY: Duration = Duration::from_millis(5);
 /// Time for the packets that close the connections of an endpoint that is replaced.
@@ -68,8 +68,9 @@ impl Transport {
         let deadline = Instant::now() + RELEASE_MAX;
         poll_until(deadline, || !must_abort || Arc::strong_count(&shared) == 1).await;
         drop_endpoint(shared, must_abort);
-        // iroh closes its sockets on another thread, and does not tell when.
-        poll_until(deadline, || !has_fixed_port || !bound.iter().any(is_in_use)).await;
+        if has_fixed_port {
+            until_free(&bound, deadline).await;
+        }
     }
 }
 
@@ -83,7 +84,14 @@ pub(super) async fn release(endpoint: Endpoint, attempts: &FarAttempts, has_fixe
         let _ = timeout_at(deadline, endpoint.close()).await;
     }
     drop_endpoint(endpoint, must_abort);
-    poll_until(deadline, || !has_fixed_port || !bound.iter().any(is_in_use)).await;
+    if has_fixed_port {
+        until_free(&bound, deadline).await;
+    }
+}
+
+/// Waits until the UDP ports of a dropped endpoint are free. QUIC closes its sockets in another task, and does not tell when.
+pub(crate) async fn until_free(bound: &[SocketAddr], deadline: Instant) {
+    poll_until(deadline, || !bound.iter().any(is_in_use)).await;
 }
 
 fn drop_endpoint<T>(owner: T, is_open: bool) {
