@@ -39,7 +39,7 @@ export interface Receipt {
   missedSince?: number;
 }
 
-interface Tables {
+export interface Tables {
   /** By address. */
   row: Row;
   /** By address, for each row that has edits or is stale. `first` is the key of its oldest edit. See `indexes.ts` for `isLogged`. */
@@ -220,7 +220,7 @@ export class Copy {
       changeRow(write, address, stored, (old) => {
         const edit = editOf(old, authorIn(people, split(address)[0]));
         const isOutside = edit.op === 'put' && !edit.isFirst && !old.base;
-        const row = withEdit(old, isOutside ? { ...edit, madeAt: momentOf((position as Tables['cursor'] | undefined)?.cursor, Object.values(old.seen)) } : edit, mayJoin ? seal : undefined);
+        const row = withEdit(old, isOutside ? { ...edit, madeAt: momentOf(position as Tables['cursor'] | undefined, Object.values(old.seen)) } : edit, mayJoin ? seal : undefined);
         return isLatest ? collapsed(row) : packed(write, row);
       }),
     );

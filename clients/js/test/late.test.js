@@ -17,6 +17,9 @@ async function start(t, collection, options, nodes = [office]) {
   return one;
 }
 const move = (address, to, node = office) => node.call('POST', `/documents/${address}/move`, { to });
+/** Waits until a document is so old that a put which follows at once is certainly newer. */
+const untilAged = (collection, id) =>
+  until(async () => (await office.call('POST', '/lookup', { collection, details: true, documents: [{ id }] })).documents[0].details.age_ms > 3000);
 const YEAR_MINUTES = 365 * 24 * 60;
 
 for (const [collection, minutes, place] of [['right', 0, 0], ['ahead', YEAR_MINUTES, 0], ['behind', -YEAR_MINUTES, 0], ['elsewhere', 0, 1]]) {
@@ -38,6 +41,33 @@ for (const [collection, minutes, place] of [['right', 0, 0], ['ahead', YEAR_MINU
     assert.deepEqual(stored, [place ? { closed: true, hours: 6 } : { hours: 6 }, merged, merged, merged]);
   });
 }
+
+test('offline put also merges after a break in the middle of catching up', async (t) => {
+  const anna = await start(t, 'broken');
+  await anna.offline();
+  await office.put('broken/missed', {});
+  // After a day, the phone gives up its cursor, and compares its copy.
+  fastClock(t)(25 * 60);
+  const { fetch } = globalThis;
+  const breaking = t.mock.method(globalThis, 'fetch', (url, request) => {
+    if (/(query|lookup)$/.test(url)) anna.radios[0].set('off');
+    return fetch(url, request);
+  });
+  anna.radios[0].set('on');
+  await until(() => anna.radios[0].state === 'off');
+  breaking.mock.restore();
+  await anna.offline();
+  assert.equal(anna.records()['cursor/broken'].cursor, '');
+
+  await office.put('broken/meanwhile', { closed: true });
+  await untilAged('broken', 'meanwhile');
+  await anna.docs.put('meanwhile', { hours: 6 });
+  // The pause between attempts has grown, and a new token ends it.
+  anna.radios[0].set('on');
+  await anna.mesh.login(token);
+  await anna.synced();
+  assert.deepEqual(await office.get('broken/meanwhile'), { closed: true, hours: 6 });
+});
 
 test('late put and newer values of the same fields are conflicts, and nothing adds up', async (t) => {
   const anna = await start(t, 'both');
@@ -72,8 +102,7 @@ test('late put merges with a newer document whose id was erased before', async (
 test('put of a connected phone replaces a document that is newer than its cursor, but not one that overtakes it', async (t) => {
   const anna = await start(t, 'online');
   await office.put('online/older', { closed: true });
-  const ageMs = async () => (await office.call('POST', '/lookup', { collection: 'online', details: true, documents: [{ id: 'older' }] })).documents[0].details.age_ms;
-  await until(async () => (await ageMs()) > 3000);
+  await untilAged('online', 'older');
   await anna.docs.put('older', { hours: 6 });
   await anna.synced();
 
