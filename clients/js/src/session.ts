@@ -26,6 +26,8 @@ export const TICK_MS = 5_000;
 const SILENT_TICKS_MAX = 3;
 /** Interval of the offers of attached files, and of the search for lost edits, in milliseconds. */
 const OFFER_EVERY_MS = 60_000;
+/** Longest time for which the files of a new connection wait until the documents have caught up, in milliseconds. */
+const FILES_WAIT_MS_MAX = 5_000;
 
 type Report = (live: boolean, trouble?: [error: string, code: ErrorCode], needsLogin?: boolean) => void;
 
@@ -35,6 +37,7 @@ export class Session {
   #subscriptions = new Map<string, Subscription>();
   #outbox: Outbox;
   #work = new Bell();
+  #caughtUp = new Bell();
   #socket?: WebSocket;
   #silentTicks = 0;
   /** Gets the answer to the one comparison that is under way. */
@@ -156,6 +159,7 @@ export class Session {
       const hasSent = await this.#outbox.send(allowed);
       const error = this.#denial ?? all.find(({ error }) => error)?.error;
       report(!this.#denial && all.every(({ isLive }) => isLive), error ? [error, this.#denial ? 'denied' : 'collection'] : this.#outbox.trouble, allowed.length < waiting.length);
+      if (all.every(({ isLive, error }) => isLive || error)) this.#caughtUp.ring();
       if (!hasSent && !all.some(({ isBusy }) => isBusy)) await this.#work.wait(Math.min(tickMs + TICK_MS, this.#outbox.dueMs) - Date.now(), signal);
     }
   }
@@ -207,6 +211,8 @@ export class Session {
     const [bell, { signal }] = [new Bell(), this.ended];
     this.link.copy.listen(['upload/'], signal, bell.ring);
     await sweepUnsent(this.link);
+    // On a link that keeps breaking, a file would use up each connection before the documents and edits have crossed it.
+    await this.#caughtUp.wait(FILES_WAIT_MS_MAX, signal);
     const sendNew = async () => {
       const hasSent = await uploadNext(this.link, this.settings.nodes, this.#needsLogin);
       // The other loop reports the progress.

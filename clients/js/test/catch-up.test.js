@@ -145,6 +145,22 @@ test('status has the progress of an upload', async (t) => {
   assert.equal((await anna.synced()).uploads, undefined);
 });
 
+test('documents and edits cross a link before a file takes it to its break', async (t) => {
+  const anna = await phone(t, [node], { keep: { before: 'true' }, token: () => token });
+  await anna.synced();
+  await anna.offline();
+  await anna.docs.attach(new Blob([noise('photo', 500_000)]));
+  await anna.docs.put('own', { hours: 6 });
+  await node.fill('before', 50, () => ({}));
+  // After a day, catching up takes several requests.
+  fastClock(t)(25 * 60);
+  const link = Object.assign(patchy(anna, 100_000), { onBreak: () => link.set('off') });
+  link.set('on');
+  await until(() => link.breaks > 0);
+  await anna.offline();
+  assert.deepEqual([(await anna.list()).total, await node.get('before/own')], [51, { hours: 6 }]);
+});
+
 test('collection that the truck lacks is named until the phone has got it from the hub', async (t) => {
   await node.put('customers/a', {});
   const truck = await startLeaf(t, node, 'truck-7', { own: ['tours'] });
