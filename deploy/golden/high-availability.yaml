@@ -8,9 +8,9 @@ metadata:
   labels:
     app.kubernetes.io/name: peat-mesh
     app.kubernetes.io/instance: peat-mesh
-    app.kubernetes.io/version: "0.6.0"
+    app.kubernetes.io/version: "0.7.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: peat-mesh-0.6.0
+    helm.sh/chart: peat-mesh-0.7.0
     team: mesh
 data:
   mesh.json: |
@@ -26,9 +26,9 @@ metadata:
   labels:
     app.kubernetes.io/name: peat-mesh
     app.kubernetes.io/instance: peat-mesh
-    app.kubernetes.io/version: "0.6.0"
+    app.kubernetes.io/version: "0.7.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: peat-mesh-0.6.0
+    helm.sh/chart: peat-mesh-0.7.0
     team: mesh
     grafana_dashboard: "1"
   annotations:
@@ -390,9 +390,9 @@ metadata:
   labels:
     app.kubernetes.io/name: peat-mesh
     app.kubernetes.io/instance: peat-mesh
-    app.kubernetes.io/version: "0.6.0"
+    app.kubernetes.io/version: "0.7.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: peat-mesh-0.6.0
+    helm.sh/chart: peat-mesh-0.7.0
     team: mesh
 spec:
   podSelector:
@@ -473,9 +473,9 @@ metadata:
   labels:
     app.kubernetes.io/name: peat-mesh
     app.kubernetes.io/instance: peat-mesh
-    app.kubernetes.io/version: "0.6.0"
+    app.kubernetes.io/version: "0.7.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: peat-mesh-0.6.0
+    helm.sh/chart: peat-mesh-0.7.0
     team: mesh
 spec:
   selector:
@@ -493,9 +493,9 @@ metadata:
   labels:
     app.kubernetes.io/name: peat-mesh
     app.kubernetes.io/instance: peat-mesh
-    app.kubernetes.io/version: "0.6.0"
+    app.kubernetes.io/version: "0.7.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: peat-mesh-0.6.0
+    helm.sh/chart: peat-mesh-0.7.0
     team: mesh
     release: prometheus
 spec:
@@ -572,9 +572,9 @@ metadata:
   labels:
     app.kubernetes.io/name: peat-mesh
     app.kubernetes.io/instance: peat-mesh
-    app.kubernetes.io/version: "0.6.0"
+    app.kubernetes.io/version: "0.7.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: peat-mesh-0.6.0
+    helm.sh/chart: peat-mesh-0.7.0
     team: mesh
 rules:
   - apiGroups: [discovery.k8s.io]
@@ -589,9 +589,9 @@ metadata:
   labels:
     app.kubernetes.io/name: peat-mesh
     app.kubernetes.io/instance: peat-mesh
-    app.kubernetes.io/version: "0.6.0"
+    app.kubernetes.io/version: "0.7.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: peat-mesh-0.6.0
+    helm.sh/chart: peat-mesh-0.7.0
     team: mesh
 roleRef:
   apiGroup: rbac.authorization.k8s.io
@@ -610,9 +610,9 @@ metadata:
   labels:
     app.kubernetes.io/name: peat-mesh
     app.kubernetes.io/instance: peat-mesh
-    app.kubernetes.io/version: "0.6.0"
+    app.kubernetes.io/version: "0.7.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: peat-mesh-0.6.0
+    helm.sh/chart: peat-mesh-0.7.0
     team: mesh
 type: Opaque
 # Not `data`: after `kubectl patch`, as for a stolen secret, that field belongs to kubectl, and Helm 4 refuses to change it.
@@ -630,9 +630,9 @@ metadata:
     # their peers a second time, without the port for QUIC.
     app.kubernetes.io/name: peat-mesh
     app.kubernetes.io/instance: peat-mesh
-    app.kubernetes.io/version: "0.6.0"
+    app.kubernetes.io/version: "0.7.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: peat-mesh-0.6.0
+    helm.sh/chart: peat-mesh-0.7.0
     team: mesh
     app.kubernetes.io/component: broker
   annotations:
@@ -661,9 +661,9 @@ metadata:
     app: peat-mesh
     app.kubernetes.io/name: peat-mesh
     app.kubernetes.io/instance: peat-mesh
-    app.kubernetes.io/version: "0.6.0"
+    app.kubernetes.io/version: "0.7.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: peat-mesh-0.6.0
+    helm.sh/chart: peat-mesh-0.7.0
     team: mesh
   annotations:
     example.com/exposed: never
@@ -694,9 +694,9 @@ metadata:
   labels:
     app.kubernetes.io/name: peat-mesh
     app.kubernetes.io/instance: peat-mesh
-    app.kubernetes.io/version: "0.6.0"
+    app.kubernetes.io/version: "0.7.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: peat-mesh-0.6.0
+    helm.sh/chart: peat-mesh-0.7.0
     team: mesh
   annotations:
     example.com/role: mesh
@@ -711,9 +711,9 @@ metadata:
   labels:
     app.kubernetes.io/name: peat-mesh
     app.kubernetes.io/instance: peat-mesh
-    app.kubernetes.io/version: "0.6.0"
+    app.kubernetes.io/version: "0.7.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: peat-mesh-0.6.0
+    helm.sh/chart: peat-mesh-0.7.0
     team: mesh
     release: prometheus
 spec:
@@ -736,9 +736,9 @@ metadata:
     app: peat-mesh
     app.kubernetes.io/name: peat-mesh
     app.kubernetes.io/instance: peat-mesh
-    app.kubernetes.io/version: "0.6.0"
+    app.kubernetes.io/version: "0.7.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: peat-mesh-0.6.0
+    helm.sh/chart: peat-mesh-0.7.0
     team: mesh
 spec:
   serviceName: peat-mesh
@@ -786,7 +786,7 @@ spec:
       terminationGracePeriodSeconds: 40
       containers:
         - name: peat-mesh-node
-          image: "registry.example/peat-mesh-node:0.6.0"
+          image: "registry.example/peat-mesh-node:0.7.0"
           imagePullPolicy: IfNotPresent
           securityContext:
             allowPrivilegeEscalation: false
@@ -964,9 +964,9 @@ metadata:
   labels:
     app.kubernetes.io/name: peat-mesh
     app.kubernetes.io/instance: peat-mesh
-    app.kubernetes.io/version: "0.6.0"
+    app.kubernetes.io/version: "0.7.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: peat-mesh-0.6.0
+    helm.sh/chart: peat-mesh-0.7.0
     team: mesh
     app.kubernetes.io/component: test
   annotations:
@@ -1004,7 +1004,7 @@ spec:
             path: formation-secret
   containers:
     - name: test
-      image: "registry.example/peat-mesh-node:0.6.0"
+      image: "registry.example/peat-mesh-node:0.7.0"
       imagePullPolicy: IfNotPresent
       securityContext:
         allowPrivilegeEscalation: false
