@@ -116,7 +116,7 @@ export class Sync {
     copy.listen(['epoch/id'], ended.signal, this.restart);
     const keep = new Map(Object.entries((await copy.get('keep', 'all')) ?? this.settings.keep));
     const isRecent = !/^0\.[0-5]\./.test(info.version);
-    const link = { api, node, run, cannotErase: /^0\.[0-3]\./.test(info.version), hasDeadlines: isRecent, comparesMarks: isRecent, user: who.name ?? undefined, copy, keep, conflicts: this.settings.conflicts, reported: new Map() };
+    const link = { api, node, run, version: info.version, cannotErase: /^0\.[0-3]\./.test(info.version), hasDeadlines: isRecent, comparesMarks: isRecent, user: who.name ?? undefined, copy, keep, conflicts: this.settings.conflicts, reported: new Map() };
     const session = new Session(link, who, ended, this.settings);
     const improving = this.#improve(link, who, session).catch((error) => ended.abort(error));
     const hasInstants = !/^0\.[0-4]\./.test(info.version);
