@@ -6,11 +6,12 @@ import ts from 'typescript';
 
 const OPTIONS = { strict: true, skipLibCheck: true, module: ts.ModuleKind.NodeNext, types: [] };
 const REMEDY = 'repair the package, not the app: a new member must be optional, or belong to a new type';
+const APPS = ['app-0.5.mts', 'app-0.6.mts'];
 
-test('app of 0.5 that builds and reads each exported type compiles', () => {
+test('apps of released versions that build and read each exported type compile', () => {
   const host = ts.createCompilerHost(OPTIONS);
-  // The app imports the package by its name, which leads through `exports` to the built types.
-  const program = ts.createProgram([`${import.meta.dirname}/app-0.5.mts`], OPTIONS, host);
+  // The apps import the package by its name, which leads through `exports` to the built types.
+  const program = ts.createProgram(APPS.map((app) => `${import.meta.dirname}/${app}`), OPTIONS, host);
   const errors = ts.formatDiagnostics(ts.getPreEmitDiagnostics(program), host);
   assert.ok(!errors, errors + REMEDY);
 });
