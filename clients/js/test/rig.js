@@ -5,14 +5,22 @@ import { execFileSync, spawn } from 'node:child_process';
 import { randomBytes, randomInt } from 'node:crypto';
 import { createSocket } from 'node:dgram';
 import { once } from 'node:events';
-import { cpSync, mkdtempSync, readFileSync, readdirSync, rmSync } from 'node:fs';
+import { cpSync, mkdtempSync, rmSync } from 'node:fs';
 import { connect, createServer } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { setTimeout as pause } from 'node:timers/promises';
+import { COMMITS, releasedPackage } from './releases.js';
+import { drivers, storageOf } from './storages.js';
+
+export { releasedPackage } from './releases.js';
+export { shareStorages, storageOf, testOnEachStorage, useStorage } from './storages.js';
 
 export const PACKAGE = join(import.meta.dirname, '..');
 export const PROGRAMS = process.env.PROGRAMS ?? join(PACKAGE, '../../target/debug');
+/** The built package that phones use. CLIENT names another one, either by its folder or by a released version such as 0.6. */
+export const CLIENT = COMMITS[process.env.CLIENT] ? await releasedPackage(process.env.CLIENT) : process.env.CLIENT || PACKAGE;
+assert.ok(CLIENT, `cannot build the package of ${process.env.CLIENT}`);
 const NODE = join(PROGRAMS, 'peat-mesh-node');
 const SECRET = { PEAT_FORMATION_SECRET: randomBytes(32).toString('base64') };
 /** Longest wait for a condition, in milliseconds. */
@@ -235,15 +243,23 @@ export async function radio(node) {
   return link;
 }
 
-/** Opens the client in this process, with a radio to each node. `docs` is the first kept collection. */
-export async function phone(test, nodes, options) {
-  const { open } = await import('peat-mesh');
+/**
+ * Opens the client in this process, with a radio to each node. `docs` is the first kept collection. Besides the options of `open`, it takes:
+ * - `storage`: 'journal' or 'indexeddb'. See storages.js for the default.
+ * - `client`: the folder of a built package, such as `await releasedPackage('0.6')`. `reload({ client: CLIENT })` then upgrades the phone.
+ * - `records`: the values by key that the copy contains before it is first opened.
+ */
+export async function phone(test, nodes, { storage = storageOf(test), client = CLIENT, records, ...options } = {}) {
+  const driver = drivers[storage];
   const radios = await Promise.all(nodes.map(radio));
   const settings = { name: folder(), nodes: radios.map(({ url }) => url), ...options };
+  if (records) await driver.prepare(settings.name, records);
   const self = {
     radios,
-    async reload(changes) {
+    storage,
+    async reload({ client: next = client, ...changes } = {}) {
       await self.mesh?.close();
+      const { open } = await driver.load((client = next));
       self.mesh = await open(Object.assign(settings, changes));
       self.docs = self.mesh.collection(Object.keys(settings.keep)[0] ?? 'none');
     },
@@ -261,14 +277,10 @@ export async function phone(test, nodes, options) {
       radios.forEach((link, at) => link.set(at === index ? 'on' : 'off'));
       return self.has(radios[index] ? { node: radios[index].url, live: true } : { node: null });
     },
-    /** Returns whether a file of the copy has this text. */
-    stores: (text) => ['copy.jsonl', ...readdirSync(`${settings.name}/copy-files`).map((file) => `copy-files/${file}`)]
-      .some((file) => readFileSync(`${settings.name}/${file}`).includes(text)),
+    /** Returns whether the stored copy has this text. */
+    stores: (text) => driver.stores(settings.name, text),
     /** Returns the stored values by key. */
-    records() {
-      const writes = readFileSync(`${settings.name}/copy.jsonl`, 'utf8').split('\n').slice(0, -1).flatMap((line) => JSON.parse(line));
-      return Object.fromEntries([...new Map(writes)].filter(([, value]) => value !== null));
-    },
+    records: () => driver.records(settings.name),
     /** Returns the first report of a watch. */
     list: (query = {}) => new Promise((resolve) => {
       const stop = self.docs.watch(query, (page) => (stop(), resolve(page)));
