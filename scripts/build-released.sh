@@ -8,7 +8,7 @@ cd "$(dirname "$0")/.."
 released=$(realpath -m "${CARGO_TARGET_DIR:-target}/released")
 
 # The same commits as in tests/released/files.rs.
-for commit in 7436514 d925518 89ddaa7 277f507 f36768d; do
+for commit in 7436514 d925518 89ddaa7 277f507 f36768d 94a8ccb; do
     if [ -x "$released/$commit/peat-mesh-node" ]; then continue; fi
     source=$(mktemp -d)
     trap 'rm -rf "$source"' EXIT

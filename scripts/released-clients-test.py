@@ -21,7 +21,7 @@ from pathlib import Path
 from xml.etree import ElementTree
 
 # The same commits as in tests/released/files.rs. Version 0.1 had no clients.
-RELEASES = {"0.2": "d925518", "0.3": "89ddaa7", "0.4": "277f507", "0.5": "f36768d"}
+RELEASES = {"0.2": "d925518", "0.3": "89ddaa7", "0.4": "277f507", "0.5": "f36768d", "0.6": "94a8ccb"}
 OLD, NEW = "old-package", "new-package"
 JOBS_COUNT_DEFAULT = 2
 TEST_MS_MAX = 600_000

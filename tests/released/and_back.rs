@@ -10,11 +10,8 @@ use peat_mesh_testing::{Process, content, released_program, reserve_port};
 use serde_json::{Value, json};
 
 use crate::api::{Documents, documents, history, send};
-use crate::files::{FIFTH, FIRST, FOURTH, SECOND, SINCE_FOURTH, Stored, THIRD, node};
-use crate::markers::check_markers;
-use crate::stored::{
-    check_deletions, check_documents, check_group_move_and_strict_schema, check_schema_and_retention, listed,
-};
+use crate::files::{FIFTH, FIRST, FOURTH, SECOND, SIXTH, Stored, THIRD, node};
+use crate::stored::{check_deletions, check_documents, check_features, listed};
 
 /// Number of changes of a document with a long history.
 const LONG_HISTORY: usize = 500;
@@ -167,13 +164,7 @@ impl Model {
     fn check(&self, node: &Process) {
         check_documents(node, &self.documents);
         check_deletions(node);
-        if SINCE_FOURTH.contains(&self.release) {
-            check_markers(node, self.release);
-            check_schema_and_retention(node);
-        }
-        if self.release == FIFTH {
-            check_group_move_and_strict_schema(node);
-        }
+        check_features(node, self.release);
         let found = self.read_histories(node);
         for (doc, wanted) in &self.histories {
             let found = &found[doc];
@@ -300,4 +291,16 @@ fn fifth_release_can_alternate_after_each_stop() {
 #[ignore = "extended: needs released programs"]
 fn fifth_release_can_alternate_after_each_kill_9() {
     upgrade_go_back_and_upgrade(FIFTH, "crashed", Process::kill);
+}
+
+#[test]
+#[ignore = "extended: needs released programs"]
+fn sixth_release_can_alternate_after_each_stop() {
+    upgrade_go_back_and_upgrade(SIXTH, "stopped", |node| drop(node.stop()));
+}
+
+#[test]
+#[ignore = "extended: needs released programs"]
+fn sixth_release_can_alternate_after_each_kill_9() {
+    upgrade_go_back_and_upgrade(SIXTH, "crashed", Process::kill);
 }

@@ -1,13 +1,12 @@
 //! Backups and commands of one version work with nodes of the other one.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
-use peat_mesh_testing::{Process, Setup, released_program};
+use peat_mesh_testing::{Process, Setup, program, released_program};
 
 use crate::api::{documents, file, history};
-use crate::files::{FIFTH, RELEASES, SINCE_FOURTH, Stored, node};
-use crate::markers::check_markers;
-use crate::stored::{check_group_move_and_strict_schema, check_schema_and_retention};
+use crate::files::{RELEASES, Stored, node};
+use crate::stored::check_features;
 
 /// Runs a command of this program for a running node.
 fn run(program: &Path, node: &Process, arguments: &[&str]) {
@@ -25,7 +24,7 @@ fn backups_of_each_version_can_be_restored_with_the_other_one() {
 
 fn restore_in_all_ways(release: &str) {
     let Some(released) = released_program(release) else { return };
-    let today = PathBuf::from(env!("CARGO_BIN_EXE_peat-mesh-node"));
+    let today = program();
     // The nodes and commands that save and restore.
     let ways = [
         [(&released, &released), (&today, &released)],
@@ -51,12 +50,6 @@ fn restore_in_all_ways(release: &str) {
         let photo = wanted["notes/photo"]["photo"]["$blob"].as_str().unwrap();
         assert!(file(&empty, photo) == file(&full, photo));
         assert_eq!(empty.get("/api/v1/rules/orders").0, 200);
-        if SINCE_FOURTH.contains(&release) {
-            check_markers(&empty, release);
-            check_schema_and_retention(&empty);
-        }
-        if release == FIFTH {
-            check_group_move_and_strict_schema(&empty);
-        }
+        check_features(&empty, release);
     }
 }

@@ -2,16 +2,18 @@
 
 use std::path::Path;
 
-use peat_mesh_testing::{Process, Setup, released_program, reserve_port};
+use peat_mesh_core::document::print_moment;
+use peat_mesh_testing::{Process, Setup, program, released_program, reserve_port};
 use serde_json::json;
 
 use crate::api::send;
-use crate::files::{FIFTH, FOURTH, SECOND, THIRD, node};
+use crate::calendar::now_ms;
+use crate::files::{SECOND, SINCE_SECOND, node};
 use crate::formation::put;
 
-const TODAY: &str = env!("CARGO_BIN_EXE_peat-mesh-node");
 /// Makes a write wait for one other node.
 const ACKS: &str = "?acks=2&timeout_ms=25000";
+const YEAR_MS: i64 = 365 * 24 * 3_600_000;
 
 /// Runs a command of the program of a running node for this node. Returns its output.
 pub fn command(setup: &Setup, running: &Process, words: &str) -> String {
@@ -48,10 +50,11 @@ fn device_works_until_it_is_revoked(depot: &Path, other: &Path) {
     vehicle.until("both orders", |vehicle| vehicle.collection("orders").len() == 2);
     // The setting of a collection arrives no later than its first document.
     vehicle.until_document("positions/depot", &json!({"state": "open"}));
-    put(&vehicle, "positions/vehicle?expires_at=2035-01-01T00:00:00Z", &json!({"speed": 1}));
+    let deadline = print_moment(now_ms() + YEAR_MS);
+    put(&vehicle, &format!("positions/vehicle?expires_at={deadline}"), &json!({"speed": 1}));
     office.until_document("positions/vehicle", &json!({"speed": 1}));
     let stored = office.get("/api/v1/documents/positions/vehicle").1;
-    assert_eq!(stored["expires_at"], "2035-01-01T00:00:00.000Z");
+    assert_eq!(stored["expires_at"], deadline);
     assert_eq!(vehicle.put("orders/1", &json!({})).0, 403);
     vehicle.stop();
 
@@ -78,16 +81,16 @@ fn device_works_until_it_is_revoked(depot: &Path, other: &Path) {
 #[test]
 #[ignore = "extended: needs released programs"]
 fn released_device_joins_a_depot_of_today() {
-    for released in [SECOND, THIRD, FOURTH, FIFTH].into_iter().filter_map(released_program) {
-        device_works_until_it_is_revoked(Path::new(TODAY), &released);
+    for released in SINCE_SECOND.into_iter().filter_map(released_program) {
+        device_works_until_it_is_revoked(&program(), &released);
     }
 }
 
 #[test]
 #[ignore = "extended: needs released programs"]
 fn device_of_today_joins_a_released_depot() {
-    for released in [SECOND, THIRD, FOURTH, FIFTH].into_iter().filter_map(released_program) {
-        device_works_until_it_is_revoked(&released, Path::new(TODAY));
+    for released in SINCE_SECOND.into_iter().filter_map(released_program) {
+        device_works_until_it_is_revoked(&released, &program());
     }
 }
 
@@ -96,7 +99,7 @@ fn device_of_today_joins_a_released_depot() {
 fn leaf_names_the_released_hub_to_upgrade_and_syncs_through_a_new_one() {
     let Some(released) = released_program(SECOND) else { return };
     let folder = tempfile::tempdir().unwrap();
-    let setup = |name: &str| node(name, &folder.path().join(name)).program(Path::new(TODAY));
+    let setup = |name: &str| node(name, &folder.path().join(name)).program(&program());
     let old = setup("old").program(&released).serve();
     let hub_setup = setup("hub").peers(&[old.entry()]);
     let hub = hub_setup.serve();

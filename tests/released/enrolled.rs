@@ -1,4 +1,4 @@
-//! A leaf that the fifth release has enrolled keeps its key, its renewed invitation and its group.
+//! A leaf that a release has enrolled keeps its key, its renewed invitation and its group.
 
 use std::net::UdpSocket;
 use std::path::Path;
@@ -7,20 +7,17 @@ use peat_mesh_testing::{program, released_program, until};
 use serde_json::json;
 
 use crate::devices::command;
-use crate::files::{FIFTH, Stored};
+use crate::files::{SINCE_FIFTH, Stored, stored_hub_address};
 use crate::formation::put;
 use crate::stored::{check_documents, listed};
 
 /// The document that the stored leaf wrote while it was offline.
 const UNSENT: &str = "reports/van-2:unsent";
-/// The address of the hub in the stored group. The leaf dials it in addition to its static peers.
-const STORED_HUB: &str = "127.0.0.1:56658";
 
 /// Opens the stored leaf with the program of today, and then connects it to its stored hub, each with the given program.
-fn deliver_and_follow_group(hub_program: &Path, leaf_program: &Path) {
-    // Keeps the nodes of other tests off this port. The test also works if the port is taken.
-    let _reserved = UdpSocket::bind(STORED_HUB);
-    let stored_leaf = Stored::unpack(FIFTH, "enrolled");
+fn deliver_and_follow_group(release: &str, hub_program: &Path, leaf_program: &Path) {
+    let _reserved = UdpSocket::bind(stored_hub_address(release));
+    let stored_leaf = Stored::unpack(release, "enrolled");
     let at_leaf = listed(&stored_leaf);
     let offline = stored_leaf.leaf("van-2").listen();
     check_documents(&offline, &at_leaf);
@@ -29,7 +26,7 @@ fn deliver_and_follow_group(hub_program: &Path, leaf_program: &Path) {
     assert_eq!(offline.put("positions/van-2", &json!({})).0, 403);
     offline.kill();
 
-    let stored_hub = Stored::unpack(FIFTH, "crashed");
+    let stored_hub = Stored::unpack(release, "crashed");
     let hub_setup = stored_hub.node().program(hub_program);
     let hub = hub_setup.serve();
     assert_eq!(hub.document(UNSENT), None);
@@ -46,13 +43,17 @@ fn deliver_and_follow_group(hub_program: &Path, leaf_program: &Path) {
 
 #[test]
 fn enrolled_leaf_delivers_its_unsent_write_and_follows_its_group() {
-    deliver_and_follow_group(&program(), &program());
+    for release in SINCE_FIFTH {
+        deliver_and_follow_group(release, &program(), &program());
+    }
 }
 
 #[test]
 #[ignore = "extended: needs released programs"]
 fn enrolled_leaf_follows_its_group_at_a_hub_of_the_other_version() {
-    let Some(released) = released_program(FIFTH) else { return };
-    deliver_and_follow_group(&released, &program());
-    deliver_and_follow_group(&program(), &released);
+    for release in SINCE_FIFTH {
+        let Some(released) = released_program(release) else { return };
+        deliver_and_follow_group(release, &released, &program());
+        deliver_and_follow_group(release, &program(), &released);
+    }
 }

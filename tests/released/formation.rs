@@ -1,10 +1,10 @@
 //! Nodes of the released version and of today in one formation.
 
 use std::collections::BTreeMap;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use peat_mesh_testing::{
-    Load, Process, Setup, check_nothing_is_missing, content, released_program, reserve_port, until,
+    Load, Process, Setup, check_nothing_is_missing, content, program, released_program, reserve_port, until,
 };
 use serde_json::{Value, json};
 use tempfile::TempDir;
@@ -165,7 +165,7 @@ fn rolling_upgrade_under_load_loses_no_acknowledged_write() {
 fn upgrade_under_load(released: &Path) {
     let formation = Formation::new(&[Some(released); 3]);
     let mut nodes: Vec<Process> = formation.nodes.iter().map(Setup::serve).collect();
-    let today = PathBuf::from(env!("CARGO_BIN_EXE_peat-mesh-node"));
+    let today = program();
     let answered = replace_each(&formation, &mut nodes, &today);
     assert!(answered.len() > 3 * 600, "{}", answered.len());
     for node in &nodes {

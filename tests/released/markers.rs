@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 
 use crate::api::{add_file, difference, history, send};
 use crate::devices::command;
-use crate::files::{FIFTH, FOURTH, SINCE_FOURTH, Stored, node};
+use crate::files::{FIFTH, FOURTH, SINCE_FOURTH, SIXTH, Stored, node};
 use crate::formation::{Formation, put};
 use crate::stored::{check_documents, listed};
 
@@ -25,9 +25,10 @@ fn lookup(node: &Process, ids: &[&str]) -> Value {
 /// Checks that a node has the markers of the stored data, and nothing from before them. Phones keep the names of markers, so these
 /// must stay those that the release has answered.
 pub fn check_markers(node: &Process, release: &str) {
-    let [erased, reused, corrected] = match release {
-        FOURTH => ["46d6d56c7574e24c", "52c6baac312ff19f", "60aa19d477b32842"],
-        FIFTH => ["a0b01e7d548cd76b", "ae5206a7197f7f19", "12a6fd9c4639b6bf"],
+    let ([erased, reused, corrected], earlier) = match release {
+        FOURTH => (["46d6d56c7574e24c", "52c6baac312ff19f", "60aa19d477b32842"], None),
+        FIFTH => (["a0b01e7d548cd76b", "ae5206a7197f7f19", "12a6fd9c4639b6bf"], Some("408a67280f617f45")),
+        SIXTH => (["89bacb9389797ba9", "bf6270112891cea9", "3317ce27229393f7"], Some("e0e99a53eb952b41")),
         _ => panic!("add the names of the markers of {release}"),
     };
     let wanted = json!([
@@ -38,9 +39,9 @@ pub fn check_markers(node: &Process, release: &str) {
     let ids = ["erased", "reused", "corrected"];
     assert_eq!(difference(&wanted, &lookup(node, &ids)), None, "{}", node.name);
     assert_eq!(ids.map(|id| history(node, &format!("patients/{id}")).len()), [0, 1, 1], "{}", node.name);
-    if release == FIFTH {
+    if let Some(earlier) = earlier {
         // A former secret has signed this marker, so a node accepts it only with the stored key of that secret.
-        let wanted = json!([{"erasures": ["408a67280f617f45"], "document": null}]);
+        let wanted = json!([{"erasures": [earlier], "document": null}]);
         assert_eq!(difference(&wanted, &lookup(node, &["earlier"])), None, "{}", node.name);
     }
 }

@@ -28,7 +28,7 @@ fn expire(hub: &Process, numbers: Range<usize>) {
 }
 
 /// Returns the number of expiries in a stream of events, and its last event.
-fn count_expiries(hub: &Process, query: &str, is_last: impl Fn(&Value) -> bool) -> (usize, Value) {
+pub fn count_expiries(hub: &Process, query: &str, is_last: impl Fn(&Value) -> bool) -> (usize, Value) {
     let (mut stream, mut count) = (hub.http(), 0);
     stream.send_head("GET", &format!("/api/v1/events?{query}"), "").unwrap();
     assert_eq!(stream.answer_head().unwrap().0, 200);

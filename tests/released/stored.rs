@@ -6,20 +6,32 @@ use peat_mesh_testing::Process;
 use serde_json::{Value, json};
 
 use crate::api::{Documents, difference, documents, file, history, send};
-use crate::files::{FIFTH, FIRST, FORMAT_2, FOURTH, SECOND, Stored, THIRD};
+use crate::calendar::{FixedDate, has_expired, now_ms};
+use crate::devices::command;
+use crate::files::{FIFTH, FIRST, FORMAT_2, FOURTH, SECOND, SINCE_FIFTH, SINCE_FOURTH, SIXTH, Stored, THIRD};
 use crate::markers::check_markers;
+use crate::readings::count_expiries;
+use crate::rules::Client;
 
 const ENDS: [&str; 2] = ["stopped", "crashed"];
 const MOVED_CONFLICTS: &str = "/api/v1/documents/jobs/van-3:moved/conflicts";
+const SAVED_CONFLICTS: &str = "/api/v1/documents/jobs/van-3:saved/conflicts";
 
-/// Reads the documents that the API listed.
+/// Reads the documents that the API listed, without those that have expired since.
 pub fn listed(stored: &Stored) -> Documents {
+    listed_at(stored, now_ms())
+}
+
+fn listed_at(stored: &Stored, now_ms: i64) -> Documents {
     let text = fs::read_to_string(stored.answers.path().join("content.ndjson")).unwrap();
     let mut all = Documents::new();
     for line in text.lines() {
         let mut line: Value = serde_json::from_str(line).unwrap();
         let doc = format!("{}/{}", line["collection"].as_str().unwrap(), line["id"].as_str().unwrap());
         all.insert(doc, line["document"].take());
+    }
+    for (path, _) in stored.responses().iter().filter(|(_, response)| has_expired(response, now_ms)) {
+        all.remove(path.strip_prefix("/documents/").unwrap()).unwrap();
     }
     assert!(!all.is_empty());
     all
@@ -49,18 +61,49 @@ fn check_files(node: &Process, wanted: &Documents) {
     assert_eq!(blake3::hash(&file(node, hash)).to_string(), hash);
 }
 
-/// Checks that a reader with a token gets all orders except the one that the rule hides.
-fn check_rule(stored: &Stored) {
+/// Checks that a reader with a token gets only the documents that the stored rules allow.
+fn check_rules(stored: &Stored, release: &str) {
     let node = stored.node().set("PEAT_HTTP_ACCESS", "token").serve();
-    let arguments = ["token", "create", "--name", "reader", "--read", "orders"];
-    let port = node.broker().port().to_string();
-    let created = stored.node().set("PEAT_BROKER_PORT", &port).arguments(&arguments).run();
-    assert!(created.status.success(), "{}", created.all());
-    let token = format!("authorization: Bearer {}\r\n", created.out.trim());
-    let answer = node.http().exchange("GET", "/api/v1/documents/orders", &token, b"").unwrap().json();
-    let orders = answer["documents"].as_array().unwrap();
-    assert_eq!(orders.len(), 14, "{answer}");
-    assert!(orders.iter().all(|order| order["id"] != "013"), "{answer}");
+    let token = command(&stored.node(), &node, "token create --name reader --read orders,parts");
+    let reader = Client(format!("authorization: Bearer {}\r\n", token.trim()));
+    let read = |collection| {
+        let (status, page, _) = reader.send(&node, "GET", collection, "");
+        assert_eq!(status, 200, "{page}");
+        Vec::from_iter(page["documents"].as_array().unwrap().iter().map(|found| found["id"].clone()))
+    };
+    let orders = read("orders");
+    assert!(orders.len() == 14 && !orders.contains(&json!("013")), "{orders:?}");
+    if release == SIXTH {
+        // Three stored parts cost less than 100, and the one that `extend_parts` adds names the reader as a buyer.
+        assert_eq!(read("parts"), ["0", "1", "2", "6"]);
+    }
+}
+
+/// Checks that a node repeats the recorded responses, except that a document is gone after its deadline.
+fn check_responses(node: &Process, stored: &Stored, end: &str, now_ms: i64) {
+    for (path, earlier) in stored.responses() {
+        let (status, today) = node.get(&format!("/api/v1{}", path.replace('\'', "%27")));
+        if has_expired(&earlier, now_ms) {
+            assert_eq!(status, 404, "{end}: {path} has expired: {today}");
+        } else {
+            assert_eq!(status, 200, "{end}: {path}: {today}");
+            assert_eq!(difference(&earlier, &today), None, "{end}: {path}");
+        }
+    }
+}
+
+/// Checks the stored markers, settings, groups and late work of the releases that have them, without changing anything.
+pub fn check_features(node: &Process, release: &str) {
+    if SINCE_FOURTH.contains(&release) {
+        check_markers(node, release);
+        check_schema_and_retention(node, release);
+    }
+    if SINCE_FIFTH.contains(&release) {
+        check_group_move_and_strict_schema(node);
+    }
+    if release == SIXTH {
+        check_sleeping_group_late_put_and_pattern(node);
+    }
 }
 
 /// Checks the data of a release, which has recorded this many answers.
@@ -72,17 +115,12 @@ fn check_release(release: &str, answers_count: usize, check_more: impl Fn(&Proce
         check_documents(&node, &wanted);
         check_deletions(&node);
         check_files(&node, &wanted);
-        let answers = fs::read(stored.answers.path().join("answers.json")).unwrap();
-        let answers: serde_json::Map<String, Value> = serde_json::from_slice(&answers).unwrap();
-        assert_eq!(answers.len(), answers_count);
-        for (path, earlier) in answers {
-            let (status, today) = node.get(&format!("/api/v1{}", path.replace('\'', "%27")));
-            assert_eq!(status, 200, "{end}: {path}: {today}");
-            assert_eq!(difference(&earlier, &today), None, "{end}: {path}");
-        }
+        assert_eq!(stored.responses().len(), answers_count);
+        check_responses(&node, &stored, end, now_ms());
+        check_features(&node, release);
         check_more(&node);
         node.stop();
-        check_rule(&stored);
+        check_rules(&stored, release);
     }
 }
 
@@ -111,8 +149,8 @@ fn data_of_the_second_release_opens_complete() {
 /// Checks that the hub still knows its leaf.
 fn check_fleet(node: &Process) {
     let fleet = node.get("/api/v1/fleet").1;
-    assert_eq!(fleet["devices"][0]["name"], "van-1", "{fleet}");
-    assert_eq!(fleet["devices"][0]["hub"], "released-0", "{fleet}");
+    let van = fleet["devices"].as_array().unwrap().iter().find(|device| device["name"] == "van-1");
+    assert_eq!(van.map(|van| &van["hub"]), Some(&json!("released-0")), "{fleet}");
 }
 
 #[test]
@@ -124,17 +162,18 @@ fn data_of_the_third_release_opens_complete() {
 }
 
 /// Checks that the schema of the fourth release refuses a write, and that its retention is listed and has a valid seal.
-pub fn check_schema_and_retention(node: &Process) {
+fn check_schema_and_retention(node: &Process, release: &str) {
     let (status, refused) = node.put("pallets/empty", &json!({"qty": 0}));
     assert_eq!((status, &refused["violations"][0]["path"]), (422, &json!("/qty")), "{refused}");
 
-    let listed = json!([{"collection": "receipts", "delete_after": "3650d", "purge_after": "30d"}]);
+    let delete_after = if [FOURTH, FIFTH].contains(&release) { "3650d" } else { "36500d" };
+    let listed = json!([{"collection": "receipts", "delete_after": delete_after, "purge_after": "30d"}]);
     assert_eq!(difference(&listed, &node.get("/api/v1/retention").1["collections"]), None);
     // The seal is valid if this node makes the same one for the same ages.
     let seal = || node.document("_retention/receipts").unwrap()["seal"].as_str().unwrap().to_owned();
     let stored = seal();
-    let ages = br#"{"delete_after":"3650d","purge_after":"30d"}"#;
-    send(node, "PUT", "/retention/receipts", "application/json", ages);
+    let ages = json!({"delete_after": delete_after, "purge_after": "30d"}).to_string();
+    send(node, "PUT", "/retention/receipts", "application/json", ages.as_bytes());
     assert_eq!(seal(), stored);
 }
 
@@ -148,14 +187,12 @@ fn data_of_the_fourth_release_opens_complete() {
     check_release(FOURTH, 21, |node| {
         check_revocation_and_idempotency_key(node);
         check_fleet(node);
-        check_markers(node, FOURTH);
-        check_schema_and_retention(node);
         check_small_file(node);
     });
 }
 
 /// Checks the group, the late work and the schema of the fifth release, without changing them.
-pub fn check_group_move_and_strict_schema(node: &Process) {
+fn check_group_move_and_strict_schema(node: &Process) {
     let group =
         json!({"own": ["jobs", "reports"], "former_own": ["positions"], "devices": [{"name": "van-2"}]});
     assert_eq!(difference(&group, &node.get("/api/v1/groups/vans").1), None);
@@ -169,8 +206,8 @@ pub fn check_group_move_and_strict_schema(node: &Process) {
 }
 
 /// Resolves the conflicts of the moved document, by the ids that the release has answered.
-fn apply_late_work(node: &Process) {
-    let choice = json!({"use": ["5bfe114042b3a058", "f5b5345b7d1a1066"]});
+fn apply_late_work(node: &Process, ids: [&str; 2]) {
+    let choice = json!({"use": ids});
     let (status, answer) = node.http().request("POST", MOVED_CONFLICTS, Some(&choice)).unwrap();
     assert_eq!(status, 200, "{answer}");
     let job = json!({"to": "Kiel", "parts": ["pump", "seal"], "done": true});
@@ -207,14 +244,91 @@ fn data_of_the_fifth_release_opens_complete() {
     check_release(FIFTH, 30, |node| {
         check_revocation_and_idempotency_key(node);
         check_fleet(node);
-        check_markers(node, FIFTH);
-        check_schema_and_retention(node);
         check_small_file(node);
-        check_group_move_and_strict_schema(node);
-        apply_late_work(node);
+        apply_late_work(node, ["5bfe114042b3a058", "f5b5345b7d1a1066"]);
         extend_time_index(node);
         finish_upload(node);
     });
+}
+
+/// Checks the groups, the late PUT and the schema of the sixth release, without changing them.
+fn check_sleeping_group_late_put_and_pattern(node: &Process) {
+    let group = json!({"read": ["orders", "parts"], "sync_interval": "12h", "enrollments": [{"count": 1}]});
+    assert_eq!(difference(&group, &node.get("/api/v1/groups/meters").1), None);
+    assert_eq!(node.get("/api/v1/groups/trial").0, 404, "the removed group is back");
+
+    let late = json!([{"kind": "late", "field": "doc.note", "from": "van-4:saved"}]);
+    assert_eq!(difference(&late, &node.get(SAVED_CONFLICTS).1["conflicts"]), None);
+
+    // The pattern has the loose spelling `[\w-.]`. A node that cannot read it ignores the schema.
+    let (status, refused) = node.put("parts/wrong", &json!({"price": "1 euro"}));
+    assert_eq!((status, &refused["violations"][0]["path"]), (422, &json!("/price")), "{refused}");
+}
+
+/// Checks that a reader can resume at the stored cursor, although more expiries follow it than the fifth release keeps.
+fn resume_before_the_expiries(node: &Process) {
+    let reader = node.document("notes/reader").unwrap();
+    let query = format!("collection=r&filter=true&since={}", reader["cursor"].as_str().unwrap());
+    let (count, last) =
+        count_expiries(node, &query, |event| event["action"] == "live" || event["action"] == "reset");
+    assert_eq!((count, &last["action"]), (20_100, &json!("live")));
+}
+
+fn apply_late_put(node: &Process) {
+    let choice = json!({"use": ["017fa20068c30bed"]});
+    let (status, answer) = node.http().request("POST", SAVED_CONFLICTS, Some(&choice)).unwrap();
+    assert_eq!(status, 200, "{answer}");
+    assert_eq!(node.document("jobs/van-3:saved"), Some(json!({"to": "Bonn", "note": "from an open form"})));
+}
+
+/// Adds a part, and checks that each of the three indexes finds it among the stored parts.
+fn extend_parts(node: &Process) {
+    let part = json!({
+        "name": "Öl_station", "number": 4717, "price": "500.50", "stock": [{"depot": "Kiel"}], "buyers": {"reader": true},
+    });
+    assert_eq!(node.put("parts/6", &part).0, 201);
+    let page_of = |ids: &[&str]| json!({"documents": Vec::from_iter(ids.iter().map(|id| json!({"id": id})))});
+    for (query, index, ids) in [
+        ("order=fold(doc.name)", "by-name", &["2", "4", "5", "6", "1", "3", "0"][..]),
+        ("filter=doc.stock.exists(s,s.depot==%27Kiel%27)", "by-depot", &["2", "6"]),
+        ("filter=search(doc.name,doc.number,%27station%27)", "by-words", &["3", "6"]),
+    ] {
+        let page = node.get(&format!("/api/v1/documents/parts?{query}&explain=true")).1;
+        assert_eq!(
+            (difference(&page_of(ids), &page), &page["explain"]["index"]),
+            (None, &json!(index)),
+            "{query}"
+        );
+    }
+}
+
+/// The recorded responses include the notes of the groups, and in `crashed` the report of `meter-2`, which only `fleet-log` contains.
+#[test]
+fn data_of_the_sixth_release_opens_complete() {
+    check_release(SIXTH, 41, |node| {
+        check_revocation_and_idempotency_key(node);
+        check_fleet(node);
+        check_small_file(node);
+        apply_late_work(node, ["475975ad2da76f0c", "0df62bbf79dc6e5e"]);
+        extend_time_index(node);
+        finish_upload(node);
+        resume_before_the_expiries(node);
+        apply_late_put(node);
+        extend_parts(node);
+    });
+}
+
+/// By 2040, a stored document and the stored tokens have expired, and the receipt is older than its retention.
+#[test]
+#[ignore = "extended: needs libfaketime"]
+fn data_that_is_opened_years_later_lacks_only_the_expired_document() {
+    let Some(date) = FixedDate::new("2040-01-01 00:00:00") else { return };
+    let stored = Stored::unpack(FIFTH, "crashed");
+    let node = date.given(stored.node()).serve();
+    let wanted = listed_at(&stored, date.ms);
+    assert!(!wanted.contains_key("sessions/kept"));
+    check_documents(&node, &wanted);
+    check_responses(&node, &stored, "crashed", date.ms);
 }
 
 #[test]
