@@ -10,6 +10,7 @@ import { maintain } from './indexing.js';
 import { isObject, same } from './json.js';
 import type { Link } from './link.js';
 import { logOut, offer, takeLinkToken } from './login.js';
+import { type OptionNames, warnOfUnknown } from './options/unknown.js';
 import { hasUnsent, isForeign } from './owner.js';
 import type { Platform } from './platform.js';
 import { SEALED } from './sealed.js';
@@ -26,6 +27,9 @@ const STATUS_EVERY_MS = 60_000;
 /** How long a request waits for a connection that is under way, in milliseconds. */
 const START_MS_MAX = 10_000;
 
+const OPTION_NAMES: OptionNames<Options> = {
+  nodes: true, keep: true, token: true, exchange: true, conflicts: true, dates: true, indexes: true, joinEdits: true, name: true, catchUpMs: true,
+};
 /** What an index can have. With the last two, an app can use one object for its index and its query. */
 const INDEX_NAMES = ['sort', 'descending', 'order', 'skip', 'limit'];
 /** Begins the changed keys of a tab that logs its writes for the indexes. */
@@ -35,6 +39,7 @@ const LOGGED = 'logged';
 type TabMessage = string[] | Connection | 'opened' | 'login' | 'forgotten';
 
 export function checked(options: Options): Settings {
+  warnOfUnknown('open', options, OPTION_NAMES);
   const { name = 'peat-mesh', catchUpMs = Infinity, keep } = options;
   if (!options.nodes?.length || !keep) throw new TypeError("open needs nodes and keep, as in { nodes: [location.origin], keep: { notes: 'true' } }");
   const nodes = options.nodes.map((url) => {
