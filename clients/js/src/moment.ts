@@ -19,9 +19,12 @@ export interface Moment {
   clocks: [page: number, steadyMs: number, wallMs: number];
 }
 
+/** Returns whether the first sync of a collection is over. Its cursor is missing while it catches up again. */
+export const hasSyncedOnce = (position: Tables['cursor'] | undefined): boolean => !!(position?.cursor || position?.wasComplete);
+
 export function momentOf(position: Tables['cursor'] | undefined, versions: string[]): Moment {
   const cursor = position?.cursor || undefined;
-  return { cursor, hasSynced: !!cursor || position?.wasComplete, versions, clocks: [PAGE, performance.now(), Date.now()] };
+  return { cursor, hasSynced: hasSyncedOnce(position), versions, clocks: [PAGE, performance.now(), Date.now()] };
 }
 
 /** Returns whether a document that a node has just sent is certainly older than an edit. `connectedMs` is the `performance.now()` of the connection. */

@@ -6,6 +6,7 @@ import type { Json } from './json.js';
 import type { Link } from './link.js';
 import { refresh } from './lookup.js';
 import { reviewMarks } from './marks.js';
+import { hasSyncedOnce } from './moment.js';
 import { paceOf, speedUp } from './pace.js';
 import { partOf } from './prefixes.js';
 import { rowOf } from './row.js';
@@ -88,7 +89,7 @@ export class Subscription {
     const { collection, link } = this;
     const { prefixes, isOlder, conflicts, hasDeadlines } = await partOf(link, collection);
     const saved = await link.copy.get('cursor', collection);
-    this.isMissing = prefixes?.length === 0 && !saved?.cursor && !saved?.wasComplete;
+    this.isMissing = prefixes?.length === 0 && !hasSyncedOnce(saved);
     // The invitation lacks the collection, so the copy stays as it is. A node of 0.4 would refuse the query.
     if (prefixes?.length === 0) return void (this.isLive = true);
     if (isOlder) this.#needsSnapshots = true;
@@ -199,6 +200,6 @@ export class Subscription {
     const saved = await copy.get('cursor', collection);
     const scan = (this.#scan = saved?.scan?.filter === keep.get(collection) && !this.#needsSnapshots ? saved?.scan : undefined);
     this.#progress = { collection, done: scan?.done ?? 0, total: scan?.total ?? null };
-    await copy.write((write) => write('cursor', collection, { ...NO_CURSOR, scan, wasComplete: !!saved?.cursor || saved?.wasComplete }));
+    await copy.write((write) => write('cursor', collection, { ...NO_CURSOR, scan, wasComplete: hasSyncedOnce(saved) }));
   }
 }
