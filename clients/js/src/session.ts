@@ -15,7 +15,7 @@ import { NO_CURSOR, Subscription } from './subscription.js';
 import { sweepAll, sweepUnsent } from './sweep.js';
 import type { Connection, Settings } from './sync.js';
 import { Tasks } from './tasks.js';
-import { NoWebSocket } from './trouble.js';
+import { whyNoWebSocket } from './trouble.js';
 import { type ErrorCode, Offline } from './types.js';
 import { sentBytesOf } from './uploads.js';
 import { Bell, isWithin } from './waiting.js';
@@ -130,11 +130,7 @@ export class Session {
       this.#work.ring();
     };
     await opened.wait(SILENT_TICKS_MAX * TICK_MS, signal);
-    if (socket.readyState !== 1) {
-      // Browsers do not tell why. If the node is away, this request says so.
-      await this.link.api.json('/node', undefined, { timeoutMs: TICK_MS });
-      throw new NoWebSocket(`${url} answers HTTP, but no WebSocket; a proxy in front of it must pass on the headers Upgrade and Connection`);
-    }
+    if (socket.readyState !== 1) throw await whyNoWebSocket(this.link.api, TICK_MS);
     if (token && !this.who.open) this.#send({ type: 'login', token });
   }
 

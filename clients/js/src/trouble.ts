@@ -1,6 +1,6 @@
 // Finds out when the storage fails, and gives each error of the status its code.
 
-import { isUnauthorized, reasonOf } from './api.js';
+import { type Api, hasStatus, isUnauthorized, reasonOf } from './api.js';
 import type { Storage } from './platform.js';
 import { type ErrorCode, Offline, Refused } from './types.js';
 
@@ -10,7 +10,19 @@ const SILENCE_MS_MAX = 20_000;
 const FAILURE_MS_MIN = 5_000;
 
 /** A node answers requests, but no WebSocket. */
-export class NoWebSocket extends Error {}
+class NoWebSocket extends Error {}
+
+/** Finds out why a WebSocket has not opened, which browsers do not tell. Rejects if the node cannot be reached at all. */
+export async function whyNoWebSocket(api: Api, timeoutMs: number): Promise<Error> {
+  await api.json('/node', undefined, { timeoutMs });
+  // A node checks the origin of a POST just like that of a WebSocket, and answers 405 if the origin is allowed.
+  // The path is that of the WebSocket, because a proxy can have separate settings for it.
+  const answer = await api.bytes('/ws', undefined, { method: 'POST', timeoutMs }).catch((error: unknown) => error);
+  const advice = hasStatus(answer, 403)
+    ? `rejects the origin of this page: ${answer.message}; a proxy in front of it must not change the header Host`
+    : 'answers HTTP, but no WebSocket; a proxy in front of it must pass on the headers Upgrade and Connection';
+  return new NoWebSocket(`${api.url} ${advice}`);
+}
 
 /** The errors keep their types, because apps test for `QuotaExceededError`. */
 const storageErrors = new WeakSet<object>();
