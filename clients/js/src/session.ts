@@ -4,6 +4,7 @@ import { type Schemas, hasStatus, unless } from './api.js';
 import { makeRoom } from './cache.js';
 import { byCollection, split } from './copy.js';
 import { offerFiles, uploadNext } from './files.js';
+import { filesTurn } from './files/turn.js';
 import type { Link } from './link.js';
 import { refresh } from './lookup.js';
 import { audit } from './losses.js';
@@ -26,8 +27,6 @@ export const TICK_MS = 5_000;
 const SILENT_TICKS_MAX = 3;
 /** Interval of the offers of attached files, and of the search for lost edits, in milliseconds. */
 const OFFER_EVERY_MS = 60_000;
-/** Longest time for which the files of a new connection wait until the documents have caught up, in milliseconds. */
-const FILES_WAIT_MS_MAX = 5_000;
 
 type Report = (live: boolean, trouble?: [error: string, code: ErrorCode], needsLogin?: boolean) => void;
 
@@ -38,6 +37,7 @@ export class Session {
   #outbox: Outbox;
   #work = new Bell();
   #caughtUp = new Bell();
+  #assessed = new Bell();
   #socket?: WebSocket;
   #silentTicks = 0;
   /** Gets the answer to the one comparison that is under way. */
@@ -65,7 +65,9 @@ export class Session {
   /** Syncs until `ended` aborts, which has the cause. */
   async run(connect: (url: string) => WebSocket, report: Report) {
     await this.#dropUnwanted().catch((error) => this.ended.abort(error));
-    const loops = [this.#open(connect).then(() => this.#sync(report)), this.#upload(), this.#ping(), this.#assess()];
+    // A node that rejects the origin of the page answers each POST with 403, which must not pass for a missing permission.
+    const opened = this.#open(connect);
+    const loops = [opened.then(() => this.#sync(report)), opened.then(() => this.#upload()), opened.then(() => this.#review()), this.#ping(), this.#assess()];
     await Promise.all(loops.map((loop) => loop.catch((error) => this.ended.abort(error))));
     // In Node, a graceful close would keep the process alive while the node does not answer.
     (this.#socket as { terminate?(): void } | undefined)?.terminate?.();
@@ -206,34 +208,52 @@ export class Session {
   async #upload() {
     const [bell, { signal }] = [new Bell(), this.ended];
     this.link.copy.listen(['upload/'], signal, bell.ring);
+    await filesTurn(this.settings, this.#caughtUp, signal);
     await sweepUnsent(this.link);
-    // On a link that keeps breaking, a file would use up each connection before the documents and edits have crossed it.
-    await this.#caughtUp.wait(FILES_WAIT_MS_MAX, signal);
     const sendNew = async () => {
       const hasSent = await uploadNext(this.link, this.settings.nodes, this.#needsLogin);
       // The other loop reports the progress.
       if (hasSent) this.#work.ring();
       return hasSent;
     };
-    let standing: number | undefined;
-    for (let offeredMs = 0; !signal.aborted; ) {
+    const offer = this.#whenDue(() => offerFiles(this.link, sendNew));
+    while (!signal.aborted) {
       if (await sendNew()) continue;
-      // A node with a new disk shows what it has lost as soon as it has caught up.
-      if (standing !== this.standing || !isWithin(OFFER_EVERY_MS, offeredMs)) {
-        standing = this.standing;
-        await audit(this.link, !offeredMs);
-        if (standing! >= LONE_HUB) await sweepAll(this.link);
-        await offerFiles(this.link, sendNew);
-        offeredMs = Date.now();
-      }
+      await offer();
       await bell.wait(TICK_MS, signal);
     }
+  }
+
+  /** Looks for lost edits and for erasures. This waits for neither documents nor files, because a short connection would end first. */
+  async #review() {
+    const { signal } = this.ended;
+    const review = this.#whenDue(async (isFirst) => {
+      await audit(this.link, isFirst);
+      if (this.standing! >= LONE_HUB) await sweepAll(this.link);
+    });
+    while (!signal.aborted) {
+      await this.#assessed.wait(TICK_MS, signal);
+      await review();
+    }
+  }
+
+  /** Returns a function that runs `work` if it is time, or if the standing has changed: a node with a new disk shows what it has lost as soon as it has caught up. */
+  #whenDue(work: (isFirst: boolean) => Promise<void>) {
+    let standing: number | undefined;
+    let doneMs = 0;
+    return async () => {
+      if (standing === this.standing && isWithin(OFFER_EVERY_MS, doneMs)) return;
+      standing = this.standing;
+      await work(!doneMs);
+      doneMs = Date.now();
+    };
   }
 
   async #assess() {
     const { api, keep } = this.link;
     while (!api.signal.aborted) {
       this.standing = await standingOf(api, keep).catch(unless(503));
+      this.#assessed.ring();
       this.#work.ring();
       await new Bell().wait(STANDING_EVERY_MS, api.signal);
     }

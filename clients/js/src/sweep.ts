@@ -44,7 +44,10 @@ async function filesOfLatest(link: Link, all: string[]) {
  */
 async function placeOpened(link: Link) {
   const { api, copy } = link;
-  const all = (await copy.list('file')).filter(([, { node, address }]) => !node && !address);
+  const [files, uploads] = await Promise.all([copy.list('file'), copy.list('upload')]);
+  // An attached file has no node until its upload ends, which can happen while this function runs.
+  const waiting = new Set(uploads.map(([hash]) => hash));
+  const all = files.filter(([hash, { node, address }]) => !node && !address && !waiting.has(hash));
   const latest = await filesOfLatest(link, all.flatMap(([, file]) => documentsOf(file)));
   const opened = all.filter(([hash, { documents = [] }]) => !documents.length || documents.some((address) => latest.get(address)?.includes(hash) === false));
   if (!opened.length) return;
