@@ -1,6 +1,7 @@
 // The storage of browsers.
 
 import { type Storage, withoutTable } from './platform.js';
+import { withContract } from './storage/contract.js';
 
 const STORE = 'values';
 /** From this many keys with one prefix on, a read first tries their range. Each request has a fixed cost. */
@@ -51,7 +52,8 @@ export async function openIndexedDb(name: string): Promise<Storage> {
     });
   }
   async function list(store: IDBObjectStore, prefix: string) {
-    const range = IDBKeyRange.bound(prefix, `${prefix}\uffff`);
+    // The prefix ends with a slash, and 0 is the next character.
+    const range = IDBKeyRange.bound(prefix, `${prefix.slice(0, -1)}0`, false, true);
     const [keys, values] = await Promise.all([done(store.getAllKeys(range)), done(store.getAll(range))]);
     return keys.map((key, at) => [withoutTable(key as string), values[at]]);
   }
@@ -65,14 +67,14 @@ export async function openIndexedDb(name: string): Promise<Storage> {
     return new Map(found.map((key, at) => [key, values[at]]));
   }
   async function read(store: IDBObjectStore, keys: string[]) {
-    const prefix = keys[keys.length >> 1]!.replace(/[^/]*$/, '');
+    const prefix = (keys[keys.length >> 1] ?? '').replace(/[^/]*$/, '');
     const isMany = (key: string) => key.startsWith(prefix) && !key.endsWith('/');
     const many = keys.filter(isMany);
     const known = many.length >= RANGE_COUNT_MIN && (await readRange(store, many));
     return Promise.all(keys.map((key) => (known && isMany(key) ? known.get(key) : key.endsWith('/') ? list(store, key) : done(store.get(key)))));
   }
 
-  const storage: Storage = {
+  const storage: Storage = withContract({
     read: (keys) => run('readonly', (store) => read(store, keys)),
     transact: (keys, change) =>
       run('readwrite', async (store) => {
@@ -85,6 +87,6 @@ export async function openIndexedDb(name: string): Promise<Storage> {
       close();
       if (forget) await done(indexedDB.deleteDatabase(name));
     },
-  };
+  });
   return storage;
 }

@@ -3,10 +3,11 @@
 /** Values by key. `undefined` deletes a key. */
 export type Writes = Map<string, unknown>;
 
+/** A value is bytes or JSON, and reads back the same from every storage. See `storage/contract.ts`. */
 export interface Storage {
   /** For a key that ends with a slash, returns all keys with this prefix in their order, each without its table, and with its value. */
   read(keys: string[]): Promise<unknown[]>;
-  /** Reads some keys and writes the result of `change`, in one durable transaction. */
+  /** Reads some keys and writes the result of `change`, in one durable transaction. If that rejects, nothing of it remains. */
   transact(keys: string[], change: (values: unknown[]) => Writes): Promise<void>;
   close(forget: boolean): Promise<void>;
   /** Called when the browser has closed the storage, and may have deleted it. */
