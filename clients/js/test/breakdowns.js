@@ -15,7 +15,7 @@ const newOrder = () => ({ items: [], n: { $counter: 0 } });
 const sorted = (order) => order && { ...order, items: order.items?.toSorted() };
 
 export async function breakdowns(t, hub) {
-  const { seed, pick } = seeded();
+  const { storages, label, pick } = seeded(['anna', 'ben']);
   const skip = fastClock(t);
 
   const shared = ['van:a', 'van:b', 'van:c'];
@@ -27,9 +27,9 @@ export async function breakdowns(t, hub) {
   await hub.put(`orders/${job.id}`, job.order);
   const van = await startLeaf(t, hub, 'van', { own: ['orders'] });
   const phones = [];
-  for (const name of ['anna', 'ben']) {
+  for (const [name, storage] of Object.entries(storages)) {
     const token = await hub.token(name);
-    const one = Object.assign(await phone(t, [van, hub], { keep: { orders: 'true' }, token: () => token }), { ids: [...shared] });
+    const one = Object.assign(await phone(t, [van, hub], { storage, keep: { orders: 'true' }, token: () => token }), { ids: [...shared] });
     for (const id of shared) await becomes(() => one.read(id), newOrder());
     phones.push(one);
   }
@@ -123,7 +123,7 @@ export async function breakdowns(t, hub) {
       const { waiting, error } = await one.status();
       // The last move can cut off the hub's answer to an edit that adds. Only the hub knows whether it has counted that edit.
       if (/may have it/.test(error)) one.radios[1].set('on');
-      assert.equal(waiting, 0, `SEED=${seed}: ${error}`);
+      assert.equal(waiting, 0, `${label}: ${error}`);
     }
     await useLateWork();
     for (const [id, order] of [...expected, [job.id, job.order]]) {

@@ -75,4 +75,4 @@ test('bundle computes the hashes of the whole library', async (t) => {
 });
 
 test('two phones and two nodes lose nothing in random outages', (t) =>
-  chaos([vehicle, office], { isPatient: true }, async (options, token) => openTab(await device(t), options, token)));
+  chaos([vehicle, office], { isPatient: true, isInBrowser: true }, async (options, token) => openTab(await device(t), options, token)));

@@ -40,11 +40,11 @@ export const status = ({ mesh }) =>
   });
 
 /**
- * `start(options, token)` returns a phone with `run(work, input)` and `reload()`. Unless it `isPatient`, a phone also writes to a node
+ * `start(options, token, storage)` returns a phone with `run(work, input)` and `reload()`. Unless it `isPatient`, a phone also writes to a node
  * that is behind. That gives up the causal order which the checker demands, so then the test only looks for lost fields.
  */
-export async function chaos(nodes, { isPatient }, start) {
-  const { seed, pick } = seeded();
+export async function chaos(nodes, { isPatient, isInBrowser }, start) {
+  const { seed, storages, label, pick } = seeded(isInBrowser ? [] : ['ben', 'anna']);
 
   // One step runs at a time, so a request and its response can be recorded together.
   const lines = [];
@@ -75,7 +75,7 @@ export async function chaos(nodes, { isPatient }, start) {
     const radios = await Promise.all(order.map(radio));
     const options = { nodes: radios.map(({ url }) => url), keep: { chaos: 'true', photos: 'true' }, catchUpMs: isPatient ? undefined : 0 };
     if (name === 'ben') Object.assign(options, { joinEdits: true, indexes: { chaos: [{ sort: 'shared' }] } });
-    phones.push({ name, radios, ...(await start(options, await nodes[0].token(name))) });
+    phones.push({ name, radios, ...(await start(options, await nodes[0].token(name), storages[name])) });
   }
   const isLive = async (phone) => (await phone.run(status)).live;
   for (const phone of phones) await until(() => isLive(phone));
@@ -163,7 +163,7 @@ export async function chaos(nodes, { isPatient }, start) {
   const file = join(tmpdir(), `peat-history-${seed}-${process.pid}.jsonl`);
   writeFileSync(file, lines.map((line) => JSON.stringify(line)).join('\n'));
   const verdict = spawnSync(join(PROGRAMS, 'sim'), ['check', file]);
-  assert.equal(verdict.status, 0, `SEED=${seed} ${verdict.error ?? verdict.stdout + verdict.stderr}`);
+  assert.equal(verdict.status, 0, `${label} ${verdict.error ?? verdict.stdout + verdict.stderr}`);
   rmSync(file);
 
   // The checker ignores repeats in lists, and authors.

@@ -3,7 +3,9 @@
 import assert from 'node:assert/strict';
 import { after, test } from 'node:test';
 import { breakdowns } from './breakdowns.js';
-import { becomes, fastClock, phone, startLeaf, startNode, until } from './rig.js';
+import { becomes, fastClock, phone, shareStorages, startLeaf, startNode, until } from './rig.js';
+
+shareStorages();
 
 const hub = await startNode('hub');
 const token = await hub.token('anna');

@@ -11,7 +11,7 @@ const STEPS = Number(process.env.STEPS ?? 200);
 const valuesIn = (value) => JSON.stringify(value ?? null).match(/value-\d+/g) ?? [];
 
 export async function handovers(t, hub) {
-  const { seed, pick } = seeded();
+  const { storages, label, pick } = seeded(['anna', 'ben', 'carl']);
   const skip = fastClock(t);
 
   // Each job is the list of its ids, the present one last.
@@ -20,9 +20,9 @@ export async function handovers(t, hub) {
   const isOld = (id) => !jobs.some((ids) => ids.at(-1) === id);
   const conflictsOf = async (id) => (await hub.call('GET', `/documents/work/${id}/conflicts`)).conflicts;
   const phones = [];
-  for (const name of ['anna', 'ben', 'carl']) {
+  for (const [name, storage] of Object.entries(storages)) {
     const token = await hub.token(name);
-    const one = await phone(t, [hub], { keep: { work: '!has(doc.moved_to) && !has(doc.closed)' }, conflicts: true, token: () => token });
+    const one = await phone(t, [hub], { storage, keep: { work: '!has(doc.moved_to) && !has(doc.closed)' }, conflicts: true, token: () => token });
     await one.synced();
     phones.push(Object.assign(one, { forms: [], newReports: [], isAway: false }));
   }
@@ -112,6 +112,6 @@ export async function handovers(t, hub) {
   for (const id of [...jobs.map((ids) => ids.at(-1)), ...reports]) kept.push(await hub.get(`work/${id}`), (await conflictsOf(id)).map(({ value }) => value));
   for (const one of phones) kept.push((await one.status()).refused.map(({ change }) => change));
   const found = new Set(valuesIn(kept));
-  assert.deepEqual(written.filter((value) => !found.has(value)), [], `SEED=${seed}`);
+  assert.deepEqual(written.filter((value) => !found.has(value)), [], label);
   t.diagnostic(`${written.length} edits, of which ${replaced.size} were replaced on purpose`);
 }

@@ -3,7 +3,7 @@
 import assert from 'node:assert/strict';
 import { after, test } from 'node:test';
 import { open } from 'peat-mesh';
-import { becomes, folder, phone, startNode, until } from './rig.js';
+import { becomes, folder, phone, readsOf, startNode, until } from './rig.js';
 import { seeded } from './seed.js';
 
 const COUNT = 600;
@@ -18,21 +18,13 @@ const logsOf = (device) => Object.values(device.records()['row/~/seal'].logs);
 const isIndexed = (device, count = 1) => indexesOf(device).length === count && logsOf(device).every(({ changed }) => changed.length < 64);
 const idsOf = ({ total, documents }) => [total, ...documents.map(({ $id }) => $id)];
 
-async function catalog(t, collection, indexes = [BY_NAME]) {
+async function catalog(t, collection, indexes = [BY_NAME], storage) {
   await node.fill(collection, COUNT, (n) => ({ name: `part ${COUNT - n}`, price: n % 7 }));
-  const anna = await phone(t, [node], { keep: { [collection]: 'true' }, indexes: { [collection]: indexes } });
+  const anna = await phone(t, [node], { storage, keep: { [collection]: 'true' }, indexes: { [collection]: indexes } });
   await anna.mesh.login(token);
   await anna.synced();
   await until(() => isIndexed(anna, indexes.length));
   return anna;
-}
-
-/** Returns how many rows and tasks the storage returns during some work. */
-async function readsOf(t, work) {
-  const { mock } = t.mock.method(globalThis, 'structuredClone');
-  await work();
-  mock.restore();
-  return mock.calls.filter(({ result }) => result?.edits).length;
 }
 
 test('page of an index reads only its rows, and searches share one read', async (t) => {
@@ -64,9 +56,9 @@ test('what where does to a document shows only in its own list', async (t) => {
 });
 
 test('random changes leave each page equal to that of a full read', async (t) => {
-  const { seed, pick } = seeded();
+  const { storages, label, pick } = seeded(['anna']);
   const orders = [{ sort: 'name' }, { sort: 'price', descending: true }, { order: 'doc.price,-doc.name' }, {}];
-  const anna = await catalog(t, 'random', orders);
+  const anna = await catalog(t, 'random', orders, storages.anna);
   const numbers = Array.from({ length: COUNT + 100 }, (_, n) => n);
   const some = () => ({ name: pick([`part ${pick(numbers)}`, `Öl ${pick(numbers)}`, 'axle', undefined]), price: pick([1, 2.5, -3, 10, undefined]) });
   for (let round = 0; round < 8; round++) {
@@ -89,7 +81,7 @@ test('random changes leave each page equal to that of a full read', async (t) =>
     await anna.reload();
     const paged = (await Promise.all(queries.map(anna.list))).map(idsOf);
     const whole = (await Promise.all(queries.map((query) => anna.list({ ...query, where: () => true })))).map(idsOf);
-    assert.deepEqual([paged, live], [whole, whole], `SEED=${seed}`);
+    assert.deepEqual([paged, live], [whole, whole], label);
   }
 });
 

@@ -1,10 +1,11 @@
 // Work that comes late: puts of documents outside the copy, old ids of moved documents, and the marks of a phone that was away.
 
 import assert from 'node:assert/strict';
-import { writeFileSync } from 'node:fs';
 import { after, test } from 'node:test';
 import { handovers } from './handovers.js';
-import { becomes, fastClock, folder, phone, startNode, until } from './rig.js';
+import { becomes, fastClock, phone, shareStorages, startNode, until } from './rig.js';
+
+shareStorages();
 
 const office = await startNode('office');
 const vehicle = await startNode('vehicle', { peer: office });
@@ -117,7 +118,7 @@ test('put of a connected phone replaces a document that is newer than its cursor
 });
 
 test('waiting puts of version 0.5 merge, also after that version has fetched their base', async (t) => {
-  const [name, base] = [folder(), { closed: true }];
+  const base = { closed: true };
   const records = { 'user/name': 'anna', 'login/accepted': { token, name: 'anna' } };
   for (const [id, isLookedUp] of [['a', undefined], ['b', true]]) {
     const { version } = await office.put(`released/${id}`, base);
@@ -125,8 +126,7 @@ test('waiting puts of version 0.5 merge, also after that version has fetched the
     records[`row/released/${id}`] = isLookedUp ? { base, version, seen: { office: version }, edits } : { base: null, seen: {}, edits };
     records[`task/released/${id}`] = { edits: 1, first: edits[0].key };
   }
-  writeFileSync(`${name}/copy.jsonl`, `${JSON.stringify(Object.entries(records))}\n`);
-  await start(t, 'released', { name });
+  await start(t, 'released', { records });
   for (const id of 'ab') assert.deepEqual(await office.get(`released/${id}`), { closed: true, hours: 6 });
 });
 

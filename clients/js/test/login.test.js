@@ -3,11 +3,12 @@
 import assert from 'node:assert/strict';
 import { generateKeyPairSync, randomBytes, sign } from 'node:crypto';
 import { once } from 'node:events';
-import { writeFileSync } from 'node:fs';
 import { createServer } from 'node:http';
 import { after, test } from 'node:test';
 import WebSocket from 'ws';
-import { folder, listen, phone, startNode, until } from './rig.js';
+import { listen, phone, shareStorages, startNode, until } from './rig.js';
+
+shareStorages();
 
 const { publicKey, privateKey } = generateKeyPairSync('ec', { namedCurve: 'P-256' });
 const provider = { isReachable: true, refreshes: 0, missed: [] };
@@ -143,9 +144,8 @@ for (const refreshToken of [undefined, '0']) {
 test('link that was renewed for months gives no warning', async (t) => {
   const secs = Math.floor(Date.now() / 1000);
   const claims = { iss: 'peat-mesh', sub: 'anna', iat: secs - 1e7, exp: secs + 1e6, renew: { secs: 1e6, until: secs + 1e7 } };
-  const name = folder();
-  writeFileSync(`${name}/copy.jsonl`, `${JSON.stringify([['login/accepted', { token: `x.${btoa(JSON.stringify(claims))}.x` }]])}\n`);
-  assert.equal((await (await phone(t, [node], { name, keep })).status()).loginEnds, null);
+  const records = { 'login/accepted': { token: `x.${btoa(JSON.stringify(claims))}.x` } };
+  assert.equal((await (await phone(t, [node], { records, keep })).status()).loginEnds, null);
 });
 
 test('login on a socket replaces that of a cookie', async () => {

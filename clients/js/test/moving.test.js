@@ -4,7 +4,9 @@ import assert from 'node:assert/strict';
 import { randomBytes } from 'node:crypto';
 import { after, afterEach, test } from 'node:test';
 import { chaos } from './chaos.js';
-import { becomes, phone, startNode, until } from './rig.js';
+import { becomes, phone, shareStorages, startNode, until } from './rig.js';
+
+shareStorages();
 
 const office = await startNode('office');
 const vehicle = await startNode('vehicle', { peer: office });
@@ -178,7 +180,7 @@ test('collection without history follows the connected node', async (t) => {
 });
 
 test('random outages lose no field at nodes that are behind', (t) =>
-  chaos([vehicle, office], { isPatient: false }, async (options, token) => {
-    const client = await phone(t, [], { ...options, token: () => token });
+  chaos([vehicle, office], { isPatient: false }, async (options, token, storage) => {
+    const client = await phone(t, [], { ...options, storage, token: () => token });
     return { run: (work, input) => work({ ...input, mesh: client.mesh }), reload: client.reload };
   }));

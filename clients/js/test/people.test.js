@@ -3,7 +3,9 @@
 import assert from 'node:assert/strict';
 import { after, test } from 'node:test';
 import { Offline } from 'peat-mesh';
-import { becomes, phone, radio, startNode, until } from './rig.js';
+import { becomes, phone, radio, shareStorages, startNode, until } from './rig.js';
+
+shareStorages();
 
 const node = await startNode('office');
 after(node.stop);

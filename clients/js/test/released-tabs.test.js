@@ -1,22 +1,14 @@
-// One copy in Chromium, which the package of 0.5 and today's use in turn and side by side.
+// One copy in Chromium, which a released package and today's use in turn and side by side.
 
 import assert from 'node:assert/strict';
-import { execFileSync, spawnSync } from 'node:child_process';
 import { copyFileSync, writeFileSync } from 'node:fs';
 import { after, test } from 'node:test';
-import { build } from 'esbuild';
 import { status } from './chaos.js';
-import { PACKAGE, becomes, findChromium, folder, radio, reservePort, startChromium, startNode, until } from './rig.js';
+import { PACKAGE, becomes, findChromium, folder, radio, releasedPackage, reservePort, startChromium, startNode, until } from './rig.js';
 
-const source = spawnSync('git', ['archive', 'f36768d', 'src'], { cwd: PACKAGE });
-if (source.status !== 0) {
-  console.log('skipped: this clone lacks the history, from which the tabs get the package of 0.5');
-  process.exit();
-}
-const browser = await startChromium(findChromium() || process.exit());
 const site = folder();
-execFileSync('tar', ['-x'], { cwd: site, input: source.stdout });
-await build({ entryPoints: [`${site}/src/browser.ts`], outfile: `${site}/old.js`, bundle: true, format: 'esm', nodePaths: [`${PACKAGE}/node_modules`] });
+for (const version of ['0.5', '0.6']) copyFileSync(`${(await releasedPackage(version)) ?? process.exit()}/dist/peat-mesh.js`, `${site}/${version}.js`);
+const browser = await startChromium(findChromium() || process.exit());
 copyFileSync(`${PACKAGE}/dist/peat-mesh.js`, `${site}/new.js`);
 writeFileSync(`${site}/index.html`, '<!doctype html>');
 const port = await reservePort();
@@ -53,10 +45,10 @@ async function device(t, collection) {
   return { link, openTab };
 }
 
-for (const isOpen of [false, true]) {
-  test(`copy of 0.5 with waiting edits and a file opens whole, ${isOpen ? 'beside' : 'without'} its tab`, async (t) => {
-    const { link, openTab } = await device(t, `${isOpen}`);
-    const old = await openTab('old', token);
+for (const [version, isOpen, collection] of [['0.5', false, 'alone'], ['0.5', true, 'beside'], ['0.6', true, 'recent']]) {
+  test(`copy of ${version} with waiting edits and a file opens whole, ${isOpen ? 'beside' : 'without'} its tab`, async (t) => {
+    const { link, openTab } = await device(t, collection);
+    const old = await openTab(version, token);
     await old.synced();
     link.set('off');
     await old.run(add, { item: 1 });
@@ -68,15 +60,15 @@ for (const isOpen of [false, true]) {
     await (isOpen ? old : tab).run(add, { item: 3 });
     link.set('on');
     await tab.synced();
-    assert.deepEqual((await node.get(`${isOpen}/p0`)).items, [1, 2, 3]);
-    assert.equal((await node.call('GET', `/blobs/${(await node.get(`${isOpen}/photo`)).file.$blob}/status`)).state, 'complete');
+    assert.deepEqual((await node.get(`${collection}/p0`)).items, [1, 2, 3]);
+    assert.equal((await node.call('GET', `/blobs/${(await node.get(`${collection}/photo`)).file.$blob}/status`)).state, 'complete');
   });
 }
 
 test('index follows what 0.5 has synced or edited, and leaves with its logout', async (t) => {
   const { link, openTab } = await device(t, 'parts');
   // This tab stays open, and takes over each time that the other one closes.
-  const old = await openTab('old', token);
+  const old = await openTab('0.5', token);
   await old.synced();
   let tab = await openTab('new');
   await tab.indexed('p0');
@@ -105,7 +97,7 @@ test('edit that 0.5 may have sent joins no other', async (t) => {
   await becomes(async () => (await tab.run(status)).node, null);
   for (const item of [1, 2]) await tab.run(add, { item });
   await tab.close();
-  const old = await openTab('old');
+  const old = await openTab('0.5');
   link.set('losing');
   await until(() => link.state === 'off');
   await old.close();
@@ -117,24 +109,27 @@ test('edit that 0.5 may have sent joins no other', async (t) => {
   assert.deepEqual((await node.get('lost/p0')).items, [1, 2, 3]);
 });
 
-test('0.5 sends the effect of packed edits', async (t) => {
-  const { link, openTab } = await device(t, 'packed');
+test('0.5 sends the effect of packed edits', (t) => rollBack(t, '0.5', 'packed'));
+test('0.6 sends the effect of packed edits', (t) => rollBack(t, '0.6', 'repacked'));
+
+async function rollBack(t, version, collection) {
+  const { link, openTab } = await device(t, collection);
   const tab = await openTab('new', token);
   await tab.synced();
   link.set('off');
   const fields = Array.from({ length: 140 }, (_, n) => ({ [`f${n}`]: n }));
   await tab.run(({ docs, fields }) => Promise.all(fields.map((field) => docs.update('p0', field))), { fields });
   await tab.close();
-  const old = await openTab('old');
+  const old = await openTab(version);
   link.set('on');
   await old.synced();
-  assert.deepEqual(await node.get('packed/p0'), Object.assign({ name: 'part 0', items: [] }, ...fields));
-});
+  assert.deepEqual(await node.get(`${collection}/p0`), Object.assign({ name: 'part 0', items: [] }, ...fields));
+}
 
 test('documents that 0.5 has stored get their deadlines', async (t) => {
   await node.call('PUT', '/collections/permits', { history: 'latest', ttl: '1h' });
   const { openTab } = await device(t, 'permits');
-  const old = await openTab('old', token);
+  const old = await openTab('0.5', token);
   await old.synced();
   await old.close();
   const tab = await openTab('new');

@@ -293,6 +293,15 @@ export async function phone(test, nodes, { storage = storageOf(test), client = C
   return self;
 }
 
+/** Returns how many rows and tasks the phones read from their storage during some work, outside of transactions. */
+export async function readsOf(test, work) {
+  const { mock } = test.mock.method((await import(`${CLIENT}/dist/copy.js`)).Copy.prototype, 'read');
+  await work();
+  const results = mock.calls.map(({ result }) => result);
+  mock.restore();
+  return (await Promise.all(results)).flat(3).filter((value) => value?.edits).length;
+}
+
 /** Returns the path of the first of these programs that is installed. */
 export function installed(...names) {
   const path = `${execFileSync('sh', ['-c', `${names.map((name) => `command -v ${name}`).join(' || ')} || true`])}`.trim();
