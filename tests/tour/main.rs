@@ -43,7 +43,7 @@ const LEFT_OUT: [(&str, &str); 2] = [
 const NEEDS: [&str; 7] = ["cargo", "docker", "kubernetes", "root", "machines", "postgresql", "nats"];
 
 /// The pages of released versions whose examples must still work. The pages of one line run in one session.
-const RELEASED: [(&str, &[&str]); 18] = [
+const RELEASED: [(&str, &[&str]); 20] = [
     ("7436514", &["http.md", "events.md"]),
     ("7436514", &["queries.md"]),
     ("d925518", &["http.md", "events.md"]),
@@ -62,6 +62,8 @@ const RELEASED: [(&str, &[&str]); 18] = [
     ("f36768d", &["reference/queries.md", "reference/blobs.md"]),
     ("f36768d", &["guides/fleet.md", "reference/fleet.md"]),
     ("f36768d", &["guides/run-a-fleet.md"]),
+    ("94a8ccb", &["reference/queries.md", "reference/blobs.md"]),
+    ("94a8ccb", &["guides/modeling.md", "guides/deleting.md", "guides/sensor-data.md"]),
 ];
 
 /// A released page with fewer examples is probably not understood.
