@@ -114,8 +114,10 @@ def execute(tree: Path, run: Run, log: Path) -> dict[str, bool]:
         command = ["node", "--test", f"--test-timeout={TEST_MS_MAX}"]
         for reporter, destination in (("spec", "stdout"), ("junit", str(report))):
             command += [f"--test-reporter={reporter}", f"--test-reporter-destination={destination}"]
+    # From 0.6 on, a test builds an earlier package from the history, which the unpacked release does not contain.
+    env = {**os.environ, "GIT_DIR": call("git", "rev-parse", "--absolute-git-dir").strip(), "GIT_WORK_TREE": str(tree)}
     with log.open("w") as output:
-        status = subprocess.call([*command, run.file], cwd=folder, stdout=output, stderr=subprocess.STDOUT)
+        status = subprocess.call([*command, run.file], cwd=folder, env=env, stdout=output, stderr=subprocess.STDOUT)
     results: dict[str, bool] = {}
     try:
         # Node copies control characters from messages, which XML does not allow.
