@@ -24,13 +24,16 @@ pub struct SchemaViolation {
     pub keyword: String,
     /// What the schema demands, for people. It never quotes the document.
     pub message: String,
+    /// For a write with a base: where the value is in the document that the caller has sent, if that differs from `path` because others
+    /// have added or removed list items since.
+    pub sent_path: Option<String>,
 }
 
 impl SchemaViolation {
     /// Returns a violation with these fields.
     #[doc(hidden)]
     pub fn new(path: impl Into<String>, keyword: impl Into<String>, message: impl Into<String>) -> Self {
-        Self { path: path.into(), keyword: keyword.into(), message: message.into() }
+        Self { path: path.into(), keyword: keyword.into(), message: message.into(), sent_path: None }
     }
 }
 

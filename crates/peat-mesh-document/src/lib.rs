@@ -68,6 +68,8 @@ pub use automerge::ActorId;
 
 pub use self::author::Author;
 pub use self::conflict::{Conflict, ConflictKind, Resolution};
+pub use self::diff::counterparts::sent_pointers;
+pub use self::diff::numbers::with_exact_numbers;
 pub use self::diff::rebase::{rebase, stored_json};
 pub use self::error::DocumentError;
 pub use self::format::chunks::{chunk_sizes, heads_if_long, past_bytes, takes_long, work_bytes};

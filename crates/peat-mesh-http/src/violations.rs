@@ -16,11 +16,21 @@ pub(crate) struct ViolationJson {
     keyword: String,
     /// What the schema demands, for people.
     message: String,
+    /// For a write with a base: the pointer into the document that the client has edited. Missing if it equals `path`. The two differ
+    /// if others have added or removed list items since.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(example = "/items/3/qty")]
+    sent_path: Option<String>,
 }
 
 impl ViolationJson {
     pub(crate) fn all(violations: &[SchemaViolation]) -> Vec<Self> {
-        let json = |SchemaViolation { path, keyword, message, .. }| Self { path, keyword, message };
+        let json = |SchemaViolation { path, keyword, message, sent_path, .. }| Self {
+            path,
+            keyword,
+            message,
+            sent_path,
+        };
         violations.iter().cloned().map(json).collect()
     }
 }

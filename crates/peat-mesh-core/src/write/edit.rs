@@ -5,6 +5,7 @@
 mod base;
 mod moved;
 mod purge;
+mod rounding;
 mod row;
 mod schema;
 
@@ -45,6 +46,7 @@ impl<'a> ClientEdit<'a> {
             condition,
             base,
             base_markers,
+            has_rounded_numbers: _,
             key,
             expiry,
             adopted: _,
@@ -195,6 +197,8 @@ impl<'a> ClientEdit<'a> {
             undoes_delete: is_gone && self.base.is_some_and(has_missed_delete),
             ..self.intent.clone()
         };
+        // Reading an older version can take long, so a patch does it only once.
+        let mut patched_json = None;
         let object = match self.op {
             WriteOp::Delete => return self.delete(loaded),
             WriteOp::Put(object) => Cow::Borrowed(object),
@@ -202,9 +206,9 @@ impl<'a> ClientEdit<'a> {
                 Cow::Owned(self.parse(prepared.json.as_deref().unwrap_or("{}"))?)
             }
             WriteOp::Patch(patch) => {
-                let json = self.base_json(loaded)?.ok_or_else(|| self.not_found())?;
+                let json = patched_json.insert(self.base_json(loaded)?.ok_or_else(|| self.not_found())?);
                 Cow::Owned(self.checked(
-                    patch.apply_noting(&json, &mut intent.first_paths).map_err(DocumentError::from),
+                    patch.apply_noting(json, &mut intent.first_paths).map_err(DocumentError::from),
                 )?)
             }
             WriteOp::Restore(version) => {
@@ -219,6 +223,10 @@ impl<'a> ClientEdit<'a> {
                 return Ok(Bytes::new());
             }
         };
+        let object = self.unrounded(object, || match self.has_read_base() {
+            true => patched_json.map_or_else(|| self.base_json(loaded), |json| Ok(Some(json))),
+            false => self.present(loaded),
+        })?;
         if let Some(new) = self.write_unaware(loaded, &object, &intent)? {
             return Ok(new);
         }
@@ -234,7 +242,8 @@ impl<'a> ClientEdit<'a> {
                 loaded.document.put_based_on(&host, base, &object, &intent)
             }
             Some(EditBase::Json(base)) => {
-                let merged = self.rebased(loaded, &self.parse(base)?, &object)?;
+                let base = self.sent_base(base, || self.last_content(loaded))?;
+                let merged = self.rebased(loaded, &base, &object)?;
                 loaded.document.put(&host, &merged, &intent)
             }
             _ => loaded.document.put(&host, &object, &intent),
@@ -259,7 +268,18 @@ impl<'a> ClientEdit<'a> {
         match self.base {
             None => self.present(loaded),
             Some(EditBase::Version(version)) => self.json_at(loaded, version),
-            Some(EditBase::Json(text)) => self.checked(document::stored_json(&self.parse(text)?).map(Some)),
+            Some(EditBase::Json(text)) => {
+                let base = self.sent_base(text, || self.last_content(loaded))?;
+                self.checked(document::stored_json(&base).map(Some))
+            }
+        }
+    }
+
+    /// Returns the present content, or that from before a delete, which an edit with a base brings back.
+    fn last_content(&self, loaded: &Loaded) -> Result<Option<String>, WriteError> {
+        match self.present(loaded)? {
+            None if !loaded.heads.is_empty() => self.checked(loaded.document.json().map(Some)),
+            present => Ok(present),
         }
     }
 

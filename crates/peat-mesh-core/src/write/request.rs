@@ -101,6 +101,8 @@ pub struct WriteOptions {
     pub base: Option<EditBase>,
     /// The names of the markers that the document had when the client read an [`EditBase::Json`].
     pub base_markers: Vec<String>,
+    /// Whether the client reads every number as a 64-bit float. A number that comes back as the same float is then no change.
+    pub has_rounded_numbers: bool,
     /// Write only if the document has no write with this key yet.
     pub key: Option<IdempotencyKey>,
     /// The deadline of a row.
@@ -132,6 +134,7 @@ static NO_OPTIONS: WriteOptions = WriteOptions {
     condition: None,
     base: None,
     base_markers: Vec::new(),
+    has_rounded_numbers: false,
     key: None,
     expiry: None,
     adopted: None,
@@ -157,6 +160,7 @@ impl WriteOptions {
                 condition: None,
                 base: None,
                 base_markers: _,
+                has_rounded_numbers: false,
                 key: None,
                 expiry: None,
                 adopted: None,

@@ -78,6 +78,10 @@ pub(crate) struct Operation<'a> {
     /// The `markers` with which a lookup has returned `base`. They show that it has no erased content.
     #[serde(default)]
     base_markers: Vec<String>,
+    /// Set this if the client reads every number as a 64-bit float, as JavaScript does. A number that comes back as the same float
+    /// then keeps its stored value: `30` does not replace `30.0`, and a long integer keeps its last digits.
+    #[serde(default)]
+    rounded_numbers: bool,
     /// Up to 16 versions that the client has seen. Write only if the history of this node has all of them.
     #[serde(default)]
     #[schema(max_items = 16)]
@@ -138,6 +142,7 @@ impl Operation<'_> {
             }
         };
         let write = if let Some(key) = &self.key { write.idempotency_key(key) } else { write };
+        let write = write.rounded_numbers(self.rounded_numbers);
         let write = if self.if_absent { write.if_absent() } else { write };
         let version = self.if_version.as_deref().map(|text| parse_version("if_version", text)).transpose()?;
         Ok((doc, if let Some(version) = version { write.if_version(version) } else { write }))

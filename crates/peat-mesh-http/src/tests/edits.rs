@@ -305,3 +305,59 @@ async fn writer_neither_tests_nor_replaces_what_it_cannot_read() {
     assert!(matches!(results[..], [Err(WriteError::Forbidden(_)), Ok(_)]), "{results:?}");
     assert_eq!(document(&rig).await, secret);
 }
+
+/// Sends one operation on the note to `/edits`, and returns its result. `members` is JSON text, so that numbers keep their spelling.
+async fn edit_note(rig: &Rig, members: &str) -> Value {
+    let body = format!(r#"{{"operations":[{{"collection":"notes","id":"a",{members}}}]}}"#);
+    let request = Request::post("/api/v1/edits").header("content-type", "application/json");
+    rig.send(request, body).await.json()["results"][0].clone()
+}
+
+#[tokio::test]
+async fn only_a_client_with_rounded_numbers_leaves_an_equal_float_unchanged() {
+    const EXACT: &str = r#"{"items":[{"id":9007199254740993,"price":30.0}]}"#;
+    const ROUNDED: &str = r#"{"items":[{"id":9007199254740992,"price":30}]}"#;
+    for settings in [r#"{"history":"full"}"#, r#"{"history":"latest"}"#] {
+        let rig = Rig::new();
+        assert!(rig.put_json("/api/v1/collections/notes", settings).await.status.is_success());
+        for op in [r#""op":"put","document""#, r#""op":"patch","patch""#] {
+            for (is_rounded, expected) in [(true, EXACT), (false, ROUNDED)] {
+                for has_version in [true, false] {
+                    let stored = version(&rig.put_json(NOTE, EXACT).await);
+                    let base = if has_version { format!(r#","based_on":"{stored}""#) } else { String::new() };
+                    let members = format!(r#"{op}:{ROUNDED},"rounded_numbers":{is_rounded}{base}"#);
+                    assert_eq!(edit_note(&rig, &members).await["status"], 200);
+                    assert_eq!(document(&rig).await.to_string(), expected, "{settings} {members}");
+                }
+            }
+        }
+        rig.put_json(NOTE, EXACT).await;
+        for (is_rounded, status) in [(false, 412), (true, 200)] {
+            let members = format!(r#""op":"delete","base":{ROUNDED},"rounded_numbers":{is_rounded}"#);
+            assert_eq!(edit_note(&rig, &members).await["status"], status, "{settings}");
+        }
+    }
+}
+
+#[tokio::test]
+async fn violation_of_a_merged_edit_also_has_its_path_in_the_sent_document() {
+    const READ: &str = r#"{"items":[{"id":"a"},{"id":"b"}]}"#;
+    let rig = Rig::new();
+    let schema = r#"{"properties":{"items":{"items":{"properties":{"cost":{"maximum":9}}}}}}"#;
+    assert!(rig.put_json("/api/v1/schemas/notes", schema).await.status.is_success());
+    let read = version(&rig.put_json(NOTE, READ).await);
+    let paths = async |base: &str| {
+        let members =
+            format!(r#""op":"patch","patch":{{"items":[{{"id":"a"}},{{"id":"b","cost":10}}]}},{base}"#);
+        let violation = edit_note(&rig, &members).await["violations"][0].clone();
+        json!([violation["path"], violation["sent_path"]])
+    };
+    let bases = [format!(r#""based_on":"{read}""#), format!(r#""base":{READ}"#)];
+    for base in &bases {
+        assert_eq!(paths(base).await, json!(["/items/1/cost", null]));
+    }
+    rig.put_json(NOTE, r#"{"items":[{"id":"b"}]}"#).await;
+    for base in &bases {
+        assert_eq!(paths(base).await, json!(["/items/0/cost", "/items/1/cost"]));
+    }
+}

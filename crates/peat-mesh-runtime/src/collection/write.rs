@@ -55,6 +55,7 @@ pub struct Write {
     condition: Option<Condition>,
     base: Option<EditBase>,
     base_markers: Vec<String>,
+    has_rounded_numbers: bool,
     key: Option<IdempotencyKey>,
     expiry: Option<RowExpiry>,
     /// Whether the `ttl` of the collection is ignored.
@@ -85,6 +86,7 @@ impl Write {
             condition: None,
             base: None,
             base_markers: Vec::new(),
+            has_rounded_numbers: false,
             key: None,
             expiry: None,
             is_lasting: false,
@@ -157,6 +159,13 @@ impl Write {
     #[doc(hidden)]
     pub fn base_markers(self, base_markers: Vec<String>) -> Self {
         Self { base_markers, ..self }
+    }
+
+    /// Says whether the content has passed through a client that reads every number as a 64-bit float, as JavaScript does. A number
+    /// that has come back as the same float then keeps its stored value.
+    #[doc(hidden)]
+    pub fn rounded_numbers(self, has_rounded_numbers: bool) -> Self {
+        Self { has_rounded_numbers, ..self }
     }
 
     /// Names the write, so that the caller can repeat it at any node. If the document has the write already, nothing changes, and the
@@ -257,6 +266,7 @@ impl Write {
             condition: self.condition,
             base: self.base,
             base_markers: self.base_markers,
+            has_rounded_numbers: self.has_rounded_numbers,
             key: self.key,
             expiry,
             adopted: None,

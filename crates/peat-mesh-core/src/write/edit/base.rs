@@ -66,7 +66,9 @@ impl ClientEdit<'_> {
             self.checked(Document::load(chunks.iter().map(|chunk| &chunk[..]), self.draft.actor))?;
         let changes = self.checked(past.history(None, count.min(limits::HISTORY_COUNT_MAX)))?;
         for change in changes {
-            let content = super::value(&self.checked(past.last_json_at(&change.version))?);
+            let json = self.checked(past.last_json_at(&change.version))?;
+            let content = super::value(&json);
+            let base = self.unrounded(Cow::Borrowed(base), || Ok(Some(json)))?;
             // A client must not test guesses against a version that it cannot read.
             if names.iter().all(|name| content.get(*name) == base.get(*name))
                 && self.guard.is_none_or(|guard| guard.shows(doc.key(), &content))

@@ -25,7 +25,7 @@ impl ClientEdit<'_> {
         }
         let is_put = matches!(self.op, WriteOp::Put(_) | WriteOp::PutPrepared(_));
         let seen = match self.base {
-            Some(EditBase::Json(text)) => self.parse(text)?,
+            Some(EditBase::Json(text)) => self.sent_base(text, || self.last_content(loaded))?,
             None if is_put => Map::new(),
             // The edit of a version is concurrent with all that its client has missed.
             Some(EditBase::Version(_)) | None => return Ok(None),

@@ -4,7 +4,7 @@ use std::borrow::Cow;
 
 use bytes::Bytes;
 
-use super::{ClientEdit, is_creation, value};
+use super::{ClientEdit, value};
 use crate::document::{self, Author, DocumentError, ValueError};
 use crate::heads::Version;
 use crate::latest::{NewestWrite, Row, RowExpiry, heads_of};
@@ -29,8 +29,11 @@ impl ClientEdit<'_> {
         let shown = self.check_shown(present)?;
         let json = self.row_content(before, present)?;
         self.check_rule(shown, || Ok(json.as_deref().map(value)))?;
-        self.check_schema(present, json.as_deref())?;
-        if present.is_none() && self.expiry.is_none() && self.base.is_some_and(|base| !is_creation(base)) {
+        self.check_schema(present, json.as_deref(), || match self.base {
+            Some(EditBase::Json(text)) => String::from_utf8(text.to_vec()).ok(),
+            _ => None,
+        })?;
+        if present.is_none() && self.expiry.is_none() && self.has_read_base() {
             self.check_not_expired(before)?;
         }
         // Other nodes can have values that this one has never seen, so even an equal value is news.
@@ -119,7 +122,10 @@ impl ClientEdit<'_> {
         if let Some(version) = self.old_versions().find(|version| **version != before.heads.version()) {
             return self.checked(Err(DocumentError::UnknownVersion { version: version.clone() }));
         }
-        let base = if let Some(EditBase::Json(text)) = self.base { Some(self.parse(text)?) } else { None };
+        let base = match self.base {
+            Some(EditBase::Json(text)) => Some(self.sent_base(text, || Ok(present.map(str::to_owned)))?),
+            _ => None,
+        };
         let base_json = self.checked(base.as_ref().map(document::stored_json).transpose())?;
         let edited = || base_json.as_deref().or(present).ok_or_else(|| self.not_found());
         let mut object = match self.op {
@@ -140,6 +146,8 @@ impl ClientEdit<'_> {
             | WriteOp::Purge(_)
             | WriteOp::Expire => return Ok(present.map(str::to_owned)),
         };
+        let read = base_json.as_deref().filter(|_| self.has_read_base()).or(present);
+        object = self.unrounded(object, || Ok(read.map(str::to_owned)))?;
         if let (Some(base), Some(present)) = (&base, present) {
             let merged = document::rebase([base, &*object, &self.parse(present)?], self.intent.is_relative);
             object = Cow::Owned(self.checked(merged)?);

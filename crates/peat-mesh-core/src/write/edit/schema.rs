@@ -1,14 +1,16 @@
 //! Refuses the write of a client if it adds a violation of the collection's schema.
 
+use std::borrow::Cow;
+
 use bytes::Bytes;
 use serde_json::{Map, Value};
 
 use super::{ClientEdit, value};
-use crate::document::MoveStep;
+use crate::document::{self, MoveStep};
 use crate::moves::MOVED_TO;
 use crate::schema::{SchemaGuard, SchemaViolation};
 use crate::write::cache::Loaded;
-use crate::write::{ParsedDocument, WriteError, WriteOp};
+use crate::write::{EditBase, ParsedDocument, WriteError, WriteOp};
 use crate::{limits, panics};
 
 /// Steps of a check in a microsecond (estimated).
@@ -20,7 +22,7 @@ impl ClientEdit<'_> {
     /// Does the same as [`create`](Self::create), and checks the result.
     pub(in crate::write) fn create_fitting(&self) -> Result<Option<ParsedDocument>, WriteError> {
         let created = self.create()?;
-        self.check_schema(None, created.as_ref().and_then(|created| created.json.as_deref()))?;
+        self.check_schema(None, created.as_ref().and_then(|created| created.json.as_deref()), || None)?;
         Ok(created)
     }
 
@@ -31,12 +33,32 @@ impl ClientEdit<'_> {
         }
         let before = self.present(loaded)?;
         let changed = self.apply(loaded)?;
-        self.check_schema(before.as_deref(), self.present(loaded)?.as_deref())?;
+        let after = self.present(loaded)?;
+        let mut read = Ok(None);
+        let fit = self.check_schema(before.as_deref(), after.as_deref(), || {
+            let is_merged = match self.base? {
+                EditBase::Version(version) => *version != loaded.heads.version(),
+                EditBase::Json(_) => true,
+            };
+            if is_merged {
+                read = if self.has_read_base() { self.base_json(loaded) } else { Ok(Some("{}".to_owned())) };
+            }
+            read.as_mut().ok()?.take()
+        });
+        // Reading the base can defer the write.
+        read?;
+        fit?;
         Ok(changed)
     }
 
     /// Checks the content after the request, which is `None` after a delete. Call this after the checks of the rule.
-    pub(super) fn check_schema(&self, before: Option<&str>, after: Option<&str>) -> Result<(), WriteError> {
+    /// After a violation, `base` returns the content that the client has edited, unless that is the present one.
+    pub(super) fn check_schema(
+        &self,
+        before: Option<&str>,
+        after: Option<&str>,
+        base: impl FnOnce() -> Option<String>,
+    ) -> Result<(), WriteError> {
         let (Some(schema), Some(after)) = (&self.request.options().schema, after) else { return Ok(()) };
         // The copy of a move has only the violations that the old document had.
         if self.intent.moved.as_ref().is_some_and(|note| note.step != MoveStep::Departure) {
@@ -60,8 +82,23 @@ impl ClientEdit<'_> {
         }
         if !is_whole && is_hidden() {
             violations = self.own_violations(schema)?;
+        } else if let Some(paths) = base().and_then(|base| self.sent_paths(&violations, after, &base)) {
+            for (violation, path) in violations.iter_mut().zip(paths) {
+                violation.sent_path = Some(path).filter(|path| *path != violation.path);
+            }
         }
         Err(WriteError::Unfit { doc: doc.clone(), violations })
+    }
+
+    /// Returns where the violations of the merged content are in the document that the client has made of its base.
+    fn sent_paths(&self, violations: &[SchemaViolation], merged: &str, base: &str) -> Option<Vec<String>> {
+        let sent = match self.op {
+            WriteOp::Put(object) => Cow::Borrowed(object),
+            WriteOp::Patch(patch) => Cow::Owned(patch.apply(base).ok()?),
+            _ => return None,
+        };
+        let paths = violations.iter().map(|violation| violation.path.as_str());
+        document::sent_pointers([value(merged).as_object()?, &sent], paths)
     }
 
     /// Returns the violations that follow from the request alone, so that they show nothing of the stored document.
