@@ -77,7 +77,7 @@ export async function sendOnBranch(link: Link, address: string, row: Row) {
   const edit = branch && freeEdits(row).find((one) => isInBranch(row, one));
   const [collection, id] = split(address);
   if (!edit || (await areUploaded(link, collection, edit.change, branch.values)) !== true) return false;
-  if (edit.unsentIn && !(await noteSent(link.copy, [[edit.key, address]]))) return true;
+  if (edit.unsentIn && !(await noteSent(link, [[edit.key, address]]))) return true;
   const operations = [{ op: 'patch', collection, id, key: edit.key, patch: edit.change, based_on: branch.version }];
   const answer = await link.api.json<Schemas['EditResults']>('/edits', { operations }).catch(unless(400, 413));
   const { status = 400, version } = answer?.results[0] ?? {};

@@ -21,7 +21,9 @@ function composed(first: Json, second: Json): Json | undefined {
 }
 
 export function joined(first: Edit, second: Edit): Edit | undefined {
-  if (first.base || second.base || first.by !== second.by) return;
+  // With a base, a node takes only the difference. So the second edit must have been made on the result of the first.
+  const areInLine = first.base ? second.op === 'patch' && !first.isLost && !second.isLost && same(edited(first.base, first), second.base) : !second.base;
+  if (!areInLine || first.by !== second.by) return;
   if (second.op !== 'patch') return second;
   const change = first.op === 'put' ? patched(first.change, second.change!) : first.change && composed(first.change, second.change!);
   return change ? { ...first, key: second.key, change, steps: undefined, unsentIn: first.unsentIn === second.unsentIn ? first.unsentIn : undefined } : undefined;
@@ -42,7 +44,7 @@ export function collapsed(row: Row): Row {
 export const unjoined = (row: Row): Row => ({ ...row, edits: row.edits.flatMap((edit) => edit.drafts ?? edit) });
 
 /** Returns whether an edit sets all fields of an earlier one again. Changes of lists, texts and counters add up instead. */
-function overwrites(later: Edit, earlier: Edit) {
+export function overwrites(later: Edit, earlier: Edit): boolean {
   const isPlain = ({ op, base, isLost, change }: Edit) => op === 'patch' && !base && !isLost && !accumulates(change);
   return isPlain(earlier) && isPlain(later) && earlier.by === later.by && same(composed(earlier.change!, later.change!), later.change);
 }
@@ -65,7 +67,7 @@ export function corrected(row: Row, refusal: Edit['refusal']): Row | undefined {
   const { edits } = unjoined(row);
   const drafts: Edit[] = [];
   const steps: Json[][] = [];
-  let content = confirmedOf(row);
+  let content = edits[0]!.base ?? confirmedOf(row);
   let all: Edit | undefined;
   for (const edit of edits.slice(0, triedCount < STEPWISE_COUNT_MAX ? triedCount + 1 : 2 * triedCount)) {
     // A put would set the field that a step creates. That is harmless only under a new id.

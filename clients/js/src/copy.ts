@@ -10,8 +10,9 @@ import { type Json, accumulates, difference, hasFields, hashesIn, patched, same 
 import { momentOf } from './moment.js';
 import { packed, recordsOf } from './packs.js';
 import { type Storage, type Writes, withoutTable } from './platform.js';
+import { ENTER_AGAIN, resendable } from './rejections/bases.js';
 import { type Rights, may } from './rights.js';
-import { type Edit, type Markers, type Row, confirmedOf, contentOf, edited, emptyRow, isBlind, newId, singlesOf, traced } from './row.js';
+import { type Edit, type Markers, type Row, basedOn, confirmedOf, contentOf, edited, emptyRow, isBlind, newId, singlesOf, traced } from './row.js';
 import { SEAL, SEALED, type Seal, writeSealed } from './sealed.js';
 import { type File, Offline, type RefusalCode, type Violation } from './types.js';
 
@@ -45,7 +46,7 @@ export interface Tables {
   /** By address, for each row that has edits or is stale. `first` is the key of its oldest edit. See `indexes.ts` for `isLogged`. */
   task: { edits: number; first: string; isLogged?: true };
   /** By the key of the edit. `isBlind` is that of its row. `madeOn` is that row without edits, if another node may take the edit: see `forbidden.ts`. */
-  refused: { address: string; reason: string; code?: RefusalCode; violations?: Violation[]; erased?: true; isBlind?: boolean; madeOn?: Row } & ({ edit: Edit } | { file: File });
+  refused: { address: string; reason: string; code?: RefusalCode; violations?: Violation[]; erased?: true; isBlind?: boolean; hadNoContent?: boolean; madeOn?: Row } & ({ edit: Edit } | { file: File });
   /** By the key of the edit. */
   receipt: Receipt;
   /**
@@ -234,10 +235,11 @@ export class Copy {
       write('refused', key, undefined);
       if (refused.erased) return;
       if ('file' in refused) return write('upload', refused.file.$blob, { collection: split(address)[0], file: refused.file });
-      const { op, change, steps, base, isLost } = refused.edit;
-      const edit = { key, op, change, steps, base, isLost, isTied: !refused.isBlind };
+      const safe = resendable(refused, (old as Row | undefined) ?? emptyRow());
+      if (!safe) return write('refused', key, { ...refused, ...ENTER_AGAIN });
+      const edit = { ...safe, key, isTied: !refused.isBlind };
       // A node can have the edit after all. With the same key and change, it does not count again.
-      changeRow(write, address, old, (row) => (isLost || accumulates(change) ? { ...row, edits: [...row.edits, edit] } : withEdit(row, edit)));
+      changeRow(write, address, old, (row) => (edit.isLost || accumulates(edit.change) ? { ...row, edits: [...row.edits, edit] } : withEdit(row, edit)));
     });
   }
 
@@ -268,9 +270,9 @@ export function withoutRefused(write: Write, address: string, row: Row, reasonOf
   // An edit with a base can have shown erased content, which the edits after it repeat.
   let isAfterBase = false;
   row.edits.forEach((edit, at) => {
-    const [reason, based] = [reasonOf(edit), content ? { base: content, ...edit } : edit];
+    const [reason, based] = [reasonOf(edit), basedOn(content, edit)];
     const isRelative = edit.op === 'patch' && accumulates(edit.change);
-    if (reason !== undefined) write('refused', edit.key, { address, edit: isRelative || edit.op === 'put' ? based : edit, reason, ...more, isBlind: isUntied });
+    if (reason !== undefined) write('refused', edit.key, { address, edit: isRelative || edit.op === 'put' ? based : edit, reason, ...more, isBlind: isUntied, hadNoContent: !content });
     // With a base, a patch would create the document whose creation was refused.
     else edits.push((isAfterBase && edit.change) || (isRelative && row.base && edits.length < at) ? based : edit);
     if (reason !== undefined && edit.base) isAfterBase = true;

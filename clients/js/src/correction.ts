@@ -3,12 +3,16 @@
 import { type Copy, type Entries, changeRow, split } from './copy.js';
 import { rewritten } from './drafts.js';
 import { fieldsOf } from './fields.js';
-import { same } from './json.js';
-import { type Edit, contentOf } from './row.js';
+import { type Json, accumulates, field, same } from './json.js';
+import { withValue, withoutGaps } from './paths.js';
+import { ENTER_AGAIN, resendable } from './rejections/bases.js';
+import { type Edit, type Row, contentOf, emptyRow } from './row.js';
 import type { RefusedField } from './types.js';
 import { contentFrom } from './values.js';
 
 type Refusal = Extract<Entries<'refused'>[number][1], { edit: Edit }>;
+
+const has = ({ op, change }: Edit, { path: [name] }: RefusedField): boolean => op === 'put' || field(change, `${name}`) !== undefined;
 
 /** Corrects the refusals that the app has shown, unless another tab, a logout or an erasure has changed one of them. */
 export async function correct(copy: Copy, shown: Entries<'refused'>, given: RefusedField[], hasDates?: boolean): Promise<void> {
@@ -25,25 +29,39 @@ export async function correct(copy: Copy, shown: Entries<'refused'>, given: Refu
     let lost: Edit[] = [];
     let refused: Edit[] = [];
     let isTied = false;
-    for (const [key, { edit, code, erased, isBlind }] of now) {
-      const { op, change, steps, base, isLost, by } = edit;
+    const unsendable: Edit[] = [];
+    const before = (stored as Row | undefined) ?? emptyRow();
+    for (const [key, refusal] of now) {
+      const { edit: { change, by }, code, erased, isBlind } = refusal;
       // A node refuses the updates after a refused creation one by one, so the app may not have seen them all.
       if (!keys.has(key) && (code !== 'deleted' || by)) continue;
+      const edit = resendable(refusal, { ...before, edits: [...before.edits, ...lost, ...refused] });
+      if (!edit) {
+        // The person still sees the corrected values, to enter them again.
+        const values = fields.filter((one) => has(refusal.edit, one)).reduce((all: Json, { path, value }) => withValue(all, path, value), change!);
+        write('refused', key, { ...refusal, ...ENTER_AGAIN, edit: { ...refusal.edit, change: withoutGaps(values) }, violations: undefined });
+        unsendable.push(refusal.edit);
+        continue;
+      }
       write('refused', key, undefined);
       isTied ||= !isBlind;
       // The person has edited the document again after its removal.
       if (erased || !change) [lost, refused] = [[], []];
       // A node can have such an edit after all. With the same key and change, it does not count again.
-      else (code === 'lost' || code === 'overdue' ? lost : refused).push({ key, op, change, steps, base, isLost });
+      else (code === 'lost' || code === 'overdue' ? lost : refused).push({ ...edit, key });
     }
-    const tied = (edits: Edit[]): Edit[] => edits.map((edit) => ({ ...edit, isTied }));
+    // A position in the list of an unsendable edit means nothing in the present list.
+    const isPlainField = ({ path: [name] }: RefusedField) => refused.some(({ change }) => field(change, `${name}`) !== undefined && !accumulates(field(change, `${name}`)));
+    const sendable = fields.filter((one) => isPlainField(one) || !unsendable.some((edit) => has(edit, one)));
+    const onlyCreates = refused.some((edit) => edit.onlyCreates);
+    const tied = (edits: Edit[]): Edit[] => edits.map((edit) => ({ ...edit, isTied, ...(onlyCreates && edit.op === 'put' && { onlyCreates }) }));
     changeRow(write, address, stored, (row) => {
       const edits = [...row.edits, ...tied(lost)];
       const present = contentOf({ ...row, edits });
       // These updates would arrive before their document.
       if (!present && refused[0]?.op === 'put' && !refused[0].base && edits.every(({ change }) => change)) refused.push(...edits.splice(0));
-      const removed = [...refused.flatMap(fieldsOf), ...fields].flatMap(({ path, value }) => (value === undefined ? [path] : []));
-      return { ...row, edits: [...edits, ...tied(rewritten(present, refused, fields, removed))] };
+      const removed = [...refused.flatMap(fieldsOf), ...sendable].flatMap(({ path, value }) => (value === undefined ? [path] : []));
+      return { ...row, edits: [...edits, ...tied(rewritten(present, refused, sendable, removed))] };
     });
   });
 }

@@ -5,7 +5,7 @@ import { type Copy, changeRow, split } from './copy.js';
 import { type Json, accumulates, same } from './json.js';
 import type { Link } from './link.js';
 import { whyOutside } from './prefixes.js';
-import { type Edit, type Row, confirmedOf, edited, emptyRow } from './row.js';
+import { type Edit, type Row, basedOn, confirmedOf, edited, emptyRow } from './row.js';
 
 /** Returns the keys of such edits by address, except in collections that the person cannot read any more. */
 export async function forbiddenIn(copy: Copy): Promise<Map<string, string[]>> {
@@ -37,7 +37,7 @@ export async function resume(link: Link, address: string, keys: string[]): Promi
     if (!row) return;
     for (const { edit } of refused) write('refused', edit.key, undefined);
     // The later edits were made without the refused ones, and must not undo them.
-    const later = along(present, present.edits, (edit, base) => (base && (edit.op === 'put' || accumulates(edit.change)) ? { base, ...edit } : edit));
+    const later = along(present, present.edits, (edit, base) => (edit.op === 'put' || accumulates(edit.change) ? basedOn(base, edit) : edit));
     const edits = along(row, [...refused.map(({ edit }) => edit), ...later], (edit, content) => ({
       ...edit,
       forbiddenAt: undefined,

@@ -3,7 +3,7 @@
 // A node recognizes a repeated edit by its key. So an edit that a node may have must never join, or it would count twice.
 
 import { joined } from './collapse.js';
-import { type Copy, changeRow } from './copy.js';
+import { changeRow } from './copy.js';
 import { same } from './json.js';
 import type { Link } from './link.js';
 import { type Edit, type Row, edited, newId, singlesOf } from './row.js';
@@ -21,6 +21,12 @@ export function asSingles({ by, base, isTied }: Edit, singles: Edit[]): Edit[] {
   });
 }
 
+/** Returns the edit `all` as one that stands for these single edits. It has a new key, and the time of the first one. */
+export function standingFor(all: Edit, singles: Edit[]): Edit {
+  const key = singles[0]!.key.slice(0, TIME_DIGITS) + newId().slice(TIME_DIGITS);
+  return { ...all, key, singles: { key, count: singles.length, edits: singles } };
+}
+
 function withJoins(row: Row, seal: Seal, mayBranch: boolean): Row {
   const runs: { all: Edit; singles: Edit[]; isNew?: true }[] = [];
   for (const edit of row.edits) {
@@ -30,11 +36,7 @@ function withJoins(row: Row, seal: Seal, mayBranch: boolean): Row {
     if (!all) runs.push({ all: edit, singles: [...singles] });
     else Object.assign(run, { all, isNew: true }).singles.push(...singles);
   }
-  const edits = runs.map(({ all, singles, isNew }) => {
-    if (!isNew) return all;
-    const key = singles[0]!.key.slice(0, TIME_DIGITS) + newId().slice(TIME_DIGITS);
-    return { ...all, key, singles: { key, count: singles.length, edits: singles } };
-  });
+  const edits = runs.map(({ all, singles, isNew }) => (isNew ? standingFor(all, singles) : all));
   return edits.length < row.edits.length ? { ...row, edits } : row;
 }
 
@@ -47,8 +49,8 @@ export async function joinUnsent({ copy, node }: Link, address: string, { edits,
   await copy.transact([['row', address]], (write, [row], seal) => seal && changeRow(write, address, row, (now) => withJoins(now, seal, mayBranch))).catch(() => {});
 }
 
-/** Notes that edits are about to be sent. Returns `false` if they must not, because another tab has joined one of them. */
-export async function noteSent(copy: Copy, edits: [key: string, address: string][]): Promise<boolean> {
+/** Notes that edits are about to be sent to a node. Returns `false` if they must not, because another tab has joined one of them. */
+export async function noteSent({ copy, node }: Link, edits: [key: string, address: string][]): Promise<boolean> {
   const wanted = new Map(edits);
   const addresses = [...new Set(wanted.values())];
   let arePresent = true;
@@ -60,7 +62,8 @@ export async function noteSent(copy: Copy, edits: [key: string, address: string]
         for (const name of ['seal', ...Object.keys(seal?.logs ?? {})]) writeSealed(write, name, undefined);
         return;
       }
-      const sent = (row: Row): Row => ({ ...row, edits: row.edits.map((edit) => (wanted.has(edit.key) ? { ...edit, unsentIn: undefined } : edit)) });
+      const noted = (edit: Edit): Edit => ({ ...edit, unsentIn: undefined, sentOnlyTo: edit.unsentIn && singlesOf(edit) ? node : undefined });
+      const sent = (row: Row): Row => ({ ...row, edits: row.edits.map((edit) => (wanted.has(edit.key) ? noted(edit) : edit)) });
       if (arePresent) addresses.forEach((address, at) => changeRow(write, address, rows[at], sent));
     });
   if (edits.length) await note().catch(() => note(true));

@@ -24,6 +24,7 @@ export interface components {
             key?: string | null;
             op: "put" | "patch" | "delete";
             patch?: unknown;
+            rounded_numbers?: boolean;
             seen?: string[];
         };
         BlobStatus: {
@@ -254,6 +255,7 @@ export interface components {
             keyword: string;
             message: string;
             path: string;
+            sent_path?: string | null;
         };
         SnapshotChoice: boolean | string;
         Upload: {

@@ -5,20 +5,23 @@
 
 import { type Schemas, hasStatus, unless } from './api.js';
 import { followBranch, needsBranch, sendOnBranch } from './branch.js';
-import { collapsed, corrected, overwritten, unjoined } from './collapse.js';
+import { collapsed } from './collapse.js';
 import { type Write, byCollection, split, withoutRefused } from './copy.js';
 import { areUploaded, confirmFiles } from './files.js';
 import { forbiddenIn, resume } from './forbidden.js';
-import { asSingles, joinUnsent, noteSent } from './joining.js';
+import { joinUnsent, noteSent } from './joining.js';
 import { accumulates, bytesOf, hashesIn, same } from './json.js';
 import type { Link } from './link.js';
 import { giveUp, isLost, noteReceipt } from './losses.js';
 import { EDITS_COUNT_MAX, unpack, unpacked } from './packs.js';
 import { forgetParts, partOf, whyOutside } from './prefixes.js';
 import { refusalCodeOf } from './refusals.js';
+import { ENTER_AGAIN } from './rejections/bases.js';
+import { type Findings, inquire } from './rejections/inquiry.js';
+import { outcomeOf } from './rejections/outcome.js';
 import { noteReplaced } from './repair.js';
 import { fetchBases, hasDoubtfulBase, mayReplace, withoutDoubtfulBase } from './replacing.js';
-import { type Edit, type Row, confirmedOf, edited, emptyRow, isBlind, markersOf, seenElsewhere, singlesOf, traced } from './row.js';
+import { type Edit, type Row, confirmedOf, edited, emptyRow, isBlind, markersOf, seenElsewhere, traced } from './row.js';
 import { errorCodeOfStatus } from './trouble.js';
 import { type ErrorCode, type RefusalCode, Refused } from './types.js';
 import { DOCUMENTS_COUNT_MAX, ask, checkErasures, lookUp, seenOf } from './versions.js';
@@ -42,7 +45,7 @@ const NOTHING = 'nothing';
 
 type Operation = Schemas['BatchOperation'];
 type Result = Schemas['EditResult'];
-type Sent = { operation: Operation; result: Result };
+type Sent = { operation: Operation; result: Result; findings?: Findings };
 
 interface Pause {
   sinceMs: number;
@@ -66,8 +69,8 @@ export class Outbox {
   #suspects: string[] = [];
   /** The keys of the edits of the next request that were made without their document, with its address. */
   #blind: [key: string, address: string][] = [];
-  /** By key, the address of each edit of the next request that could still join others. */
-  #unsent = new Map<string, string>();
+  /** By key, the address of each edit of the next request that could still join others, or that only another node has got. */
+  #unsent = new Map<string, [address: string, isNew: boolean]>();
   /** The keys of such edits that no node can have: only this connection has sent them, and a lost answer would have ended it. */
   #absent = new Set<string>();
   /** The rows of the next request whose put may replace a document outside the filter. */
@@ -123,8 +126,8 @@ export class Outbox {
     }
     if (failed.length) return true;
     const unsent = [...this.#unsent].filter(([key]) => operations.some((operation) => operation.key === key));
-    if (!(await noteSent(this.link.copy, unsent))) return true;
-    for (const [key] of unsent) this.#absent.add(key);
+    if (!(await noteSent(this.link, unsent.map(([key, [address]]) => [key, address])))) return true;
+    for (const [key, [, isNew]] of unsent) if (isNew) this.#absent.add(key);
     // The device now knows the earlier erasures. If the answer is lost, a further one can be about these edits.
     await this.#tie(blind, true);
     const results = await this.#post(operations);
@@ -146,6 +149,10 @@ export class Outbox {
       if (!outside) continue;
       await this.#forbid(address, outside);
       sent.delete(address);
+    }
+    for (const [address, all] of sent) {
+      const one = all.find(({ result }) => result.status === 403);
+      if (one) one.findings = await inquire(this.link.api, split(address), (await this.link.copy.get('row', address)) ?? emptyRow(), one.operation.key!);
     }
     const store = (needsReceipt: (address: string) => boolean) =>
       this.link.copy.changeRows([...sent.keys()], (row, address, write) =>
@@ -260,7 +267,7 @@ export class Outbox {
       const operation: Operation = { op, collection, id, key, ...(change && { [op === 'put' ? 'document' : 'patch']: change }) };
       // Without history, the node adds the difference to `base`, and edits can still collapse.
       if (edit.steps && !edit.stepsStatus && !isLatest) operation.patch = edit.steps;
-      if (isFirst) operation.if_absent = true;
+      if (isFirst || edit.onlyCreates) operation.if_absent = true;
       else if (version) operation.based_on = version;
       else if (edit.isConcurrent && hasVersions && !base && !edit.base) operation.based_on = version = NOTHING;
       else if (isKept && (base || op === 'put')) operation.base = base ?? edit.base ?? {};
@@ -274,7 +281,7 @@ export class Outbox {
         if (isBlind(row)) this.#blind.push([key, address]);
       }
       if (isNext && mayReplace(link, address, row)) this.#replacing.push([address, row]);
-      if (edit.unsentIn) this.#unsent.set(key, address);
+      if (edit.unsentIn || (edit.sentOnlyTo ?? link.node) !== link.node) this.#unsent.set(key, [address, !!edit.unsentIn]);
       yield operation;
       // That base is not the content on which the next edit was made.
       if (edit.base) return;
@@ -348,7 +355,10 @@ export class Outbox {
 
   async #post(operations: Operation[]): Promise<Result[]> {
     try {
-      return (await this.link.api.json<Schemas['EditResults']>('/edits', { operations })).results;
+      const post = async (all: Operation[]) => (await this.link.api.json<Schemas['EditResults']>('/edits', { operations: all })).results;
+      if (/^0\.[0-6]\./.test(this.link.version ?? '0.0.')) return await post(operations);
+      // Behind a load balancer, the request can reach an older node, which rejects the unknown field.
+      return (await post(operations.map((operation) => ({ ...operation, rounded_numbers: true }))).catch(unless(400))) ?? (await post(operations));
     } catch (error) {
       if (!hasStatus(error, 400, 413)) throw error;
       // Smaller requests find the edit that the node or a proxy does not accept.
@@ -358,7 +368,7 @@ export class Outbox {
   }
 
   /** Returns a row without its first edit, if the result is final. */
-  #settle(row: Row, address: string, { operation, result }: Sent, write: Write, needsReceipt: boolean): Row {
+  #settle(row: Row, address: string, { operation, result, findings }: Sent, write: Write, needsReceipt: boolean): Row {
     const { node } = this.link;
     const [edit, ...edits] = row.edits;
     if (!edit || edit.key !== operation.key || [424, ...NODE_STATUSES].includes(result.status)) return row;
@@ -397,20 +407,15 @@ export class Outbox {
       // Nodes before 0.4 lack `append`, and create no parents. Any other cause refuses the merge patch, too.
       return { ...row, edits: [{ ...edit, stepsStatus: result.status }, ...edits] };
     } else {
-      const { refusal = result } = edit;
-      // If a node has the joined edit, the single ones would add their items again.
-      const singles = (this.#absent.has(edit.key) || !accumulates(edit.change)) && singlesOf(edit)?.edits;
-      if (singles) return { ...row, edits: [...asSingles(edit, singles), ...edits] };
-      // A node that does not know the steps answers 422 if it has them from a peer. Joined under another key, they would count twice.
-      const again = [400, 403, 413, 422].includes(result.status) && !(edit.stepsStatus === 400 && result.status === 422) && corrected(row, refusal);
-      if (again) return again;
-      const apart = unjoined(row);
-      // Without its base, a retry would pass the erased content off as new.
-      if (result.status === 410) apart.edits[0] = { base: confirmedOf(row)!, ...apart.edits[0]! };
-      const drafts = overwritten(apart.edits);
-      const leaving = new Set([apart.edits[0], ...drafts]);
-      const cause = { code: refusalCodeOf(refusal.status), violations: refusal.violations ?? undefined };
-      next.edits = withoutRefused(drafts.length ? () => {} : write, address, apart, (one) => (leaving.has(one) ? (refusal.error ?? '') : undefined), cause).edits;
+      // Others may have added or removed list items, so the node names a value by its place in the edit, too.
+      const own = { ...result, violations: result.violations?.map(({ sent_path, ...violation }) => ({ ...violation, path: sent_path ?? violation.path })) };
+      const { edits: all, listed = [], dropped = [] } = outcomeOf(row, own, { ...findings, node, isFirstAttempt: this.#absent.has(edit.key) });
+      if (!listed.length && !dropped.length) return { ...row, edits: all, isStale: row.isStale || !all.length };
+      const { status, error, violations } = edit.refusal ?? own;
+      const { code, reason } = edit.onlyCreates && status === 412 ? ENTER_AGAIN : { code: refusalCodeOf(status), reason: error ?? '' };
+      const [leaving, silent] = [new Set([...listed, ...dropped]), new Set(dropped.map(({ key }) => key))];
+      const list: Write = (table, key, value) => void (silent.has(key) || write(table, key, value));
+      next.edits = withoutRefused(list, address, { ...row, edits: all }, (one) => (leaving.has(one) ? reason : undefined), { code, violations: violations ?? undefined }).edits;
     }
     return isKept || next.edits.length ? next : emptyRow();
   }

@@ -4,7 +4,7 @@ import { type Copy, type Entries, type Parked, type Table, type Write, changeRow
 import { hashesIn } from './json.js';
 import { RECEIPT_MS_MAX } from './losses.js';
 import { unpacked } from './packs.js';
-import { type Edit, newId } from './row.js';
+import { type Edit, basedOn, newId } from './row.js';
 import { writeNewSeal } from './sealed.js';
 import { NO_CURSOR } from './subscription.js';
 import { isOverdue } from './waiting.js';
@@ -86,7 +86,7 @@ export async function unpark(copy: Copy, name?: string | null) {
       rows.forEach(([address, row], at) =>
         changeRow(write, address, present[at], ({ base, edits }) => {
           // The later edits were made without the content of the parked ones.
-          const later = edits.map((edit, place) => (place ? edit : { base: base ?? {}, ...edit }));
+          const later = edits.map((edit, place) => (place ? edit : basedOn(base ?? {}, edit)));
           return { ...row, edits: [...row.edits, ...later], isHidden: kept.includes(split(address)[0]) };
         }),
       );

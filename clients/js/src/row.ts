@@ -43,6 +43,10 @@ export interface Edit {
   forbiddenAt?: string[];
   /** The id of the seal under which the edit was made, if it may join others, until a tab is about to send it. See `joining.ts`. */
   unsentIn?: string;
+  /** The name of the node to which such an edit went first, until it goes to another one. */
+  sentOnlyTo?: string;
+  /** Whether a put must fail if the document exists. See `rejections/bases.ts`. */
+  onlyCreates?: boolean;
   /**
    * The `count` edits of the app that this one stands for: joined ones are in `edits`, and packed ones in the sealed `records`.
    * Valid only under this `key`, because an edit that collapses with a later one takes its key. Read it with `singlesOf`.
@@ -112,6 +116,9 @@ export const rowOf = ({ node, run, hasDeadlines }: Link, base: Json | null, { ve
 });
 
 export const edited = (document: Json | null, { op, change }: Edit) => (op === 'patch' ? document && patched(document, change!) : change);
+
+/** Returns an edit that notes the content on which it was made, unless it has a base already. */
+export const basedOn = (content: Json | null, edit: Edit): Edit => (content && !edit.base ? { ...edit, base: content } : edit);
 
 /** Returns the content on which the first waiting edit was made. */
 export const confirmedOf = ({ base, branch }: Row) => (base && branch ? overlaid(base, branch.names, branch.values) : base);

@@ -15,19 +15,26 @@ function base64(bytes: Uint8Array): string {
   return btoa(text);
 }
 
+/** Returns the name of a built-in type. `instanceof` would miss values from another realm, such as a frame or jsdom. */
+const kindOf = (value: unknown): string => (isObject(value) ? Object.prototype.toString.call(value).slice('[object '.length, -1) : '');
+
+const isPromise = (value: unknown): boolean => isObject(value) && typeof value.then === 'function';
+
 /** Converts the containers whose content `JSON.stringify` would lose. */
 function unwrapped(value: unknown): unknown {
-  if (value instanceof Set) return [...value];
-  if (value instanceof Uint8Array) return { $bytes: base64(value) };
-  if (!(value instanceof Map)) return value;
+  const kind = kindOf(value);
+  if (kind === 'Set') return [...(value as Set<unknown>)];
+  if (kind === 'Uint8Array') return { $bytes: base64(value as Uint8Array) };
+  if (kind !== 'Map') return value;
+  const map = value as Map<PropertyKey, unknown>;
   // All objects would become the same key.
-  if ([...value.keys()].some(isObject)) throw new TypeError('the keys of a Map must be texts or numbers');
-  return Object.fromEntries(value);
+  if ([...map.keys()].some(isObject)) throw new TypeError('the keys of a Map must be texts or numbers');
+  return Object.fromEntries(map);
 }
 
 /** Returns whether a member is a valid date, unless the app has tagged it already, as in `{ $timestamp: date }`. */
 const isBareDate = (name: string, value: unknown): value is Date =>
-  value instanceof Date && !Number.isNaN(value.getTime()) && !['$timestamp', '$text', '$input', '$instant'].includes(name);
+  kindOf(value) === 'Date' && !Number.isNaN(+(value as Date)) && !['$timestamp', '$text', '$input', '$instant'].includes(name);
 
 function timestampOf(name: string, date: Date): Json {
   const year = date.getUTCFullYear();
@@ -38,7 +45,7 @@ function timestampOf(name: string, date: Date): Json {
 /** Returns the JSON of an object of the app, without the fields that the client adds. A value that JSON lacks, such as `NaN`, becomes `null`. */
 export function contentFrom(value: unknown, hasDates?: boolean, isPatch = false): Json {
   const object = unwrapped(value);
-  if (!isObject(object) || object instanceof Promise) throw new TypeError('a document must be a plain object');
+  if (!isObject(object) || isPromise(object)) throw new TypeError('a document must be a plain object');
   const content = { ...object };
   for (const mark of ['$id', '$waiting', '$nodes', '$ahead', '$hasConflicts', '$expiresAt']) delete content[mark];
   // The objects in which `null` removes a field: those of a patch, outside of its lists.
@@ -46,13 +53,14 @@ export function contentFrom(value: unknown, hasDates?: boolean, isPatch = false)
   const text = JSON.stringify(content, function (this: Json, name: string, given: unknown) {
     // `given` is the result of `toJSON`.
     const source = this[name];
+    if (isPromise(source)) throw new TypeError(`the field ${name} is a Promise; await it first, as in { photo: await tasks.attach(file) }`);
     const item = hasDates && isBareDate(name, source) ? timestampOf(name, source) : unwrapped(given);
     const isMerged = merged.has(this);
     if (isObject(item)) merged[isMerged || (isPatch && item === content) ? 'add' : 'delete'](item);
-    if (isMerged && (typeof item === 'number' ? !Number.isFinite(item) : item === null && source instanceof Date)) {
+    if (isMerged && (typeof item === 'number' ? !Number.isFinite(item) : item === null && kindOf(source) === 'Date')) {
       throw new TypeError(`the field ${name} is ${source}, which JSON cannot store; use null to remove a field`);
     }
-    if (item instanceof Blob) throw new TypeError(`the field ${name} has a file; store the result of attach() instead`);
+    if (['Blob', 'File'].includes(kindOf(item))) throw new TypeError(`the field ${name} has a file; store the result of attach() instead`);
     return item;
   });
   const json: Json = JSON.parse(wellFormed(text));

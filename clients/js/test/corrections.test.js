@@ -2,8 +2,9 @@
 
 import assert from 'node:assert/strict';
 import { after, test } from 'node:test';
-import { becomes, phone, startNode, until } from './rig.js';
+import { becomes, phone, shareStorages, startNode, until } from './rig.js';
 
+shareStorages();
 const node = await startNode('office');
 after(node.stop);
 const token = await node.token('anna');

@@ -6,7 +6,8 @@ import openapiTS, { astToString } from 'openapi-typescript';
 import { PACKAGE, startNode } from './rig.js';
 
 export async function clientTypes({ openapi, info, components }) {
-  const source = readdirSync(join(PACKAGE, 'src')).map((file) => readFileSync(join(PACKAGE, 'src', file))).join();
+  const files = readdirSync(join(PACKAGE, 'src'), { recursive: true }).filter((file) => file.endsWith('.ts'));
+  const source = files.map((file) => readFileSync(join(PACKAGE, 'src', file))).join();
   const names = new Set([...source.matchAll(/Schemas\['(\w+)'\]/g)].map(([, name]) => name));
   for (const name of names) {
     if (!components.schemas[name]) throw new Error(`the OpenAPI document has no schema ${name}`);
