@@ -106,7 +106,7 @@ fn need(method: &Method, path: Option<&str>) -> Need {
         }
         "edits" | "lookup" => Need::Principal,
         "ws" | "rxdb" => Need::Socket,
-        "nodes" | "rights" | "conflicts" | "attachments" | "qr" => Need::Principal,
+        "nodes" | "formation" | "rights" | "conflicts" | "attachments" | "qr" => Need::Principal,
         "blobs" if route == "blobs" && *method == Method::POST => Need::Writer,
         // Reading a blob needs a document that references it.
         "blobs" if route != "blobs" && *method != Method::DELETE => Need::Principal,

@@ -146,6 +146,9 @@ pub(super) fn hash(text: &str) -> Result<BlobHash, ApiError> {
     text.parse().map_err(|error: BlobHashError| ApiError::Malformed(error.to_string()))
 }
 
+/// The parameter that every read ignores, so that a client can use a URL that no cache has seen.
+const CACHE_BUSTER: &str = "_";
+
 /// The parameters of the query.
 #[derive(Debug)]
 pub(super) struct Params(Vec<(String, String)>);
@@ -156,7 +159,9 @@ impl<S: Send + Sync> FromRequestParts<S> for Params {
     async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, ApiError> {
         let query = Query::from_request_parts(parts, state).await;
         let Query(pairs) = query.map_err(|rejection| ApiError::Malformed(rejection.body_text()))?;
-        Ok(Self(pairs))
+        let mut params = Self(pairs);
+        params.0.retain(|(name, _)| name != CACHE_BUSTER || !parts.method.is_safe());
+        Ok(params)
     }
 }
 

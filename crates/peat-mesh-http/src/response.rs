@@ -1,6 +1,7 @@
 //! What responses of many routes have in common, and the files of an app.
 
 pub(crate) mod annotations;
+pub(crate) mod caching;
 pub(crate) mod compression;
 pub(crate) mod download;
 pub(crate) mod files;

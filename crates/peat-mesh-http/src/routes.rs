@@ -19,6 +19,7 @@ mod events;
 mod exchange;
 mod fetches;
 mod fleet;
+mod formation;
 mod former_keys;
 mod groups;
 mod history;
@@ -63,6 +64,7 @@ pub(crate) fn all() -> OpenApiRouter<AppState> {
         .routes(routes!(status::peer))
         .routes(routes!(status::topology))
         .routes(routes!(nodes::list))
+        .routes(routes!(formation::signs))
         .routes(routes!(fleet::list))
         .routes(routes!(device::read))
         .routes(routes!(fleet::drop_ahead))

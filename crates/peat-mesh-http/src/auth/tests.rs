@@ -51,6 +51,7 @@ const ROUTES: &[(&str, &str, &str, &str, Needs)] = &[
     ("get", "/console", "", "", Nothing),
     ("get", "/console/", "", "", Nothing),
     ("get", "/api/v1/nodes", "", "", AnyToken),
+    ("get", "/api/v1/formation", "", "", AnyToken),
     ("get", "/api/v1/rights/{collection}", "/api/v1/rights/airports?id=EDDF", "", AnyToken),
     ("get", "/api/v1/conflicts/{collection}", "/api/v1/conflicts/airports", "", Read),
     ("get", "/api/v1/attachments", "", "", AnyToken),

@@ -16,6 +16,7 @@ use tower::service_fn;
 use super::connection;
 use crate::auth::authenticate;
 use crate::error::ApiError;
+use crate::response::caching::ApiRead;
 use crate::response::{compression, files};
 use crate::routes;
 use crate::state::AppState;
@@ -34,11 +35,16 @@ pub(crate) fn router(app: AppState) -> Router {
 /// Answers with a file of the app, or with the route if the sender may use it.
 async fn respond(shared: Arc<(AppState, Route)>, request: Request) -> Result<Response, Infallible> {
     let (app, route) = &*shared;
+    let read = ApiRead::of(&request);
     let response = match app.files.as_ref().filter(|_| files::is_requested(&request)) {
         Some(folder) => Box::pin(files::serve(folder.clone(), request)).await,
         None => authenticate(&app.auth, &app.node, &app.proxies, request, route).await,
     };
-    Ok(response.map_or_else(IntoResponse::into_response, compression::fused))
+    let mut response = response.map_or_else(IntoResponse::into_response, compression::fused);
+    if let Some(read) = read {
+        read.finish(&mut response);
+    }
+    Ok(response)
 }
 
 /// Returns the routes for clients that should use TLS: each request gets an error.
