@@ -1,5 +1,7 @@
 // HTTP requests to one node.
 
+import { bodyOf, bytesIn } from './http/blobs.js';
+import { readFresh } from './http/fresh.js';
 import { wellFormed } from './json.js';
 import type { components } from './openapi.js';
 import { Offline, Refused } from './types.js';
@@ -37,7 +39,10 @@ export const unless = (...statuses: number[]) => (error: unknown): undefined => 
 
 export const reasonOf = (error: unknown) => (error instanceof Error ? error.message : String(error));
 
-const jsonIn = (content: Blob) => content.text().then(JSON.parse).catch(() => {});
+export const staleError = (url: string) =>
+  new Offline(`a cache answers in place of ${url}; make the service worker or the proxy pass on all requests to /api/`);
+
+const jsonIn = (content: Blob) => bytesIn(content).then((bytes) => JSON.parse(new TextDecoder().decode(bytes))).catch(() => {});
 
 /** Returns the remedy for a node that does not allow the origin of this page. A browser reports that like a node that is away. */
 function originHint(url: string): string {
@@ -66,24 +71,29 @@ export class Api {
   async bytes(path: string, body?: Blob, { method, headers, credentials, onPiece, onHeaders, type = 'application/json', timeoutMs = SILENCE_MS_MAX }: Request = {}): Promise<Blob> {
     const request = within(this.signal);
     const limit = (ms: number) => setTimeout(() => request.abort(), ms);
-    let timer = limit(timeoutMs + (body?.size ?? 0) / BYTES_PER_MS_MIN);
-    let response!: Response;
+    let timer: ReturnType<typeof limit> | undefined;
+    let response: Response | undefined;
     const parts = [];
-    const isExpected = () => response.ok && response.headers.get('content-type')?.toLowerCase().startsWith(type);
-    try {
-      response = await fetch(`${this.url}/api/v1${path}`, {
+    const isExpected = () => response?.ok && response.headers.get('content-type')?.toLowerCase().startsWith(type);
+    const send = async (url: string, accept?: string) => {
+      clearTimeout(timer);
+      timer = limit(timeoutMs + (body?.size ?? 0) / BYTES_PER_MS_MIN);
+      return fetch(url, {
         method: method ?? (body ? 'POST' : 'GET'),
-        headers: { ...headers, ...(this.token && { authorization: `Bearer ${this.token}` }) },
-        body,
+        headers: { ...(accept && { accept }), ...(body?.type && { 'content-type': body.type }), ...headers, ...(this.token && { authorization: `Bearer ${this.token}` }) },
+        body: body && (await bodyOf(body)),
         credentials,
         cache: 'no-store',
         signal: request.signal,
       });
-      onHeaders?.(response.headers);
-      const reader = response.body?.getReader();
+    };
+    try {
+      response = await (method || body ? send(`${this.url}/api/v1${path}`) : readFresh({ node: this.url, path, signal: request.signal, send }));
+      if (response) onHeaders?.(response.headers);
+      const reader = response?.body?.getReader();
       for (let part; (part = (await reader?.read())?.value); ) {
         clearTimeout(timer);
-        if (onPiece && isExpected()) await onPiece(part, response.status);
+        if (onPiece && isExpected()) await onPiece(part, response!.status);
         else parts.push(part);
         timer = limit(timeoutMs);
       }
@@ -93,6 +103,7 @@ export class Api {
       clearTimeout(timer);
       request.abort();
     }
+    if (!response) throw staleError(this.url);
     const content = new Blob(parts);
     const { status, statusText } = response;
     if (status === 204 || isExpected()) return content;

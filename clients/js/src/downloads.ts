@@ -7,6 +7,7 @@ import { blake3 } from '@noble/hashes/blake3.js';
 import { type Api, hasStatus, type Schemas } from './api.js';
 import { CACHE_BYTES_MAX, makeRoom } from './cache.js';
 import type { Copy } from './copy.js';
+import { bytesIn } from './http/blobs.js';
 import type { Link } from './link.js';
 import { hex } from './row.js';
 import { Offline } from './types.js';
@@ -38,8 +39,6 @@ export async function documentsWith(api: Api, hash: string) {
   const { attachments } = await api.json<Schemas['AttachmentPage']>(`/attachments?limit=${DOCUMENTS_COUNT_MAX}&after=${hash}/-/-`);
   return attachments.flatMap((found) => (found.hash === hash ? `${found.collection}/${found.id}` : []));
 }
-
-const bytesIn = async (blob: Blob) => new Uint8Array(await blob.arrayBuffer());
 
 /** The start of a file. */
 class Received {

@@ -4,6 +4,7 @@ import type { Schemas } from './api.js';
 import { CACHE_BYTES_MAX, makeRoom } from './cache.js';
 import { AUTHOR, type Copy, authorIn } from './copy.js';
 import { download, hashOf } from './downloads.js';
+import { bytesIn } from './http/blobs.js';
 import { hashesIn, isHash } from './json.js';
 import { type Link, pathOf } from './link.js';
 import { newId } from './row.js';
@@ -21,7 +22,7 @@ export async function attach(copy: Copy, collection: string, blob: Blob): Promis
   const check = (now: unknown[]) => {
     if (owner && !now.includes(owner)) throw new Error(`cannot attach the file: ${owner} is logged out`);
   };
-  const bytes = new Uint8Array(await blob.arrayBuffer());
+  const bytes = await bytesIn(blob);
   const { size, type, name } = blob as globalThis.File;
   const file = { $blob: await hashOf(bytes), size, ...(name && { name }), ...(type && { type }) };
   await makeRoom(copy);
@@ -45,7 +46,7 @@ export async function openFile(copy: Copy, { $blob: hash, size, type }: File, co
   const link = await connected();
   const { blob, documents } = await download(link, connected, hash, size);
   if (blob.size <= CACHE_BYTES_MAX) {
-    const bytes = new Uint8Array(await blob.arrayBuffer());
+    const bytes = await bytesIn(blob);
     await makeRoom(copy);
     const cached = link.copy.write((write) => {
       write('bytes', hash, bytes);

@@ -13,7 +13,7 @@ export async function postCompressed<T>(api: Api, path: string, body: object): P
   const text = JSON.stringify(body);
   if (text.length >= COMPRESSED_CHARS_MIN && !plainOnly.has(api)) {
     try {
-      const packed = await new Response(new Blob([text]).stream().pipeThrough(new CompressionStream('gzip'))).blob();
+      const packed = new Blob([await new Response(new Response(text).body!.pipeThrough(new CompressionStream('gzip'))).arrayBuffer()]);
       return await api.json<T>(path, packed, { headers: { 'content-type': 'application/json', 'content-encoding': 'gzip' } });
     } catch {
       plainOnly.add(api);

@@ -2,6 +2,7 @@
 
 import { Api, type Schemas, hasStatus, isUnauthorized } from './api.js';
 import type { Copy, Entries, StoredLogin, Write } from './copy.js';
+import { type Claims, whoIs } from './http/identity.js';
 import { same } from './json.js';
 import type { Link } from './link.js';
 import { handOver, isForeign, ownerOf, unpark } from './owner.js';
@@ -33,7 +34,7 @@ export function takeLinkToken() {
   return token;
 }
 
-function payloadOf(token = ''): { iss?: string; sub?: string; iat?: number; exp?: number; renew?: { secs: number; until: number } } {
+function payloadOf(token = ''): Claims & { iss?: string; iat?: number; renew?: { secs: number; until: number } } {
   try {
     const bytes = Uint8Array.from(atob(token.split('.')[1]!.replace(/-/g, '+').replace(/_/g, '/')), (byte) => byte.charCodeAt(0));
     return { ...JSON.parse(new TextDecoder().decode(bytes)) };
@@ -181,7 +182,7 @@ export class Login {
       if (isCookieLeft && !login?.token) return;
       const api = new Api(url, login?.token, signal);
       try {
-        return login && { api, who: await api.json<Schemas['Who']>('/login') };
+        return login && { api, who: await whoIs(api, claimsOf(api.token)) };
       } catch (error) {
         if (!isUnauthorized(error)) throw error;
         refusal = error instanceof Refused ? error : new Refused(401, error.message);
@@ -245,7 +246,7 @@ export class Login {
   async #askForVisitors(copy: Copy, url: string, signal: AbortSignal) {
     if (this.#asked.has(url)) return;
     try {
-      const { name, open, rights } = await new Api(url, undefined, signal).json<Schemas['Who']>('/login', undefined, { credentials: 'omit', timeoutMs: VISITORS_MS_MAX });
+      const { name, open, rights } = await whoIs(new Api(url, undefined, signal), {}, { credentials: 'omit', timeoutMs: VISITORS_MS_MAX });
       if (!name) await noteVisitors(copy, url, { open, rights });
     } catch (error) {
       // The connection goes on, and the next one asks again.

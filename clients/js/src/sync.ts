@@ -2,6 +2,7 @@
 
 import { Api, type Schemas, hasStatus, isUnauthorized, reasonOf } from './api.js';
 import type { Copy } from './copy.js';
+import { infoOf } from './http/identity.js';
 import type { Link } from './link.js';
 import { Login } from './login.js';
 import { runOf } from './losses.js';
@@ -102,7 +103,7 @@ export class Sync {
 
   #probe(url: string, signal: AbortSignal) {
     const timeoutMs = PROBE_MS + 2 * this.#pauseMs;
-    return new Api(url, undefined, signal).json<Schemas['NodeInfo']>('/node', undefined, { timeoutMs });
+    return infoOf(new Api(url, undefined, signal), { timeoutMs });
   }
 
   async #connect(url: string, ended: AbortController) {
