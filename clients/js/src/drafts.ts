@@ -4,6 +4,7 @@ import { stepsOf } from './adding.js';
 import { fieldsOf } from './fields.js';
 import { type Json, accumulates, difference, field, hasFields, overlaid, same } from './json.js';
 import { type Path, valueAt, withValue, withoutGaps } from './paths.js';
+import { mayBeSameItem } from './rejections/updates.js';
 import { type Edit, edited, newId } from './row.js';
 import type { RefusedField } from './types.js';
 
@@ -47,8 +48,11 @@ function replace(drafts: Draft[], content: Json, { path, value }: RefusedField):
   // A plain number would end the counter.
   if (typeof value === 'number' && field(valueAt(last.after, path), '$counter') !== undefined) value = { $counter: value };
   for (const draft of drafts) {
-    // Two edits can append different items at the same index.
-    const isOtherItem = path.some((name, at) => typeof name === 'number' && valueAt(draft.before, path.slice(0, at + 1)) === undefined);
+    // Two edits can append different items at the same index, and a colleague can have shifted the list between them.
+    const isOtherItem = path.some((name, at) => {
+      const [old, item] = [draft.before, last.before].map((before) => valueAt(before, path.slice(0, at + 1)));
+      return typeof name === 'number' && (old === undefined || !mayBeSameItem(old, item));
+    });
     if (draft === last || isOtherItem || !changes(draft, path)) continue;
     draft.after = withValue(draft.after, path, valueAt(draft.before, path));
     // The base of the last draft can include the change that was just taken back.

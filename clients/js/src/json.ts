@@ -13,8 +13,20 @@ export const field = (object: unknown, name: string) => (isObject(object) && Obj
 
 export const bytesOf = (value: unknown) => new TextEncoder().encode(JSON.stringify(value)).length;
 
-/** Replaces each half of a surrogate pair, which no node takes, in a result of `JSON.stringify`. That escapes only such halves. */
-export const wellFormed = (text: string) => text.replace(/\\\\|\\ud[89a-f]../g, (escape) => (escape.length > 2 ? '\ufffd' : escape));
+/**
+ * Repairs what no node takes in a result of `JSON.stringify`. It replaces each half of a surrogate pair; only such halves are escaped.
+ * And it marks a whole number beyond 64 bits as a float, because JavaScript writes 1e20 out as an integer.
+ */
+export function wellFormed(text: string): string {
+  const asFloat = (token: string) => (/^-?\d+$/.test(token) && (+token >= 2 ** 64 || +token <= -(2 ** 63)) ? `${token}.0` : token);
+  const whole = text.replace(/\\\\|\\ud[89a-f]../g, (escape) => (escape.length > 2 ? '\ufffd' : escape));
+  if (!/[:,[]-?\d{19}/.test(whole)) return whole;
+  let isInString = false;
+  return whole.replace(/\\.|"|-?\d[\d.e+-]*/g, (token) => {
+    if (token === '"') isInString = !isInString;
+    return isInString ? token : asFloat(token);
+  });
+}
 
 export function same(one: unknown, other: unknown): boolean {
   if (Array.isArray(one) && Array.isArray(other)) return one.length === other.length && one.every((item, at) => same(item, other[at]));

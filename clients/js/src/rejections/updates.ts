@@ -27,10 +27,13 @@ export interface Update {
 
 const isSingleValue = (value: unknown): boolean => !Array.isArray(value) && !hasFields(value) && field(value, '$counter') === undefined;
 
+/** Returns `false` if the ids of two list items show that they are different items. */
+export const mayBeSameItem = (one: unknown, other: unknown): boolean => ID_FIELDS.every((id) => same(field(one, id), field(other, id)));
+
 /** Returns whether each item is still at its position. Further items may follow. */
 function keepsPositions(before: unknown[], after: unknown[]): boolean {
   if (after.length > before.length) return before.every((item, at) => same(item, after[at]));
-  return after.length === before.length && before.every((item, at) => ID_FIELDS.every((id) => same(field(item, id), field(after[at], id))));
+  return after.length === before.length && before.every((item, at) => mayBeSameItem(item, after[at]));
 }
 
 /** Compares the document before a patch with its result. */

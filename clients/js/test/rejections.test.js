@@ -1,0 +1,183 @@
+// What arrives and what is listed after a node has rejected joined edits, and how many requests that takes.
+
+import assert from 'node:assert/strict';
+import { after, test } from 'node:test';
+import { phone, shareStorages, startNode, until } from './rig.js';
+
+shareStorages();
+const node = await startNode('office');
+after(node.stop);
+const token = await node.token('anna');
+const cost = { maximum: 10_000 };
+const SCHEMA = { properties: { cost, price: cost, text: { maxLength: 5 }, items: { items: { properties: { cost, note: { maxLength: 5 } } } } } };
+const STATES = "new.state == doc.state || [doc.state, new.state] in [['open', 'started'], ['started', 'done'], ['done', 'review'], ['review', 'reviewed']]";
+const ITEMS = [{ id: 'roof' }, { id: 'stairs', cost: 40 }, { id: 'door' }];
+let collectionCount = 0;
+
+/** Returns an offline phone with the document `a`. `sync` sends its edits, and returns the node's document and the refused fields. */
+async function start(t, document, { write, joinEdits = true, filter = 'true' } = {}) {
+  const collection = `jobs${collectionCount++}`;
+  const address = `${collection}/a`;
+  await node.put(address, document);
+  await node.call('PUT', `/schemas/${collection}`, SCHEMA);
+  if (write) await node.call('PUT', `/rules/${collection}`, { read: 'true', write });
+  const anna = await phone(t, [node], { keep: { [collection]: filter }, token: () => token, joinEdits });
+  await anna.synced().then(anna.offline);
+  async function sync() {
+    const { refused } = await anna.moveTo(0).then(anna.synced);
+    await anna.offline();
+    return [await node.get(address), refused.map(({ fields }) => fields.map(({ path, value }) => `${path.join('.')}=${JSON.stringify(value)}`).join(' '))];
+  }
+  const update = (change) => anna.docs.update('a', change);
+  const setItem = (id, change) => update(({ items }) => ({ items: items.map((item) => (item.id === id ? { ...item, ...change } : item)) }));
+  return { anna, collection, address, sync, update, setItem };
+}
+
+/** Returns what an input contains after each letter. */
+const typed = (text) => [...text].map((_, at) => text.slice(0, at + 1));
+const COSTS = [4, null, ...typed('25000').map(Number)];
+
+for (const [cause, write, name] of [['schema', undefined, 'cost'], ['rule', '!has(new.sum) || new.sum <= 10000', 'sum']]) {
+  test(`value that a ${cause} rejects leaves no part of itself, and the other updates arrive`, async (t) => {
+    const { sync, update } = await start(t, { [name]: 40 }, { write });
+    await update({ before: 1 });
+    for (const value of COSTS) await update({ [name]: value });
+    await update({ after: 1 });
+    assert.deepEqual(await sync(), [{ [name]: 40, before: 1, after: 1 }, [`${name}=25000`]]);
+  });
+
+  test(`updates between the letters do not let a part of a value pass a ${cause}`, async (t) => {
+    const { sync, update } = await start(t, { [name]: 40 }, { write });
+    for (const [at, value] of COSTS.entries()) for (const change of [{ [name]: value }, { position: `km ${at}` }]) await update(change);
+    assert.deepEqual(await sync(), [{ [name]: 40, position: 'km 6' }, [`${name}=25000`]]);
+  });
+
+  test(`flag that the first letter has set is rejected by a ${cause} together with the value`, async (t) => {
+    const { sync, update } = await start(t, {}, { write });
+    for (const text of typed('25000')) await update({ [name]: Number(text), edited: true });
+    assert.deepEqual(await sync(), [{}, [`${name}=25000 edited=true`]]);
+  });
+
+  test(`document outside the copy gets no part of a value that a ${cause} rejects`, async (t) => {
+    const { sync, update } = await start(t, { [name]: 40, old: 1 }, { write, filter: 'false' });
+    await update({ old: null });
+    for (const value of COSTS) await update({ [name]: value });
+    assert.deepEqual(await sync(), [{ [name]: 40 }, [`${name}=25000`]]);
+  });
+}
+
+test('other items of a list arrive, also those edited between the letters, and merge with those of a colleague', async (t) => {
+  const { address, sync, setItem, update } = await start(t, { items: ITEMS });
+  await update(({ items }) => ({ items: [...items, { id: 'lift', cost: null }] }));
+  for (const [at, value] of COSTS.entries()) {
+    await setItem('lift', { cost: value });
+    await setItem(at % 2 ? 'roof' : 'door', { [`ok${at}`]: true });
+  }
+  await node.patch(address, { items: ITEMS.with(1, { id: 'stairs', cost: 50 }) });
+  const items = [{ id: 'roof', ok1: true, ok3: true, ok5: true }, { id: 'stairs', cost: 50 }, { id: 'door', ok0: true, ok2: true, ok4: true, ok6: true }, { id: 'lift', cost: null }];
+  assert.deepEqual(await sync(), [{ items }, ['items.3.cost=25000']]);
+});
+
+test('one call of update arrives whole or not at all', async (t) => {
+  const { sync, update } = await start(t, {});
+  for (const change of [{ a: 1, cost: 70 }, { b: 1, cost: 25000 }, { note: 'o', price: 25000 }, { note: 'ok' }]) await update(change);
+  const [document, refused] = await sync();
+  assert.deepEqual([document, refused.length], [{ a: 1, cost: 70, note: 'ok' }, 2]);
+});
+
+test('text that grows too long leaves no part of itself', async (t) => {
+  const { sync, update } = await start(t, { text: { $text: '' } });
+  for (const $text of typed('too long')) await update({ text: { $text } });
+  assert.deepEqual(await sync(), [{ text: { $text: '' } }, ['text={"$text":"too long"}']]);
+});
+
+test('other updates arrive although the first response was lost', async (t) => {
+  const { anna, sync, setItem } = await start(t, { items: ITEMS });
+  await setItem('roof', { ok: true });
+  for (const value of COSTS) await setItem('door', { cost: value });
+  anna.radios[0].set('losing');
+  await until(() => anna.radios[0].state === 'off');
+  assert.deepEqual(await sync(), [{ items: ITEMS.with(0, { id: 'roof', ok: true }) }, ['items.2.cost=25000']]);
+});
+
+test('steps that a rule needs go one by one, even if they look like typing', async (t) => {
+  const { sync, update } = await start(t, { state: 'open' }, { write: STATES });
+  await update({ state: 'started' });
+  for (const value of COSTS) await update({ cost: value });
+  for (const state of ['done', 'review', 'reviewed']) await update({ state });
+  assert.deepEqual(await sync(), [{ state: 'reviewed' }, ['cost=25000']]);
+});
+
+test('numbered steps arrive up to the one that a rule rejects', async (t) => {
+  const { sync, update } = await start(t, { stage: 0 }, { write: 'new.stage == doc.stage + 1 && new.stage < 4' });
+  for (const stage of [1, 2, 3, 4]) await update({ stage });
+  assert.deepEqual(await sync(), [{ stage: 3 }, ['stage=4']]);
+});
+
+for (const joinEdits of [true, false]) {
+  const mode = joinEdits ? 'joined' : 'single';
+
+  test(`locked checklist rejects ${mode} edits in a few requests, and takes them all after a retry`, async (t) => {
+    const items = Array.from({ length: 20 }, (_, id) => ({ id }));
+    const { anna, address, sync, setItem } = await start(t, { items, signed: false }, { write: "!doc.signed || auth.name == 'admin'", joinEdits });
+    for (const { id } of items) for (const note of typed('fine')) await setItem(id, { note });
+    await node.patch(address, { signed: true });
+    const { requests } = anna.radios[0];
+    requests.length = 0;
+    const [, refused] = await sync();
+    assert.deepEqual(refused.slice(-20), items.map(({ id }) => `items.${id}.note="fine"`));
+    assert.equal(requests.filter((route) => route === 'edits').length, 1);
+    await node.patch(address, { signed: false, items: [{ id: 'new' }, ...items] });
+    await (await anna.status()).refusedDocuments[0].retry();
+    assert.deepEqual(await sync(), [{ items: [{ id: 'new' }, ...items.map(({ id }) => ({ id, note: 'fine' }))], signed: false }, []]);
+  });
+
+  test(`rule that depends on the new content rejects a long note of ${mode} edits in a few requests`, async (t) => {
+    const { anna, sync, setItem } = await start(t, { items: ITEMS }, { write: 'new.items == doc.items', joinEdits });
+    for (const note of typed('x'.repeat(60))) await setItem('door', { remark: note });
+    assert.deepEqual(await sync(), [{ items: ITEMS }, [`items.2.remark="${'x'.repeat(60)}"`]]);
+    assert.ok(anna.radios[0].requests.filter((route) => route === 'edits').length <= 2);
+  });
+
+  test(`violation of ${mode} edits names the item that the person edited`, async (t) => {
+    const { anna, address, sync, setItem } = await start(t, { items: ITEMS }, { joinEdits });
+    await setItem('stairs', { cost: 25000 });
+    await setItem('door', { note: 'too long' });
+    await node.patch(address, { items: ITEMS.slice(1) });
+    await sync();
+    const { violations, correct } = (await anna.status()).refusedDocuments[0];
+    assert.deepEqual(violations.map(({ path, value }) => [path, value]), [['/items/1/cost', 25000], ['/items/2/note', 'too long']]);
+    await correct([{ path: ['items', 1, 'cost'], value: 250 }, { path: ['items', 2, 'note'], value: 'ok' }]);
+    assert.deepEqual(await sync(), [{ items: [{ id: 'stairs', cost: 250 }, { id: 'door', note: 'ok' }] }, []]);
+  });
+}
+
+test('correction of one item keeps the refused value of another item that had the same position', async (t) => {
+  const { anna, address, sync, setItem } = await start(t, { items: ITEMS });
+  await setItem('stairs', { cost: 25000 });
+  await node.patch(address, { items: ITEMS.slice(1) });
+  await sync();
+  await anna.moveTo(0);
+  await until(async () => (await anna.read('a')).items.length === 2);
+  await setItem('door', { cost: 30000 });
+  for (const wrong of [30000, 25000]) {
+    await sync();
+    const { violations: [{ value }], correct } = (await anna.status()).refusedDocuments[0];
+    assert.equal(value, wrong);
+    await correct([{ path: ['items', 1, 'cost'], value: wrong / 100 }]);
+  }
+  assert.deepEqual(await sync(), [{ items: [{ id: 'stairs', cost: 250 }, { id: 'door', cost: 300 }] }, []]);
+});
+
+test('retried creation merges with the document that a colleague has created since', async (t) => {
+  const { anna, collection, sync } = await start(t, {}, { write: "auth.name == 'admin'" });
+  await anna.docs.put('b', { mine: 1 });
+  await sync();
+  await node.put(`${collection}/b`, { theirs: 1 });
+  await node.call('DELETE', `/rules/${collection}`);
+  await anna.moveTo(0);
+  await until(async () => !!(await anna.read('b')));
+  await (await anna.status()).refusedDocuments[0].retry();
+  await sync();
+  assert.deepEqual(await node.get(`${collection}/b`), { mine: 1, theirs: 1 });
+});
