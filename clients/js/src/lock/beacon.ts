@@ -48,12 +48,16 @@ const pipe: Kind = {
 
 const pipeOf = (name: string): string => `\\\\.\\pipe\\peat-mesh-${name}`;
 
+/** Keeps the garbage collector from closing the file of a copy that the app has dropped without closing it. */
+const lockedFiles = new Set<fs.FileHandle>();
+
 /** For macOS and the BSDs. A socket would not do there, because one with a full backlog looks just like a dead one. */
 const fileLock: Kind = {
   extension: '.flock',
   async start(folder, name) {
     const handle = await fs.open(join(folder, name), fs.constants.O_CREAT | fs.constants.O_RDWR | fs.constants.O_NONBLOCK | O_EXLOCK);
-    return () => handle.close();
+    lockedFiles.add(handle);
+    return () => handle.close().finally(() => lockedFiles.delete(handle));
   },
   async isAlive(folder, name) {
     try {
