@@ -2,7 +2,7 @@
 
 import assert from 'node:assert/strict';
 import { after, test } from 'node:test';
-import { becomes, phone, startNode } from './rig.js';
+import { becomes, phone, readsOf, startNode } from './rig.js';
 
 const DOCUMENTS = Number(process.env.DOCUMENTS ?? 2000);
 
@@ -50,9 +50,8 @@ test('reconnect under a rule, a change and one document cost what they touch', a
   await becomes(() => page.documents[0].$id, 'own4');
   assert.ok(tested < 5 && page.documents[1] === unchanged);
 
-  const clones = t.mock.method(globalThis, 'structuredClone');
-  const one = await new Promise((show) => anna.docs.watchOne('own4', show));
-  assert.ok(one.n === 2 && clones.mock.callCount() < 50);
+  const reads = await readsOf(t, async () => assert.equal((await new Promise((show) => anna.docs.watchOne('own4', show))).n, 2));
+  assert.ok(reads > 0 && reads < 50);
 });
 
 for (const [collection, keep, rights] of [['kept', { kept: 'true' }], ['unread', {}, 'write=unread']]) {

@@ -3,7 +3,9 @@
 import assert from 'node:assert/strict';
 import { randomBytes } from 'node:crypto';
 import { after, afterEach, test } from 'node:test';
-import { becomes, phone, startNode, until } from './rig.js';
+import { becomes, phone, shareStorages, startNode, until } from './rig.js';
+
+shareStorages();
 
 const office = await startNode('office');
 const vehicle = await startNode('vehicle', { peer: office, PEAT_BLOB_MAX_BYTES: '100KB' });

@@ -6,7 +6,9 @@ import { randomBytes } from 'node:crypto';
 import { appendFileSync, readdirSync } from 'node:fs';
 import { after, test } from 'node:test';
 import { Offline, open } from 'peat-mesh';
-import { PACKAGE, becomes, folder, phone, startNode, until } from './rig.js';
+import { PACKAGE, becomes, folder, phone, shareStorages, startNode, until } from './rig.js';
+
+shareStorages();
 
 const node = await startNode('vehicle');
 after(node.stop);
@@ -277,7 +279,7 @@ test('folder survives kill -9, has one owner, and can be forgotten', async (t) =
     process.kill(process.pid, 'SIGKILL');`;
   assert.equal(spawnSync(process.execPath, ['--input-type=module', '-e', program], { cwd: PACKAGE }).signal, 'SIGKILL');
   appendFileSync(`${options.name}/copy.jsonl`, '[["row/killed/b",{"ba');
-  const anna = await phone(t, [], { ...options, token: () => node.token('anna') });
+  const anna = await phone(t, [], { ...options, storage: 'journal', token: () => node.token('anna') });
   await assert.rejects(open(options), /has this copy open/);
   await anna.synced();
   assert.deepEqual(await node.get('killed/a'), { n: 1 });

@@ -3,7 +3,9 @@
 import assert from 'node:assert/strict';
 import { mkdirSync } from 'node:fs';
 import { after, test } from 'node:test';
-import { becomes, fastClock, folder, phone, startLeaf, startNode, until } from './rig.js';
+import { becomes, fastClock, folder, phone, shareStorages, startLeaf, startNode, until } from './rig.js';
+
+shareStorages();
 
 const hub = await startNode('hub');
 const token = await hub.token('anna');
@@ -312,7 +314,7 @@ test('deleted document leaves the folder, and with its purge the confirmed edits
 test('folder that cannot be rewritten after a cut still takes edits', async (t) => {
   const name = folder();
   await hub.put('cramped/a', { n: 0 });
-  const anna = await phone(t, [hub], { name, keep: { cramped: 'true' }, token: () => token });
+  const anna = await phone(t, [hub], { name, storage: 'journal', keep: { cramped: 'true' }, token: () => token });
   await anna.synced();
   mkdirSync(`${name}/copy.jsonl.part`);
   await hub.call('POST', '/documents/cramped/a/erase?keep=current');

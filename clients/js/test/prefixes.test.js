@@ -2,7 +2,9 @@
 
 import assert from 'node:assert/strict';
 import { after, test } from 'node:test';
-import { becomes, phone, startLeaf, startNode, until } from './rig.js';
+import { becomes, phone, shareStorages, startLeaf, startNode, until } from './rig.js';
+
+shareStorages();
 
 const hub = await startNode('hub');
 const token = await hub.token('anna');

@@ -5,7 +5,9 @@ import { createServer, request as forward } from 'node:http';
 import { connect } from 'node:net';
 import { after, test } from 'node:test';
 import { Offline } from 'peat-mesh';
-import { listen, phone, startNode, until } from './rig.js';
+import { listen, phone, shareStorages, startNode, until } from './rig.js';
+
+shareStorages();
 
 const node = await startNode('office', { PEAT_BLOB_MAX_BYTES: '100KB' });
 const token = await node.token('anna');

@@ -4,7 +4,9 @@ import assert from 'node:assert/strict';
 import { after, test } from 'node:test';
 import { openJournal } from '../dist/journal.js';
 import { checked, start as startMesh } from '../dist/mesh.js';
-import { becomes, folder, phone, startNode, until } from './rig.js';
+import { becomes, folder, phone, shareStorages, startNode, until } from './rig.js';
+
+shareStorages();
 
 const node = await startNode('office');
 after(node.stop);

@@ -1,9 +1,10 @@
 // Copies of an older version of the package, which left the edits of several people side by side.
 
 import assert from 'node:assert/strict';
-import { writeFileSync } from 'node:fs';
 import { after, test } from 'node:test';
-import { folder, phone, startNode } from './rig.js';
+import { phone, shareStorages, startNode } from './rig.js';
+
+shareStorages();
 
 const node = await startNode('office');
 after(node.stop);
@@ -23,10 +24,8 @@ async function jobWith(id, base, edits) {
 
 /** Opens a copy whose last accepted login is that of Anna. */
 function openOld(t, records) {
-  const name = folder();
   const all = { 'user/name': 'anna', 'login/accepted': { token: anna, name: 'anna' }, ...records };
-  writeFileSync(`${name}/copy.jsonl`, `${JSON.stringify(Object.entries(all))}\n`);
-  return phone(t, [node], { name, keep: { jobs: 'true' } });
+  return phone(t, [node], { records: all, keep: { jobs: 'true' } });
 }
 
 test('edits of two people to one document count once each', async (t) => {
