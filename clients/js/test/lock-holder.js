@@ -1,5 +1,7 @@
 // A process or worker thread that opens and closes a copy when lock.test.js tells it to, and replies with the outcome.
 
+import processes from 'node:child_process';
+import { syncBuiltinESMExports } from 'node:module';
 import { Server } from 'node:net';
 import { createInterface } from 'node:readline';
 import { isMainThread } from 'node:worker_threads';
@@ -11,8 +13,15 @@ const commands = {
     storage = await (await import(`${client}/dist/journal.js`)).openJournal(place);
   },
   close: () => storage.close(false),
-  /** Imitates a file system on which a socket cannot be created. */
+  /** Imitates a system without the `flock` program. */
+  hideFlock() {
+    const { spawn } = processes;
+    processes.spawn = (_, ...rest) => spawn('/missing/flock', ...rest);
+    syncBuiltinESMExports();
+  },
+  /** Imitates a file system that has neither locks nor sockets. */
   forbidSockets() {
+    commands.hideFlock();
     const { listen } = Server.prototype;
     Server.prototype.listen = function (options) {
       if (options.path.startsWith('\0')) return listen.call(this, options);

@@ -3,7 +3,7 @@
 import assert from 'node:assert/strict';
 import { spawn, spawnSync } from 'node:child_process';
 import { once } from 'node:events';
-import { mkdirSync, readFileSync, readdirSync, symlinkSync, utimesSync, writeFileSync } from 'node:fs';
+import { cpSync, mkdirSync, readFileSync, readdirSync, symlinkSync, utimesSync, writeFileSync } from 'node:fs';
 import { connect } from 'node:net';
 import { createInterface } from 'node:readline';
 import { test } from 'node:test';
@@ -58,18 +58,28 @@ function longFolder() {
   return place;
 }
 
-const starts = { process: inProcess, worker: inWorker, ...(hasContainers && { container: (t) => inProcess(t, CONTAINER) }) };
+async function withoutFlock(holder) {
+  await holder.ask('hideFlock');
+  return holder;
+}
+
+const starts = {
+  process: inProcess,
+  worker: inWorker,
+  'worker without flock': (t) => withoutFlock(inWorker(t)),
+  ...(hasContainers && { container: (t) => inProcess(t, CONTAINER), 'container without flock': (t) => withoutFlock(inProcess(t, CONTAINER)) }),
+};
 for (const [kind, start] of Object.entries(starts)) {
   test(`a ${kind} holds the copy until it is killed, whatever the length of the path`, async (t) => {
-    const [holder, rival, places] = [start(t), start(t), [folder(), longFolder()]];
+    const [holder, rival, places] = [await start(t), await start(t), [folder(), longFolder()]];
     for (const place of places) {
       assert.equal(await holder.open(place), 'done');
       assert.match(await rival.open(place), IN_USE);
       await assertHeld(place);
     }
     await holder.kill();
-    // The end of a container's process can be reported a moment before its socket is closed.
-    for (const place of places) await (kind === 'container' ? until(() => assertFree(place)) : assertFree(place));
+    // The end of a container's process can be reported a moment before its files are closed.
+    for (const place of places) await (kind.startsWith('container') ? until(() => assertFree(place)) : assertFree(place));
   });
 }
 
@@ -83,8 +93,20 @@ test('a second instance of the module and another path to the folder are kept ou
   await assertFree(place);
 });
 
-test('a paused holder keeps the copy, even after contenders have filled its backlog', { skip: !isLinux }, async (t) => {
+test('a paused holder keeps the copy, and a backup of its folder opens', { skip: !isLinux }, async (t) => {
+  const [holder, rival, place, backup] = [inProcess(t), inProcess(t), folder(), folder()];
+  await holder.open(place);
+  holder.runner.kill('SIGSTOP');
+  await assertHeld(place);
+  await rival.ask('hideFlock');
+  assert.match(await rival.open(place), IN_USE);
+  cpSync(place, backup, { recursive: true });
+  await assertFree(backup);
+});
+
+test('without flock, a paused holder keeps the copy, even after contenders have filled its backlog', { skip: !isLinux }, async (t) => {
   const [holder, place] = [inProcess(t), folder()];
+  await holder.ask('hideFlock');
   await holder.open(place);
   holder.runner.kill('SIGSTOP');
   await assertHeld(place);

@@ -6,6 +6,7 @@ import * as fs from 'node:fs/promises';
 import { extname, join } from 'node:path';
 import { setTimeout as pause } from 'node:timers/promises';
 import { codeOf, unlessMissing } from './errors.js';
+import { tryLock } from './flock.js';
 import { isListening, listen, withAddress } from './sockets.js';
 
 /** Flags of `open` on macOS and the BSDs, for which Node.js has no constants. */
@@ -32,7 +33,7 @@ interface Kind {
   isAlive(folder: string, name: string): Promise<boolean>;
 }
 
-/** For Linux. A socket in the folder can be reached from every container that shares the folder. */
+/** For Linux without `flock`. A socket reaches every container that shares the folder, but tools such as `fs.cp` refuse to copy it. */
 const socket: Kind = {
   extension: '.socket',
   start: (folder, name) => withAddress(folder, name, listen),
@@ -68,6 +69,34 @@ const fileLock: Kind = {
       if (codeOf(error) !== 'EAGAIN') throw error;
       return true;
     }
+  },
+};
+
+const bootId = (): Promise<string> => fs.readFile('/proc/sys/kernel/random/boot_id', 'utf8').catch(() => '');
+
+/** For Linux. It is an ordinary file, so apps can still copy the folder. */
+const inheritedLock: Kind = {
+  extension: '.lock',
+  async start(folder, name) {
+    const handle = await fs.open(join(folder, name), 'w+');
+    const stop = () => handle.close().finally(() => lockedFiles.delete(handle));
+    lockedFiles.add(handle);
+    try {
+      if (!(await tryLock(handle, 'exclusive'))) throw new Error(`cannot lock ${name}`);
+      // On a full disk, the lock works without this.
+      await handle.writeFile(await bootId()).catch(() => {});
+      return stop;
+    } catch (error) {
+      await stop();
+      throw error;
+    }
+  },
+  async isAlive(folder, name) {
+    const handle = await unlessMissing(fs.open(join(folder, name)));
+    if (!handle) return false;
+    // A contender without `flock` can only tell that the machine has restarted since.
+    const isSameBoot = async () => [await bootId(), ''].includes(await handle.readFile('utf8'));
+    return tryLock(handle, 'shared').then((isFree) => !isFree, isSameBoot).finally(() => handle.close());
   },
 };
 
@@ -118,25 +147,27 @@ const heartbeat: Kind = {
   },
 };
 
-function nativeKind(): Kind {
-  if (process.platform === 'win32') return pipe;
-  return ['darwin', 'freebsd', 'netbsd', 'openbsd'].includes(process.platform) ? fileLock : socket;
+/** Returns the kinds that this system can have, the best one first. */
+function nativeKinds(): Kind[] {
+  if (process.platform === 'win32') return [pipe];
+  return ['darwin', 'freebsd', 'netbsd', 'openbsd'].includes(process.platform) ? [fileLock] : [inheritedLock, socket];
 }
 
 /** Creates a beacon with a unique `id` in `folder`, which is about to be renamed to `destination`. */
 export async function startBeacon(folder: string, id: string, destination: string): Promise<Beacon> {
-  const kind = nativeKind();
-  const name = id + kind.extension;
-  const stop = await kind.start(folder, name, destination).catch(() => undefined);
-  // Some file systems accept a socket or a lock that then has no effect.
-  if (stop && (await kind.isAlive(folder, name).catch(() => false))) return { name, stop };
-  await stop?.();
-  await fs.rm(join(folder, name), { force: true });
+  for (const kind of nativeKinds()) {
+    const name = id + kind.extension;
+    const stop = await kind.start(folder, name, destination).catch(() => undefined);
+    // Some file systems accept a socket or a lock that then has no effect.
+    if (stop && (await kind.isAlive(folder, name).catch(() => false))) return { name, stop };
+    await stop?.();
+    await fs.rm(join(folder, name), { force: true });
+  }
   const fallback = id + heartbeat.extension;
   return { name: fallback, stop: await heartbeat.start(folder, fallback, destination) };
 }
 
 /** Returns whether a file is a living beacon. One from another operating system came with a copied folder, and is dead. */
 export async function isAlive(folder: string, name: string): Promise<boolean> {
-  return [nativeKind(), heartbeat].find(({ extension }) => extension === extname(name))?.isAlive(folder, name) ?? false;
+  return [...nativeKinds(), heartbeat].find(({ extension }) => extension === extname(name))?.isAlive(folder, name) ?? false;
 }
