@@ -75,6 +75,8 @@ export async function start(settings: Settings, platform: Platform): Promise<Mes
   let connection: Connection = { isStarting: true };
   /** Aborts when this tab stops syncing. */
   let turn: AbortSignal | undefined;
+  /** The last state that another tab has reported during this tab's turn. A frozen tab receives that before it learns that its turn is over. */
+  let ofSuccessor: Connection | undefined;
   let closing: Promise<void> | undefined;
   /** Why the storage does not work. */
   let failure: string | undefined;
@@ -148,6 +150,11 @@ export async function start(settings: Settings, platform: Platform): Promise<Mes
 
   async function lead(ended: AbortSignal) {
     turn = ended;
+    ofSuccessor = undefined;
+    ended.addEventListener('abort', () => signal.aborted || setConnection(ofSuccessor ?? connection));
+    // The tab that has synced until now may have been frozen for any time.
+    if (connection.live) setConnection({ ...connection, live: false, upToDate: false });
+    tell(connection);
     const changed = new Bell();
     copy.listen([`row/${SEALED}`], ended, changed.ring);
     watchers.add(changed.ring);
@@ -178,7 +185,8 @@ export async function start(settings: Settings, platform: Platform): Promise<Mes
     else if (data === 'login') sync.restart();
     else if (data === 'forgotten') closing ??= stop(false);
     else if (data === 'opened') insist(), isSyncing && tell(connection);
-    else if (!isSyncing) setConnection(data);
+    else if (isSyncing) ofSuccessor = data;
+    else setConnection(data);
   });
   copy.listen(['keep/chosen'], signal, async () => (settings.keep = (await copy.get('keep', 'chosen').catch(() => {})) ?? settings.keep));
   platform.storage.onLoss = () => copy.changed(['epoch/id']);
@@ -193,7 +201,12 @@ export async function start(settings: Settings, platform: Platform): Promise<Mes
   await sync.open(signal);
   await followLink();
   const prefixOf = await openPrefixes(copy, settings.nodes[0]!, connected, signal);
-  const clock = setInterval(() => (tasks.forget(), setConnection(connection)), STATUS_EVERY_MS);
+  const clock = setInterval(() => {
+    tasks.forget();
+    setConnection(connection);
+    // A tab that thaws can report the end of its old connection to the others.
+    if (turn?.aborted === false) tell(connection);
+  }, STATUS_EVERY_MS);
   globalThis.addEventListener?.('hashchange', followLink, { signal });
   const leading = platform.lead(signal, lead).catch((error) => setConnection({ error: reasonOf(error), errorCode: errorCodeOf(error) }));
 
