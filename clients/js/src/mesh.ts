@@ -8,6 +8,7 @@ import { dropIndexes } from './index-log.js';
 import { StoredIndex } from './indexes.js';
 import { maintain } from './indexing.js';
 import { isObject, same } from './json.js';
+import { type Kept, START_GRACE_MS, including, opened, withoutOverdue } from './keep/resting.js';
 import type { Link } from './link.js';
 import { logOut, offer, takeLinkToken } from './login.js';
 import { type OptionNames, warnOfUnknown } from './options/unknown.js';
@@ -135,13 +136,21 @@ export async function start(settings: Settings, platform: Platform): Promise<Mes
   }
 
   /** Changes the filters of the device. The new epoch makes the tab that syncs use them. */
-  async function storeKeep(change: (stored?: Options['keep']) => Options['keep']) {
-    const stored = await copy.get('keep', 'all');
-    if (!same(stored, change(stored))) await copy.renew([['keep', 'all']], (write, [now]) => write('keep', 'all', change(now as Options['keep'])));
+  async function storeKeep(change: (stored: Kept) => Kept) {
+    const keptIn = ([all, resting]: unknown[]) => ({ all, resting }) as Kept;
+    const stored = keptIn(await copy.read('keep', ['all', 'resting']));
+    const next = change(stored);
+    if (same(stored.all, next.all) && same(stored.resting, next.resting)) return;
+    await copy.renew([['keep', 'all'], ['keep', 'resting']], (write, now) => {
+      const { all, resting } = change(keptIn(now));
+      write('keep', 'all', all);
+      write('keep', 'resting', resting);
+    });
   }
 
   /** A tab of another version of the app does not take the collections of this one away. */
-  const insist = () => storeKeep((stored) => ({ ...settings.keep, ...stored })).catch(() => {});
+  const insist = () => storeKeep((stored) => including(stored, settings.keep)).catch(() => {});
+  const endRests = () => storeKeep(withoutOverdue).catch(() => {});
 
   async function followLink() {
     const token = takeLinkToken();
@@ -174,6 +183,7 @@ export async function start(settings: Settings, platform: Platform): Promise<Mes
     if (forget) tell('forgotten');
     life.abort();
     clearInterval(clock);
+    clearTimeout(startGrace);
     tabs?.close();
     await leading;
     await storage.close(forget);
@@ -193,7 +203,7 @@ export async function start(settings: Settings, platform: Platform): Promise<Mes
   // A suspended tab can miss the messages of other tabs.
   globalThis.document?.addEventListener('visibilitychange', () => document.hidden || (copy.changed(['epoch/shown']), insist()), { signal });
   // A full device must still open.
-  await storeKeep(() => settings.keep).catch(console.error);
+  await storeKeep((stored) => opened(stored, settings.keep)).catch(console.error);
   tell('opened');
   // An older version of the package leaves the documents and edits of the person before until a node has accepted the next one.
   const [offered, next] = [await copy.get('login', 'offered'), await copy.get('user', 'offered')];
@@ -206,7 +216,9 @@ export async function start(settings: Settings, platform: Platform): Promise<Mes
     setConnection(connection);
     // A tab that thaws can report the end of its old connection to the others.
     if (turn?.aborted === false) tell(connection);
+    endRests();
   }, STATUS_EVERY_MS);
+  const startGrace = setTimeout(endRests, START_GRACE_MS);
   globalThis.addEventListener?.('hashchange', followLink, { signal });
   const leading = platform.lead(signal, lead).catch((error) => setConnection({ error: reasonOf(error), errorCode: errorCodeOf(error) }));
 
@@ -219,8 +231,9 @@ export async function start(settings: Settings, platform: Platform): Promise<Mes
     async keep(filters) {
       const chosen = checkedKeep(filters);
       settings.keep = chosen;
-      await storeKeep(() => chosen);
+      // The other tabs must learn of the choice first, or they could insist on a collection that it omits.
       await copy.write((write) => write('keep', 'chosen', chosen));
+      await storeKeep(() => ({ all: chosen }));
     },
     status(show) {
       const watching = within(signal);

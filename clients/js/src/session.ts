@@ -46,6 +46,8 @@ export class Session {
   #ahead = new Set<string>();
   /** Names a collection that the app keeps, but the person cannot read. */
   #denial?: string;
+  /** The collections that remain on the device without syncing. See `keep/resting.ts`. */
+  #resting = new Set<string>();
 
   /** `ended` has the signal of `link.api`. */
   constructor(
@@ -164,6 +166,8 @@ export class Session {
 
   async #refresh(stale: string[]) {
     for (const [collection, addresses] of byCollection(stale, (address) => address)) {
+      // Its cursor would not bring a dropped row back, so the row remains stale until the collection syncs again.
+      if (this.#resting.has(collection)) continue;
       if (!this.#subscriptions.has(collection)) {
         await this.#drop(addresses);
         continue;
@@ -186,9 +190,14 @@ export class Session {
       await this.#drop(await addressesOf(collection), false);
       await copy.write((write) => write('denied', collection, undefined));
     }
+    const resting = (await copy.get('keep', 'resting')) ?? {};
     for (const [collection] of await copy.list('cursor')) {
       if (this.#subscriptions.has(collection)) continue;
       const isDenied = !this.#may('read', collection);
+      if (!isDenied && Object.hasOwn(resting, collection)) {
+        this.#resting.add(collection);
+        continue;
+      }
       if (isDenied) {
         await copy.write((write) => write('denied', collection, true));
         await makeRoom(copy, (bytes) => bytes);
@@ -229,7 +238,7 @@ export class Session {
     const { signal } = this.ended;
     const review = this.#whenDue(async (isFirst) => {
       await audit(this.link, isFirst);
-      if (this.standing! >= LONE_HUB) await sweepAll(this.link);
+      if (this.standing! >= LONE_HUB) await sweepAll(this.link, this.#resting);
     });
     while (!signal.aborted) {
       await this.#assessed.wait(TICK_MS, signal);

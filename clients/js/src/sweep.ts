@@ -4,12 +4,13 @@ import { unless } from './api.js';
 import { makeRoom } from './cache.js';
 import { byCollection } from './copy.js';
 import { checkCuts } from './cuts.js';
-import { documentsOf } from './erasures.js';
+import { documentsOf, hasMore } from './erasures.js';
 import { documentsWith } from './downloads.js';
 import { hashesIn } from './json.js';
 import type { Link } from './link.js';
 import { covers, partOf } from './prefixes.js';
-import { checkErasures, lookUp } from './versions.js';
+import { emptyRow } from './row.js';
+import { checkErasures, lookUp, seenOf } from './versions.js';
 import { DAY_MS, isWithin } from './waiting.js';
 
 /** Interval of the search among all that the device has, in milliseconds. It can take thousands of ids. */
@@ -61,8 +62,23 @@ async function placeOpened(link: Link) {
   await makeRoom(copy, (bytes) => bytes, lost);
 }
 
-/** Checks everything but the rows of the copy, if it is time. */
-export async function sweepAll(link: Link) {
+/**
+ * Empties the rows of a collection that does not sync if their document is erased, deleted or denied by a rule, or if an admin has erased
+ * its past. These rows become stale, so they are looked up again when the collection syncs.
+ */
+async function sweepResting(link: Link, collection: string) {
+  const { prefixes } = await partOf(link, collection);
+  const rows = (await link.copy.list('row', `${collection}/`)).filter(([address, { base }]) => base && covers(prefixes, address));
+  const found = await lookUp(link, rows.map(([address, row]) => [address, seenOf(row)])).catch(unless(400, 403, 409, 413, 422, 500));
+  const gone = (found ?? []).flatMap(({ behind, version, markers }, at) => {
+    const [address, { baseMarkers }] = rows[at]!;
+    return !behind && (!version || hasMore(markers, baseMarkers)) ? address : [];
+  });
+  if (gone.length) await link.copy.changeRows(gone, (row) => (row.edits.length ? row : { ...emptyRow(), isStale: true }));
+}
+
+/** Checks everything but the rows of the collections that sync, if it is time. */
+export async function sweepAll(link: Link, resting: Set<string>) {
   const { copy } = link;
   if (isWithin(SWEEP_EVERY_MS, await copy.get('sweep', 'at'))) return;
   const parked = (await copy.list('parked')).flatMap(([, { rows, refused, receipts = [] }]) => [...rows.map(([address]) => address), ...addressesIn([...refused, ...receipts])]);
@@ -70,6 +86,7 @@ export async function sweepAll(link: Link) {
   const own = [...addressesIn(await copy.list('receipt')), ...(await copy.list('file')).flatMap(([, file]) => documentsOf(file))];
   await checkErasures(link, [...parked, ...addressesIn(await copy.list('refused')), ...own]);
   await checkCuts(link, own);
+  for (const collection of resting) await sweepResting(link, collection);
   // A full device must still sync.
   await copy.write((write) => write('sweep', 'at', Date.now())).catch(() => {});
 }

@@ -3,7 +3,10 @@
 export interface Options {
   /** Addresses of nodes, the best one first: `['https://vehicle-7.example.org:8081', 'https://office.example.org']`. */
   nodes: string[];
-  /** The collections that this device keeps, each with a filter. `'true'` keeps all documents. See also `Mesh.keep`. */
+  /**
+   * The collections that this device keeps, each with a filter. `'true'` keeps all documents. A collection that the device has kept before,
+   * but that is missing here, remains for 7 days without syncing, so that the app can add it again with `Mesh.keep`.
+   */
   keep: Record<string, string>;
   /**
    * Returns a token, and is called again after a 401. Until it returns, the copy works and edits wait. Login links need none.
@@ -48,7 +51,7 @@ export interface Mesh {
    * Writes reject until a user is known, unless a node takes them from visitors. The option `token` is called again, so end the session of the app first.
    */
   logout(): Promise<void>;
-  /** Replaces the option `keep`, in all tabs. Waiting edits stay. */
+  /** Replaces the option `keep`, in all tabs. The next connection removes the collections that it omits. Waiting edits stay. */
   keep(filters: Record<string, string>): Promise<void>;
   /** Stops syncing. `forget` also deletes the copy and the login, and rejects while edits wait or are refused. */
   close(options?: { forget?: boolean }): Promise<void>;
