@@ -1,6 +1,7 @@
 // The entry for browsers.
 
 import { openIndexedDb } from './indexeddb.js';
+import { watchAddress } from './links/page.js';
 import { checked, start } from './mesh.js';
 import { openChannel } from './tabs/channel.js';
 import { watchSyncingTab } from './tabs/watchdog.js';
@@ -12,6 +13,7 @@ export * from './types.js';
 /** Opens the copy on this device. Needs no node, so the app starts in a dead zone. */
 export async function open(options: Options): Promise<Mesh> {
   const settings = checked(options);
+  watchAddress();
   const shared = `peat-mesh ${settings.name}`;
   // Otherwise, the browser can delete waiting edits when the disk is full.
   navigator.storage?.persist?.().catch(() => {});

@@ -10,10 +10,13 @@ import { maintain } from './indexing.js';
 import { isObject, same } from './json.js';
 import { type Kept, START_GRACE_MS, including, opened, withoutOverdue } from './keep/resting.js';
 import type { Link } from './link.js';
-import { logOut, offer, takeLinkToken } from './login.js';
+import { tokenIn } from './links/address.js';
+import { Logins } from './links/logins.js';
+import { followLinks, watchAddress } from './links/page.js';
+import { logOut, offer } from './login.js';
 import { type OptionNames, warnOfUnknown } from './options/unknown.js';
 import { hasUnsent, isForeign } from './owner.js';
-import type { Platform } from './platform.js';
+import type { Platform, Storage } from './platform.js';
 import { SEALED } from './sealed.js';
 import { sortingOf } from './sorting.js';
 import { statusOf, withoutStorage } from './status.js';
@@ -68,6 +71,7 @@ function checkedKeep(keep: Options['keep']) {
 }
 
 export async function start(settings: Settings, platform: Platform): Promise<Mesh> {
+  watchAddress();
   const { tabs } = platform;
   const life = new AbortController();
   const { signal } = life;
@@ -83,8 +87,11 @@ export async function start(settings: Settings, platform: Platform): Promise<Mes
   let failure: string | undefined;
 
   const tell = (message: TabMessage) => signal.aborted || tabs?.postMessage(message);
+  const logins = new Logins(() => watchers.forEach((watcher) => watcher()));
+  settings.token = logins.checking(settings);
   const setConnection = (now: Connection) => {
     connection = now;
+    logins.noteConnection(now);
     watchers.forEach((watcher) => watcher());
   };
   const storage = observed(platform.storage, (now) => {
@@ -94,7 +101,9 @@ export async function start(settings: Settings, platform: Platform): Promise<Mes
     // The watches have missed the changes that they could not read.
     if (!now) copy.changed(['epoch/shown']);
   });
-  const copy = new Copy(storage, (keys) => tell([LOGGED, ...keys]));
+  const listeners = new Set<(keys: string[]) => void>();
+  const copyOn = (store: Storage) => new Copy(store, (keys) => tell([LOGGED, ...keys]), listeners);
+  const [copy, copyOfApp] = [copyOn(storage), copyOn(logins.guarding(storage))];
   const tasks = new Tasks(copy, signal);
   const indexes = sortingsOf(settings).map(([collection, sorting]) => new StoredIndex(copy, tasks, collection, sorting));
   const indexesOf = (name: string) => indexes.filter(({ collection }) => collection === name);
@@ -125,14 +134,17 @@ export async function start(settings: Settings, platform: Platform): Promise<Mes
     return { api: new Api(at.url, at.token, signal), node: at.node, run: at.run, hasInstants: at.hasInstants, copy: copy.during(at.epoch), keep, conflicts: settings.conflicts, reported: new Map() };
   }
 
-  function restart() {
+  /** Follows a login with this token, or a logout. */
+  function restart(token?: string) {
+    logins.reset(token);
     sync.restart();
     tell('login');
   }
 
-  async function login(token: string) {
-    if (!/^[!-~]+$/.test(token)) throw new TypeError('this text is no token');
-    await offer(copy, token).then(restart);
+  async function login(given: string) {
+    const token = tokenIn(given);
+    await offer(copy, token);
+    restart(token);
   }
 
   /** Changes the filters of the device. The new epoch makes the tab that syncs use them. */
@@ -151,11 +163,6 @@ export async function start(settings: Settings, platform: Platform): Promise<Mes
   /** A tab of another version of the app does not take the collections of this one away. */
   const insist = () => storeKeep((stored) => including(stored, settings.keep)).catch(() => {});
   const endRests = () => storeKeep(withoutOverdue).catch(() => {});
-
-  async function followLink() {
-    const token = takeLinkToken();
-    if (token) await login(token).catch(console.error);
-  }
 
   async function lead(ended: AbortSignal) {
     turn = ended;
@@ -192,7 +199,7 @@ export async function start(settings: Settings, platform: Platform): Promise<Mes
   tabs?.addEventListener('message', ({ data }: MessageEvent<TabMessage>) => {
     const isSyncing = turn?.aborted === false;
     if (Array.isArray(data)) changedInTab(data);
-    else if (data === 'login') sync.restart();
+    else if (data === 'login') logins.reset(), sync.restart();
     else if (data === 'forgotten') closing ??= stop(false);
     else if (data === 'opened') insist(), isSyncing && tell(connection);
     else if (isSyncing) ofSuccessor = data;
@@ -209,7 +216,7 @@ export async function start(settings: Settings, platform: Platform): Promise<Mes
   const [offered, next] = [await copy.get('login', 'offered'), await copy.get('user', 'offered')];
   if (offered && next && (await isForeign(copy, next))) await offer(copy, offered.token);
   await sync.open(signal);
-  await followLink();
+  await followLinks((token) => logins.ofLink(login(token)), signal);
   const prefixOf = await openPrefixes(copy, settings.nodes[0]!, connected, signal);
   const clock = setInterval(() => {
     tasks.forget();
@@ -219,15 +226,14 @@ export async function start(settings: Settings, platform: Platform): Promise<Mes
     endRests();
   }, STATUS_EVERY_MS);
   const startGrace = setTimeout(endRests, START_GRACE_MS);
-  globalThis.addEventListener?.('hashchange', followLink, { signal });
   const leading = platform.lead(signal, lead).catch((error) => setConnection({ error: reasonOf(error), errorCode: errorCodeOf(error) }));
 
   return {
     // Always the same object, so that it can be a dependency of a hook.
     collection: <T extends object>(name: string) =>
-      (collections.get(name) ?? collections.set(name, openCollection(name, copy, connected, prefixOf, indexesOf(name), signal, settings)).get(name)) as unknown as Collection<T>,
+      (collections.get(name) ?? collections.set(name, openCollection(name, copyOfApp, connected, prefixOf, indexesOf(name), signal, settings)).get(name)) as unknown as Collection<T>,
     login,
-    logout: () => logOut(copy).then(restart),
+    logout: () => logOut(copy).then(() => restart()),
     async keep(filters) {
       const chosen = checkedKeep(filters);
       settings.keep = chosen;
@@ -247,7 +253,7 @@ export async function start(settings: Settings, platform: Platform): Promise<Mes
         show(status);
       };
       const read = coalesced(async () => {
-        last = await statusOf(copy, tasks, await current(), settings.dates);
+        last = await statusOf(copy, tasks, await current(), logins, settings.dates);
         report();
       }, watching.signal);
       // A failure is reported without a read, which may never end.
@@ -267,7 +273,7 @@ export async function start(settings: Settings, platform: Platform): Promise<Mes
       if (forget) {
         tasks.forget();
         // The status leaves hidden refusals out.
-        const [[{ waiting }], refused] = [await statusOf(copy, tasks, connection), await copy.list('refused')];
+        const [[{ waiting }], refused] = [await statusOf(copy, tasks, connection, logins), await copy.list('refused')];
         if (waiting || refused.length) throw new Error(`cannot forget the copy: ${waiting} edits wait, and ${refused.length} are refused`);
         if ((await copy.list('parked')).some(([, parked]) => hasUnsent(parked))) throw new Error('cannot forget the copy: it has edits of a person who is logged out');
       }

@@ -1,6 +1,7 @@
 // The status that the app gets.
 
 import { type Copy, split } from './copy.js';
+import type { Logins } from './links/logins.js';
 import { claimsOf } from './login.js';
 import { authorOf } from './owner.js';
 import { byDocument, refusedEditOf } from './refusals.js';
@@ -12,15 +13,16 @@ import type { Status } from './types.js';
 const WARNING_SHARE = 3 / 4;
 
 /** Returns the status, and the keys of its refused edits. */
-export async function statusOf(copy: Copy, known: Tasks, connection: Connection, hasDates?: boolean): Promise<[Status, string[]]> {
+export async function statusOf(copy: Copy, known: Tasks, connection: Connection, logins: Logins, hasDates?: boolean): Promise<[Status, string[]]> {
   const { at, live = false, upToDate = false, needsLogin = false, error, errorCode = 'other', syncing, missing, sentBytes } = connection;
-  const [tasks, uploads, all, denied, user = null, login] = await Promise.all([
+  const [tasks, uploads, all, denied, user = null, [login, offered], epoch] = await Promise.all([
     known.read(),
     copy.list('upload'),
     copy.list('refused'),
     copy.list('denied'),
     copy.get('user', 'name'),
-    copy.get('login', 'accepted'),
+    copy.read('login', ['accepted', 'offered']),
+    copy.get('epoch', 'id'),
   ]);
   const isDenied = (address: string) => denied.some(([collection]) => collection === split(address)[0]);
   const refusals = all.filter(([, refusal]) => !isDenied(refusal.address) && (authorOf(refusal) ?? user) === user);
@@ -30,9 +32,11 @@ export async function statusOf(copy: Copy, known: Tasks, connection: Connection,
   // A renewed token keeps the `iat` of the first one.
   const startSecs = renew ? exp - renew.secs : iat;
   const loginEnds = Date.now() / 1000 > startSecs + WARNING_SHARE * (exp - startSecs) ? new Date(exp * 1000).toISOString() : null;
-  const reason = error ?? uploads.find(([, upload]) => upload.reason)?.[1].reason ?? null;
+  const failedLogin = logins.troubleOf(connection, { user, offered: offered?.token, accepted: login?.token, epoch });
+  const cause = error ?? uploads.find(([, upload]) => upload.reason)?.[1].reason ?? null;
+  const reason = failedLogin && cause ? `${failedLogin}; ${cause}` : (failedLogin ?? cause);
   const status: Status = { node: at?.url ?? null, live, upToDate, user, needsLogin, loginEnds, error: reason, waiting, refused, refusedDocuments: byDocument(refused) };
-  if (reason) status.errorCode = error ? errorCode : 'elsewhere';
+  if (reason) status.errorCode = failedLogin ? 'login' : error ? errorCode : 'elsewhere';
   if (syncing?.length) status.syncing = syncing;
   if (missing?.length) status.missing = missing;
   const own = uploads.filter(([, { collection, by = user }]) => !isDenied(collection) && by === user);

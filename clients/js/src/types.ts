@@ -44,7 +44,10 @@ export interface Mesh {
   collection<T extends object = Record<string, unknown>>(name: string): Collection<T>;
   /** Reports the status now and after each change. Returns a function that stops the reports. */
   status(show: (status: Status) => void): () => void;
-  /** Stores a token of the formation, as a login link does. A token with another name logs the person before out, also offline. */
+  /**
+   * Stores a token of the formation, or the token in a login link. A token with another name logs the person before out, also offline.
+   * If no node accepts the token, the status has the `errorCode` `login`.
+   */
   login(token: string): Promise<void>;
   /**
    * Removes the login and the documents from this device, also offline. Waiting and refused edits are hidden until their author is back.
@@ -70,7 +73,7 @@ export interface Status {
   needsLogin: boolean;
   /** When the stored token expires, in RFC 3339. Set only in the last quarter of its lifetime, when no node has renewed it. */
   loginEnds: string | null;
-  /** Why the client is not connected, why a collection does not sync, or what an edit waits for. */
+  /** Why the client is not connected, why the last login has failed, why a collection does not sync, or what an edit waits for. */
   error: string | null;
   /** The kind of `error`, if there is one. Decide by this code: the text is for people, and can change. */
   errorCode?: ErrorCode;
