@@ -52,6 +52,27 @@ function takeClock() {
   };
 }
 
+/**
+ * Runs in a tab. A test can freeze it at any moment, and a transaction that is open then would block the storage of all tabs.
+ * This ends such transactions, but not those that the tab begins while it is frozen.
+ */
+function freezeBetweenTransactions() {
+  const [{ transaction }, open] = [IDBDatabase.prototype, new Set()];
+  IDBDatabase.prototype.transaction = function (...given) {
+    const begun = transaction.apply(this, given);
+    for (const end of ['complete', 'abort']) begun.addEventListener(end, () => open.delete(begun));
+    open.add(begun);
+    return begun;
+  };
+  document.addEventListener('freeze', () => open.forEach((begun) => {
+    try {
+      begun.abort();
+    } catch {
+      // It is being committed, which needs nothing more from this tab.
+    }
+  }));
+}
+
 /** Returns a visible tab, and a later one with this script that syncs for it. */
 async function pair(t, script) {
   const { browserContextId: context } = await devtools.send('Target.createBrowserContext');
@@ -60,7 +81,7 @@ async function pair(t, script) {
   await visible.run(takeClock).then(() => visible.open());
   await visible.has({ upToDate: true });
   const syncing = await visit(context);
-  await syncing.open(script);
+  await syncing.run(freezeBetweenTransactions).then(() => syncing.open(script));
   await syncing.run(({ mesh }) => mesh.collection('jobs').create({}));
   for (const tab of [syncing, visible]) {
     await tab.has({ upToDate: true, waiting: 0 });
@@ -89,7 +110,9 @@ for (const [version, script] of [['the same version', '/client.js'], ['0.6', rel
   test(`visible tab takes over from a frozen tab of ${version}, and can read and write`, { skip: !script }, async (t) => {
     const { visible, syncing, seen } = await pair(t, script);
     const id = randomUUID();
-    await syncing.run(({ mesh, id }) => void mesh.collection('jobs').watchOne(id, (job) => (window.n = job?.n)), { id });
+    await syncing.run(({ mesh, id }) => new Promise((reported) => {
+      mesh.collection('jobs').watchOne(id, (job) => reported((window.n = job?.n)));
+    }), { id });
     await syncing.setState('frozen');
     // Until the visible tab can connect, it must not claim to be up to date.
     await visible.run(() => {
