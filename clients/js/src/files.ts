@@ -8,6 +8,7 @@ import { bytesIn } from './http/blobs.js';
 import { hashesIn, isHash } from './json.js';
 import { type Link, pathOf } from './link.js';
 import { newId } from './row.js';
+import { isErased } from './sweep.js';
 import { type File, Refused } from './types.js';
 import { sendPiece } from './uploads.js';
 import { DAY_MS, isOverdue, isWithin } from './waiting.js';
@@ -68,6 +69,7 @@ export async function uploadNext(link: Link, nodes: string[], isHeld: (collectio
     ([, { collection, refusals }]) => !isHeld(collection) && !isWithin(REFUSED_PAUSE_MS, refusals?.[api.url]),
   );
   if (!next) return false;
+  if (await isErased(link, next[0])) return true;
   const [outcome, at] = [await sendPiece(link, next[0]), Date.now()];
   if (!outcome) return true;
   const [hash, { collection, file, refusals: earlier, since = at }] = next;
@@ -126,7 +128,7 @@ export async function offerFiles(link: Link, sendNew: () => Promise<boolean>) {
       const { state } = await api.json<Schemas['BlobStatus']>(`/blobs/${hash}/status`);
       // An erasure can take the file away in between.
       while (state !== 'complete' && (await copy.get('file', hash))) {
-        if (!(await sendNew()) && (await sendPiece(link, hash))) break;
+        if (!(await sendNew()) && ((await isErased(link, hash)) || (await sendPiece(link, hash)))) break;
       }
     } catch (error) {
       // The node lacks the document, or does not show it.

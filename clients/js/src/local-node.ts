@@ -6,6 +6,7 @@ import { createRequire } from 'node:module';
 import type { Socket } from 'node:net';
 import { dirname, join, resolve } from 'node:path';
 import { createInterface } from 'node:readline';
+import { warnOfUnknown } from './options/unknown.js';
 
 export interface NodeOptions {
   /** The data folder, which is kept. Default: a temporary one, which the node deletes when it ends. */
@@ -49,6 +50,7 @@ const STOP_MS_MAX = 60_000;
 
 /** Starts a node on a free port of loopback, and resolves when it listens. The node does not keep this process alive. */
 export async function startNode(options: NodeOptions = {}): Promise<LocalNode> {
+  warnOfUnknown('startNode', options, { folder: true, name: true, secret: true, variables: true, program: true });
   if (options.secret?.trim() === '') throw new StartFailed('the secret is empty; leave it out for a node that is alone');
   const program = options.program ?? findProgram();
   // Detached, so that Ctrl-C does not stop the node while this process still finishes its work.

@@ -23,17 +23,6 @@ const RENEW_EVERY_MS = 60_000;
 /** How long a connection waits to learn the rights of visitors, in milliseconds. */
 const VISITORS_MS_MAX = 5_000;
 
-/** Returns the token of a login link, and removes it from the address bar. */
-export function takeLinkToken() {
-  const fragment = new URLSearchParams(globalThis.document?.location.hash.slice(1));
-  const token = fragment.get('token');
-  if (token) {
-    fragment.delete('token');
-    history.replaceState(history.state, '', Object.assign(new URL(location.href), { hash: fragment }));
-  }
-  return token;
-}
-
 function payloadOf(token = ''): Claims & { iss?: string; iat?: number; renew?: { secs: number; until: number } } {
   try {
     const bytes = Uint8Array.from(atob(token.split('.')[1]!.replace(/-/g, '+').replace(/_/g, '/')), (byte) => byte.charCodeAt(0));
@@ -50,7 +39,7 @@ export function claimsOf(token?: string) {
 }
 
 /** Returns what stands for the person in the token of a provider. Only a node knows their name. */
-function subjectOf(token?: string) {
+export function subjectOf(token?: string) {
   const { iss, sub } = payloadOf(token);
   return sub && iss !== 'peat-mesh' ? `${iss} ${sub}` : undefined;
 }

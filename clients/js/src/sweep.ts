@@ -15,13 +15,33 @@ import { DAY_MS, isWithin } from './waiting.js';
 
 /** Interval of the search among all that the device has, in milliseconds. It can take thousands of ids. */
 const SWEEP_EVERY_MS = DAY_MS;
+/** While one file is being uploaded, its documents are checked again at this interval, in milliseconds. */
+const FILE_CHECK_EVERY_MS = 5_000;
 
-/** Checks the edits whose files would go up next, and the refused ones. The outbox checks the others as it sends them. */
-export async function sweepUnsent(link: Link) {
-  const { copy } = link;
+/** For each connection, the file whose documents were checked last. */
+const lastChecks = new WeakMap<Link, { hash: string; atMs: number }>();
+
+/** Returns the addresses of the documents whose waiting edits reference a file for which `isWanted` holds. */
+async function editedWith({ copy }: Link, isWanted: (hash: string) => boolean) {
   const addresses = (await copy.list('task')).map(([address]) => address);
   const rows = await copy.read('row', addresses);
-  await checkErasures(link, [...addresses.filter((_, at) => hashesIn(rows[at]?.edits).length), ...addressesIn(await copy.list('refused'))]);
+  return addresses.filter((_, at) => hashesIn(rows[at]?.edits).some(isWanted));
+}
+
+/** Checks the edits that wait for files, and the refused ones. The outbox checks the others as it sends them. */
+export async function sweepUnsent(link: Link) {
+  await checkErasures(link, [...(await editedWith(link, () => true)), ...addressesIn(await link.copy.list('refused'))]);
+}
+
+/** Returns whether an erasure has removed a file of which a piece is about to be sent. It can have waited for any time behind other files. */
+export async function isErased(link: Link, hash: string) {
+  const [{ copy }, last] = [link, lastChecks.get(link)];
+  if (last?.hash === hash && isWithin(FILE_CHECK_EVERY_MS, last.atMs)) return false;
+  const file = await copy.get('file', hash);
+  const refused = (await copy.list('refused')).filter((entry) => hashesIn(entry).includes(hash));
+  await checkErasures(link, [...(await editedWith(link, (other) => other === hash)), ...addressesIn(refused), ...(file ? documentsOf(file) : [])]);
+  lastChecks.set(link, { hash, atMs: Date.now() });
+  return !!file && !(await copy.get('file', hash));
 }
 
 const addressesIn = (entries: [string, { address: string }][]) => entries.map(([, { address }]) => address);

@@ -98,3 +98,11 @@ test('status reports an option token that fails while an older login is stored',
   await device.reload({ token: () => `${APP}#token=${ben}` });
   await device.has({ user: 'ben', error: null });
 });
+
+test('status reports that edits belong to the previous person until a node has checked the token of a provider', async (t) => {
+  const device = await annasPhone(t);
+  await device.offline();
+  const parts = [{ alg: 'ES256' }, { iss: 'https://id.example', sub: 'ben' }, 'signature'];
+  await device.mesh.login(parts.map((part) => Buffer.from(JSON.stringify(part)).toString('base64url')).join('.'));
+  await device.has({ user: 'anna', errorCode: 'login' });
+});

@@ -75,3 +75,12 @@ test('erasures are found even if each connection breaks before the documents hav
   breakEachConnection(t, anna.radios[0]);
   await becomes(() => anna.stores(photos[0].$blob), false);
 });
+
+test('file is not uploaded if its document is erased while it waits behind another file', async (t) => {
+  const { anna, photos } = await withPhotos(t, 'queued', ['a', 'larger']);
+  let erasure;
+  delayRequests(t, (url) => url.endsWith('/blobs') && (erasure ??= node.erase('queued/larger')));
+  await anna.moveTo(0);
+  const { refused } = await anna.synced();
+  assert.deepEqual([refused.map(({ code }) => code), await Promise.all(photos.map(isUploaded))], [['erased'], [true, false]]);
+});

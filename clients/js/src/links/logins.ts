@@ -2,7 +2,7 @@
 // next person works under the previous person's name.
 
 import { reasonOf } from '../api.js';
-import { claimsOf } from '../login.js';
+import { claimsOf, subjectOf } from '../login.js';
 import type { Storage } from '../platform.js';
 import type { Connection } from '../sync.js';
 import type { Credentials, Options } from '../types.js';
@@ -99,9 +99,9 @@ export class Logins {
     // Each token begins an epoch, so a connection of this epoch has tried the last token.
     const isConnected = !!at && at.epoch === epoch;
     // A token with a name has changed the user already. Any other token leaves that to a node.
-    const isNameless = !!offered && offered !== accepted && !claimsOf(offered).sub;
-    const isDamaged = isNameless && !!user && !!error && offered.split('.').length < 3;
-    if (isDamaged || (isConnected && (isNameless || (this.#awaited && this.#awaited !== user)))) {
+    const personIn = (token?: string): string | undefined => subjectOf(token) ?? token;
+    const isNameless = !!offered && !claimsOf(offered).sub && personIn(offered) !== personIn(accepted);
+    if (isConnected ? isNameless || (this.#awaited && this.#awaited !== user) : isNameless && user && error) {
       return `no node has accepted the last login link or token, so edits still belong to ${user ?? 'a visitor'}; log in again`;
     }
     if (isConnected || needsLogin || !this.#askFailure?.hasThrown) return this.#askFailure?.reason;
