@@ -5,6 +5,7 @@
 import { makeRoom } from './cache.js';
 import type { Scan } from './catch-up.js';
 import { collapsed } from './collapse.js';
+import type { Formation } from './formation/check.js';
 import { logWrites } from './index-log.js';
 import { type Json, accumulates, difference, hasFields, hashesIn, patched, same } from './json.js';
 import { momentOf } from './moment.js';
@@ -91,6 +92,8 @@ export interface Tables {
   denied: true;
   /** `all` has the filters of the device, and `chosen` those that a tab has set for all tabs. */
   keep: Record<string, string>;
+  /** `known` describes the formation that the copy has synced with. It outlasts a logout, as parked edits do. */
+  formation: Formation;
   /** `id` changes with each login, logout and `keep`, and is gone when the browser has deleted the copy. */
   epoch: string;
 }

@@ -33,6 +33,7 @@ const START_MS_MAX = 10_000;
 
 const OPTION_NAMES: OptionNames<Options> = {
   nodes: true, keep: true, token: true, exchange: true, conflicts: true, dates: true, indexes: true, joinEdits: true, name: true, catchUpMs: true,
+  pinFormation: true,
 };
 /** What an index can have. With the last two, an app can use one object for its index and its query. */
 const INDEX_NAMES = ['sort', 'descending', 'order', 'skip', 'limit'];

@@ -143,6 +143,11 @@ export interface components {
             token: string;
             type: "login";
         };
+        FormationSigns: {
+            fingerprints: string[];
+            invited: boolean;
+            nodes: string[];
+        };
         History: {
             changes: components["schemas"]["PastChange"][];
             collection: string;

@@ -2,6 +2,8 @@
 
 import { Api, type Schemas, hasStatus, isUnauthorized, reasonOf } from './api.js';
 import type { Copy } from './copy.js';
+import { type Encounter, ForeignNode, type Verdict, checkFormation } from './formation/check.js';
+import { encounterOf } from './formation/encounter.js';
 import { infoOf } from './http/identity.js';
 import type { Link } from './link.js';
 import { Login } from './login.js';
@@ -9,7 +11,7 @@ import { runOf } from './losses.js';
 import type { Platform } from './platform.js';
 import { sealCopy } from './sealed.js';
 import { Session, TICK_MS } from './session.js';
-import { STANDING_EVERY_MS, UP_TO_DATE, rankOf, standingOf } from './standing.js';
+import { ON_SCHEDULE, STANDING_EVERY_MS, UP_TO_DATE, rankOf, standingOf } from './standing.js';
 import { errorCodeOf } from './trouble.js';
 import { type ErrorCode, Offline, type Options, type SyncProgress } from './types.js';
 import { Bell, isWithin, within } from './waiting.js';
@@ -94,7 +96,7 @@ export class Sync {
       // A cause that all nodes share, such as a missing token, is no reason to avoid one of them later.
       this.#failedAtMs.clear();
       // That a node is out of reach is the usual case, so any other cause says more.
-      const errorCode = errors.map(errorCodeOf).find((code) => code !== 'offline') ?? 'offline';
+      const errorCode = errors.map((error) => (error instanceof ForeignNode ? 'formation' : errorCodeOf(error))).find((code) => code !== 'offline') ?? 'offline';
       this.report({ needsLogin: errors.some((error) => hasStatus(error, 401)), error: errors.map(reasonOf).join('; '), errorCode });
       await this.#retry.wait(this.#pauseMs * (0.5 + Math.random() / 2), signal);
       this.#pauseMs = Math.min(2 * this.#pauseMs, RETRY_MS_MAX);
@@ -118,19 +120,33 @@ export class Sync {
     const keep = new Map(Object.entries((await copy.get('keep', 'all')) ?? this.settings.keep));
     const isRecent = !/^0\.[0-5]\./.test(info.version);
     const link = { api, node, run, version: info.version, cannotErase: /^0\.[0-3]\./.test(info.version), hasDeadlines: isRecent, comparesMarks: isRecent, user: who.name ?? undefined, copy, keep, conflicts: this.settings.conflicts, reported: new Map() };
+    const encounter = encounterOf(link, info.endpoint_id, this.settings);
+    const verdict = await checkFormation(encounter);
+    const alarm = verdict === 'foreign' && new ForeignNode(url, encounter.isPinned);
+    if (alarm && encounter.isPinned) throw alarm;
     const session = new Session(link, who, ended, this.settings);
-    const improving = this.#improve(link, who, session).catch((error) => ended.abort(error));
+    const improving = Promise.all([this.#improve(link, who, session), this.#recheck(encounter, verdict, session)]).catch((error) => ended.abort(error));
     const hasInstants = !/^0\.[0-4]\./.test(info.version);
     await session.run(this.platform.socket, (live, trouble, needsLogin) => {
-      const [error = null, errorCode] = trouble ?? [];
+      const [error = null, errorCode] = alarm ? ([alarm.message, 'formation'] as const) : (trouble ?? []);
       const { progress } = session;
       const doneCount = progress.syncing!.reduce((sum, { done }) => sum + done, 0);
       if (live || doneCount > this.#doneCount) this.#pauseMs = RETRY_MS_MIN;
       this.#doneCount = live ? 0 : Math.max(doneCount, this.#doneCount);
-      this.report({ at: { url, node, run, token: api.token, epoch: copy.epoch, hasInstants }, live, upToDate: live && session.standing === UP_TO_DATE, error, errorCode, needsLogin, ...progress });
+      this.report({ at: { url, node, run, token: api.token, epoch: copy.epoch, hasInstants }, live, upToDate: live && verdict === 'own' && session.standing === UP_TO_DATE, error, errorCode, needsLogin, ...progress });
     });
     this.report({ isStarting: true });
     await improving;
+  }
+
+  /** Ends a session when the verdict on its node changes, because the node has caught up or has learned a former secret. */
+  async #recheck(encounter: Encounter, verdict: Verdict, session: Session) {
+    const { signal } = encounter.api;
+    for (let ms = TICK_MS; verdict !== 'own'; ms = verdict === 'foreign' ? STANDING_EVERY_MS : TICK_MS) {
+      await new Bell().wait(ms, signal);
+      if (signal.aborted) return;
+      if (session.standing! >= ON_SCHEDULE && (await checkFormation(encounter)) !== verdict) throw RESTART;
+    }
   }
 
   /** Ends a session when the token is renewed, or another node is better. A node that lacks what an edit needs yields to any. */

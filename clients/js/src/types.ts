@@ -26,6 +26,8 @@ export interface Options {
   indexes?: Record<string, Index[]>;
   /** Whether consecutive updates of a document that have never been sent go as one. Rules and the history then see only their result. */
   joinEdits?: boolean;
+  /** Whether the copy refuses to sync with a node of another formation, so that edits made against staging never reach production. */
+  pinFormation?: boolean;
   /** The database in a browser, or the folder in Node. Default: `peat-mesh`. */
   name?: string;
   /**
@@ -107,7 +109,7 @@ export interface UploadProgress {
 }
 
 /** The README explains each code. Later versions can add some. */
-export type ErrorCode = 'offline' | 'login' | 'denied' | 'collection' | 'behind' | 'elsewhere' | 'full' | 'node' | 'websocket' | 'storage' | 'other';
+export type ErrorCode = 'offline' | 'login' | 'denied' | 'collection' | 'behind' | 'elsewhere' | 'full' | 'node' | 'websocket' | 'storage' | 'formation' | 'other';
 
 /** The README explains each code. Later versions can add some. */
 export type RefusalCode = 'forbidden' | 'invalid' | 'deleted' | 'changed' | 'erased' | 'size' | 'file' | 'lost' | 'overdue' | 'other';
