@@ -28,6 +28,8 @@ import { Bell, coalesced, within } from './waiting.js';
 
 /** Interval at which the status checks the end of the login, in milliseconds. */
 const STATUS_EVERY_MS = 60_000;
+/** How long the status can still say `upToDate` because a frozen tab blocks its read, in milliseconds. */
+const OUTDATED_MS_MAX = 1_000;
 /** How long a request waits for a connection that is under way, in milliseconds. */
 const START_MS_MAX = 10_000;
 
@@ -258,8 +260,16 @@ export async function start(settings: Settings, platform: Platform): Promise<Mes
         report();
       }, watching.signal);
       // A failure is reported without a read, which may never end.
+      const isOutdated = () => !!last?.[0].upToDate && !connection.upToDate;
+      const withdraw = coalesced(async () => {
+        await new Bell().wait(OUTDATED_MS_MAX, watching.signal);
+        if (!isOutdated()) return;
+        last = [{ ...last![0], live: last![0].live && !!connection.live, upToDate: false }, last![1]];
+        report();
+      }, watching.signal);
       const update = () => {
         if (failure) Promise.resolve().then(() => failure && report()).catch(console.error);
+        if (isOutdated()) withdraw();
         read();
       };
       copy.listen(['task/', 'upload/', 'refused/', 'denied/', 'user/', 'login/', 'epoch/'], watching.signal, update);

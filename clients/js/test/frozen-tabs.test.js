@@ -87,7 +87,10 @@ async function pair(t, script) {
     await tab.has({ upToDate: true, waiting: 0 });
     await tab.run(({ mesh }) => new Promise((reported) => {
       window.shown = [];
-      mesh.status(({ upToDate }) => reported(upToDate === window.shown.at(-1) || window.shown.push(upToDate)));
+      mesh.status(({ upToDate, errorCode }) => {
+        window.errorCode = errorCode;
+        reported(upToDate === window.shown.at(-1) || window.shown.push(upToDate));
+      });
     }));
   }
   return { visible, syncing, seen: () => visible.run(() => ({ shown: window.shown, steals: window.steals })) };
@@ -132,3 +135,20 @@ for (const [version, script] of [['the same version', '/client.js'], ['0.6', rel
     if (script === '/client.js') await syncing.has({ upToDate: true });
   });
 }
+
+test('visible tab does not stay up to date while a frozen tab blocks the storage', async (t) => {
+  const { visible, syncing, seen } = await pair(t);
+  await syncing.run(() => new Promise((begun) => {
+    // Without the patch of this test, this transaction remains open when the tab freezes.
+    const request = indexedDB.open('peat-mesh');
+    request.onsuccess = () => {
+      const transaction = Object.assign(request.result.transaction('values', 'readwrite'), { abort() {} });
+      const keepOpen = () => (transaction.objectStore('values').get('none').onsuccess = () => begun(void keepOpen()));
+      keepOpen();
+    };
+  }));
+  await syncing.setState('frozen');
+  await becomes(() => visible.run(() => window.tick()).then(seen), { shown: [true, false], steals: 2 });
+  // The error comes much later, when the storage counts as lost.
+  assert.equal(await visible.run(() => window.errorCode), undefined);
+});
