@@ -88,7 +88,7 @@ test('live list follows the filter, and changes need no lookup', async (t) => {
   await anna.reload({ keep: { list: '!doc.kept' } });
   await anna.synced();
   assert.deepEqual([await anna.read('b'), await anna.read('c')], [{ n: 10, kept: false }, undefined]);
-  await anna.reload({ keep: {} });
+  await anna.mesh.keep({});
   await becomes(() => anna.mesh.collection('list').get('b'), undefined);
 });
 
