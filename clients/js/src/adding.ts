@@ -45,6 +45,7 @@ export function adding(content: Json, path: string[], step: { op: 'append'; valu
     const remedy = `update(id, ${JSON.stringify(changeTo({ $counter: old }))})`;
     throw new TypeError(`the field ${path.join('.')} is no counter; convert it on one device only, with ${remedy}, or import it with --type ${path.join('.')}=counter`);
   }
+  if (step.op === 'inc' && value && !Number.isSafeInteger((count as number) + step.by)) throw new RangeError(`the counter ${path.join('.')} is too large for JavaScript, which counts exactly up to 2^53`);
   if (!value) throw new TypeError(`the field ${path.join('.')} is no ${step.op === 'inc' ? 'counter' : 'list'}`);
   return { op: 'patch', change: changeTo(value), ...(isFirst && { steps: [{ ...step, path: pointerOf(path) }] }) };
 }

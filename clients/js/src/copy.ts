@@ -12,6 +12,7 @@ import { momentOf } from './moment.js';
 import { packed, recordsOf } from './packs.js';
 import { type Storage, type Writes, withoutTable } from './platform.js';
 import { ENTER_AGAIN, resendable } from './rejections/bases.js';
+import { repeatedIn, withoutRepeats } from './rejections/repeats.js';
 import { type Rights, may } from './rights.js';
 import { type Edit, type Markers, type Row, basedOn, confirmedOf, contentOf, edited, emptyRow, isBlind, newId, singlesOf, traced } from './row.js';
 import { SEAL, SEALED, type Seal, writeSealed } from './sealed.js';
@@ -270,16 +271,18 @@ export function withoutRefused(write: Write, address: string, row: Row, reasonOf
   const edits: Edit[] = [];
   const isUntied = isBlind(row);
   let content = confirmedOf(row);
+  let surviving = content;
   // An edit with a base can have shown erased content, which the edits after it repeat.
   let isAfterBase = false;
   row.edits.forEach((edit, at) => {
-    const [reason, based] = [reasonOf(edit), basedOn(content, edit)];
+    const [reason, based] = [reasonOf(edit), basedOn(content && withoutRepeats(content, edit, surviving ?? content), edit)];
     const isRelative = edit.op === 'patch' && accumulates(edit.change);
     if (reason !== undefined) write('refused', edit.key, { address, edit: isRelative || edit.op === 'put' ? based : edit, reason, ...more, isBlind: isUntied, hadNoContent: !content });
     // With a base, a patch would create the document whose creation was refused.
     else edits.push((isAfterBase && edit.change) || (isRelative && row.base && edits.length < at) ? based : edit);
     if (reason !== undefined && edit.base) isAfterBase = true;
     content = edited(content, edit);
+    if (reason === undefined) surviving = edited(surviving, edit);
   });
   return edits.length < row.edits.length ? { ...row, edits, isStale: true } : row;
 }
@@ -304,6 +307,7 @@ function withEdit(row: Row, edit: Omit<Edit, 'key'>, seal?: Seal): Row {
   if (edit.op === 'patch' && content && !edit.base) {
     change = difference(content, patched(content, change!, hasFields));
     if (same(change, {})) return row;
+    if (seal && !edit.steps) change = { ...repeatedIn(edit.change!, row.edits), ...change };
   }
   const hashes = seal && hashesIn(content);
   const mayJoin = hashes && !edit.steps && hashesIn(change).every((hash) => hashes.includes(hash));

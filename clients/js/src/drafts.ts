@@ -4,7 +4,7 @@ import { stepsOf } from './adding.js';
 import { fieldsOf } from './fields.js';
 import { type Json, accumulates, difference, field, hasFields, overlaid, same } from './json.js';
 import { type Path, valueAt, withValue, withoutGaps } from './paths.js';
-import { mayBeSameItem } from './rejections/updates.js';
+import { idOf } from './rejections/updates.js';
 import { type Edit, edited, newId } from './row.js';
 import type { RefusedField } from './types.js';
 
@@ -50,8 +50,9 @@ function replace(drafts: Draft[], content: Json, { path, value }: RefusedField):
   for (const draft of drafts) {
     // Two edits can append different items at the same index, and a colleague can have shifted the list between them.
     const isOtherItem = path.some((name, at) => {
-      const [old, item] = [draft.before, last.before].map((before) => valueAt(before, path.slice(0, at + 1)));
-      return typeof name === 'number' && (old === undefined || !mayBeSameItem(old, item));
+      const [old, changed, item] = [draft.before, draft.after, last.before].map((content) => valueAt(content, path.slice(0, at + 1)));
+      const isSame = idOf(item) ? idOf(item) === idOf(old) : same(item, old) || same(item, changed);
+      return typeof name === 'number' && (old === undefined || !isSame);
     });
     if (draft === last || isOtherItem || !changes(draft, path)) continue;
     draft.after = withValue(draft.after, path, valueAt(draft.before, path));

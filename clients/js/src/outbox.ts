@@ -18,7 +18,7 @@ import { forgetParts, partOf, whyOutside } from './prefixes.js';
 import { refusalCodeOf } from './refusals.js';
 import { ENTER_AGAIN } from './rejections/bases.js';
 import { type Findings, inquire } from './rejections/inquiry.js';
-import { outcomeOf } from './rejections/outcome.js';
+import { causeOf, outcomeOf } from './rejections/outcome.js';
 import { noteReplaced } from './repair.js';
 import { fetchBases, hasDoubtfulBase, mayReplace, withoutDoubtfulBase } from './replacing.js';
 import { type Edit, type Row, confirmedOf, edited, emptyRow, isBlind, markersOf, seenElsewhere, traced } from './row.js';
@@ -411,7 +411,7 @@ export class Outbox {
       const own = { ...result, violations: result.violations?.map(({ sent_path, ...violation }) => ({ ...violation, path: sent_path ?? violation.path })) };
       const { edits: all, listed = [], dropped = [] } = outcomeOf(row, own, { ...findings, node, isFirstAttempt: this.#absent.has(edit.key) });
       if (!listed.length && !dropped.length) return { ...row, edits: all, isStale: row.isStale || !all.length };
-      const { status, error, violations } = edit.refusal ?? own;
+      const { status, error, violations } = causeOf(edit, own);
       const { code, reason } = edit.onlyCreates && status === 412 ? ENTER_AGAIN : { code: refusalCodeOf(status), reason: error ?? '' };
       const [leaving, silent] = [new Set([...listed, ...dropped]), new Set(dropped.map(({ key }) => key))];
       const list: Write = (table, key, value) => void (silent.has(key) || write(table, key, value));

@@ -28,11 +28,13 @@ test('groups of random updates have the same result as the updates, however ofte
     ({ items }) => items.push({ id: newId(), cost: 2 }),
     ({ items }) => items.length > 1 && items.shift(),
     ({ items }) => items.reverse(),
+    ({ items }) => items.push(pick([{ cost: 1 }, { id: 1 }])),
+    ({ items }) => (pick(items).details = pick([{}, { size: 1 }, 'none'])),
     ({ items }) => (pick(items).tags ??= []).push('b'),
   ];
   let splitCount = 0;
   function check(edit, base, expected) {
-    const parts = separated(edit, base, pick([undefined, [{ path: pick(['/note', '/items/0/cost', '']) }]]));
+    const parts = separated(edit, base, pick([undefined, { violations: [{ path: pick(['/note', '/items/0/cost', '/items/1/note', '']) }] }]));
     if (!parts) return;
     splitCount++;
     const result = parts.reduce((content, part) => {
@@ -48,7 +50,8 @@ test('groups of random updates have the same result as the updates, however ofte
       const next = structuredClone(content);
       for (let count = pick([1, 1, 2]); count; count--) pick(changes)(next);
       const change = difference(content, (content = next));
-      return { key: newId(), op: 'patch', change };
+      // An update can repeat a value that it does not change.
+      return { key: newId(), op: 'patch', change: { ...(next.note !== undefined && pick([{ note: next.note }, {}, {}])), ...change } };
     });
     check(standingFor(singles.reduce(joined), singles), FIRST, content);
   }

@@ -85,6 +85,12 @@ test('whole numbers beyond 64 bits arrive as floats, and the same digits in a st
   assert.deepEqual(await node.get(`${collection}/b`), document);
 });
 
+test('counter that JavaScript cannot count rejects an increment', async (t) => {
+  const { docs } = await start(t);
+  await docs.put('b', { n: { $counter: Number.MAX_SAFE_INTEGER } });
+  await assert.rejects(docs.increment('b', 'n', 2), RangeError);
+});
+
 test('promise in a document is a TypeError with any method, and undefined changes nothing', async (t) => {
   const { anna, docs } = await start(t);
   const photo = docs.attach(new Blob(['photo']));

@@ -114,6 +114,74 @@ test('numbered steps arrive up to the one that a rule rejects', async (t) => {
   assert.deepEqual(await sync(), [{ stage: 3 }, ['stage=4']]);
 });
 
+for (const [where, edit, sent] of [
+  ['a plain field', () => ({ note: 'x' }), { note: 'x' }],
+  ['a list', ({ items }) => ({ items: [...items, 1] }), { items: [1] }],
+]) {
+  test(`update of ${where} arrives with a value that a rejected update had set before`, async (t) => {
+    for (const write of [undefined, "auth.name == 'admin' || new.by == auth.name && new.cost <= 10000"]) {
+      const { sync, update } = await start(t, { cost: 7, by: 'ben', items: [] }, { write });
+      for (const text of typed('25000')) await update({ cost: Number(text), by: 'anna' });
+      await update((document) => ({ ...edit(document), by: 'anna' }));
+      const [document, refused] = await sync();
+      assert.deepEqual([document, refused.length], [{ cost: 7, by: 'anna', items: [], ...sent }, 1]);
+    }
+  });
+}
+
+test('form that repeats a rejected value still delivers its other fields, and nothing of the rejected call', async (t) => {
+  const { sync, update } = await start(t, { cost: 7, old: 1 });
+  await update({ cost: 25000, approved: true, old: null });
+  await update((form) => ({ ...form, note: 'x' }));
+  assert.deepEqual((await sync())[0], { cost: 7, old: 1, note: 'x' });
+});
+
+test('update that repeats a rejected value arrives without it', async (t) => {
+  const { sync, update } = await start(t, { cost: 7 });
+  for (const change of [{ cost: 25000, costEdited: true }, { cost: 25000, note: 'x' }]) await update(change);
+  assert.deepEqual(await sync(), [{ cost: 7, note: 'x' }, ['cost=25000 costEdited=true']]);
+});
+
+test('long note arrives under a rule that counts each update', async (t) => {
+  for (const padding of [0, 20_000]) {
+    const items = [{ id: 'x'.repeat(padding) }];
+    const { sync, update } = await start(t, { rev: 0, items }, { write: 'new.rev == doc.rev + 1' });
+    for (const remark of typed('x'.repeat(30))) await update(({ rev }) => ({ rev: rev + 1, items: [{ ...items[0], remark }] }));
+    assert.deepEqual(await sync(), [{ rev: 30, items: [{ ...items[0], remark: 'x'.repeat(30) }] }, []]);
+  }
+});
+
+test('no part of a value arrives if each letter sorts the list, or if another list grows in between', async (t) => {
+  const items = [{ id: 'a', cost: 1 }, { id: 'b', cost: 30 }, { id: 'c', cost: 300 }];
+  const sorted = await start(t, { items });
+  for (const cost of typed('25000').map(Number)) {
+    await sorted.update((now) => ({ items: now.items.map((item) => (item.id === 'a' ? { ...item, cost } : item)).sort((one, other) => one.cost - other.cost) }));
+  }
+  assert.deepEqual((await sorted.sync())[0], { items });
+  const tracked = await start(t, { items, track: [] });
+  for (const cost of typed('25000').map(Number)) await tracked.setItem('a', { cost }).then(() => tracked.update(({ track }) => ({ track: [...track, 1] })));
+  assert.deepEqual(await tracked.sync(), [{ items, track: [1, 1, 1, 1, 1] }, ['items.0.cost=25000']]);
+});
+
+test('updates that are only valid together arrive although a rejected one lies between them', async (t) => {
+  const { sync, setItem, update } = await start(t, { items: ITEMS });
+  await update(({ items }) => ({ items: [...items, { id: 'lift', note: 'too long' }] }));
+  await setItem('stairs', { cost: 25000 });
+  await setItem('lift', { note: 'ok' });
+  assert.deepEqual(await sync(), [{ items: [...ITEMS, { id: 'lift', note: 'ok' }] }, ['items.1.cost=25000']]);
+});
+
+test('correction keeps a value that the person has replaced since, and a later lock does not hide the violation', async (t) => {
+  const { anna, address, sync, update } = await start(t, { signed: false }, { write: "!doc.signed || auth.name == 'admin'" });
+  for (const change of [{ cost: 25000, remark: 'first' }, { remark: 'second' }, { signed: true }]) await update(change);
+  await sync();
+  const { code, violations, correct } = (await anna.status()).refusedDocuments[0];
+  assert.deepEqual([code, violations.map(({ value }) => value)], ['invalid', [25000]]);
+  await node.patch(address, { signed: false });
+  await correct([{ path: ['cost'], value: 250 }]);
+  assert.deepEqual(await sync(), [{ signed: false, cost: 250, remark: 'second' }, []]);
+});
+
 for (const joinEdits of [true, false]) {
   const mode = joinEdits ? 'joined' : 'single';
 
@@ -130,6 +198,15 @@ for (const joinEdits of [true, false]) {
     await node.patch(address, { signed: false, items: [{ id: 'new' }, ...items] });
     await (await anna.status()).refusedDocuments[0].retry();
     assert.deepEqual(await sync(), [{ items: [{ id: 'new' }, ...items.map(({ id }) => ({ id, note: 'fine' }))], signed: false }, []]);
+  });
+
+  test(`steps of ${mode} edits that a lock has rejected arrive after a retry`, async (t) => {
+    const { anna, address, sync, update } = await start(t, { state: 'open', locked: true }, { write: `auth.name == 'admin' || !doc.locked && (${STATES})`, joinEdits });
+    for (const state of ['started', 'done']) await update({ state });
+    await sync();
+    await node.patch(address, { locked: false });
+    await (await anna.status()).refusedDocuments[0].retry();
+    assert.deepEqual(await sync(), [{ state: 'done', locked: false }, []]);
   });
 
   test(`rule that depends on the new content rejects a long note of ${mode} edits in a few requests`, async (t) => {
@@ -167,6 +244,16 @@ test('correction of one item keeps the refused value of another item that had th
     await correct([{ path: ['items', 1, 'cost'], value: wrong / 100 }]);
   }
   assert.deepEqual(await sync(), [{ items: [{ id: 'stairs', cost: 250 }, { id: 'door', cost: 300 }] }, []]);
+});
+
+test('correction keeps the refused value of another item without an id', async (t) => {
+  const { anna, sync, update } = await start(t, { items: ['a', 'b', 'c'].map((label) => ({ label })) });
+  const setCost = (cost) => update(({ items }) => ({ items: items.with(1, { ...items[1], cost }) }));
+  await setCost(25000).then(sync);
+  await update(({ items }) => ({ items: items.slice(1) }));
+  await setCost(30000).then(sync);
+  await (await anna.status()).refusedDocuments[0].correct([{ path: ['items', 1, 'cost'], value: 300 }]);
+  assert.deepEqual(await sync(), [{ items: [{ label: 'b' }, { label: 'c', cost: 300 }] }, ['items.1.cost=25000']]);
 });
 
 test('retried creation merges with the document that a colleague has created since', async (t) => {

@@ -4,12 +4,12 @@
 // updates that lead to one value form a group, and travel as one edit. All other updates get their own chance.
 
 import { pointerOf } from '../adding.js';
+import type { Schemas } from '../api.js';
 import { joined } from '../collapse.js';
 import { asSingles, standingFor } from '../joining.js';
-import { type Json, field, isObject, patched, same } from '../json.js';
+import { type Json, field, isObject, overlaid, patched, same } from '../json.js';
 import { withValue, withoutGaps } from '../paths.js';
 import { type Edit, edited, singlesOf } from '../row.js';
-import type { Violation } from '../types.js';
 import { type Change, type Update, isTyped, lettersOf, updateOf } from './updates.js';
 
 /** Marks an edit as unsent. No seal has this id, so the groups do not join again. */
@@ -18,51 +18,73 @@ const APART = 'apart';
 interface Group {
   /** The positions of its updates, in order. */
   members: number[];
-  places: Set<string>;
+  /** What its updates have changed last, by place. */
+  changes: Map<string, Change>;
+  /** The top-level fields that its updates set. */
+  names: Set<string>;
+  isReshaping: boolean;
+  /** The violations of the values that it has set last. */
+  violations?: Violations;
 }
 
-const concerns = ({ path }: Violation, change: Change): boolean => `${pointerOf(change.path.map(String))}/`.startsWith(`${path}/`);
+type Violations = NonNullable<Schemas['EditResult']['violations']>;
+
+const pointerAt = ({ path }: Change): string => pointerOf(path.map(String));
+const concerns = ({ path }: Violations[number], change: Change): boolean => `${pointerAt(change)}/`.startsWith(`${path}/`);
 
 /**
  * Returns whether an update continues a group, of which it changes the values `again`. A rule can depend on the previous value of a
  * field, so only typing continues a group there. A schema cannot, so under a schema the last value is all that counts.
  */
-function continues({ members, places }: Group, update: Update, again: Change[], violations?: Violation[]): boolean {
-  const replacesAll = [...places].every((place) => update.changes.some((change) => change.place === place));
+function continues({ members, changes }: Group, update: Update, again: Change[], violations?: Violations | null): boolean {
+  const replacesAll = [...changes.keys()].every((place) => update.changes.some((change) => change.place === place));
   // An update that has also done something else, such as adding an item with an empty field, should still arrive.
   const isUnderWay = (change: Change): boolean => isTyped(change) && (replacesAll || members.length > 1 || !!lettersOf(change.before));
   if (!violations) return again.some(isUnderWay);
   return replacesAll || again.some((change) => violations.some((one) => concerns(one, change)) && (members.length > 1 || isUnderWay(change)));
 }
 
-/** Returns the groups in the order of their last updates. */
-function groupsOf(updates: Update[], violations?: Violation[]): Set<Group> {
+/** Returns the groups in the order of their last updates. Those with a wrong value come last, so that they hold up no others. */
+function groupsOf(updates: Update[], violations?: Violations | null): Group[] {
   const groups = new Set<Group>();
   const lastWriters = new Map<string, Group>();
-  let lastStructural = -1;
+  /** By top-level field, the position of the last update that has reshaped it. */
+  const reshapedAt = new Map<string, number>();
+  /** Returns whether the updates of a group can still be applied after all later ones. */
+  const mayWait = ({ members, names, isReshaping }: Group): boolean => !isReshaping && [...names].every((name) => (reshapedAt.get(name) ?? -1) < members[0]!);
   updates.forEach((update, at) => {
-    if (update.isStructural) lastStructural = at;
-    const earlier = [...new Set(update.changes.flatMap(({ place }) => lastWriters.get(place) ?? []))].filter((group) => {
-      const mayWait = group.members.at(-1) === at - 1 || group.members[0]! > lastStructural;
-      return mayWait && continues(group, update, update.changes.filter(({ place }) => lastWriters.get(place) === group), violations);
+    for (const name of update.reshaped) reshapedAt.set(name, at);
+    const changes = update.changes.filter(({ before, after }) => !same(before, after));
+    const earlier = [...new Set(changes.flatMap(({ place }) => lastWriters.get(place) ?? []))].filter((group) => {
+      const again = changes.filter(({ place }) => lastWriters.get(place) === group);
+      return (group.members.at(-1) === at - 1 || mayWait(group)) && continues(group, update, again, violations);
     });
-    const [own = { members: [], places: new Set<string>() }, ...others] = earlier;
+    const [own = { members: [], changes: new Map(), names: new Set(), isReshaping: false } as Group, ...others] = earlier;
     for (const group of earlier) groups.delete(group);
     for (const other of others) {
       own.members = [...own.members, ...other.members].sort((one, next) => one - next);
-      for (const place of other.places) {
-        own.places.add(place);
+      own.isReshaping ||= other.isReshaping;
+      other.names.forEach((name) => own.names.add(name));
+      for (const [place, change] of other.changes) {
+        own.changes.set(place, change);
         if (lastWriters.get(place) === other) lastWriters.set(place, own);
       }
     }
     own.members.push(at);
-    for (const { place } of update.changes) {
-      own.places.add(place);
-      lastWriters.set(place, own);
+    own.isReshaping ||= update.reshaped.size > 0;
+    for (const name of Object.keys(update.edit.change!)) own.names.add(name);
+    for (const change of changes) {
+      own.changes.set(change.place, change);
+      lastWriters.set(change.place, own);
     }
     groups.add(own);
   });
-  return groups;
+  for (const group of violations && groups.size > 1 ? [...groups].filter(mayWait) : []) {
+    const pointers = [...group.changes.values()].filter(({ place }) => lastWriters.get(place) === group).map(pointerAt);
+    const own = violations!.filter(({ path }) => pointers.includes(path));
+    if (own.length) group.violations = own;
+  }
+  return [...groups].sort((one, other) => Number(!!one.violations) - Number(!!other.violations));
 }
 
 /** Returns a patch that sets the same fields as this one, to their values in `content`. */
@@ -74,9 +96,9 @@ const withValuesOf = (content: unknown, patch: Json): Json =>
 
 /**
  * Returns the edits that replace a joined one, or nothing if all of its updates belong together. `base` is the document before it, if
- * this device has one. Pass `violations` if a schema has rejected the edit.
+ * this device has one. Without a `result` that has violations, the groups are those that suit a rule.
  */
-export function separated(edit: Edit, base: Json | null, violations?: Violation[]): Edit[] | undefined {
+export function separated(edit: Edit, base: Json | null, result?: Schemas['EditResult']): Edit[] | undefined {
   const known = edit.base ?? base;
   let content = known ?? {};
   let last = content;
@@ -85,26 +107,33 @@ export function separated(edit: Edit, base: Json | null, violations?: Violation[
     last = update.content;
     return update;
   });
-  const groups = groupsOf(updates, violations);
-  if (!groups.size || (groups.size === 1 && !(known && same(known, last)))) return;
+  const groups = groupsOf(updates, result?.violations);
+  if (!groups.length || (groups.length === 1 && !(known && same(known, last)))) return;
 
   // A group can now come after updates that were made later. Its lists must have their changes, and theirs must lack its changes.
   const newest = new Map<string, number>();
   const inNewOrder = (at: number): Edit => {
     const update = updates[at]!;
-    const changes = update.changes.filter(({ place }) => (newest.get(place) ?? -1) < at);
+    // An update that has only repeated the wrong value should not fail because of it.
+    const repeatsWrong = (change: Change) => same(change.before, change.after) && result?.violations?.some(({ path }) => path === pointerAt(change));
+    const changes = update.changes.filter((change) => (newest.get(change.place) ?? -1) < at && !repeatsWrong(change));
     for (const { place } of changes) newest.set(place, at);
-    const next = update.isStructural ? update.content : withoutGaps(changes.reduce((all, { path, after }) => withValue(all, path, after), content));
+    const inPlace = changes.filter(({ path }) => !update.reshaped.has(`${path[0]}`));
+    // The `null` creates the objects around a removed value, as a patch does.
+    const assigned = inPlace.reduce((all, { path, after }) => withValue(withValue(all, path, null), path, after), content);
+    const next = overlaid(withoutGaps(assigned), [...update.reshaped], update.content);
     const change = withValuesOf(next, update.edit.change!);
     content = patched(content, change);
     return { ...update.edit, change };
   };
-  const edits = [...groups].flatMap(({ members }) => {
+  const edits = groups.flatMap(({ members, violations }) => {
     const before = content;
     const singles = members.map(inNewOrder);
     if (known && same(before, content)) return [];
     const all = singles.slice(1).reduce((first: Edit | undefined, second) => first && joined(first, second), singles[0]);
-    return all && singles.length > 1 ? standingFor(all, singles) : singles;
+    // By the time that a postponed group is sent, the others can have locked the document. The person should still see the violation.
+    const refusal = violations && { ...result!, violations };
+    return (all && singles.length > 1 ? [standingFor(all, singles)] : singles).map((one) => ({ ...one, refusal }));
   });
   return asSingles(edit, edits).map((one) => ({ ...one, unsentIn: APART }));
 }
@@ -121,7 +150,7 @@ export function withTypingJoined(edits: Edit[], base: Json | null, runsCount = I
     const isPlain = edit.op === 'patch' && !edit.steps && !edit.isLost && !edit.singles?.records;
     const update = isPlain ? updateOf(edit, edit.base ?? content ?? {}) : undefined;
     const again = previous?.changes.map(({ place }) => update?.changes.find((change) => change.place === place));
-    const typesOn = !previous?.isStructural && !update?.isStructural && again?.every(Boolean) && again.some((change) => isTyped(change!));
+    const typesOn = !previous?.reshaped.size && !update?.reshaped.size && again?.every(Boolean) && again.some((change) => isTyped(change!));
     const both = typesOn && joined(runs.at(-1)!, edit);
     if (both) runs.pop();
     if (runs.length >= runsCount) return [...runs, ...edits.slice(at)];

@@ -1,20 +1,21 @@
 // Asks a node why it has forbidden an edit. The response decides how many more attempts are worth their requests.
 
 import { type Api, type Schemas, hasStatus, unless } from '../api.js';
-import { asSingles } from '../joining.js';
-import { accumulates } from '../json.js';
-import { type Row, confirmedOf, edited, singlesOf } from '../row.js';
+import { joined } from '../collapse.js';
+import { type Json, accumulates, bytesOf } from '../json.js';
+import { type Edit, type Row, confirmedOf, edited, singlesOf } from '../row.js';
 import { separated } from './groups.js';
 
-/** Most updates that look like typing, and can still be steps that a rule demands, such as "review" and "reviewed". */
-const STEPS_COUNT_MAX = 8;
+/** Most updates in one trial, and their largest size in bytes. A batch takes 1,000 operations. */
+const TRIAL_COUNT_MAX = 500;
+const TRIAL_BYTES_MAX = 256 * 1024;
 
 export interface Findings {
   /** Whether the person cannot change the document at all, whatever the edit. */
   isLocked?: boolean;
   /** Whether a rule has judged this very edit. A node that had the edit already would have confirmed it instead. */
   isJudged?: boolean;
-  /** Whether the rule accepts all updates of a joined edit one by one. */
+  /** Whether the rule wants the updates of a joined edit one by one, although they look like typing. */
   needsSteps?: boolean;
 }
 
@@ -32,6 +33,24 @@ async function wouldAccept(api: Api, operations: Schemas['BatchOperation'][]): P
   return false;
 }
 
+/** Returns whether a rule that has rejected the result of these updates accepts them one by one, as with "review" and "reviewed". */
+async function needsSteps(api: Api, target: { collection: string; id: string }, singles: Edit[], first: Json | null): Promise<boolean> {
+  const operationOf = ({ change }: Edit, base: Json | null): Schemas['BatchOperation'] => ({ op: 'patch', ...target, patch: change, ...(base && accumulates(change) && { base }) });
+  const operations: Schemas['BatchOperation'][] = [];
+  let [content, bytes] = [first, 0];
+  for (const single of singles.slice(0, TRIAL_COUNT_MAX)) {
+    const operation = operationOf(single, content);
+    if ((bytes += bytesOf(operation)) > TRIAL_BYTES_MAX && operations.length > 1) break;
+    operations.push(operation);
+    content = edited(content, single);
+  }
+  if (!(await wouldAccept(api, operations))) return false;
+  if (operations.length === singles.length) return true;
+  // The first digits of any number pass one by one. Only if they fail as one edit do they show that the rule counts the steps.
+  const tried = singles.slice(0, operations.length).reduce((all, next) => joined(all, next) ?? all);
+  return !(await wouldAccept(api, [operationOf(tried, first)]));
+}
+
 /** Examines the forbidden edit with this key. Asks nothing if the row has no other update whose fate depends on the response. */
 export async function inquire(api: Api, [collection, id]: [string, string], row: Row, key: string): Promise<Findings> {
   const at = row.edits.findIndex((edit) => edit.key === key);
@@ -42,12 +61,6 @@ export async function inquire(api: Api, [collection, id]: [string, string], row:
   // For a person who cannot read the document, the node answers as if it were absent.
   if (rights?.write === false && row.base && !row.isHidden) return { isLocked: true };
   const isJudged = rights?.write;
-  let base = edit.base ?? row.edits.slice(0, at).reduce(edited, confirmedOf(row));
-  if (!singles || singles.length > STEPS_COUNT_MAX || separated(edit, base)) return { isJudged };
-  const operations = asSingles(edit, singles).map((single): Schemas['BatchOperation'] => {
-    const operation = { op: 'patch' as const, collection, id, patch: single.change, ...(base && accumulates(single.change) && { base }) };
-    base = edited(base, single);
-    return operation;
-  });
-  return { isJudged, needsSteps: await wouldAccept(api, operations) };
+  const base = edit.base ?? row.edits.slice(0, at).reduce(edited, confirmedOf(row));
+  return { isJudged, needsSteps: !!singles && !separated(edit, base) && (await needsSteps(api, { collection, id }, singles, base)) };
 }

@@ -9,6 +9,9 @@ import { type Edit, type Row, basedOn, confirmedOf, edited, singlesOf } from '..
 import { separated, withTypingJoined } from './groups.js';
 import type { Findings } from './inquiry.js';
 
+/** Most edits of a locked document that remain listed although later ones overwrite them. After a retry, a rule can need them as steps. */
+const OUTDATED_COUNT_MAX = 8;
+
 export interface Outcome {
   /** All edits of the row, in their new form. */
   edits: Edit[];
@@ -25,6 +28,9 @@ export interface Circumstances extends Findings {
   node: string;
 }
 
+/** Returns the result that explains the rejection of an edit. A further attempt, together with later edits, explains nothing. */
+export const causeOf = ({ drafts, refusal }: Edit, result: Schemas['EditResult']): Schemas['EditResult'] => (!drafts && result.violations ? result : (refusal ?? result));
+
 /** Refuses all edits up to the next removal, which the rule judges separately. */
 function allRefused(row: Row, isAbsent: boolean): Outcome {
   const all = unjoined(row).edits;
@@ -40,7 +46,8 @@ function allRefused(row: Row, isAbsent: boolean): Outcome {
     return parts;
   });
   const edits = [...fixed, ...withTypingJoined(groups, base)];
-  const dropped = new Set(edits.filter((edit, at) => !accumulates(edit.change) && edits.some((other, place) => place > at && overwrites(other, edit))));
+  const outdated = edits.filter((edit, at) => !accumulates(edit.change) && edits.some((other, place) => place > at && overwrites(other, edit)));
+  const dropped = new Set(outdated.length > OUTDATED_COUNT_MAX ? outdated : []);
   return { edits: [...edits, ...later], listed: edits.filter((edit) => !dropped.has(edit)), dropped: [...dropped] };
 }
 
@@ -50,15 +57,15 @@ export function outcomeOf(row: Row, result: Schemas['EditResult'], { isLocked, i
   const isUnknownHere = isJudged || !!violations;
   // If a node has the edit, its parts would add their items again under other keys.
   const isAbsent = isFirstAttempt || !accumulates(edit.change) || (isUnknownHere && edit.sentOnlyTo === node);
-  if (isLocked && edit.op !== 'delete') return allRefused(row, isAbsent);
+  if (isLocked && edit.op !== 'delete' && !edit.refusal) return allRefused(row, isAbsent);
 
   const singles = isAbsent && singlesOf(edit)?.edits;
-  const parts = singles && (needsSteps ? asSingles(edit, singles) : separated(edit, confirmedOf(row), violations ?? undefined));
+  const parts = singles && (needsSteps ? asSingles(edit, singles) : separated(edit, confirmedOf(row), result));
   if (parts) return { edits: [...parts, ...later] };
   const typed = isUnknownHere && !edit.drafts ? withTypingJoined(row.edits, confirmedOf(row), 1) : row.edits;
   if (typed.length < row.edits.length) return { edits: typed };
   // A node that does not know the steps answers 422 if it has them from a peer. Joined under another key, they would count twice.
-  const again = [400, 403, 413, 422].includes(status) && !(edit.stepsStatus === 400 && status === 422) && corrected(row, edit.refusal ?? result);
+  const again = [400, 403, 413, 422].includes(status) && !(edit.stepsStatus === 400 && status === 422) && corrected(row, causeOf(edit, result));
   if (again) return { edits: again.edits };
 
   const { edits } = unjoined(row);

@@ -10,7 +10,7 @@ const ID_FIELDS = ['id', '_id', 'uuid', 'key', 'sku'];
 /** A single value, such as a number or a text, that an update has set or removed. */
 export interface Change {
   path: Path;
-  /** The path as a key of a map. */
+  /** The path as a key of a map. It names a list item by its id if there is one, because the position can change. */
   place: string;
   before: unknown;
   after: unknown;
@@ -21,41 +21,53 @@ export interface Update {
   /** The document after the update. */
   content: Json;
   changes: Change[];
-  /** Whether the update also adds, removes or moves list items or objects, or counts. No other update may change its place with it. */
-  isStructural: boolean;
+  /** The top-level fields in which the update adds, removes or moves list items or objects, or counts. Their order of updates must stay. */
+  reshaped: Set<string>;
 }
 
 const isSingleValue = (value: unknown): boolean => !Array.isArray(value) && !hasFields(value) && field(value, '$counter') === undefined;
 
-/** Returns `false` if the ids of two list items show that they are different items. */
-export const mayBeSameItem = (one: unknown, other: unknown): boolean => ID_FIELDS.every((id) => same(field(one, id), field(other, id)));
+/** Returns what identifies a list item, or nothing if it has no id. */
+export function idOf(item: unknown): string | undefined {
+  const ids = ID_FIELDS.map((name) => field(item, name));
+  return ids.some((id) => id !== undefined) ? JSON.stringify(ids) : undefined;
+}
 
 /** Returns whether each item is still at its position. Further items may follow. */
 function keepsPositions(before: unknown[], after: unknown[]): boolean {
   if (after.length > before.length) return before.every((item, at) => same(item, after[at]));
-  return after.length === before.length && before.every((item, at) => mayBeSameItem(item, after[at]));
+  return after.length === before.length && before.every((item, at) => ID_FIELDS.every((name) => same(field(item, name), field(after[at], name))));
 }
 
 /** Compares the document before a patch with its result. */
 export function updateOf(edit: Edit, base: Json): Update {
-  const update: Update = { edit, content: patched(base, edit.change!), changes: [], isStructural: false };
+  const update: Update = { edit, content: patched(base, edit.change!), changes: [], reshaped: new Set() };
   // Outside of lists, the patch names the changed fields. It does so even if this device lacks the document.
-  function compare(before: unknown, after: unknown, path: Path, patch?: unknown): void {
+  function compare(before: unknown, after: unknown, path: Path, place: string, patch?: unknown): void {
     if (patch === undefined && same(before, after)) return;
     const old = before ?? (Array.isArray(after) ? [] : {});
     if (hasFields(old) && hasFields(after) && Object.keys(after).length + Object.keys(old).length) {
-      const names = isObject(patch) ? Object.keys(patch) : namesOf(old, after);
-      for (const name of names) compare(field(old, name), field(after, name), [...path, name], field(patch, name));
-    } else if (Array.isArray(old) && Array.isArray(after) && keepsPositions(old, after)) {
-      update.isStructural ||= old !== before || after.length > old.length;
-      after.forEach((item, at) => compare(old[at], item, [...path, at]));
+      for (const name of isObject(patch) ? Object.keys(patch) : namesOf(old, after)) {
+        compare(field(old, name), field(after, name), [...path, name], place + JSON.stringify(name), field(patch, name));
+      }
+    } else if (Array.isArray(old) && Array.isArray(after)) {
+      const isInPlace = keepsPositions(old, after);
+      if (!isInPlace || old !== before || after.length > old.length) update.reshaped.add(`${path[0]}`);
+      const byId = new Map(isInPlace ? [] : old.map((item) => [idOf(item), item]));
+      after.forEach((item, at) => {
+        const earlier = isInPlace ? old[at] : idOf(item) && byId.get(idOf(item));
+        if ((!isInPlace && !earlier) || same(earlier, item)) return;
+        const id = idOf(item);
+        const isUnique = id && after.every((other) => other === item || ID_FIELDS.some((name) => !same(field(other, name), field(item, name))));
+        compare(earlier, item, [...path, at], place + (isUnique ? id : `[${at}]`));
+      });
     } else if (isSingleValue(before) && isSingleValue(after)) {
-      update.changes.push({ path, place: JSON.stringify(path), before, after });
-    } else {
-      update.isStructural = true;
+      update.changes.push({ path, place, before, after });
+    } else if (path.length) {
+      update.reshaped.add(`${path[0]}`);
     }
   }
-  compare(base, update.content, [], edit.change);
+  compare(base, update.content, [], '', edit.change);
   return update;
 }
 
@@ -67,6 +79,7 @@ export function lettersOf(value: unknown): string | undefined {
 
 /** Returns whether a change looks like typing: it inserts or deletes letters in one place. The step from "started" to "done" does not. */
 export function isTyped({ before, after }: Change): boolean {
+  if (same(before, after)) return false;
   if (field(after, '$text') !== undefined) return true;
   const [one, other] = [lettersOf(before), lettersOf(after)];
   if (one === undefined || other === undefined) return false;
