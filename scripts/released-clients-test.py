@@ -32,6 +32,8 @@ LOGS = TARGET / "released-clients"
 DIFFERENCES = "tests/released/clients.txt"
 # The programs of a release, which stay when today's package takes its place.
 USERS = {"js": {"test", "sample", "README.md"}, "python": {"tests"}}
+# It lies among the tests, but reads the package's source, and so belongs to the package.
+TYPE_GENERATOR = "test/generate-types.js"
 
 
 @dataclass(frozen=True)
@@ -90,7 +92,7 @@ def prepare(tree: Path, runs: list[Run]) -> None:
             shutil.rmtree(old) if old.is_dir() else old.unlink()
         today = ROOT / "clients" / client.name
         for name in call("git", "ls-files", "--cached", "--others", "--exclude-standard", cwd=today).splitlines():
-            if Path(name).parts[0] not in USERS[client.name]:
+            if Path(name).parts[0] not in USERS[client.name] or name == TYPE_GENERATOR:
                 (client / name).parent.mkdir(parents=True, exist_ok=True)
                 shutil.copy(today / name, client / name)
     if not all(run.is_python for run in runs):

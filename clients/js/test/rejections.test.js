@@ -108,6 +108,20 @@ test('steps that a rule needs go one by one, even if they look like typing', asy
   assert.deepEqual(await sync(), [{ state: 'reviewed' }, ['cost=25000']]);
 });
 
+test('typed value does not go letter by letter if a lock ends right after the rejection', async (t) => {
+  const { anna, address, sync, update } = await start(t, { locked: true }, { write: "!doc.locked || auth.name == 'admin'" });
+  for (const text of typed('250')) await update({ cost: Number(text) });
+  const { fetch } = globalThis;
+  t.mock.method(globalThis, 'fetch', async (url, request) => {
+    const response = await fetch(url, request);
+    if (url.endsWith('/edits')) await node.patch(address, { locked: false });
+    return response;
+  });
+  assert.deepEqual(await sync(), [{ locked: false }, ['cost=250']]);
+  await (await anna.status()).refusedDocuments[0].retry();
+  assert.deepEqual(await sync(), [{ locked: false, cost: 250 }, []]);
+});
+
 test('numbered steps arrive up to the one that a rule rejects', async (t) => {
   const { sync, update } = await start(t, { stage: 0 }, { write: 'new.stage == doc.stage + 1 && new.stage < 4' });
   for (const stage of [1, 2, 3, 4]) await update({ stage });

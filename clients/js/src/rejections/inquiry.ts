@@ -45,8 +45,8 @@ async function needsSteps(api: Api, target: { collection: string; id: string }, 
     content = edited(content, single);
   }
   if (!(await wouldAccept(api, operations))) return false;
-  if (operations.length === singles.length) return true;
-  // The first digits of any number pass one by one. Only if they fail as one edit do they show that the rule counts the steps.
+  // The first digits of any number pass one by one, and so does everything if a lock has just ended. The rule needs the steps only
+  // if the same updates fail as one edit.
   const tried = singles.slice(0, operations.length).reduce((all, next) => joined(all, next) ?? all);
   return !(await wouldAccept(api, [operationOf(tried, first)]));
 }
