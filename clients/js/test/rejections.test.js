@@ -122,6 +122,16 @@ test('typed value does not go letter by letter if a lock ends right after the re
   assert.deepEqual(await sync(), [{ locked: false, cost: 250 }, []]);
 });
 
+for (const [trouble, answer] of [['a gateway blocks', () => new Response('', { status: 404 })], ['the link never carries', () => Promise.reject(new TypeError('fetch failed'))]]) {
+  test(`rejection is listed although ${trouble} the trial of its steps`, async (t) => {
+    const { sync, update } = await start(t, { sum: 0 }, { write: 'new.sum <= 100' });
+    for (const text of typed('250')) await update({ sum: Number(text) });
+    const { fetch } = globalThis;
+    t.mock.method(globalThis, 'fetch', async (url, request) => (url.endsWith('/batch') ? answer() : fetch(url, request)));
+    assert.deepEqual(await sync(), [{ sum: 0 }, ['sum=250']]);
+  });
+}
+
 test('numbered steps arrive up to the one that a rule rejects', async (t) => {
   const { sync, update } = await start(t, { stage: 0 }, { write: 'new.stage == doc.stage + 1 && new.stage < 4' });
   for (const stage of [1, 2, 3, 4]) await update({ stage });

@@ -9,6 +9,11 @@ import { separated } from './groups.js';
 /** Most updates in one trial, and their largest size in bytes. A batch takes 1,000 operations. */
 const TRIAL_COUNT_MAX = 500;
 const TRIAL_BYTES_MAX = 256 * 1024;
+/** How often the link may break during the questions about one edit. After that, the edit is handled without the responses. */
+const BREAKS_COUNT_MAX = 3;
+
+/** By the key of an edit, how often its questions have failed. */
+const breakCounts = new Map<string, number>();
 
 export interface Findings {
   /** Whether the person cannot change the document at all, whatever the edit. */
@@ -51,8 +56,7 @@ async function needsSteps(api: Api, target: { collection: string; id: string }, 
   return !(await wouldAccept(api, [operationOf(tried, first)]));
 }
 
-/** Examines the forbidden edit with this key. Asks nothing if the row has no other update whose fate depends on the response. */
-export async function inquire(api: Api, [collection, id]: [string, string], row: Row, key: string): Promise<Findings> {
+async function examine(api: Api, [collection, id]: [string, string], row: Row, key: string): Promise<Findings> {
   const at = row.edits.findIndex((edit) => edit.key === key);
   const edit = row.edits[at];
   const singles = edit && singlesOf(edit)?.edits;
@@ -63,4 +67,18 @@ export async function inquire(api: Api, [collection, id]: [string, string], row:
   const isJudged = rights?.write;
   const base = edit.base ?? row.edits.slice(0, at).reduce(edited, confirmedOf(row));
   return { isJudged, needsSteps: !!singles && !separated(edit, base) && (await needsSteps(api, { collection, id }, singles, base)) };
+}
+
+/** Examines the forbidden edit with this key. Asks nothing if the row has no other update whose fate depends on the response. */
+export async function inquire(api: Api, target: [collection: string, id: string], row: Row, key: string): Promise<Findings> {
+  const count = breakCounts.get(key) ?? 0;
+  breakCounts.delete(key);
+  if (count >= BREAKS_COUNT_MAX) return {};
+  return examine(api, target, row, key).catch((error: Error) => {
+    // A gateway may pass only the routes that it knows.
+    if (hasStatus(error.cause, 400, 403, 404, 405)) return {};
+    // The next connection sends the edit again.
+    breakCounts.set(key, count + 1);
+    throw error;
+  });
 }
