@@ -12,6 +12,7 @@ import { momentOf } from './moment.js';
 import { packed, recordsOf } from './packs.js';
 import { type Storage, type Writes, withoutTable } from './platform.js';
 import { ENTER_AGAIN, resendable } from './rejections/bases.js';
+import { carriedItems } from './rejections/carried.js';
 import { repeatedIn, withoutRepeats } from './rejections/repeats.js';
 import { type Rights, may } from './rights.js';
 import { type Edit, type Markers, type Row, basedOn, confirmedOf, contentOf, edited, emptyRow, isBlind, newId, singlesOf, traced } from './row.js';
@@ -48,7 +49,7 @@ export interface Tables {
   /** By address, for each row that has edits or is stale. `first` is the key of its oldest edit. See `indexes.ts` for `isLogged`. */
   task: { edits: number; first: string; isLogged?: true };
   /** By the key of the edit. `isBlind` is that of its row. `madeOn` is that row without edits, if another node may take the edit: see `forbidden.ts`. */
-  refused: { address: string; reason: string; code?: RefusalCode; violations?: Violation[]; erased?: true; isBlind?: boolean; hadNoContent?: boolean; madeOn?: Row } & ({ edit: Edit } | { file: File });
+  refused: { address: string; reason: string; code?: RefusalCode; violations?: Violation[]; erased?: true; isBlind?: boolean; hadNoContent?: boolean; carried?: string[]; madeOn?: Row } & ({ edit: Edit } | { file: File });
   /** By the key of the edit. */
   receipt: Receipt;
   /**
@@ -272,12 +273,16 @@ export function withoutRefused(write: Write, address: string, row: Row, reasonOf
   const isUntied = isBlind(row);
   let content = confirmedOf(row);
   let surviving = content;
+  let carried: string[][] | undefined;
+  const carriedBy = (at: number) => (carried ??= carriedItems(row))[at]!;
   // An edit with a base can have shown erased content, which the edits after it repeat.
   let isAfterBase = false;
   row.edits.forEach((edit, at) => {
     const [reason, based] = [reasonOf(edit), basedOn(content && withoutRepeats(content, edit, surviving ?? content), edit)];
     const isRelative = edit.op === 'patch' && accumulates(edit.change);
-    if (reason !== undefined) write('refused', edit.key, { address, edit: isRelative || edit.op === 'put' ? based : edit, reason, ...more, isBlind: isUntied, hadNoContent: !content });
+    const hasBase = isRelative || edit.op === 'put';
+    const items = reason !== undefined && hasBase && carriedBy(at).length ? carriedBy(at) : undefined;
+    if (reason !== undefined) write('refused', edit.key, { address, edit: hasBase ? based : edit, reason, ...more, isBlind: isUntied, hadNoContent: !content, carried: items });
     // With a base, a patch would create the document whose creation was refused.
     else edits.push((isAfterBase && edit.change) || (isRelative && row.base && edits.length < at) ? based : edit);
     if (reason !== undefined && edit.base) isAfterBase = true;

@@ -280,6 +280,30 @@ test('correction keeps the refused value of another item without an id', async (
   assert.deepEqual(await sync(), [{ items: [{ label: 'b' }, { label: 'c', cost: 300 }] }, ['items.1.cost=25000']]);
 });
 
+for (const method of ['retry', 'correct']) {
+  test(`${method} does not double an added item that a later edit has brought to the node`, async (t) => {
+    const { anna, collection, sync, setItem, update } = await start(t, { items: ITEMS }, { joinEdits: false });
+    await update(({ items }) => ({ cost: 25000, items: [{ id: 'lift' }, { ...items[0], photos: [{ id: 1 }] }, ...items.slice(1), { id: 'yard' }] }));
+    await setItem('lift', { ok: true });
+    await setItem('roof', { photos: [{ id: 1, caption: 'leak' }] });
+    await sync();
+    await node.call('DELETE', `/schemas/${collection}`);
+    await (await anna.status()).refusedDocuments[0][method]([]);
+    const items = [{ id: 'lift', ok: true }, { id: 'roof', photos: [{ id: 1, caption: 'leak' }] }, ...ITEMS.slice(1), { id: 'yard' }];
+    assert.deepEqual(await sync(), [{ cost: 25000, items }, []]);
+  });
+}
+
+test('retry adds an item although a colleague has added another one with the same id', async (t) => {
+  const { anna, collection, address, sync, update } = await start(t, { items: [] });
+  await update({ items: [{ id: 1, cost: 25000 }] });
+  await node.patch(address, { items: [{ id: 1, cost: 5 }] });
+  await sync();
+  await node.call('DELETE', `/schemas/${collection}`);
+  await (await anna.status()).refusedDocuments[0].retry();
+  assert.deepEqual((await sync())[0].items.map(({ cost }) => cost).sort(), [25000, 5]);
+});
+
 test('retried creation merges with the document that a colleague has created since', async (t) => {
   const { anna, collection, sync } = await start(t, {}, { write: "auth.name == 'admin'" });
   await anna.docs.put('b', { mine: 1 });

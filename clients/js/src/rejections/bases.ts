@@ -6,12 +6,15 @@
 import { accumulates } from '../json.js';
 import type { Edit, Row } from '../row.js';
 import type { RefusalCode } from '../types.js';
+import { withoutArrived } from './carried.js';
 
 export interface RefusedRecord {
   edit: Edit;
   isBlind?: boolean;
   /** Whether the device had no document on which the edit could be based. Version 0.6 does not note that. */
   hadNoContent?: boolean;
+  /** The list items that the edit adds, and that a later edit may have carried to the node. */
+  carried?: string[];
 }
 
 /** The cause that the app shows for an edit that cannot be sent again. */
@@ -21,9 +24,10 @@ export const ENTER_AGAIN: { code: RefusalCode; reason: string } = {
 };
 
 /** Returns the edit in a form that is safe to send after the edits of this row, or nothing if there is no such form. */
-export function resendable({ edit, isBlind, hadNoContent }: RefusedRecord, row: Row): Edit | undefined {
+export function resendable({ edit, isBlind, hadNoContent, carried }: RefusedRecord, row: Row): Edit | undefined {
   const { key, op, change, steps, base, isLost, isFirst, onlyCreates } = edit;
   const plain = { key, op, change, steps, base, isLost };
+  if (base && carried) return withoutArrived(plain, carried, row);
   if (base || isLost || (op !== 'put' && !accumulates(change))) return plain;
   const neverHadBase = !onlyCreates && (hadNoContent || isBlind !== false || isFirst);
   // Someone else has created the document in the meantime, so the two merge.
