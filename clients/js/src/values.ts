@@ -15,8 +15,16 @@ function base64(bytes: Uint8Array): string {
   return btoa(text);
 }
 
-/** Returns the name of a built-in type. `instanceof` would miss values from another realm, such as a frame or jsdom. */
-const kindOf = (value: unknown): string => (isObject(value) ? Object.prototype.toString.call(value).slice('[object '.length, -1) : '');
+/** Returns the name of a built-in type. `instanceof` misses values from another realm, such as jsdom, and a subclass can change its tag. */
+function kindOf(value: unknown): string {
+  if (!isObject(value)) return '';
+  if (value instanceof Map) return 'Map';
+  if (value instanceof Set) return 'Set';
+  if (value instanceof Date) return 'Date';
+  if (value instanceof Uint8Array) return 'Uint8Array';
+  if (value instanceof Blob) return 'Blob';
+  return Object.prototype.toString.call(value).slice('[object '.length, -1);
+}
 
 const isPromise = (value: unknown): boolean => isObject(value) && typeof value.then === 'function';
 

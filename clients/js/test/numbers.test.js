@@ -113,3 +113,10 @@ test('sets, maps and bytes from another realm keep their content', async (t) => 
   await docs.put('b', runInNewContext('({ set: new Set([1]), map: new Map([["a", 1]]), bytes: new Uint8Array([1]) })'));
   assert.deepEqual(await anna.read('b'), { set: [1], map: { a: 1 }, bytes: { $bytes: 'AQ==' } });
 });
+
+test('subclasses of Map and Set with a tag of their own keep their content', async (t) => {
+  const { anna, docs } = await start(t);
+  const tagged = (container) => Object.defineProperty(container, Symbol.toStringTag, { value: 'Cache' });
+  await docs.put('b', { map: tagged(new Map([['a', 1]])), set: tagged(new Set([1])) });
+  assert.deepEqual(await anna.read('b'), { map: { a: 1 }, set: [1] });
+});
