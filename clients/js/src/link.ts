@@ -9,8 +9,6 @@ export interface Link {
   node: string;
   /** The name of the node and the time of its start. After a restart, it can have another disk. */
   run: string;
-  /** The version of the node, such as `0.7.0`. Only the link of a session has it. */
-  version?: string;
   /** Whether the version of the node is before 0.4. */
   cannotErase?: boolean;
   /** Whether the node is known to take `$instant` as an argument of a filter. */
@@ -19,6 +17,10 @@ export interface Link {
   hasDeadlines?: boolean;
   /** Whether a comparison at the node takes `conflicts`. */
   comparesMarks?: boolean;
+  /** Whether the node is known to take `rounded_numbers` in an edit. */
+  keepsNumbers?: boolean;
+  /** Whether the node is known to list the signs of its formation. */
+  hasSigns?: boolean;
   user?: string;
   /** Fails once its epoch has ended. */
   copy: Copy;

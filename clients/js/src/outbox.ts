@@ -356,7 +356,7 @@ export class Outbox {
   async #post(operations: Operation[]): Promise<Result[]> {
     try {
       const post = async (all: Operation[]) => (await this.link.api.json<Schemas['EditResults']>('/edits', { operations: all })).results;
-      if (/^0\.[0-6]\./.test(this.link.version ?? '0.0.')) return await post(operations);
+      if (!this.link.keepsNumbers) return await post(operations);
       // Behind a load balancer, the request can reach an older node, which rejects the unknown field.
       return (await post(operations.map((operation) => ({ ...operation, rounded_numbers: true }))).catch(unless(400))) ?? (await post(operations));
     } catch (error) {

@@ -96,7 +96,7 @@ export class Sync {
       // A cause that all nodes share, such as a missing token, is no reason to avoid one of them later.
       this.#failedAtMs.clear();
       // That a node is out of reach is the usual case, so any other cause says more.
-      const errorCode = errors.map((error) => (error instanceof ForeignNode ? 'formation' : errorCodeOf(error))).find((code) => code !== 'offline') ?? 'offline';
+      const errorCode = errors.map(errorCodeOf).find((code) => code !== 'offline') ?? 'offline';
       this.report({ needsLogin: errors.some((error) => hasStatus(error, 401)), error: errors.map(reasonOf).join('; '), errorCode });
       await this.#retry.wait(this.#pauseMs * (0.5 + Math.random() / 2), signal);
       this.#pauseMs = Math.min(2 * this.#pauseMs, RETRY_MS_MAX);
@@ -118,15 +118,15 @@ export class Sync {
     const { api, who, copy } = await this.#login.enter(epoch ? this.copy.during(epoch) : await this.copy.renew(), url, ended.signal);
     copy.listen(['epoch/id'], ended.signal, this.restart);
     const keep = new Map(Object.entries((await copy.get('keep', 'all')) ?? this.settings.keep));
-    const isRecent = !/^0\.[0-5]\./.test(info.version);
-    const link = { api, node, run, version: info.version, cannotErase: /^0\.[0-3]\./.test(info.version), hasDeadlines: isRecent, comparesMarks: isRecent, user: who.name ?? undefined, copy, keep, conflicts: this.settings.conflicts, reported: new Map() };
+    const isBefore = (minor: number) => Number(/^0\.(\d+)\./.exec(info.version)?.[1]) < minor;
+    const link = { api, node, run, cannotErase: isBefore(4), hasDeadlines: !isBefore(6), comparesMarks: !isBefore(6), keepsNumbers: !isBefore(7), hasSigns: !isBefore(7), user: who.name ?? undefined, copy, keep, conflicts: this.settings.conflicts, reported: new Map() };
     const encounter = encounterOf(link, info.endpoint_id, this.settings);
     const verdict = await checkFormation(encounter);
     const alarm = verdict === 'foreign' && new ForeignNode(url, encounter.isPinned);
     if (alarm && encounter.isPinned) throw alarm;
     const session = new Session(link, who, ended, this.settings);
     const improving = Promise.all([this.#improve(link, who, session), this.#recheck(encounter, verdict, session)]).catch((error) => ended.abort(error));
-    const hasInstants = !/^0\.[0-4]\./.test(info.version);
+    const hasInstants = !isBefore(5);
     await session.run(this.platform.socket, (live, trouble, needsLogin) => {
       const [error = null, errorCode] = alarm ? ([alarm.message, 'formation'] as const) : (trouble ?? []);
       const { progress } = session;

@@ -1,6 +1,7 @@
 // Finds out when the storage fails, and gives each error of the status its code.
 
 import { type Api, hasStatus, isUnauthorized, reasonOf } from './api.js';
+import { ForeignNode } from './formation/check.js';
 import type { Storage } from './platform.js';
 import { type ErrorCode, Offline, Refused } from './types.js';
 
@@ -32,6 +33,7 @@ export const errorCodeOfStatus = (status: number): ErrorCode => (status === 401 
 /** Returns the code for the cause that has ended a connection. */
 export function errorCodeOf(error: unknown): ErrorCode {
   if (storageErrors.has(error as object)) return 'storage';
+  if (error instanceof ForeignNode) return 'formation';
   if (isUnauthorized(error)) return 'login';
   if (error instanceof Offline) return 'offline';
   if (error instanceof Refused) return error.status === 403 ? 'denied' : errorCodeOfStatus(error.status);

@@ -52,13 +52,17 @@ const pipeOf = (name: string): string => `\\\\.\\pipe\\peat-mesh-${name}`;
 /** Keeps the garbage collector from closing the file of a copy that the app has dropped without closing it. */
 const lockedFiles = new Set<fs.FileHandle>();
 
+function keepOpen(handle: fs.FileHandle): Stop {
+  lockedFiles.add(handle);
+  return () => handle.close().finally(() => lockedFiles.delete(handle));
+}
+
 /** For macOS and the BSDs. A socket would not do there, because one with a full backlog looks just like a dead one. */
 const fileLock: Kind = {
   extension: '.flock',
   async start(folder, name) {
     const handle = await fs.open(join(folder, name), fs.constants.O_CREAT | fs.constants.O_RDWR | fs.constants.O_NONBLOCK | O_EXLOCK);
-    lockedFiles.add(handle);
-    return () => handle.close().finally(() => lockedFiles.delete(handle));
+    return keepOpen(handle);
   },
   async isAlive(folder, name) {
     try {
@@ -72,15 +76,15 @@ const fileLock: Kind = {
   },
 };
 
-const bootId = (): Promise<string> => fs.readFile('/proc/sys/kernel/random/boot_id', 'utf8').catch(() => '');
+const BOOT_ID_PATH = '/proc/sys/kernel/random/boot_id';
+const bootId = (): Promise<string> => fs.readFile(BOOT_ID_PATH, 'utf8').catch(() => '');
 
 /** For Linux. It is an ordinary file, so apps can still copy the folder. */
 const inheritedLock: Kind = {
   extension: '.lock',
   async start(folder, name) {
     const handle = await fs.open(join(folder, name), 'w+');
-    const stop = () => handle.close().finally(() => lockedFiles.delete(handle));
-    lockedFiles.add(handle);
+    const stop = keepOpen(handle);
     try {
       if (!(await tryLock(handle, 'exclusive'))) throw new Error(`cannot lock ${name}`);
       // On a full disk, the lock works without this.
@@ -104,7 +108,7 @@ const abstractAddressOf = (name: string): string => `\0peat-mesh-${name}`.padEnd
 
 /** Returns a name for all processes that share their abstract sockets with this one, or '' if the system has no such sockets. */
 function networkScope(): Promise<string> {
-  const parts = [fs.readFile('/proc/sys/kernel/random/boot_id', 'utf8'), fs.readlink('/proc/self/ns/net')];
+  const parts = [fs.readFile(BOOT_ID_PATH, 'utf8'), fs.readlink('/proc/self/ns/net')];
   return Promise.all(parts).then((names) => names.join(''), () => '');
 }
 

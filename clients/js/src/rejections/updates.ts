@@ -33,10 +33,13 @@ export function idOf(item: unknown): string | undefined {
   return ids.some((id) => id !== undefined) ? JSON.stringify(ids) : undefined;
 }
 
+/** Compares two ids without building their strings, because each update compares all items of its lists. */
+const haveSameId = (one: unknown, other: unknown): boolean => ID_FIELDS.every((name) => same(field(one, name), field(other, name)));
+
 /** Returns whether each item is still at its position. Further items may follow. */
 function keepsPositions(before: unknown[], after: unknown[]): boolean {
   if (after.length > before.length) return before.every((item, at) => same(item, after[at]));
-  return after.length === before.length && before.every((item, at) => ID_FIELDS.every((name) => same(field(item, name), field(after[at], name))));
+  return after.length === before.length && before.every((item, at) => haveSameId(item, after[at]));
 }
 
 /** Compares the document before a patch with its result. */
@@ -58,7 +61,7 @@ export function updateOf(edit: Edit, base: Json): Update {
         const earlier = isInPlace ? old[at] : idOf(item) && byId.get(idOf(item));
         if ((!isInPlace && !earlier) || same(earlier, item)) return;
         const id = idOf(item);
-        const isUnique = id && after.every((other) => other === item || ID_FIELDS.some((name) => !same(field(other, name), field(item, name))));
+        const isUnique = id && after.every((other) => other === item || !haveSameId(other, item));
         compare(earlier, item, [...path, at], place + (isUnique ? id : `[${at}]`));
       });
     } else if (isSingleValue(before) && isSingleValue(after)) {
