@@ -4,7 +4,6 @@ import base64
 import json
 import os
 import random
-import socket
 import subprocess
 import sys
 import tempfile
@@ -19,7 +18,7 @@ from typing import Any
 from urllib.parse import urlencode
 
 from loads import LoadError
-from systems import free_port, server
+from systems import reserve_port, server
 
 BUILT_PROGRAM = Path(__file__).resolve().parents[2] / "target/release/peat-mesh-node"
 INDEXES = {"created": ["created"], "driver": ["driver"], "board": ["status", "depot", "created"]}
@@ -165,7 +164,7 @@ class Node:
 
 @contextmanager
 def start_node(program: Path, **settings: str) -> Iterator[Node]:
-    port = free_port()
+    port = reserve_port()
     with tempfile.TemporaryDirectory() as folder:
         variables = {
             "HOSTNAME": "load",
@@ -173,7 +172,7 @@ def start_node(program: Path, **settings: str) -> Iterator[Node]:
             "PEAT_DATA_DIR": folder,
             "PEAT_DISCOVERY": "none",
             "PEAT_BROKER_PORT": str(port),
-            "PEAT_IROH_BIND_PORT": str(free_port(socket.SOCK_DGRAM)),
+            "PEAT_IROH_BIND_PORT": str(port),
             "RUST_LOG": "error",
             **settings,
         }

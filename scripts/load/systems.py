@@ -2,8 +2,8 @@
 
 import base64
 import os
-import socket
 import subprocess
+import sys
 import tempfile
 import time
 import urllib.request
@@ -14,16 +14,14 @@ from pathlib import Path
 
 from loads import BUSY_COUNT, DOCUMENT, Cost, LoadError, redis_benchmark, wrk
 
+# The tests may run at the same time, so the ports come from the same pool.
+sys.path.append(str(Path(__file__).resolve().parents[2] / "clients/python/tests"))
+from ports import reserve_port as reserve_port
+
 Costs = dict[str, Cost]
 
 START_SECONDS_MAX = 30
 BUSY = f"(n % {BUSY_COUNT} + 1)"
-
-
-def free_port(kind: int = socket.SOCK_STREAM) -> int:
-    with socket.socket(socket.AF_INET, kind) as probe:
-        probe.bind(("127.0.0.1", 0))
-        return int(probe.getsockname()[1])
 
 
 def is_ready(port: int, path: str | None) -> bool:
@@ -56,17 +54,17 @@ def server(command: list[str], port: int, ready_path: str | None, **variables: s
 
 
 def measure_node(program: Path, history: str, seconds: int) -> Costs:
-    port, quic_port = free_port(), free_port(socket.SOCK_DGRAM)
+    port = reserve_port()
     url = f"http://127.0.0.1:{port}"
     variables = {
         "HOSTNAME": "load",
         "PEAT_FORMATION_SECRET": base64.b64encode(os.urandom(32)).decode(),
         "PEAT_DATA_DIR": "data",
         "PEAT_DISCOVERY": "static",
-        "PEAT_STATIC_PEERS": f"load@127.0.0.1:{quic_port}",
+        "PEAT_STATIC_PEERS": f"load@127.0.0.1:{port}",
         "PEAT_START_ALONE": "true",
         "PEAT_BROKER_PORT": str(port),
-        "PEAT_IROH_BIND_PORT": str(quic_port),
+        "PEAT_IROH_BIND_PORT": str(port),
     }
     with server([str(program)], port, "/api/v1/ready", **variables) as pid:
         if history == "latest":
@@ -82,7 +80,7 @@ def measure_node(program: Path, history: str, seconds: int) -> Costs:
 
 
 def measure_redis(seconds: int) -> Costs:
-    port = free_port()
+    port = reserve_port()
     durable = ["--save", "", "--appendonly", "yes", "--appendfsync", "always"]
     with server(["redis-server", "--bind", "127.0.0.1", "--port", str(port), *durable], port, None) as pid:
         return {
@@ -93,8 +91,8 @@ def measure_redis(seconds: int) -> Costs:
 
 
 def measure_etcd(seconds: int) -> Costs:
-    port = free_port()
-    url, peers = f"http://127.0.0.1:{port}", f"http://127.0.0.1:{free_port()}"
+    port = reserve_port()
+    url, peers = f"http://127.0.0.1:{port}", f"http://127.0.0.1:{reserve_port()}"
     command = ["etcd", "--listen-client-urls", url, "--advertise-client-urls", url, "--listen-peer-urls", peers]
     command += ["--initial-advertise-peer-urls", peers, "--initial-cluster", f"default={peers}"]
     # Keys and values are Base64, which any 8 digits are.

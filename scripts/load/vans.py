@@ -4,7 +4,6 @@ import base64
 import os
 import random
 import signal
-import socket
 import subprocess
 import sys
 import tempfile
@@ -17,7 +16,7 @@ from pathlib import Path
 
 from loads import LoadError
 from orders import Node, compact, find_program
-from systems import free_port, is_ready
+from systems import is_ready, reserve_port
 
 VANS_COUNT = 300
 FIRST_SECS = 1_790_000_000
@@ -59,13 +58,14 @@ class Machine(Node):
     def __init__(self, program: Path, folder: Path, secret: str, **settings: str) -> None:
         self.log = folder.with_suffix(".log")
         self.peak_bytes = 0
+        port = str(reserve_port())
         variables = {
             "HOSTNAME": folder.name,
             "PEAT_FORMATION_SECRET": secret,
             "PEAT_DATA_DIR": str(folder),
             "PEAT_DISCOVERY": "static",
-            "PEAT_BROKER_PORT": str(free_port()),
-            "PEAT_IROH_BIND_PORT": str(free_port(socket.SOCK_DGRAM)),
+            "PEAT_BROKER_PORT": port,
+            "PEAT_IROH_BIND_PORT": port,
             **settings,
         }
         self.address = f"{folder.name}@127.0.0.1:{variables['PEAT_IROH_BIND_PORT']}"

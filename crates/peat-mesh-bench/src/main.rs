@@ -22,6 +22,7 @@ mod lifecycle;
 mod machine;
 mod memory;
 mod nodes;
+mod ports;
 mod process;
 mod program;
 mod propagate;

@@ -81,9 +81,9 @@ impl Formation {
         if let Some(program) = &self.program {
             let mut command = Command::new(program);
             command.env("PEAT_FORMATION_SECRET", &self.secret).env("PEAT_DATA_DIR", self.folder(name));
-            let (process, http, quic) = program::start(name, &mut command, &peers).await?;
+            let (process, http) = program::start(name, &mut command, &peers).await?;
             let (name, token, started) = (name.to_owned(), String::new(), begun.elapsed());
-            return Ok(Node { name, http, closed_http: http, token, quic, started, process });
+            return Ok(Node { name, http, closed_http: http, token, quic: http, started, process });
         }
         let mut command = Command::new(std::env::current_exe()?);
         command

@@ -1,6 +1,6 @@
 //! Runs nginx and curl for comparison: they copy a file over HTTP on loopback.
 
-use std::net::{SocketAddr, TcpListener};
+use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
@@ -9,6 +9,7 @@ use serde_json::json;
 use tokio::net::TcpStream;
 
 use crate::nodes::Failed;
+use crate::ports;
 use crate::process::{Guard, Process, answer, orders};
 
 /// Command line argument that starts the child process.
@@ -51,7 +52,7 @@ impl Nginx {
             return Ok(None);
         }
         std::fs::create_dir_all(folder)?;
-        let address = TcpListener::bind("127.0.0.1:0")?.local_addr()?;
+        let (address, _lock) = ports::reserve()?;
         let (own, served) = (folder.display(), served.display());
         let temporary: String = ["client_body", "proxy", "fastcgi", "uwsgi", "scgi"]
             .map(|what| format!("{what}_temp_path {own}/{what};\n"))
