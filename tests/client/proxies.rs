@@ -7,7 +7,7 @@ use std::io::{BufReader, Read, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::thread;
 
-use peat_mesh_testing::{Process, Setup};
+use peat_mesh_testing::{Process, Setup, reserve_port};
 use serde_json::json;
 
 use crate::rig::{Done, Play, Scripted, Shell, head, node, program, refusal};
@@ -104,7 +104,7 @@ fn download_has_the_mark_only_on_request() {
 
 /// Starts a proxy that speaks HTTP/1.0 to the node, and ends with the first download, of which it drops the last line.
 fn cutting(node: SocketAddr) -> SocketAddr {
-    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let listener = TcpListener::bind(("127.0.0.1", reserve_port())).unwrap();
     let address = listener.local_addr().unwrap();
     thread::spawn(move || {
         for stream in listener.incoming() {

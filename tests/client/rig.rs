@@ -8,7 +8,7 @@ use std::sync::mpsc::{Receiver, sync_channel};
 use std::thread;
 
 use iroh_blobs::Hash;
-use peat_mesh_testing::{PATIENCE, Process, Setup, secret_text, until};
+use peat_mesh_testing::{PATIENCE, Process, Setup, reserve_port, secret_text, until};
 use tempfile::TempDir;
 
 pub use peat_mesh_testing::content;
@@ -156,7 +156,8 @@ pub enum Play {
 
 impl Scripted {
     pub fn start(plays: Vec<Play>) -> Self {
-        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        // After the last play, the port must reject connections.
+        let listener = TcpListener::bind(("127.0.0.1", reserve_port())).unwrap();
         let address = listener.local_addr().unwrap();
         let (sender, requests) = sync_channel(plays.len());
         thread::spawn(move || {

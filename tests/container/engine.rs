@@ -8,7 +8,7 @@ use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU32, Ordering};
 
 use peat_mesh::{FormationSecret, Rights, Token};
-use peat_mesh_testing::{Lines, secret_text, skip, until};
+use peat_mesh_testing::{Lines, TestRun, secret_text, skip, until};
 use serde_json::Value;
 
 /// Tag of the image under test. Every build reuses it, so that images do not pile up.
@@ -189,7 +189,7 @@ impl Container {
             .stdout(Stdio::piped())
             .stderr(Stdio::null());
         let mut follower = command.spawn().unwrap();
-        let log = Lines::follow(follower.stdout.take().unwrap());
+        let log = Lines::record(follower.stdout.take().unwrap(), TestRun::current().log(&id));
         let secret: FormationSecret = secret_text(secret).parse().unwrap();
         let token = secret.token_key().sign(&Token::new("test", Rights::admin()).unwrap());
         Self { id, log, follower, token }

@@ -76,7 +76,7 @@ pub struct LabNode {
     pub process: Process,
 }
 
-/// Variable with a folder for the output of all nodes. The nodes use the `RUST_LOG` of the test.
+/// Variable with a folder for the output of all nodes, even if their scenario passes. The nodes use the `RUST_LOG` of the test.
 const LOGS: &str = "PEAT_LAB_LOGS";
 
 impl Drop for LabNode {

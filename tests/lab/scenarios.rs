@@ -20,6 +20,7 @@ mod two_sites;
 use std::sync::Arc;
 
 use libtest_mimic::Trial;
+use peat_mesh_testing::TestRun;
 
 use crate::net::{Lan, Space};
 use crate::timeline::Timeline;
@@ -81,9 +82,11 @@ pub fn all() -> Vec<Trial> {
         .iter()
         .map(|(name, scenario)| {
             Trial::test(*name, move || {
-                let lab = Lab::new(name);
-                scenario(&lab);
-                lab.timeline.done();
+                TestRun::named(&format!("lab-{name}"), || {
+                    let lab = Lab::new(name);
+                    scenario(&lab);
+                    lab.timeline.done();
+                });
                 Ok(())
             })
             .with_ignored_flag(true)

@@ -26,7 +26,8 @@ async fn relay(secret: FormationSecret, port: u16, tls: bool) -> (Relay, String)
 async fn node(secret: FormationSecret, name: &str, bind: IpAddr, relay: &str, peers: &[&str]) -> TestNode {
     let folder = tempfile::tempdir().unwrap();
     let peers: Vec<String> = peers.iter().map(|peer| format!("{peer}@relay")).collect();
-    let builder = Node::builder(name, secret).data_dir(folder.path()).discovery([]).bind(bind);
+    let builder =
+        Node::builder(name, secret).data_dir(folder.path()).discovery([]).bind(bind).port(reserve_port());
     TestNode::with(folder, builder.peers(&peers.join(",")).relay(relay)).await
 }
 
@@ -55,7 +56,7 @@ async fn check_they_exchange(alice: &TestNode, bob: &TestNode) {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn peers_move_from_relay_to_direct_path() {
     for tls in [true, false] {
-        let (relay, url) = relay(secret(1), 0, tls).await;
+        let (relay, url) = relay(secret(1), reserve_port(), tls).await;
         let alice = node(secret(1), "alice", LOOPBACK, &url, &[]).await;
         let bob = node(secret(1), "bob", LOOPBACK, &url, &["alice"]).await;
         check_they_exchange(&alice, &bob).await;
@@ -74,7 +75,7 @@ async fn peers_without_a_direct_path_stay_on_the_relay() {
     if UdpSocket::bind((v6, 0)).is_err() {
         return skip("this machine has no IPv6");
     }
-    let (_relay, url) = relay(secret(1), 0, true).await;
+    let (_relay, url) = relay(secret(1), reserve_port(), true).await;
     // One node has only IPv4, the other one only IPv6.
     let alice = node(secret(1), "alice", LOOPBACK, &url, &[]).await;
     let bob = node(secret(1), "bob", v6, &url, &["alice"]).await;
@@ -98,14 +99,14 @@ async fn peers_without_a_direct_path_stay_on_the_relay() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_relay_of_another_formation_is_not_used() {
-    let (_relay, url) = relay(secret(2), 0, true).await;
+    let (_relay, url) = relay(secret(2), reserve_port(), true).await;
     let alice = node(secret(1), "alice", LOOPBACK, &url, &[]).await;
     assert!(standing(&alice).contains("no answer from https://127.0.0.1"), "{}", standing(&alice));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn relay_refuses_nodes_of_another_formation_with_the_reason() {
-    let (_relay, url) = relay(secret(2), 0, false).await;
+    let (_relay, url) = relay(secret(2), reserve_port(), false).await;
     let alice = node(secret(1), "alice", LOOPBACK, &url, &[]).await;
     until_async("the refusal", async || standing(&alice).contains("refuses this node")).await;
     assert!(standing(&alice).contains("another formation secret"), "{}", standing(&alice));
@@ -144,7 +145,7 @@ async fn nodes_reconnect_to_a_restarted_relay() {
 async fn old_and_new_invitations_use_the_relay_until_revoked() {
     let both: FormationSecret =
         format!("{}\nprevious:{}", *secret(2).to_text(), *secret(1).to_text()).parse().unwrap();
-    let (_relay, url) = relay(both.clone(), 0, true).await;
+    let (_relay, url) = relay(both.clone(), reserve_port(), true).await;
     let alice = node(both.clone(), "alice", LOOPBACK, &url, &[]).await;
     for signer in [secret(1), both] {
         let invitation =

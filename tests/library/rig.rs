@@ -9,10 +9,11 @@ use peat_mesh::{
 };
 use peat_mesh_core::sync::PeerView;
 use peat_mesh_testing::cluster::Cluster;
-use peat_mesh_testing::until_async;
+use peat_mesh_testing::{reserve_port, until_async};
 use serde_json::Value;
 use tempfile::TempDir;
 use tokio::sync::watch;
+use tracing_subscriber::EnvFilter;
 
 pub use peat_mesh_testing::PATIENCE;
 
@@ -25,9 +26,19 @@ pub fn doc(text: &str) -> DocId {
     text.parse().unwrap()
 }
 
-/// Prepares a node that only uses loopback and only knows these peers.
+/// Sends the log of the nodes to the output that the test harness shows if the test fails. `RUST_LOG` selects the lines.
+fn capture_log() {
+    let filter = EnvFilter::try_from_default_env().unwrap_or_else(|_| EnvFilter::new("info,peat_mesh=debug"));
+    // Only the first call in a process has an effect.
+    let _ = tracing_subscriber::fmt().with_env_filter(filter).with_ansi(false).with_test_writer().try_init();
+}
+
+/// Prepares a node that only uses loopback and only knows these peers. Its port is reserved, so that no node of another test
+/// answers there after this one has stopped.
 pub fn builder(secret: FormationSecret, name: &str, data: &std::path::Path, peers: &[String]) -> NodeBuilder {
+    capture_log();
     Node::builder(name, secret)
+        .port(reserve_port())
         .data_dir(data)
         .bind(IpAddr::V4(Ipv4Addr::LOCALHOST))
         .discovery([])
@@ -62,6 +73,7 @@ impl TestNode {
 
     /// Starts a node whose peers may be missing, so it need not become ready.
     pub async fn with(folder: TempDir, builder: NodeBuilder) -> Self {
+        capture_log();
         Self { node: builder.start().await.unwrap(), folder }
     }
 

@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::process::{Child, Command, ExitStatus, Stdio};
 
-use peat_mesh_testing::{Http, Lines, PATIENCE, program, secret_text, until};
+use peat_mesh_testing::{Http, Lines, PATIENCE, TestRun, program, secret_text, until};
 use serde_json::Value;
 
 /// A node whose standard input the test holds. It also ends if the test panics, because that closes the pipe.
@@ -20,8 +20,8 @@ impl ChildNode {
         command.args(["run", "--child"]).env_clear().envs(variables.iter().copied());
         command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
         let mut process = command.spawn().unwrap();
-        let out = Lines::follow(process.stdout.take().unwrap());
-        let err = Lines::follow(process.stderr.take().unwrap());
+        let out = Lines::record(process.stdout.take().unwrap(), TestRun::current().log("child"));
+        let err = Lines::record(process.stderr.take().unwrap(), TestRun::current().log("child"));
         let line = out.find(0, |_| true).unwrap_or_else(|| panic!("no report\n{}", err.text()));
         Self { process, out, err, report: serde_json::from_str(&line).unwrap() }
     }

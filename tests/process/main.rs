@@ -18,6 +18,7 @@ mod fleet;
 mod history;
 mod https;
 mod indexes;
+mod kept_logs;
 mod keys;
 mod kubernetes;
 mod latest;

@@ -46,7 +46,8 @@ impl Factory {
     fn new() -> Self {
         let runtime = Runtime::new().unwrap();
         let keys = secret_text(1).parse::<FormationSecret>().unwrap().relay_keys();
-        let settings = RelaySettings { keys, bind: Some(Ipv4Addr::LOCALHOST.into()), port: 0, tls: true };
+        let settings =
+            RelaySettings { keys, bind: Some(Ipv4Addr::LOCALHOST.into()), port: reserve_port(), tls: true };
         let relay = runtime.block_on(Relay::start(settings)).unwrap();
         let listener = runtime.block_on(TcpListener::bind("127.0.0.1:0")).unwrap();
         let proxy = listener.local_addr().unwrap();

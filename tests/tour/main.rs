@@ -17,7 +17,7 @@ use std::fs;
 use std::path::Path;
 use std::process::Command;
 
-use peat_mesh_testing::skip;
+use peat_mesh_testing::{TestRun, skip};
 
 use expected::Versions;
 use page::Item;
@@ -149,7 +149,7 @@ fn examples_of_each_page_work_on_new_nodes() {
     // A session mostly waits for its nodes to start.
     std::thread::scope(|scope| {
         for half in pages.chunks(pages.len().div_ceil(2)) {
-            scope.spawn(move || half.iter().for_each(read_alone));
+            scope.spawn(move || half.iter().for_each(|page| TestRun::named(page, || read_alone(page))));
         }
     });
 }

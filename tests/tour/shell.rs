@@ -6,7 +6,7 @@ use std::os::unix::process::CommandExt;
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 
-use peat_mesh_testing::{Lines, reserve_port};
+use peat_mesh_testing::{Lines, TestRun, reserve_port};
 use rustix::process::{Pid, Signal, kill_process_group};
 use tempfile::TempDir;
 
@@ -129,6 +129,21 @@ impl Drop for Shell {
     fn drop(&mut self) {
         let _ = kill_process_group(Pid::from_child(&self.bash), Signal::KILL);
         let _ = self.bash.wait();
+        if std::thread::panicking() {
+            keep_logs(&self.folder.path().join("home"), &TestRun::current());
+        }
+    }
+}
+
+/// Copies the files `*.log` to which the examples redirect their nodes, from a folder and all folders below it.
+fn keep_logs(folder: &Path, run: &TestRun) {
+    for entry in fs::read_dir(folder).into_iter().flatten().flatten() {
+        // This does not follow the link to the examples.
+        if entry.file_type().is_ok_and(|kind| kind.is_dir()) {
+            keep_logs(&entry.path(), run);
+        } else if let Some(node) = entry.file_name().to_string_lossy().strip_suffix(".log") {
+            let _ = run.log(node).write_all(&fs::read(entry.path()).unwrap_or_default());
+        }
     }
 }
 

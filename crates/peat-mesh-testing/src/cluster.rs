@@ -119,7 +119,7 @@ impl Cluster {
             requests: Vec::new(),
         };
         let shared = Arc::new(Shared { state: Mutex::new(state), changed: watch::Sender::new(0) });
-        let address = SocketAddr::from(([127, 0, 0, 1], 0));
+        let address = SocketAddr::from(([127, 0, 0, 1], crate::reserve_port()));
         let tls = TlsAcceptor::from(Arc::new(tls));
         let mut cluster = Self { folder, address, shared, tls, listening: JoinSet::new() };
         cluster.up().await;
@@ -137,7 +137,6 @@ impl Cluster {
     /// Starts to listen. After `down`, the address stays the same.
     pub async fn up(&mut self) {
         let listener = TcpListener::bind(self.address).await.unwrap();
-        self.address = listener.local_addr().unwrap();
         let (shared, tls) = (Arc::clone(&self.shared), self.tls.clone());
         self.listening.spawn(async move {
             let mut connections = JoinSet::new();

@@ -1,7 +1,7 @@
 //! Follows the output of a process, so that tests can wait for a line.
 
-use std::io::{BufRead, BufReader, Read};
-use std::sync::{Arc, Condvar, Mutex};
+use std::io::{BufRead, BufReader, Read, Write};
+use std::sync::{Arc, Condvar, Mutex, PoisonError};
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -19,12 +19,19 @@ struct Output {
 
 impl Lines {
     pub fn follow(output: impl Read + Send + 'static) -> Self {
+        Self::record(output, std::io::sink())
+    }
+
+    /// Follows an output, and copies each line to `log`.
+    pub fn record(output: impl Read + Send + 'static, mut log: impl Write + Send + 'static) -> Self {
         let lines = Self::default();
         let writer = lines.clone();
         thread::spawn(move || {
             let mut output = BufReader::new(output);
             let mut line = Vec::new();
             while output.read_until(b'\n', &mut line).is_ok_and(|bytes| bytes > 0) {
+                // A full disk must not stop the reading, because a full pipe would block the process.
+                let _ = log.write_all(&line);
                 let text = String::from_utf8_lossy(&line).trim_end_matches('\n').to_owned();
                 writer.change(|read| read.lines.push(text));
                 line.clear();
@@ -68,7 +75,9 @@ impl Lines {
     /// Waits until the process closes this output. Returns false if that takes longer than `patience`.
     pub fn until_end(&self, patience: Duration) -> bool {
         let (read, changed) = &*self.0;
-        let waited = changed.wait_timeout_while(read.lock().unwrap(), patience, |read| !read.ended);
-        waited.unwrap().0.ended
+        // A failed test calls this while it unwinds, and a second panic would abort the process.
+        let read = read.lock().unwrap_or_else(PoisonError::into_inner);
+        let waited = changed.wait_timeout_while(read, patience, |read| !read.ended);
+        waited.unwrap_or_else(PoisonError::into_inner).0.ended
     }
 }

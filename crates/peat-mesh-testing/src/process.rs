@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::io::{BufRead, BufReader, Write};
-use std::net::{Ipv4Addr, SocketAddr, TcpStream, UdpSocket};
+use std::net::{Ipv4Addr, SocketAddr, TcpStream};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
 use std::time::{Duration, Instant};
@@ -10,7 +10,12 @@ use std::time::{Duration, Instant};
 use serde_json::Value;
 use tempfile::TempDir;
 
-use crate::{Http, Lines, PATIENCE, skip, until};
+use crate::{Http, Lines, PATIENCE, TestRun, reserve_port, skip, until};
+
+/// The value of a port variable that [`Setup::start`] replaces with a newly reserved port.
+const NEW_PORT: &str = "<new port>";
+/// How long a failed test waits for the last output of a killed process. Children of a wrapper can keep the pipes open.
+const LAST_OUTPUT_MAX: Duration = Duration::from_secs(2);
 
 /// Returns the program `peat-mesh-node` that Cargo has built for this test.
 pub fn program() -> PathBuf {
@@ -43,25 +48,6 @@ pub fn content(seed: u64, length: usize) -> Vec<u8> {
     bytes
 }
 
-/// Returns a port that is free for TCP and UDP, for a program that needs its port before the start, or starts again on it.
-///
-/// Linux assigns only higher ports, and no other test gets the same one while this process runs. The suites in Python and
-/// JavaScript take the same locks.
-pub fn reserve_port() -> u16 {
-    const COUNT: u16 = 10_000;
-    loop {
-        let port = rand::random_range(12_000..12_000 + COUNT);
-        // A TCP port of a second range is the lock between processes.
-        if let Ok(lock) = std::net::TcpListener::bind((Ipv4Addr::LOCALHOST, port + COUNT))
-            && std::net::TcpListener::bind((Ipv4Addr::LOCALHOST, port)).is_ok()
-            && UdpSocket::bind((Ipv4Addr::UNSPECIFIED, port)).is_ok()
-        {
-            std::mem::forget(lock);
-            return port;
-        }
-    }
-}
-
 /// Returns the warnings in a log, without those about partitions: when the machine stalls, a node can be unreachable for some
 /// seconds.
 pub fn warnings(log: &str) -> Vec<&str> {
@@ -81,15 +67,26 @@ pub struct Setup {
     pub arguments: Vec<String>,
     /// A command that starts the program, for example inside a network namespace. Empty for none.
     pub wrapper: Vec<String>,
+    /// The test that has created this setup, even if another thread starts the process.
+    run: TestRun,
 }
 
 impl Setup {
     /// Sets no variable and no argument.
     pub fn empty() -> Self {
-        Self { program: program(), variables: BTreeMap::new(), arguments: Vec::new(), wrapper: Vec::new() }
+        Self {
+            program: program(),
+            variables: BTreeMap::new(),
+            arguments: Vec::new(),
+            wrapper: Vec::new(),
+            run: TestRun::current(),
+        }
     }
 
-    /// A node on free ports, without peers.
+    /// A node without peers, which gets a new port at each start.
+    ///
+    /// The port stays reserved until the test ends. Otherwise, the peers of a stopped node could reach a node of another
+    /// test there, which has the same secret.
     pub fn node(name: &str, data: &Path) -> Self {
         Self::empty()
             .set("PEAT_FORMATION_SECRET", &secret_text(1))
@@ -97,8 +94,8 @@ impl Setup {
             .set("PEAT_DISCOVERY", "static")
             .set("PEAT_STATIC_PEERS", &no_peers(name))
             .set("PEAT_DATA_DIR", data.to_str().unwrap())
-            .set("PEAT_BROKER_PORT", "0")
-            .set("PEAT_IROH_BIND_PORT", "0")
+            .set("PEAT_BROKER_PORT", NEW_PORT)
+            .set("PEAT_IROH_BIND_PORT", NEW_PORT)
     }
 
     /// Runs another version of the program.
@@ -138,16 +135,34 @@ impl Setup {
         words.extend(self.arguments.iter().cloned());
         let mut command = Command::new(&words[0]);
         command.args(&words[1..]).env_clear().envs(&self.variables);
+        let mut port = None;
+        for (variable, _) in self.variables.iter().filter(|(_, value)| *value == NEW_PORT) {
+            // A command with arguments does not listen.
+            let reserve = || if self.arguments.is_empty() { self.run.reserve_port() } else { 0 };
+            command.env(variable, port.get_or_insert_with(reserve).to_string());
+        }
         if !self.wrapper.is_empty() {
             // A wrapper needs PATH for its tools. The node ignores this variable.
             command.env("PATH", std::env::var_os("PATH").unwrap_or_default());
         }
         command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
         let mut child = command.spawn().unwrap();
-        let out = Lines::follow(child.stdout.take().unwrap());
-        let err = Lines::follow(child.stderr.take().unwrap());
         let name = self.variables.get("HOSTNAME").cloned().unwrap_or_default();
-        Process { child, out, err, name, broker: None }
+        let mut log = self.run.log(match &name {
+            _ if !self.arguments.is_empty() => "commands",
+            name if name.is_empty() => "node",
+            name => name,
+        });
+        let _ = writeln!(
+            log,
+            "--- process {}: {} {}",
+            child.id(),
+            self.program.display(),
+            self.arguments.join(" ")
+        );
+        let out = Lines::record(child.stdout.take().unwrap(), log.try_clone().unwrap());
+        let err = Lines::record(child.stderr.take().unwrap(), log);
+        Process { child, out, err, name, broker: None, _run: self.run.clone() }
     }
 
     /// Starts a node and waits until it is ready. A node with peers depends on them, so it only listens when this returns:
@@ -201,6 +216,8 @@ pub struct Process {
     pub err: Lines,
     pub name: String,
     broker: Option<SocketAddr>,
+    /// Keeps the log and the port of this process.
+    _run: TestRun,
 }
 
 impl Process {
@@ -399,6 +416,9 @@ impl Drop for Process {
     fn drop(&mut self) {
         let _ = self.child.kill();
         let _ = self.child.wait();
+        if std::thread::panicking() {
+            let _ = self.out.until_end(LAST_OUTPUT_MAX) && self.err.until_end(LAST_OUTPUT_MAX);
+        }
     }
 }
 

@@ -28,6 +28,8 @@ fn sleeping_leaf_explains_itself_and_connects_for_whatever_needs_the_hub() {
     command(&hub, &format!("group set vans --own orders --sync-interval 1h --peer {}", hub.entry()));
     let van = with_line(&fleet, "van", "van", &command(&hub, "invite van --group vans"))
         .set("PEAT_BLOB_POLICY", "*=lazy")
+        // The van wakes up on a different port each time, and nobody dials it.
+        .set("PEAT_IROH_BIND_PORT", "0")
         .listen();
     let sync = until_asleep(&van);
     let schedule = &sync["schedule"];

@@ -4,6 +4,7 @@ use std::io;
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use peat_mesh_testing::reserve_port;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinHandle;
@@ -18,7 +19,8 @@ pub(super) async fn start(rig: &Rig, grace: Duration) -> (SocketAddr, JoinHandle
 
 /// Starts a server that keeps idle connections open for the time `idle` after the node has begun to stop.
 async fn start_idle(rig: &Rig, grace: Duration, idle: Duration) -> (SocketAddr, JoinHandle<io::Result<()>>) {
-    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    // A test checks that the port is closed after the shutdown.
+    let listener = TcpListener::bind(("127.0.0.1", reserve_port())).await.unwrap();
     let address = listener.local_addr().unwrap();
     let app = AppState::new(rig.node(), &sites(), crate::HttpAccess::open());
     (address, tokio::spawn(serve(listener, app, None, grace, idle)))
