@@ -25,7 +25,7 @@ fn runs(program: &str, argument: &str) -> bool {
 
 fn check(python: &Path, arguments: &[&str]) -> Output {
     let mut command = Command::new(python);
-    // For `ports.py`.
+    // For `ports.py` and `node_logs.py`.
     command.env("PYTHONPATH", root().join("clients/python/tests"));
     #[cfg(feature = "program")]
     command.env("NODE", env!("CARGO_BIN_EXE_peat-mesh-node"));

@@ -1,8 +1,9 @@
 # shellcheck shell=bash
 # What the script suites, the linters and CI share. They read this file in the root of the repository.
 
+repository=$PWD
 target=$(realpath -m "${CARGO_TARGET_DIR:-target}")
-# For `ports.py`.
+# For `ports.py` and `node_logs.py`.
 export PYTHONPATH=$PWD/clients/python/tests
 
 # Exports PROGRAMS, the folder with `peat-mesh-node` and `sim`, and NODE, the path of the node.
@@ -38,3 +39,17 @@ build_npm_package() (
     # The build writes the bundle last.
     if [ ! -f dist/peat-mesh.js ] || [ -n "$(find src bundle.js ./*.json -newer dist/peat-mesh.js)" ]; then npm run --silent build; fi
 )
+
+# Options of `node --test` for the usual report, followed by the folders with the logs of failed files.
+# shellcheck disable=SC2034
+node_reporters=(--test-reporter={spec,"$PWD/clients/js/test/node-logs.js"} --test-reporter-destination={stdout,stdout})
+
+# Copies the logs of a failed test's nodes to a new folder, and prints where they are. Relative paths start at the repository.
+keep_logs() { # <test> <file…>
+    local root folder
+    root=$(cd "$repository" && realpath -m "${TEST_LOGS:-$target/test-logs}")
+    mkdir -p "$root"
+    folder=$(mktemp -d "$root/$1-XXXXXX")
+    cp "${@:2}" "$folder"
+    echo "the logs of this test's nodes are in $folder" >&2
+}

@@ -88,7 +88,7 @@ def hook_copies_all_blobs_to_the_first_pod(helm):
         for number, (_, quic) in enumerate(ports):
             node = {"HOSTNAME": f"peat-mesh-{number}", "PEAT_DISCOVERY": "static", "PEAT_STATIC_PEERS": peers}
             node.update(PEAT_IROH_BIND_PORT=str(quic), PEAT_DATA_DIR=shell.folder / f"data-{number}", PEAT_HTTP_ACCESS="token")
-            shell.start(on[number] + "exec peat-mesh-node >/dev/null", **node)
+            shell.start(on[number] + shell.node_command(node["HOSTNAME"]), **node)
         # With a small page, the lists have several.
         script = script.replace("/lists", str(shell.folder)).replace("limit=1000", "limit=7").replace("-l 256", "-l 16")
         shell.run(script)

@@ -267,10 +267,15 @@ def main():
         import blobs
         import jobs
         import platforms
+        from node_logs import logs_kept_on_failure, report_logs
 
         checks_of_objects(helm)
         for test in (*platforms.ALL, *additions.ALL, *blobs.ALL, *jobs.runnable(), *blobs.runnable()):
-            check(test.__name__.replace("_", " "), test(helm))
+            failed_count = len(failed)
+            with logs_kept_on_failure(f"chart-{test.__name__}"):
+                check(test.__name__.replace("_", " "), test(helm))
+            if len(failed) > failed_count:
+                report_logs(f"chart-{test.__name__}")
         # Helm waits most of the time.
         with ThreadPoolExecutor(len(cases.UPGRADES)) as pool:
             found = pool.map(lambda case: list(upgrade(helm, *case)), cases.UPGRADES.values())

@@ -16,6 +16,7 @@ from groups import enrollment, groups, large_group, sleep
 from hub import crowd, large_fleet, overview, unready_hub
 from links import lost_phone
 from moves import moves
+from node_logs import logs_kept_on_failure, report_logs
 from space import space
 from people import people, provider
 from rig import PHONE, Browser, button, link, node, program, sees
@@ -193,7 +194,11 @@ def main():
         browser = Browser(playwright, arguments.pictures)
         for name in arguments.names or usual:
             browser.test = name
-            tests[name](browser)
+            problems_count = len(browser.problems)
+            with logs_kept_on_failure(f"console-{name}"):
+                tests[name](browser)
+            if len(browser.problems) > problems_count:
+                report_logs(f"console-{name}")
         if browser.problems:
             raise SystemExit("\n".join(browser.problems))
     print("the console works")

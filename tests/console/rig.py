@@ -13,6 +13,7 @@ from pathlib import Path
 
 import zxingcpp
 from axe_playwright_python.sync_playwright import Axe
+from node_logs import Log
 from PIL import Image
 from playwright.sync_api import expect
 from ports import reserve_port
@@ -31,22 +32,22 @@ expect.set_options(timeout=PATIENCE_MS)
 def program(pattern, count, *arguments, executable=NODE, **variables):
     """Runs the program, and returns the groups of `pattern` in its output after `count` lines have matched."""
     environment = {"PATH": os.environ["PATH"], "NO_COLOR": "1", **variables}
-    with tempfile.TemporaryFile("w+") as log:
-        process = subprocess.Popen([executable, *arguments], env=environment, stdout=log, stderr=subprocess.STDOUT)
+    log = Log(variables.get("HOSTNAME") or Path(executable).name)
+    with log.new_run() as file:
+        process = subprocess.Popen([executable, *arguments], env=environment, stdout=file, stderr=subprocess.STDOUT)
         try:
             deadline = time.monotonic() + PATIENCE_MS / 1000
             found = []
             while len(found) < count:
-                log.seek(0)
-                found = re.findall(pattern, log.read())
+                found = re.findall(pattern, log.read_text())
                 if process.poll() is not None or time.monotonic() > deadline:
-                    log.seek(0)
-                    raise SystemExit(log.read())
+                    raise SystemExit(log.read_text())
                 time.sleep(0.1)
             yield found
         finally:
             process.terminate()
             process.wait()
+            log.is_finished = True
 
 
 def output(*arguments, **variables):
@@ -82,11 +83,12 @@ class Node:
 def node(name, peer=None, **variables):
     """Runs a node that needs tokens, in the formation of `peer` or in a new one."""
     secret = peer.secret if peer else output("secret")
+    port = str(reserve_port())
     with tempfile.TemporaryDirectory() as folder:
         variables = {
             "PEAT_FORMATION_SECRET": secret, "HOSTNAME": name, "PEAT_DATA_DIR": folder, "PEAT_HTTP_ACCESS": "token",
             "PEAT_DISCOVERY": "static", "PEAT_STATIC_PEERS": peer.as_peer() if peer else f"{name}@127.0.0.1:1",
-            "PEAT_BROKER_PORT": "0", "PEAT_IROH_BIND_PORT": "0", **variables,
+            "PEAT_BROKER_PORT": port, "PEAT_IROH_BIND_PORT": port, **variables,
         }
         with program(r"Broker listening on (http://[^\s\"]+)", 1, **variables) as [url]:
             yield Node(url, secret)

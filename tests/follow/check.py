@@ -16,6 +16,7 @@ from pathlib import Path
 
 import nats
 import psycopg
+from node_logs import Log, logs_kept_on_failure
 from ports import reserve_port
 
 ROOT = Path(__file__).resolve().parents[2]
@@ -36,15 +37,15 @@ def until(condition, describe):
 class Program:
     """A process that can crash and start again. `ready` is a pattern in its output."""
 
-    def __init__(self, command, ready, user=None, crash=signal.SIGKILL, **variables):
+    def __init__(self, name, command, ready, user=None, crash=signal.SIGKILL, **variables):
         self.command, self.ready, self.user, self.signal = command, ready, user, crash
         self.variables = {"PATH": os.environ["PATH"], "HOME": folder, **variables}
-        self.log = Path(tempfile.mkdtemp(dir=folder)) / "log"
+        self.log = Log(name)
         cleanup.callback(self.crash)
         self.announced = self.start()
 
     def start(self):
-        with self.log.open("w") as log:
+        with self.log.new_run() as log:
             self.process = subprocess.Popen(self.command, env=self.variables, user=self.user, cwd=folder, stdout=log, stderr=log)
         return self.logged(self.ready)
 
@@ -62,6 +63,7 @@ class Orders:
     def __init__(self):
         self.port, self.expected, self.total = str(reserve_port()), {}, 0
         self.node = Program(
+            "node",
             [NODE],
             "Broker listening",
             PEAT_FORMATION_SECRET=subprocess.check_output([NODE, "secret"], text=True),
@@ -89,9 +91,9 @@ class Orders:
         self.write("abc"[self.total % 3], None)
 
     def follow(self, example, server):
-        receiver = Program([sys.executable, "-B", ROOT / "examples/follow" / example, server], r"http://\S+", PORT=str(reserve_port()))
+        receiver = Program(Path(example).stem, [sys.executable, "-B", ROOT / "examples/follow" / example, server], r"http://\S+", PORT=str(reserve_port()))
         command = [NODE, "follow", "orders", "--to", receiver.announced, "--batch", "500"]
-        return receiver, Program(command, "sending orders", PEAT_BROKER_PORT=self.port)
+        return receiver, Program(f"follow-{Path(example).stem}", command, "sending orders", PEAT_BROKER_PORT=self.port)
 
 
 def rows(url, query):
@@ -125,8 +127,8 @@ def main():
     port = str(reserve_port())
     database, broker = f"postgresql://test@/postgres?host={folder}", f"nats://127.0.0.1:{port}"
     servers = [
-        Program(["postgres", "-D", "db", "-k", folder, "-h", ""], "ready to accept", DATABASE_USER, signal.SIGQUIT),
-        Program(["nats-server", "-js", "-sd", folder, "-a", "127.0.0.1", "-p", port], "Server is ready", crash=signal.SIGINT),
+        Program("postgres", ["postgres", "-D", "db", "-k", folder, "-h", ""], "ready to accept", DATABASE_USER, signal.SIGQUIT),
+        Program("nats", ["nats-server", "-js", "-sd", folder, "-a", "127.0.0.1", "-p", port], "Server is ready", crash=signal.SIGINT),
     ]
     orders = Orders()
     orders.work()
@@ -166,5 +168,5 @@ def main():
     print("ok: the query of the page, also with U+0000")
 
 
-with tempfile.TemporaryDirectory() as folder, ExitStack() as cleanup:
+with logs_kept_on_failure("follow"), tempfile.TemporaryDirectory() as folder, ExitStack() as cleanup:
     main()

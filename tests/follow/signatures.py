@@ -10,6 +10,7 @@ import time
 from contextlib import ExitStack
 from http.server import BaseHTTPRequestHandler, HTTPServer
 
+from node_logs import Log, logs_kept_on_failure
 from standardwebhooks import Webhook, WebhookVerificationError
 
 NODE = os.environ["NODE"]
@@ -34,15 +35,18 @@ def secret(length: int) -> str:
     return "whsec_" + base64.b64encode(os.urandom(length)).decode()
 
 
-def start(*arguments: str, **variables: str) -> None:
-    process = subprocess.Popen([NODE, *arguments], env={"HOME": folder, **variables}, stdout=log, stderr=log)
+def start(*arguments: str, **variables: str) -> Log:
+    log = Log(arguments[0] if arguments else "node")
+    with log.new_run() as file:
+        process = subprocess.Popen([NODE, *arguments], env={"HOME": folder, **variables}, stdout=file, stderr=file)
     cleanup.callback(process.wait)
     cleanup.callback(process.kill)
+    return log
 
 
 def start_node() -> str:
     formation = subprocess.check_output([NODE, "secret"], text=True)
-    start(
+    log = start(
         PEAT_FORMATION_SECRET=formation,
         HOSTNAME="a",
         PEAT_DISCOVERY="none",
@@ -52,12 +56,9 @@ def start_node() -> str:
         NO_COLOR="1",
     )
     deadline = time.monotonic() + PATIENCE_SECS
-    with open(log.name) as output:
-        text = ""
-        while not (found := re.search(r"Broker listening.*?(127\.0\.0\.1:\d+)\D", text)):
-            assert time.monotonic() < deadline, text
-            time.sleep(0.1)
-            text += output.read()
+    while not (found := re.search(r"Broker listening.*?(127\.0\.0\.1:\d+)\D", log.read_text())):
+        assert time.monotonic() < deadline, log.read_text()
+        time.sleep(0.1)
     return f"http://{found[1]}"
 
 
@@ -91,5 +92,5 @@ def main() -> None:
     print("ok: a repeated request has the same id and a new time")
 
 
-with tempfile.TemporaryDirectory() as folder, open(f"{folder}/log", "ab") as log, ExitStack() as cleanup:
+with logs_kept_on_failure("follow-signatures"), tempfile.TemporaryDirectory() as folder, ExitStack() as cleanup:
     main()

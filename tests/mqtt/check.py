@@ -14,6 +14,7 @@ from collections.abc import Callable
 from contextlib import ExitStack
 from pathlib import Path
 
+from node_logs import Log, logs_kept_on_failure
 from paho.mqtt.client import Client
 from paho.mqtt.enums import CallbackAPIVersion
 from ports import reserve_port
@@ -42,14 +43,14 @@ def wait_for_port(port: int, program: "Program") -> None:
 class Program:
     """A process that can stop and start again."""
 
-    def __init__(self, log: Path, command: list[str], **variables: str) -> None:
-        self.log = log
+    def __init__(self, name: str, command: list[str], **variables: str) -> None:
+        self.log = Log(name)
         self.command = command
         self.variables = {"PATH": os.environ["PATH"], **variables}
         self.start()
 
     def start(self) -> None:
-        with self.log.open("w") as log:
+        with self.log.new_run() as log:
             self.process = subprocess.Popen(self.command, env=self.variables, stdout=log, stderr=log)
 
     def stop(self, how: signal.Signals = signal.SIGKILL) -> None:
@@ -82,13 +83,13 @@ class Truck:
             f"user root\nlistener {self.broker_port} 127.0.0.1\nallow_anonymous true\n"
             f"persistence true\npersistence_location {folder}/\n"
         )
-        self.broker = Program(folder / "broker.log", ["mosquitto", "-c", str(settings)])
+        self.broker = Program("broker", ["mosquitto", "-c", str(settings)])
         cleanup.callback(self.broker.stop)
         wait_for_port(self.broker_port, self.broker)
 
         self.node_port = reserve_port()
         self.node = Program(
-            folder / "node.log",
+            "node",
             [NODE],
             PEAT_FORMATION_SECRET=invite(self.node_port),
             PEAT_DATA_DIR=str(folder / "data"),
@@ -100,7 +101,7 @@ class Truck:
 
         places = ["--node", f"http://127.0.0.1:{self.node_port}", "--broker-port", str(self.broker_port)]
         command = [sys.executable, str(EXAMPLE), "cabin/#", "--prefix", "truck-7", *places]
-        self.example = Program(folder / "example.log", command)
+        self.example = Program("example", command)
         cleanup.callback(self.example.stop)
         self.example.wait_for_line("Subscribed")
 
@@ -201,7 +202,7 @@ def topics_that_are_no_longer_named_are_forgotten_and_waiting_messages_stay(truc
 
 
 def main() -> None:
-    with tempfile.TemporaryDirectory() as folder, ExitStack() as cleanup:
+    with logs_kept_on_failure("mqtt"), tempfile.TemporaryDirectory() as folder, ExitStack() as cleanup:
         truck = Truck(Path(folder), cleanup)
         for test in (
             each_kind_of_payload_becomes_a_document,

@@ -10,7 +10,7 @@ import { Worker } from 'node:worker_threads';
 import { build } from 'esbuild';
 import { open } from 'peat-mesh';
 import { StartFailed, startNode } from 'peat-mesh/local-node';
-import { PACKAGE, PROGRAMS, becomes, folder, until } from './rig.js';
+import { PACKAGE, PROGRAMS, becomes, folder, reservePort, until } from './rig.js';
 
 const temporary = folder();
 Object.assign(process.env, { PATH: PROGRAMS, TMPDIR: temporary });
@@ -18,6 +18,8 @@ const ENTRY = JSON.stringify(import.meta.resolve('peat-mesh/local-node'));
 
 const listens = (url) => fetch(`${url}/api/v1/health`).then(() => true, () => false);
 const isGone = async (url) => !(await listens(url)) && readdirSync(temporary).length === 0;
+/** Options for a node whose port must stay closed after its end. */
+const onReservedPort = async () => ({ variables: { PEAT_BROKER_PORT: `${await reservePort()}` } });
 
 function request({ url, token }, method, body) {
   const headers = { authorization: `Bearer ${token}`, 'content-type': 'application/json' };
@@ -34,7 +36,7 @@ test('nodes are apart, need their token, inherit no settings and leave nothing',
   const real = folder();
   Object.assign(process.env, { PEAT_DATA_DIR: real, HOSTNAME: 'real' });
   t.after(() => delete process.env.PEAT_DATA_DIR);
-  const [one, two] = await Promise.all([started(t), started(t)]);
+  const [one, two] = await Promise.all([started(t, await onReservedPort()), started(t)]);
   assert.match(one.url, /^http:\/\/127\.0\.0\.1:\d+$/);
   assert.equal((await request(one, 'PUT', { knots: 12 })).status, 201);
   assert.equal((await request(two, 'GET')).status, 404);
@@ -67,7 +69,7 @@ test('phone gets from an invited device what its hub has', async (t) => {
 
 for (const end of ['is killed', 'has nothing left to do']) {
   test(`node ends when its parent ${end}`, async (t) => {
-    const code = `import { startNode } from ${ENTRY}; console.log((await startNode()).url); process.stdin.resume();`;
+    const code = `import { startNode } from ${ENTRY}; console.log((await startNode(${JSON.stringify(await onReservedPort())})).url); process.stdin.resume();`;
     const parent = spawn(process.execPath, ['--input-type=module', '-e', code], { stdio: ['pipe', 'pipe', 'inherit'] });
     t.after(() => parent.kill('SIGKILL'));
     const url = String(await once(parent.stdout, 'data')).trim();
@@ -79,7 +81,7 @@ for (const end of ['is killed', 'has nothing left to do']) {
 }
 
 test('node ends with the worker that has started it', async () => {
-  const code = `import(${ENTRY}).then(({ startNode }) => startNode()).then(({ url }) => require('node:worker_threads').parentPort.postMessage(url))`;
+  const code = `import(${ENTRY}).then(({ startNode }) => startNode(${JSON.stringify(await onReservedPort())})).then(({ url }) => require('node:worker_threads').parentPort.postMessage(url))`;
   const [url] = await once(new Worker(code, { eval: true }), 'message');
   await until(() => isGone(url));
 });

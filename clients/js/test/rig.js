@@ -10,6 +10,7 @@ import { connect, createServer } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { setTimeout as pause } from 'node:timers/promises';
+import { appendLog, finishLogs } from './node-logs.js';
 import { COMMITS, releasedPackage } from './releases.js';
 import { drivers, storageOf } from './storages.js';
 
@@ -28,8 +29,9 @@ export const WAIT_MS_MAX = 60_000;
 
 const root = mkdtempSync(join(tmpdir(), 'peat-js-'));
 const children = [];
-process.on('exit', () => {
+process.on('exit', (status) => {
   for (const child of children) child.kill('SIGKILL');
+  finishLogs(process.exitCode ?? status, root);
   rmSync(root, { recursive: true, force: true, maxRetries: 5 });
 });
 process.on('SIGTERM', () => process.exit(1));
@@ -62,6 +64,7 @@ export async function launch(program, parameters, options) {
   const port = await new Promise((resolve, reject) => {
     for (const stream of [child.stdout, child.stderr]) {
       stream.on('data', (text) => {
+        appendLog(options.env?.HOSTNAME ?? 'node', text);
         const found = (log += text).match(/Broker listening on https?:\S*:(\d+)/);
         if (found) resolve(Number(found[1]));
       });

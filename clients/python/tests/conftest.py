@@ -3,15 +3,28 @@
 import asyncio
 import inspect
 import socket
-from collections.abc import AsyncIterator, Callable, Iterator
+from collections.abc import AsyncIterator, Callable, Generator, Iterator
 from contextlib import ExitStack, closing
 from typing import Any, cast
 from uuid import uuid4
 
 import pytest
 from link import Link
+from node_logs import forget_finished_logs, keep_logs
 from peat_mesh import AsyncClient, Client
 from processes import Node
+
+
+def pytest_runtest_logstart() -> None:
+    forget_finished_logs()
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_runtest_makereport(item: pytest.Item) -> Generator[None, pytest.TestReport, pytest.TestReport]:
+    report = yield
+    if report.failed and (line := keep_logs(f"python-{item.name}")):
+        report.sections.append(("Logs", line))
+    return report
 
 
 class Awaited:

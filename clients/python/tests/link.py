@@ -6,6 +6,8 @@ from collections.abc import Callable
 from contextlib import suppress
 from threading import Thread
 
+from ports import reserve_port
+
 PIECE_BYTES = 65536
 
 
@@ -25,7 +27,8 @@ class Link:
         self._left_bytes: int | None = None
         self._after_break: Callable[[], object] = lambda: None
         self._sockets: list[socket.socket] = []
-        self._listener = socket.create_server(("127.0.0.1", 0))
+        # Tests rely on this port rejecting connections after `close`.
+        self._listener = socket.create_server(("127.0.0.1", reserve_port()))
         self.url = f"http://127.0.0.1:{self._listener.getsockname()[1]}"
         Thread(target=self._accept, daemon=True).start()
 

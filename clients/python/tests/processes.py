@@ -3,9 +3,10 @@
 import os
 import re
 import subprocess
+import time
 from pathlib import Path
-from threading import Thread
 
+from node_logs import Log
 from ports import reserve_port
 
 PROGRAM = os.environ["NODE"]
@@ -19,6 +20,8 @@ class Node:
     """A node that keeps its data and its port across a restart. By default, it has no peers."""
 
     def __init__(self, folder: Path, name: str, **variables: str) -> None:
+        self._log = Log(name)
+        port = str(reserve_port())
         self.variables = {
             "HOSTNAME": name,
             "NO_COLOR": "1",
@@ -26,30 +29,24 @@ class Node:
             "PEAT_DATA_DIR": str(folder / name),
             "PEAT_FORMATION_SECRET": new_secret(),
             "PEAT_DISCOVERY": "none",
-            "PEAT_BROKER_PORT": str(reserve_port()),
-            "PEAT_IROH_BIND_PORT": "0",
+            "PEAT_BROKER_PORT": port,
+            "PEAT_IROH_BIND_PORT": port,
             **variables,
         }
         self.start()
 
     def start(self) -> None:
-        self._process = subprocess.Popen(
-            [PROGRAM], env=self.variables, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True
-        )
-        assert self._process.stdout
-        log = ""
+        with self._log.new_run() as log:
+            self._process = subprocess.Popen([PROGRAM], env=self.variables, stdout=log, stderr=log)
         try:
-            while not (found := re.search(r"Broker listening on \S*:(\d+)", log)):
-                line = self._process.stdout.readline()
-                assert line, f"the node has ended:\n{log}"
-                log += line
+            while not (found := re.search(r"Broker listening on \S*:(\d+)\D", self._log.read_text())):
+                assert self._process.poll() is None, f"the node has ended:\n{self._log.read_text()}"
+                time.sleep(0.01)
         except BaseException:
             self._process.kill()
             raise
         self.port = int(found[1])
         self.url = f"http://127.0.0.1:{self.port}"
-        # A full pipe would block the node.
-        Thread(target=self._process.stdout.read, daemon=True).start()
 
     def kill(self) -> None:
         self._process.kill()
@@ -63,3 +60,4 @@ class Node:
 
     def __exit__(self, *_: object) -> None:
         self.kill()
+        self._log.is_finished = True

@@ -12,6 +12,7 @@ from pathlib import Path
 
 import pytest
 from peat_mesh import LocalNode, Refused, StartFailed, start_node, start_node_async
+from ports import reserve_port
 from processes import PROGRAM, new_secret
 
 
@@ -38,6 +39,11 @@ def listens(url: str) -> bool:
         return probe.connect_ex(("127.0.0.1", int(url.rsplit(":", 1)[1]))) == 0
 
 
+def reserved_port() -> dict[str, str]:
+    """Returns the variables for a node whose port must stay closed after its end."""
+    return {"PEAT_BROKER_PORT": str(reserve_port())}
+
+
 def command(node: LocalNode, *words: str) -> str:
     return subprocess.check_output([PROGRAM, *words, "--node", node.url], env={"PEAT_TOKEN": node.token}, text=True)
 
@@ -49,7 +55,12 @@ def script(path: Path, text: str) -> Path:
 
 
 def test_nodes_are_apart_need_their_token_and_leave_nothing(temporary: Path) -> None:
-    with start_node() as one, start_node() as two, one.client() as first, two.client() as second:
+    with (
+        start_node(variables=reserved_port()) as one,
+        start_node() as two,
+        one.client() as first,
+        two.client() as second,
+    ):
         first.put("ships", "ada", {"knots": 12})
         assert second.get("ships", "ada") is None
         assert one.url.startswith("http://127.0.0.1:") and one.folder.parent == temporary
@@ -78,7 +89,7 @@ def test_node_inherits_no_settings(tmp_path: Path, monkeypatch: pytest.MonkeyPat
 
 def test_async_service_is_an_invited_device_also_offline(tmp_path: Path) -> None:
     async def report(invitation: str, knots: int, acks: int) -> None:
-        node = await start_node_async(tmp_path / "ada", secret=invitation)
+        node = await start_node_async(tmp_path / "ada", secret=invitation, variables=reserved_port())
         async with node, node.async_client() as mesh:
             assert node.name == "ada"
             await mesh.put("ships", "ada", {"knots": knots}, acks=acks, acks_timeout_secs=30)
@@ -115,9 +126,9 @@ def test_node_outlives_the_thread_that_has_started_it() -> None:
 
 @pytest.mark.parametrize("is_killed", [True, False])
 def test_node_ends_with_its_parent(is_killed: bool, temporary: Path) -> None:
-    code = """
+    code = f"""
 import sys, threading, peat_mesh
-threading.Thread(target=lambda: print(peat_mesh.start_node().url, flush=True)).start()
+threading.Thread(target=lambda: print(peat_mesh.start_node(variables={reserved_port()}).url, flush=True)).start()
 sys.stdin.read()
 """
     with subprocess.Popen([sys.executable, "-c", code], stdin=subprocess.PIPE, stdout=subprocess.PIPE) as parent:
