@@ -21,6 +21,7 @@ pub(crate) use markers::split_cuts;
 pub use rules::RuleCopy;
 pub use surplus::Surplus;
 pub(crate) use surplus::SurplusFate;
+pub use withdrawn::{PageRead, WithdrawalRead};
 
 use crate::document::{self, ActorId, Document, DocumentError, KnownChanges, OpSet};
 use crate::heads::{ChangeHash, Heads};

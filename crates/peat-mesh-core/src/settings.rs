@@ -3,8 +3,6 @@
 //! Code that treats several kinds matches on [`SettingKind`] without `_`. So after a new line in the table, the compiler names each
 //! place that must decide about it.
 
-use crate::membership::Capabilities;
-
 /// Makes the enum, its list and both directions of its names from one table, so that none of them can lack a kind.
 macro_rules! setting_kinds {
     ($($(#[$doc:meta])* $kind:ident = $collection:literal,)*) => {
@@ -65,15 +63,6 @@ setting_kinds! {
     Applied = "_applied",
 }
 
-/// Which settings of one kind a leaf gets.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum LeafSettings {
-    None,
-    /// Those of the collections that the leaf reads or writes.
-    OfItsCollections,
-    All,
-}
-
 impl SettingKind {
     /// Returns whether this kind restricts access. The writer commits it before the documents that wait with it, so that no reader
     /// sees a document without its restriction.
@@ -85,18 +74,6 @@ impl SettingKind {
             Latest | Schema | Index | Retention | Token | Login | Repair | FormerKey | Drop | Applied => {
                 false
             }
-        }
-    }
-
-    /// Returns what a leaf gets if it has these capabilities in common with its hub. Both ends compute this and must agree, so a
-    /// further kind for leaves needs a new capability.
-    pub(crate) fn for_leaves(self, shared: Capabilities) -> LeafSettings {
-        use SettingKind::*;
-        match self {
-            Block | Repair => LeafSettings::All,
-            Rule | Latest | Index => LeafSettings::OfItsCollections,
-            Schema if shared.has(Capabilities::HUBS_DECIDE) => LeafSettings::OfItsCollections,
-            Schema | Retention | Token | Login | FormerKey | Drop | Applied => LeafSettings::None,
         }
     }
 

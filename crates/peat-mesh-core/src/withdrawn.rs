@@ -12,8 +12,7 @@
 use crate::document::HistorySummary;
 use crate::heads::Heads;
 use crate::id::{ConnId, DocId, EndpointId};
-use crate::latest::{Anchor, KnownWrites, Lineage};
-use crate::membership::MemberRights;
+use crate::latest::{KnownWrites, Lineage};
 use crate::scope::Collections;
 
 /// Most documents in a page.
@@ -57,7 +56,7 @@ pub(crate) struct RowSummary {
 pub struct CopyQuestion {
     /// The answer repeats it.
     pub(crate) number: u64,
-    /// The run and the time of each [`Anchor`] of the keyspace.
+    /// The run and the time of each [`Anchor`](crate::latest::Anchor) of the keyspace.
     pub(crate) points: Vec<(u64, u64)>,
     pub(crate) copies: Vec<WithdrawnCopy>,
 }
@@ -71,31 +70,7 @@ pub struct LeavingDocument {
     pub(crate) files: Vec<[u8; 32]>,
 }
 
-/// A read that must not run on the thread of the engine or of the writer.
-#[derive(Debug)]
-pub enum WithdrawalRead {
-    /// At a device.
-    List(PageRead),
-    /// At a hub.
-    Prove(ProofRead),
-}
-
-/// Reads the next documents of a keyspace that are outside `rights` and `spared`.
-#[derive(Debug)]
-pub struct PageRead {
-    /// The number for [`WithdrawalNews::Listed`].
-    pub number: u64,
-    /// The name of the collection in the store.
-    pub keyspace: String,
-    pub(crate) after: Option<DocId>,
-    pub(crate) rights: MemberRights,
-    pub(crate) spared: Collections,
-    pub(crate) anchors: Vec<Anchor>,
-    /// The time of the node, in milliseconds since 1970.
-    pub(crate) clock_ms: u64,
-}
-
-/// The result of a [`PageRead`].
+/// The result of a [`PageRead`](crate::read::PageRead).
 #[derive(Debug, Default)]
 pub struct WithdrawnPage {
     pub(crate) documents: Vec<(LeavingDocument, WithdrawnCopy)>,
@@ -124,7 +99,7 @@ pub struct ProofRead {
     pub(crate) reached: Lineage,
 }
 
-/// The result of a [`WithdrawalRead`].
+/// The result of a [`WithdrawalRead`](crate::read::WithdrawalRead).
 #[derive(Debug)]
 pub enum WithdrawalNews {
     /// The page with this number, or why it cannot be read.

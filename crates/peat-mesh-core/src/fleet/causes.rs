@@ -127,7 +127,8 @@ impl KnownFleet {
 
 /// Returns false if the policy of a leaf is known not to fetch a file of this size.
 fn may_fetch(health: &LeafHealth, device: &MemberRecord, doc: &DocId, bytes: u64) -> bool {
-    let policy = health.policies.as_ref().map(|policies| policies.of_document(doc, Some(device.rights())));
+    let is_own = device.rights().reads_by_prefix(doc);
+    let policy = health.policies.as_ref().map(|policies| policies.of_document(doc, is_own));
     policy.map(Policy::fetched_bytes_max).is_none_or(|max| max.is_some_and(|max| bytes <= max))
 }
 

@@ -4,10 +4,12 @@ use super::AnswerError;
 use crate::document::HistorySummary;
 use crate::id::DocId;
 use crate::index::{blob_refs, conflict_files};
-use crate::latest::{LINEAGE_UNSTORED_MS_MAX, Row};
+use crate::latest::{Anchor, LINEAGE_UNSTORED_MS_MAX, Row};
+use crate::membership::MemberRights;
+use crate::scope::Collections;
 use crate::store::{BuildProgress, DocumentMeta, Store, StoreError};
 use crate::withdrawn::{
-    CopyWrites, LeavingDocument, PAGE_DOCUMENTS_COUNT_MAX, POINTS_COUNT_MAX, PageRead, ProofRead, RowSummary,
+    CopyWrites, LeavingDocument, PAGE_DOCUMENTS_COUNT_MAX, POINTS_COUNT_MAX, ProofRead, RowSummary,
     SUMMARY_ENTRIES_COUNT_MAX, WithdrawnCopy, WithdrawnPage,
 };
 
@@ -15,6 +17,30 @@ use crate::withdrawn::{
 const READ_BYTES_TARGET: u64 = 1024 * 1024;
 /// A read ends with the document with which it has reached this many files.
 const FILES_COUNT_TARGET: usize = 1_024;
+
+/// A read that must not run on the thread of the engine or of the writer.
+#[derive(Debug)]
+pub enum WithdrawalRead {
+    /// At a device.
+    List(PageRead),
+    /// At a hub.
+    Prove(ProofRead),
+}
+
+/// Reads the next documents of a keyspace that are outside `rights` and `spared`.
+#[derive(Debug)]
+pub struct PageRead {
+    /// The number for [`WithdrawalNews::Listed`](crate::withdrawn::WithdrawalNews::Listed).
+    pub number: u64,
+    /// The name of the collection in the store.
+    pub keyspace: String,
+    pub(crate) after: Option<DocId>,
+    pub(crate) rights: MemberRights,
+    pub(crate) spared: Collections,
+    pub(crate) anchors: Vec<Anchor>,
+    /// The time of the node, in milliseconds since 1970.
+    pub(crate) clock_ms: u64,
+}
 
 impl PageRead {
     /// Returns the page. `has_file` returns whether the file with this hash is complete on this node.
@@ -160,7 +186,6 @@ mod tests {
     use super::*;
     use crate::heads::Heads;
     use crate::id::{ConnId, EndpointId};
-    use crate::scope::Collections;
     use crate::store::MemoryStore;
     use crate::withdrawn::{CopyQuestion, ProofTicket};
     use crate::write::{DocumentWriter, WriteOp, WriteRequest};

@@ -19,13 +19,13 @@ use crate::latest::{RowNote, SharedRows};
 use crate::membership::{Admission, LeafStanding, ListRecord, TrialOrder, TrialResult};
 use crate::parts::{PartReply, PartWork};
 use crate::presence::PathStats;
-use crate::read::{ReadReply, ReadRequest};
+use crate::read::{ReadReply, ReadRequest, WithdrawalRead};
 use crate::shares::ShareNews;
 use crate::store::DocumentChange;
 use crate::sync::violations::Violation;
 use crate::take::{EvictResult, EvictStep, TakeOrder};
 use crate::wire::{ChangesFrame, DeliveryReceipt, Frame, Hello, LeafHealth, LeafReport};
-use crate::withdrawn::{WithdrawalNews, WithdrawalRead};
+use crate::withdrawn::WithdrawalNews;
 use crate::write::{Source, WriteHost, WriteOp, WriteOptions, WriteOutcome, WriteRequest, WriterNews};
 
 pub use crate::id::Distance;

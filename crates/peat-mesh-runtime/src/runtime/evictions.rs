@@ -5,10 +5,10 @@ use std::time::Duration;
 
 use futures_util::stream;
 use peat_mesh_core::index::blob_refs;
+use peat_mesh_core::read::WithdrawalRead;
 use peat_mesh_core::store::IndexRange;
 use peat_mesh_core::sync::io::Input;
 use peat_mesh_core::take::{EvictStep, EvictWork};
-use peat_mesh_core::withdrawn::WithdrawalRead;
 use peat_mesh_core::{EndpointId, NodeName};
 use tokio::sync::Semaphore;
 use tokio::task::JoinSet;

@@ -2,7 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use peat_mesh_core::withdrawn::{ProofRead, WithdrawalNews, WithdrawalRead};
+use peat_mesh_core::read::WithdrawalRead;
+use peat_mesh_core::withdrawn::{ProofRead, WithdrawalNews};
 use tokio::sync::Semaphore;
 
 use crate::blobs::api::BlobHash;

@@ -3,11 +3,10 @@
 use peat_mesh_core::fleet::ReceiptDraft;
 use peat_mesh_core::membership::TrialOrder;
 use peat_mesh_core::parts::PartReply;
-use peat_mesh_core::read::{ReadRequest, answer};
+use peat_mesh_core::read::{ReadRequest, WithdrawalRead, answer};
 use peat_mesh_core::sync::io::{DialError, Disconnect, Distance, GroupInput, Input};
 use peat_mesh_core::take::EvictStep;
 use peat_mesh_core::wire::{Frame, HEADER_BYTES, Hello};
-use peat_mesh_core::withdrawn::WithdrawalRead;
 use peat_mesh_core::write::SlowJob;
 use peat_mesh_core::{ConnId, EndpointId};
 

@@ -1,9 +1,10 @@
 //! Nodes that take only some collections, and evict the other ones; and leaves that remove withdrawn documents.
 
 use peat_mesh_core::DocId;
+use peat_mesh_core::read::WithdrawalRead;
 use peat_mesh_core::sync::io::Input;
 use peat_mesh_core::take::{EvictStep, EvictWork, Eviction};
-use peat_mesh_core::withdrawn::{WithdrawalNews, WithdrawalRead};
+use peat_mesh_core::withdrawn::WithdrawalNews;
 use peat_mesh_core::write::WriterNews;
 
 use super::World;

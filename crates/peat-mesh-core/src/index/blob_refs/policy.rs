@@ -9,7 +9,6 @@ use std::fmt;
 
 use crate::id::{DocId, check_collection};
 use crate::limits;
-use crate::membership::MemberRights;
 
 /// Largest blob that [`Policy::Small`] fetches, in bytes.
 pub const SMALL_BYTES_MAX: u64 = 16 * 1024 * 1024;
@@ -72,10 +71,10 @@ impl Policies {
         self.chosen(collection).unwrap_or_default()
     }
 
-    /// Returns the policy for the blobs of a document. A leaf with these rights needs those under its own prefixes while it is offline.
+    /// Returns the policy for the blobs of a document. `is_own` says that this node is a leaf and that the document
+    /// is under one of its own prefixes. The leaf needs those blobs while it is offline.
     #[must_use]
-    pub fn of_document(&self, doc: &DocId, leaf: Option<&MemberRights>) -> Policy {
-        let is_own = leaf.is_some_and(|rights| rights.reads_by_prefix(doc));
+    pub fn of_document(&self, doc: &DocId, is_own: bool) -> Policy {
         self.chosen(doc.collection()).unwrap_or(if is_own { Policy::Small } else { Policy::Lazy })
     }
 

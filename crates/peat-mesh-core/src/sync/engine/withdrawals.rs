@@ -7,6 +7,7 @@ use super::Engine;
 use crate::id::{ConnId, DocId, EndpointId, row_keyspace};
 use crate::latest::{Lineage, SETTINGS};
 use crate::membership::{Capabilities, MemberRights};
+use crate::read::WithdrawalRead;
 use crate::scope::Collections;
 use crate::sync::io::Effect;
 use crate::sync::replication::withdrawals::{WithdrawalStep, Withdrawals};
@@ -14,7 +15,7 @@ use crate::sync::session::Session;
 use crate::sync::session::role::SessionRole;
 use crate::take::Eviction;
 use crate::wire::{Frame, WithdrawalFrame};
-use crate::withdrawn::{CopyQuestion, ProofRead, ProofTicket, WithdrawalNews, WithdrawalRead};
+use crate::withdrawn::{CopyQuestion, ProofRead, ProofTicket, WithdrawalNews};
 
 /// What a hub keeps about the withdrawn documents of its leaves.
 #[derive(Debug, Default)]

@@ -11,9 +11,10 @@ use crate::id::{ConnId, DocId, collection_of};
 use crate::index::fingerprints::{Fingerprints, Prefix};
 use crate::limits;
 use crate::membership::MemberRights;
+use crate::read::PageRead;
 use crate::scope::{Collections, Coverage};
 use crate::take::{EvictStep, EvictWork, Eviction, TakeOrder};
-use crate::withdrawn::{CopyQuestion, FILES_COUNT_MAX, LeavingDocument, PageRead, WithdrawnPage};
+use crate::withdrawn::{CopyQuestion, FILES_COUNT_MAX, LeavingDocument, WithdrawnPage};
 
 /// Pause after the first pass that has left documents, in milliseconds. It doubles with each further one, up to a day.
 const AGAIN_MS: u64 = 2_000;

@@ -15,7 +15,7 @@ use crate::limits;
 use crate::membership::{Capabilities, MemberRights};
 use crate::presence::{Label, NodeRecord, StartPhase};
 use crate::scope::Collections;
-use crate::settings::{LeafSettings, SettingKind};
+use crate::settings::SettingKind;
 use crate::sync::io::Input;
 use crate::sync::replication::intake::Intake;
 use crate::sync::session::Session;
@@ -30,11 +30,32 @@ const ALL: &str = "*";
 /// Stands for all prefixes of a collection.
 const WHOLE: &str = "";
 
+/// Which settings of one kind a leaf gets.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum LeafSettings {
+    None,
+    /// Those of the collections that the leaf reads or writes.
+    OfItsCollections,
+    All,
+}
+
+/// Returns what a leaf gets if it has these capabilities in common with its hub. Both ends compute this and must agree, so a
+/// further kind for leaves needs a new capability.
+fn for_leaves(kind: SettingKind, shared: Capabilities) -> LeafSettings {
+    use SettingKind::*;
+    match kind {
+        Block | Repair => LeafSettings::All,
+        Rule | Latest | Index => LeafSettings::OfItsCollections,
+        Schema if shared.has(Capabilities::HUBS_DECIDE) => LeafSettings::OfItsCollections,
+        Schema | Retention | Token | Login | FormerKey | Drop | Applied => LeafSettings::None,
+    }
+}
+
 /// Returns the settings that a leaf gets, as whole collections and as partitions.
 pub(crate) fn settings_of(rights: &MemberRights, shared: Capabilities) -> BTreeSet<String> {
     let (collections, mut settings) = (rights.read.or(&rights.write), BTreeSet::new());
     for kind in SettingKind::ALL {
-        match (kind.for_leaves(shared), collections.names()) {
+        match (for_leaves(*kind, shared), collections.names()) {
             (LeafSettings::None, _) => {}
             (LeafSettings::OfItsCollections, Some(names)) => {
                 settings.extend(names.into_iter().map(|name| format!("{}/{name}", kind.collection())));

@@ -99,7 +99,8 @@ impl References {
 
     /// Returns the policy for the blobs of a document.
     fn policy_of(&self, doc: &DocId) -> Policy {
-        self.settings.policies.of_document(doc, self.leaf_rights.get())
+        let is_own = self.leaf_rights.get().is_some_and(|rights| rights.reads_by_prefix(doc));
+        self.settings.policies.of_document(doc, is_own)
     }
 
     /// Returns the rest of a range after a row, without the documents of its collection if none can have a higher policy.
