@@ -11,14 +11,10 @@ use crate::id::{DocId, NodeTag};
 use crate::latest::{HORIZON_MS, NewestWrite, Row, SETTINGS};
 use crate::membership::MemberRights;
 use crate::read::{self, AnswerError};
-use crate::store::{DocumentMeta, Origin, Store, StoreError};
+use crate::store::{DocumentMeta, Origin, Store, StoreError, own_tags};
 use crate::write::{Provenance, WriteOp, WriteOptions, WriteRequest};
 use crate::{limits, panics};
 
-/// The name of the note with the tags of the keys that this store has had, the newest first.
-const KEYS_NOTE: &str = "keys";
-/// Most tags in that note.
-const KEYS_COUNT_MAX: usize = 32;
 /// Most documents in one page.
 const PAGE_DOCUMENTS_COUNT_MAX: usize = 256;
 /// A page ends with the document with which it has read this many bytes.
@@ -29,23 +25,6 @@ const BRANCHES_COUNT_MAX: usize = 16;
 const EXACT_WRITES_COUNT: usize = 32;
 /// Longest time between a write and its commit, in milliseconds. An older write has come from a backup.
 const COMMIT_MS_MAX: u64 = 60_000;
-
-/// Records the key of this node at its start. A new invitation has another key, and the earlier writes must stay those of the node.
-///
-/// # Errors
-/// When the store fails.
-pub fn remember_key(store: &dyn Store, node: NodeTag) -> Result<(), StoreError> {
-    let tags: Vec<_> = own_tags(store, node)?.into_iter().map(|tag| tag.0).collect();
-    // Numbers can always be printed.
-    let text = serde_json::to_string(&tags).unwrap_or_default();
-    if store.note(KEYS_NOTE)? == text { Ok(()) } else { store.set_note(KEYS_NOTE, &text) }
-}
-
-pub(crate) fn own_tags(store: &dyn Store, node: NodeTag) -> Result<Vec<NodeTag>, StoreError> {
-    let noted: Vec<[u8; 8]> = serde_json::from_str(&store.note(KEYS_NOTE)?).unwrap_or_default();
-    let earlier = noted.into_iter().map(NodeTag).filter(|tag| *tag != node);
-    Ok([node].into_iter().chain(earlier).take(KEYS_COUNT_MAX).collect())
-}
 
 /// Returns the name of the note with the sequence number up to which this node has adopted its writes. Version 0.3 notes `yes`.
 fn progress_note(collection: &str) -> String {

@@ -9,15 +9,15 @@ use crate::clock::{ClockReading, ClockRule, ClockState};
 use crate::document::Thresholds;
 use crate::id::{DocId, EndpointId};
 use crate::index::fingerprints::Fingerprints;
+use crate::limits;
 use crate::membership::{LeafStanding, MemberList, MemberRights};
 use crate::presence::LocalNode;
 use crate::scope::LinkScopes;
-use crate::store::{SavedDocument, Store, StoreError};
+use crate::store::{SavedDocument, Store, StoreError, remember_key};
 use crate::sync::gossip::Gossip;
 use crate::sync::{Engine, StartOptions};
 use crate::take::Take;
 use crate::write::{self, DocumentWriter, FormerKeys, MarkerAuthority, QueueRule, WriteQueue};
-use crate::{adoption, limits};
 
 /// The settings of a node that its store does not have.
 #[derive(Debug)]
@@ -177,7 +177,7 @@ pub fn open<C, G>(
     }
     let fingerprints = files.fingerprints(store)?;
     // A node must start with a full disk, too. The next start tries again.
-    let _ = adoption::remember_key(store, id.tag());
+    let _ = remember_key(store, id.tag());
     let _ = keyring.map(|keyring| FormerKeys::read(store, keyring)?.remember(store));
 
     let mut engine = Engine::new(id, fingerprints, setup.seed);

@@ -9,18 +9,22 @@
 //! Any thread can read, and sees committed data only. One writer calls [`Store::commit`], which returns when everything is
 //! on disk, or fails and changes nothing. [`check_conformance`] checks this contract, and every store runs it.
 
+mod clock;
 mod conformance;
 mod index;
 mod memory;
+mod own_keys;
 mod range;
 
 use std::time::Duration;
 
 use bytes::Bytes;
 
+pub(crate) use clock::{read_clock, write_clock};
 pub use conformance::check as check_conformance;
 pub use index::{BuildProgress, BuildStep, IndexChanges, IndexKey, IndexRange, IndexRow, IndexState};
 pub use memory::MemoryStore;
+pub(crate) use own_keys::{own_tags, remember_key};
 pub use range::{BatchSize, Direction, IdRange, StoredBatch};
 
 use crate::document::MarkerKind;

@@ -86,8 +86,7 @@ use report::CommitDetails;
 pub use report::{CommitReport, Indexed, Upkeep, WriterNews};
 pub use request::{Condition, EditBase, Source, WriteOp, WriteOptions, WriteRequest};
 
-use crate::adoption::own_tags;
-use crate::clock::{ClockRule, StoredClock};
+use crate::clock::ClockRule;
 use crate::document::{ActorId, Thresholds};
 use crate::gaps::Gaps;
 use crate::heads::Heads;
@@ -98,7 +97,7 @@ use crate::limits;
 use crate::membership::MemberRights;
 use crate::query::EarlierFields;
 use crate::query::definition::DEFINITIONS;
-use crate::store::{DocWrite, DocumentChange, Store, StoreError};
+use crate::store::{DocWrite, DocumentChange, Store, StoreError, own_tags, read_clock};
 
 /// Whether the store has space for the writes of a commit.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -161,7 +160,7 @@ impl DocumentWriter {
         let indexes = indexes.with_definitions(store)?;
         indexes.build(store)?;
         indexes.begin(store)?;
-        let (gaps, clock) = (Gaps::read(store)?, StoredClock::read(store)?);
+        let (gaps, clock) = (Gaps::read(store)?, read_clock(store)?);
         let expired = expired::ExpiredCounter::read(store, &clock)?;
         let mut timeline = timeline::ClockTimeline::new(clock, actor[0]);
         let actor = ActorId::from(actor);

@@ -1,13 +1,8 @@
-//! What a node remembers about the time between two runs.
+//! What a node remembers about the time between two runs. `store/clock.rs` reads and writes it.
 
 use serde::{Deserialize, Serialize};
 
 use super::{CLOCK_MS_MAX, ClockReading};
-use crate::store::{Store, StoreError};
-
-const NOTE: &str = "clock";
-/// The last write is searched among this many changes. Expiries can have followed it.
-const LAST_CHANGES_COUNT: usize = 1_024;
 
 /// All times are in milliseconds since 1970. Older versions ignore the fields that they do not know.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -64,37 +59,6 @@ impl StoredSpan {
 impl StoredClock {
     /// Longest time between two notes while the next start needs one, in milliseconds. Each note costs a commit.
     pub(crate) const EVERY_MS: u64 = 600_000;
-
-    /// Reads the note, and completes it with the time of the last change.
-    pub(crate) fn read(store: &dyn Store) -> Result<Self, StoreError> {
-        let mut noted: Self = serde_json::from_str(&store.note(NOTE)?).unwrap_or_default();
-        let mut changed_ms = 0;
-        // An earlier change can have the time of a clock that was ahead.
-        let first_seq = store.last_seq()?.saturating_sub(LAST_CHANGES_COUNT as u64).max(noted.seq);
-        let changes = store.changes_since(first_seq, LAST_CHANGES_COUNT)?;
-        // A row that expires keeps the time of its write.
-        let any = changes.last().filter(|_| noted.seq == 0);
-        if let Some(last) = changes.iter().rfind(|change| !change.is_expired()).or(any) {
-            changed_ms = store.record(&last.doc)?.map_or(0, |record| record.changed_ms);
-        }
-        let latest_ms = noted.latest_ms.max(changed_ms);
-        // A jump gets a note of its own. So a later change shows that the node has run, or that version 0.2 has had the store.
-        let run_ms = (latest_ms - noted.latest_ms).min(Self::EVERY_MS);
-        let settled_ms = noted.settled_ms.map_or(latest_ms, |ms| ms.saturating_add(run_ms));
-        if noted.wall_ms.is_none() {
-            let (mark, shown_ms) = (StoredSpan::GUESSED, (latest_ms - run_ms) as i64);
-            let span = |(seq, from_ms)| StoredSpan { mark, seq, from_ms, shown_ms, is_guess: true };
-            noted.spans.extend(noted.guessed.map(span));
-            noted.has_had_peer = !store.sync_checkpoints()?.is_empty();
-        }
-        Ok(Self { latest_ms, settled_ms: (latest_ms > 0).then_some(settled_ms), run_ms, ..noted })
-    }
-
-    pub(crate) fn write(&self, store: &dyn Store) -> Result<(), StoreError> {
-        let note = Self { seq: store.last_seq()?, ..self.clone() };
-        // Numbers can always be printed.
-        store.set_note(NOTE, &serde_json::to_string(&note).unwrap_or_default())
-    }
 
     /// Returns the time from the note to the start of the present run, in milliseconds: what the wall clock has advanced. A clock
     /// that stands still without power makes it too short, so that writes live longer.

@@ -5,13 +5,12 @@
 
 use std::collections::BTreeMap;
 
-use crate::adoption::own_tags;
 use crate::document::chunk_headers;
 use crate::id::{DocId, NodeTag};
 use crate::latest::Row;
 use crate::membership::MemberRights;
 use crate::scope::Collections;
-use crate::store::{DocumentChange, Origin, Store, StoreError};
+use crate::store::{DocumentChange, Origin, Store, StoreError, own_tags};
 use crate::wire::StrandedWrites;
 
 /// The name of the note with the confirmations, the newest first.

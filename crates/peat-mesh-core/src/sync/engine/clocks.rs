@@ -1,9 +1,9 @@
 //! Tells peers the clocks of this node, and passes theirs to the election.
 
 use super::Engine;
-use crate::clock::{ClockReading, ClockState, PeerClock, StoredClock};
+use crate::clock::{ClockReading, ClockState, PeerClock};
 use crate::id::ConnId;
-use crate::store::{Store, StoreError};
+use crate::store::{Store, StoreError, read_clock};
 use crate::sync::io::Effect;
 use crate::sync::session::clock::REPORTED_MS_MIN;
 use crate::sync::session::without_leaves;
@@ -20,7 +20,7 @@ impl Engine {
         has_secret: bool,
         reading: ClockReading,
     ) -> Result<ClockState, StoreError> {
-        Ok(self.clocks.start(&StoredClock::read(store)?, has_secret, reading))
+        Ok(self.clocks.start(&read_clock(store)?, has_secret, reading))
     }
 
     /// Lets an invited device forget the time of its hubs. For simulations.

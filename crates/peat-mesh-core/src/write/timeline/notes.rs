@@ -6,7 +6,7 @@ use super::ClockTimeline;
 use super::span::RowClock;
 use crate::clock::{ClockReading, ClockRule, STEP_MS_MIN, StoredClock, StoredSpan};
 use crate::latest::MARKS_COUNT;
-use crate::store::{Store, StoreError};
+use crate::store::{Store, StoreError, write_clock};
 
 /// Wait after a note that has failed, in milliseconds.
 const RETRY_AFTER_MS: u64 = 5_000;
@@ -103,7 +103,7 @@ impl ClockTimeline {
     }
 
     fn write_note(&mut self, store: &dyn Store, note: StoredClock) -> Result<(), StoreError> {
-        note.write(store)
+        write_clock(store, &note)
             .inspect_err(|_| self.notes.retry_ms = Some(self.reading.running_ms + RETRY_AFTER_MS))?;
         self.notes = ClockNotes { last: note, reading: Some(self.reading), retry_ms: None };
         Ok(())

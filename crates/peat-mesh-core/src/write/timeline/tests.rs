@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 
 use super::*;
 use crate::clock::Election;
-use crate::store::{MemoryStore, Store};
+use crate::store::{MemoryStore, Store, read_clock, write_clock};
 
 const START_MS: u64 = 1_800_000_000_000;
 
@@ -16,7 +16,7 @@ struct Run {
 
 impl Run {
     fn start(store: &MemoryStore, wall_ms: u64) -> Self {
-        let (stored, reading) = (StoredClock::read(store).unwrap(), ClockReading { running_ms: 0, wall_ms });
+        let (stored, reading) = (read_clock(store).unwrap(), ClockReading { running_ms: 0, wall_ms });
         let mut run =
             Self { election: Election::new(true, &stored, reading), timeline: ClockTimeline::new(stored, 7) };
         run.at(store, 0, wall_ms);
@@ -37,9 +37,8 @@ fn note(store: &MemoryStore) -> Value {
 
 fn after_a_peer() -> MemoryStore {
     let store = MemoryStore::new();
-    StoredClock { has_had_peer: true, wall_ms: Some(START_MS), ..StoredClock::default() }
-        .write(&store)
-        .unwrap();
+    let clock = StoredClock { has_had_peer: true, wall_ms: Some(START_MS), ..StoredClock::default() };
+    write_clock(&store, &clock).unwrap();
     store
 }
 
@@ -49,7 +48,7 @@ fn starts_without_a_step_share_one_span() {
     for number in 0..100 {
         let mut run = Run::start(&store, START_MS + number * DAY_MS);
         run.timeline.before_rows(&store, number).unwrap();
-        let spans = StoredClock::read(&store).unwrap().spans;
+        let spans = read_clock(&store).unwrap().spans;
         assert_eq!(Vec::from_iter(spans.iter().map(|span| (span.seq, span.from_ms))), [(0, START_MS)]);
     }
 }
