@@ -20,7 +20,7 @@ pub use creator::creator;
 pub(crate) use markers::split_cuts;
 pub use rules::RuleCopy;
 pub use surplus::Surplus;
-pub(crate) use surplus::SurplusFate;
+pub(crate) use surplus::{HubVersion, SurplusFate};
 pub use withdrawn::{PageRead, WithdrawalRead};
 
 use crate::document::{self, ActorId, Document, DocumentError, KnownChanges, OpSet};

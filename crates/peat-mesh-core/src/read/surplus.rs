@@ -5,15 +5,16 @@
 //!
 //! The hub first gets the purge markers that it lacks, except that of a cut. A leaf with such a one is ahead of all that it removes.
 
+use bytes::Bytes;
+
 use super::{AnswerError, ReadReply, first_heads, markers, rows, with_history};
 use crate::access::BLOCKED;
-use crate::document::KnownChanges;
+use crate::document::{KnownChanges, ParsedDocument};
 use crate::heads::Heads;
 use crate::id::DocId;
 use crate::limits;
 use crate::store::{DocumentMeta, Origin, Store};
 use crate::wire::{Want, WantStage};
-use crate::write::{ParsedDocument, WriteOp};
 
 /// A document of which a leaf has all that its hub has, in another version.
 #[derive(Debug)]
@@ -28,8 +29,19 @@ pub struct Surplus {
 pub(crate) enum SurplusFate {
     /// `of_hub` is empty if the hub lacks the document. `is_ahead`: clients see a difference.
     Kept { of_hub: Heads, is_ahead: bool },
-    /// The write gives the document the version of the hub.
-    Replaced(WriteOp),
+    /// The document returns to the version of the hub.
+    Replaced(HubVersion),
+}
+
+/// What a hub has of a document.
+#[derive(Debug)]
+pub(crate) enum HubVersion {
+    /// The hub has nothing that the leaf could keep.
+    Absent,
+    /// An earlier version of the leaf's history.
+    History { chunks: Bytes, parsed: ParsedDocument },
+    /// The row that the hub has sent.
+    Row(Bytes),
 }
 
 /// Adds the answer to a [`ReadRequest::Surplus`](super::ReadRequest::Surplus). Returns the bytes that it holds for the writer.
@@ -74,15 +86,14 @@ pub(super) fn answer(
     // The leaf lacks a purged version. It gets that from the hub after it has dropped its own.
     let common = if unpurged.is_some() { Heads::none() } else { want.heads.clone() };
     let replacement = if is_replaced { version(store, doc, &common)? } else { None };
-    let bytes = replacement.as_ref().and_then(WriteOp::chunks).map_or(0, |chunks| chunks.len());
-    let revocation = if doc.collection() == BLOCKED { store.document(doc)? } else { None };
-    let is_allowed = |work: &WriteOp| {
-        revocation.as_ref().is_none_or(|stored| {
-    matches!(work, WriteOp::Adopt { prepared, .. } if prepared.json.as_ref() == Some(&stored.json))
-})
+    let (bytes, json) = match &replacement {
+        Some(HubVersion::History { chunks, parsed }) => (chunks.len(), parsed.json.as_ref()),
+        _ => (0, None),
     };
-    let fate = match replacement.filter(is_allowed) {
-        Some(work) => SurplusFate::Replaced(work),
+    let revocation = if doc.collection() == BLOCKED { store.document(doc)? } else { None };
+    let is_allowed = revocation.is_none_or(|stored| json == Some(&stored.json));
+    let fate = match replacement.filter(|_| is_allowed) {
+        Some(version) => SurplusFate::Replaced(version),
         None => SurplusFate::Kept {
             of_hub: want.heads.clone(),
             is_ahead: !(record.deleted && want.heads.is_empty()),
@@ -98,16 +109,16 @@ fn is_received(store: &dyn Store, record: &DocumentMeta) -> Result<bool, AnswerE
     Ok(changes.first().is_some_and(|change| change.seq == record.seq && change.origin != Origin::Local))
 }
 
-/// Returns the write with an earlier version of a document.
-fn version(store: &dyn Store, doc: &DocId, heads: &Heads) -> Result<Option<WriteOp>, AnswerError> {
+/// Returns an earlier version of a document.
+fn version(store: &dyn Store, doc: &DocId, heads: &Heads) -> Result<Option<HubVersion>, AnswerError> {
     if heads.is_empty() {
-        return Ok(Some(WriteOp::Delete));
+        return Ok(Some(HubVersion::Absent));
     }
     with_history(store, doc, |document| {
         let earlier = document.up_to(heads)?;
         let chunks = earlier.save();
         let json = (!earlier.is_deleted()).then(|| earlier.to_json()).transpose()?;
-        let prepared = ParsedDocument { heads: earlier.heads(), json, new: chunks.clone(), plain: None };
-        Ok(WriteOp::Adopt { chunks, prepared })
+        let parsed = ParsedDocument { heads: earlier.heads(), json, new: chunks.clone(), plain: None };
+        Ok(HubVersion::History { chunks, parsed })
     })
 }

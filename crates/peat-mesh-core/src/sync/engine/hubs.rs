@@ -6,13 +6,13 @@ use super::Engine;
 use crate::id::ConnId;
 use crate::index::fingerprints::HeadsHash;
 use crate::membership::Capabilities;
-use crate::read::{Surplus, SurplusFate};
+use crate::read::{HubVersion, Surplus, SurplusFate};
 use crate::sync::io::Effect;
 use crate::sync::replication::anchors;
 use crate::sync::session::role::SessionRole;
 use crate::sync::topology::reports::shares_reports;
 use crate::wire::{Frame, HubFrame};
-use crate::write::{Source, WriteOptions, WriteRequest, drop_id};
+use crate::write::{Source, WriteOp, WriteOptions, WriteRequest, drop_id};
 
 impl Engine {
     /// Returns the role of a session that carries [`HubFrame`]s.
@@ -147,7 +147,12 @@ impl Engine {
                 // The document has changed since it was read.
                 _ if self.fingerprints.state(&surplus.doc) != state => {}
                 SurplusFate::Kept { ref of_hub, is_ahead } => ahead.keep(&surplus, of_hub, is_ahead),
-                SurplusFate::Replaced(work) => {
+                SurplusFate::Replaced(version) => {
+                    let work = match version {
+                        HubVersion::Absent => WriteOp::Delete,
+                        HubVersion::History { chunks, parsed } => WriteOp::Adopt { chunks, prepared: parsed },
+                        HubVersion::Row(row) => WriteOp::Merge(row),
+                    };
                     let source = Source::Peer {
                         conn,
                         name: name.clone(),

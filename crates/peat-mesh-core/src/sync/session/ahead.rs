@@ -16,10 +16,10 @@ use crate::id::DocId;
 use crate::index::fingerprints::{Fingerprints, HeadsHash, ScopedFingerprints, Section, Summary};
 use crate::latest::{Lifetime, heads_of};
 use crate::membership::Capabilities;
-use crate::read::{ReadRequest, Surplus, SurplusFate};
+use crate::read::{HubVersion, ReadRequest, Surplus, SurplusFate};
 use crate::store::Action;
 use crate::wire::{ChangesFrame, SectionReceipt, Want, WantStage};
-use crate::write::{Committed, WriteOp};
+use crate::write::Committed;
 
 /// The differences that a leaf keeps.
 #[derive(Debug, Default)]
@@ -165,7 +165,7 @@ impl Session {
         let of_hub = Some(heads_of(&row)).filter(|of_hub| of_hub != heads)?;
         let is_live = *action == Action::Put || Lifetime::read(&row).is_some_and(|row| !row.is_deleted);
         let fate = if ahead.is_dropped(doc, Some(HeadsHash::of(heads))) {
-            SurplusFate::Replaced(WriteOp::Merge(row))
+            SurplusFate::Replaced(HubVersion::Row(row))
         } else {
             SurplusFate::Kept { of_hub, is_ahead: is_live && !heads.is_empty() }
         };
