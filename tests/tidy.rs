@@ -84,7 +84,8 @@ fn code_below(folder: &str) -> Vec<(String, String)> {
         let name = path.strip_prefix(folder).ok()?.with_extension("").display().to_string();
         let lines = text.lines().take_while(|line| !line.ends_with("mod tests {"));
         let lines: Vec<&str> = lines.filter(|line| !line.trim_start().starts_with("//")).collect();
-        let is_test = name.contains("tests") || name == "store/disk" || name.starts_with("rig");
+        let is_helper = folder == RUNTIME && (name == "store/disk" || name.starts_with("rig"));
+        let is_test = name.contains("tests") || is_helper;
         (!is_test).then(|| (name, lines.join("\n")))
     };
     all(".rs").into_iter().filter_map(code).collect()

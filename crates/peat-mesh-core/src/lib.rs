@@ -67,6 +67,8 @@ pub mod query;
 pub mod read;
 pub mod required;
 pub mod retention;
+#[doc(hidden)]
+pub mod rig;
 pub mod schema;
 pub mod scope;
 pub mod settings;

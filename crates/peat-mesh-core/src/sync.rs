@@ -9,8 +9,6 @@ mod engine;
 pub mod gossip;
 pub mod io;
 mod replication;
-#[doc(hidden)]
-pub mod rig;
 mod session;
 mod topology;
 mod view;

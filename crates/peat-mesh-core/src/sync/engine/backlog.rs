@@ -202,9 +202,9 @@ mod tests {
     use super::*;
     use crate::limits::SEND_WINDOW_BYTES;
     use crate::membership::MemberRights;
+    use crate::rig::{Rig, RigLink};
     use crate::store::MemoryStore;
     use crate::sync::io::Input;
-    use crate::sync::rig::{Rig, RigLink};
 
     #[test]
     fn hub_compares_again_if_the_backlog_has_ended_while_its_window_was_full() {

@@ -4,8 +4,8 @@ use serde_json::{Value, json};
 
 use super::*;
 use crate::limits;
+use crate::rig::{Arrived, Rig, RigLink, store_of};
 use crate::store::MemoryStore;
-use crate::sync::rig::{Arrived, Rig, RigLink, store_of};
 use crate::sync::view::PeerState;
 
 /// Returns a text that compresses to about half its size.

@@ -5,8 +5,8 @@ use serde_json::json;
 use super::*;
 use crate::index::fingerprints::{Fingerprint, Summary};
 use crate::membership::MemberRights;
+use crate::rig::{Release, Rig, RigLink};
 use crate::store::MemoryStore;
-use crate::sync::rig::{Release, Rig, RigLink};
 use crate::wire::{HubFrame, LeafReport, RowFrame};
 
 const HUB: usize = 0;
