@@ -1,6 +1,6 @@
-//! Cuts large changes into parts for a thin link, and keeps received parts until the whole change is committed.
+//! Splits large changes into parts for a thin link, and keeps received parts until the whole change is committed.
 //!
-//! A part is a range of one Automerge chunk, or of a run of small ones, and is named by its hash. So any sender cuts the same change
+//! A part is a range of one Automerge chunk, or of a run of small ones, and is named by its hash. So any sender splits the same change
 //! into the same parts, and a transfer continues on any later connection. The engine orders this work, which runs beside it.
 
 use std::collections::BTreeMap;
@@ -47,8 +47,8 @@ pub struct PartWork(pub(crate) PartJob);
 
 #[derive(Debug)]
 pub(crate) enum PartJob {
-    /// Cuts the frame with these changes.
-    Cut {
+    /// Splits the frame with these changes.
+    Split {
         id: u64,
         doc: DocId,
         chunks: Bytes,
@@ -76,7 +76,7 @@ pub struct PartReply(pub(crate) PartResult);
 #[derive(Debug)]
 pub(crate) enum PartResult {
     /// `change_bytes` is the size of the largest change.
-    Cut {
+    Split {
         id: u64,
         parts: Vec<(PartHash, Bytes)>,
         change_bytes: usize,
@@ -96,13 +96,13 @@ impl PartWork {
     /// Returns whether the caller may drop this work when too much waits. The engine limits all other work.
     #[must_use]
     pub fn is_optional(&self) -> bool {
-        !matches!(self.0, PartJob::Cut { .. })
+        !matches!(self.0, PartJob::Split { .. })
     }
 
     /// Does the work. Returns the result, if the engine needs one.
     pub fn run(self, store: &dyn Store, kept: &mut dyn PartStore) -> Option<PartReply> {
         let result = match self.0 {
-            PartJob::Cut { id, doc, chunks, rule } => Some(cut(store, id, doc, chunks, rule)),
+            PartJob::Split { id, doc, chunks, rule } => Some(split(store, id, doc, chunks, rule)),
             PartJob::Check { id, doc, change_bytes } => {
                 is_history(store, &doc, change_bytes).then_some(PartResult::IsHistory { id })
             }
@@ -125,7 +125,7 @@ impl PartWork {
     }
 }
 
-fn cut(store: &dyn Store, id: u64, doc: DocId, chunks: Bytes, rule: Option<RuleCopy>) -> PartResult {
+fn split(store: &dyn Store, id: u64, doc: DocId, chunks: Bytes, rule: Option<RuleCopy>) -> PartResult {
     let chunks = as_changes(&chunks).unwrap_or(chunks);
     let sizes = document::chunk_sizes(&chunks);
     let changes = sizes.iter().filter(|(_, is_change)| *is_change);
@@ -147,7 +147,7 @@ fn cut(store: &dyn Store, id: u64, doc: DocId, chunks: Bytes, rule: Option<RuleC
     borders.push(frame.len());
     let parts = borders.windows(2).flat_map(|ends| frame[ends[0]..ends[1]].chunks(limits::PART_BYTES_MAX));
     let parts = parts.map(|part| (PartHash::of(part), frame.slice_ref(part))).collect();
-    PartResult::Cut { id, parts, change_bytes, is_history }
+    PartResult::Split { id, parts, change_bytes, is_history }
 }
 
 /// Replaces a snapshot by its changes, whose bytes are the same on every node and at any time. Returns `None` for a snapshot with

@@ -96,7 +96,7 @@ impl ReadBudget {
         while started.elapsed() < Duration::from_secs(WAIT_SECS_MAX) {
             match timeout(Duration::from_millis(LOOK_EVERY_MS), &mut lease).await {
                 Ok(lease) => return lease.ok(),
-                Err(_) => self.cut_slow(rank),
+                Err(_) => self.abort_slow_readers(rank),
             }
         }
         None
@@ -127,7 +127,7 @@ impl ReadBudget {
 
     /// Ends the answers that their clients do not read. For a read that is next for its client, also ends the newest answer of
     /// another client that has had several for long.
-    fn cut_slow(&self, rank: Rank) {
+    fn abort_slow_readers(&self, rank: Rank) {
         let (answers, next): (Vec<_>, _) = {
             let ledger = locked(&self.0);
             let next = ledger.waiting.get(&rank).filter(|_| rank.0 <= ledger.round + 1);

@@ -70,9 +70,9 @@ impl Engine {
                     false => session.documents(&self.fingerprints),
                 };
                 let mut reply = reconcile::compare_items(documents, &ranges);
-                session.cut(now_ms, &mut self.fingerprints, &ranges, &mut reply);
+                session.filter_reply(now_ms, &mut self.fingerprints, &ranges, &mut reply);
                 session.spare_requests(&ranges, &mut reply);
-                self.intake.cut(now_ms, &session.hello.name, &ranges, &mut reply);
+                self.intake.filter_reply(now_ms, &session.hello.name, &ranges, &mut reply);
                 self.reply(now_ms, conn, reply);
             }
             Frame::Fetch(positions) => {

@@ -250,7 +250,7 @@ impl Intake {
 
     /// Removes requests for refused documents from a reply, unless the peer has another version now. Each document is
     /// still requested once in [`limits::QUARANTINE_ASK_MS`].
-    pub(crate) fn cut(
+    pub(crate) fn filter_reply(
         &mut self,
         now_ms: u64,
         peer: &NodeName,

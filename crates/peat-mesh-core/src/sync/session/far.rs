@@ -277,8 +277,8 @@ impl FarLink {
     /// The reason, if an offer violates the protocol.
     pub(crate) fn parts_done(&mut self, result: PartResult) -> Result<Option<Crossed>, String> {
         match result {
-            PartResult::Cut { id, parts, change_bytes, is_history } => {
-                self.large.cut(id, parts, change_bytes);
+            PartResult::Split { id, parts, change_bytes, is_history } => {
+                self.large.split(id, parts, change_bytes);
                 if is_history {
                     self.large.demote(id);
                 }

@@ -190,7 +190,7 @@ impl Session {
     }
 
     /// Removes everything from the reply to `ranges` that the scope excludes, or that only the mirror lacks.
-    pub(crate) fn cut(
+    pub(crate) fn filter_reply(
         &mut self,
         now_ms: u64,
         fingerprints: &mut Fingerprints,
@@ -206,7 +206,7 @@ impl Session {
         let is_left = |scope: &AgreedScope, doc: &DocId| {
             is_leaf || uses_mirrors && (scope.is_only_received(doc) || scope.is_only_sent(doc))
         };
-        self.scope.cut(now_ms, fingerprints, &theirs, reply, is_left);
+        self.scope.filter_reply(now_ms, fingerprints, &theirs, reply, is_left);
 
         let mut differing: Vec<DocId> = reply.asks.extract_if(.., |doc| self.is_mirrored(doc)).collect();
         if self.one_way.has_mirror {

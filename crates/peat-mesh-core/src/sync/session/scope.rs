@@ -252,7 +252,7 @@ impl AgreedScope {
     }
 
     /// Removes everything from a reply that the scope excludes. Keeps the differences for which `is_left` is true.
-    pub(crate) fn cut(
+    pub(crate) fn filter_reply(
         &mut self,
         now_ms: u64,
         fingerprints: &Fingerprints,

@@ -1,6 +1,6 @@
 //! Turns frames into pieces, in the order of their priority, and pieces into frames again.
 //!
-//! Each lane is a stream of frames. The stream is compressed in blocks, and a block is cut into pieces. Another lane can pass after
+//! Each lane is a stream of frames. The stream is compressed in blocks, and a block is split into pieces. Another lane can pass after
 //! each piece. Within a lane, collections take turns, so that a busy one does not delay the others.
 //!
 //! If both ends can, the last bytes of a lane are the dictionary for its next block. A small change then costs what differs from

@@ -41,7 +41,7 @@ pub(super) struct LargeSender {
 struct LargeTransfer {
     doc: DocId,
     lane: Lane,
-    /// Empty until the frame is cut, and after the last part.
+    /// Empty until the frame is split, and after the last part.
     parts: Vec<(PartHash, Bytes)>,
     /// Positions of the parts that the peer still needs. `None` before the offer.
     unsent: Option<VecDeque<u64>>,
@@ -142,7 +142,7 @@ impl LargeSender {
         (!self.reserved.is_empty()).then_some(self.reserved_until_ms)
     }
 
-    /// Takes the changes that were read of one document. Returns the jobs that cut them.
+    /// Takes the changes that were read of one document. Returns the jobs that split them.
     pub(super) fn add(
         &mut self,
         doc: &DocId,
@@ -167,7 +167,7 @@ impl LargeSender {
                 is_changed: false,
                 rest: None,
             });
-            jobs.push(PartJob::Cut { id, doc: doc.clone(), chunks, rule: rule.cloned() });
+            jobs.push(PartJob::Split { id, doc: doc.clone(), chunks, rule: rule.cloned() });
         }
         self.transfers.entry(self.last_id).and_modify(|last| last.rest = rest);
         jobs
@@ -179,7 +179,7 @@ impl LargeSender {
         self.last_id
     }
 
-    pub(super) fn cut(&mut self, id: u64, parts: Vec<(PartHash, Bytes)>, change_bytes: usize) {
+    pub(super) fn split(&mut self, id: u64, parts: Vec<(PartHash, Bytes)>, change_bytes: usize) {
         if let Some(transfer) = self.transfers.get_mut(&id) {
             (transfer.parts, transfer.change_bytes) = (parts, change_bytes);
             transfer.recount();
