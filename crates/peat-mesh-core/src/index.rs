@@ -78,18 +78,18 @@ impl<'a> IndexedDocument<'a> {
 #[derive(Debug, Default)]
 pub struct Keys {
     keys: BTreeSet<Box<[u8]>>,
-    is_cut: bool,
+    is_truncated: bool,
 }
 
 impl Keys {
-    /// Adds a key. A longer key than [`INDEX_KEY_BYTES_MAX`] is cut, and so sorts next to the keys that begin like it. After
+    /// Adds a key. A longer key than [`INDEX_KEY_BYTES_MAX`] is truncated, and so sorts next to the keys that begin like it. After
     /// [`INDEX_KEYS_COUNT_MAX`] different keys, further ones are left out.
     pub fn add(&mut self, key: &[u8]) {
         let key = &key[..key.len().min(INDEX_KEY_BYTES_MAX)];
         if self.keys.len() < INDEX_KEYS_COUNT_MAX {
             self.keys.insert(key.into());
         } else if !self.keys.contains(key) {
-            self.is_cut = true;
+            self.is_truncated = true;
         }
     }
 }
@@ -99,7 +99,7 @@ impl Keys {
 pub struct DocumentKeys {
     keys: BTreeSet<IndexKey>,
     /// The names of the indexes that left out keys because the document has too many.
-    pub cut: Vec<Arc<str>>,
+    pub truncated: Vec<Arc<str>>,
     pub(crate) conflict_files: FileHashes,
 }
 
@@ -178,7 +178,7 @@ impl Indexes {
             index.add_keys(&document, &mut keys);
             if !keys.keys.is_empty() {
                 let name: Arc<str> = index.name().into();
-                all.cut.extend(keys.is_cut.then(|| Arc::clone(&name)));
+                all.truncated.extend(keys.is_truncated.then(|| Arc::clone(&name)));
                 all.keys.extend(keys.keys.into_iter().map(|key| IndexKey { index: Arc::clone(&name), key }));
             }
         }

@@ -452,7 +452,8 @@ impl DocumentWriter {
         space: CommitSpace,
         outcomes: &mut [WriteOutcome],
     ) {
-        let DraftResult { writes, contents, cut, open, outgrown, forms, replaced, purges, shares } = changed;
+        let DraftResult { writes, contents, truncated, open, outgrown, forms, replaced, purges, shares } =
+            changed;
         let noted = self.before_rows(store, &writes);
         // The replaced content may be the last copy. But a setting must apply on a full disk, too.
         let kept = store.keep_replaced(&replaced.contents);
@@ -497,7 +498,7 @@ impl DocumentWriter {
                 }
                 let changed = writes.into_iter().filter(|write| !write.index.is_empty());
                 let changes = changed.map(|write| (write.doc, write.index)).collect();
-                self.details.indexed = Indexed { changes, cut, is_incomplete: false };
+                self.details.indexed = Indexed { changes, truncated, is_incomplete: false };
             }
             Err(error) => {
                 // A commit that failed may still be on disk: continue after the numbers that are there.

@@ -136,7 +136,7 @@ impl KnownFleet {
         // A leaf sends its own writes before they are on its disk, and confirms them late.
         let lacked = (asked.writer != Some(key.tag())).then_some(false);
         let Some(newest) = receipt.sections.iter().find(|it| it.section.has(&asked.doc)) else {
-            return DeliveryVerdict { has_document: lacked.filter(|_| !receipt.is_cut), ..unknown };
+            return DeliveryVerdict { has_document: lacked.filter(|_| !receipt.is_truncated), ..unknown };
         };
         let proof = self.proof(leaf, newest, asked);
         let has_document = match proof {

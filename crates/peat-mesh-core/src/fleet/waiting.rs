@@ -114,7 +114,7 @@ impl KnownFleet {
         let receipt = leaf.report.receipt.as_ref()?;
         match receipt.section(section) {
             Some(_) => self.marked(leaf, section).map(|(_, seq)| seq),
-            None => (!receipt.is_cut).then_some(0),
+            None => (!receipt.is_truncated).then_some(0),
         }
     }
 }

@@ -61,7 +61,7 @@ fn filled(indexes: &Indexes) -> MemoryStore {
 }
 
 #[test]
-fn long_keys_are_cut_and_many_keys_are_limited() {
+fn long_keys_are_truncated_and_many_keys_are_limited() {
     let mut keys = Keys::default();
     keys.add(&[7; INDEX_KEY_BYTES_MAX]);
     keys.add(&[7; INDEX_KEY_BYTES_MAX + 1]);
@@ -70,9 +70,9 @@ fn long_keys_are_cut_and_many_keys_are_limited() {
         keys.add(&number.to_be_bytes());
     }
     keys.add(&1_usize.to_be_bytes());
-    assert!(!keys.is_cut);
+    assert!(!keys.is_truncated);
     keys.add(b"one more");
-    assert_eq!((keys.keys.len(), keys.is_cut), (INDEX_KEYS_COUNT_MAX, true));
+    assert_eq!((keys.keys.len(), keys.is_truncated), (INDEX_KEYS_COUNT_MAX, true));
 }
 
 #[test]

@@ -369,7 +369,7 @@ fn routes_through(number: usize, index: &Definition, conditions: &[&Expression])
 pub(super) fn rows(start: &[u8], keys: &Range<Vec<u8>>) -> IndexRange {
     let (mut key, end) = ([start, &keys.start].concat(), [start, &keys.end].concat());
     key.truncate(INDEX_KEY_BYTES_MAX);
-    // The index cuts long keys.
+    // The index truncates long keys.
     let end = match end.len() > INDEX_KEY_BYTES_MAX {
         true => IndexRange::prefix(&end[..INDEX_KEY_BYTES_MAX]).end,
         false => Some(end),

@@ -25,7 +25,7 @@ pub struct DeliveryReceipt {
     /// The sections that have documents.
     pub(crate) sections: Vec<Arc<SectionReceipt>>,
     /// Whether further sections did not fit, or are unknown.
-    pub(crate) is_cut: bool,
+    pub(crate) is_truncated: bool,
 }
 
 /// What a leaf has of one section.
@@ -79,7 +79,7 @@ impl DeliveryReceipt {
 
     pub(crate) fn new(mut all: impl Iterator<Item = SectionReceipt>) -> Self {
         let sections = all.by_ref().take(Self::SECTIONS_COUNT_MAX).map(Arc::new).collect();
-        Self { sections, is_cut: all.next().is_some() }
+        Self { sections, is_truncated: all.next().is_some() }
     }
 
     pub(crate) fn section(&self, section: &Section) -> Option<&Arc<SectionReceipt>> {
@@ -89,10 +89,10 @@ impl DeliveryReceipt {
     /// Returns the sections that have changed since an earlier receipt; `None` if the two have different sections.
     pub(crate) fn changes_since(&self, earlier: &Self) -> Option<Self> {
         let names = self.sections.iter().map(|it| &it.section);
-        let is_alike =
-            self.is_cut == earlier.is_cut && names.eq(earlier.sections.iter().map(|it| &it.section));
+        let is_alike = self.is_truncated == earlier.is_truncated
+            && names.eq(earlier.sections.iter().map(|it| &it.section));
         let changed = self.sections.iter().filter(|it| !earlier.sections.contains(it));
-        is_alike.then(|| Self { sections: changed.cloned().collect(), is_cut: self.is_cut })
+        is_alike.then(|| Self { sections: changed.cloned().collect(), is_truncated: self.is_truncated })
     }
 
     /// Applies a result of [`DeliveryReceipt::changes_since`].
@@ -105,7 +105,7 @@ impl DeliveryReceipt {
     }
 
     pub(super) fn put(&self, out: &mut BytesMut) {
-        out.put_u8(self.is_cut.into());
+        out.put_u8(self.is_truncated.into());
         put_var(out, self.sections.len() as u64);
         for receipt in &self.sections {
             put_text(out, &receipt.section.0);
@@ -121,10 +121,10 @@ impl DeliveryReceipt {
 
 impl FrameBody {
     pub(super) fn delivery_receipt(&mut self) -> Result<DeliveryReceipt, WireError> {
-        let is_cut = self.choice("is cut", [false, true])?;
+        let is_truncated = self.choice("is cut", [false, true])?;
         let sections =
             self.list("sections", DeliveryReceipt::SECTIONS_COUNT_MAX, 17, Self::section_receipt)?;
-        Ok(DeliveryReceipt { sections, is_cut })
+        Ok(DeliveryReceipt { sections, is_truncated })
     }
 
     fn section_receipt(&mut self) -> Result<Arc<SectionReceipt>, WireError> {

@@ -12,7 +12,7 @@ impl CommitDraft<'_> {
         cache: &mut Cache,
         request: &WriteRequest,
     ) -> Result<Committed, WriteError> {
-        let (writes_count, cut_count) = (self.writes.len(), self.cut.len());
+        let (writes_count, truncated_count) = (self.writes.len(), self.truncated.len());
         let replaced_count = self.replaced.contents.len();
         let purges_count = self.purges.added.len();
         let dropped_count = self.purges.dropped.len();
@@ -23,7 +23,7 @@ impl CommitDraft<'_> {
                 self.seq -= (self.writes.len() - writes_count) as u64;
                 self.writes.truncate(writes_count);
                 self.contents.truncate(writes_count);
-                self.cut.truncate(cut_count);
+                self.truncated.truncate(truncated_count);
                 self.replaced.contents.truncate(replaced_count);
                 self.purges.added.truncate(purges_count);
                 self.purges.dropped.truncate(dropped_count);

@@ -78,7 +78,7 @@ pub(super) struct CommitDraft<'a> {
     /// For each write, the content before and after.
     pub(super) contents: Vec<ContentChange>,
     /// Documents that have too many keys for an index since a write of this batch.
-    pub(super) cut: Vec<(DocId, Arc<str>)>,
+    pub(super) truncated: Vec<(DocId, Arc<str>)>,
     /// A document of this batch with [`limits::OUTGROWN_CHANGES_COUNT`] changes.
     pub(super) outgrown: Option<DocId>,
     /// The writes of documents with history, by the form that has made them.
@@ -108,7 +108,7 @@ pub(super) struct DraftResult {
     pub(super) shares: DraftShares,
     pub(super) writes: Vec<DocWrite>,
     pub(super) contents: Vec<ContentChange>,
-    pub(super) cut: Vec<(DocId, Arc<str>)>,
+    pub(super) truncated: Vec<(DocId, Arc<str>)>,
     pub(super) open: HashMap<DocId, Loaded>,
     pub(super) outgrown: Option<DocId>,
     pub(super) forms: FormCounts,
@@ -140,7 +140,7 @@ impl<'a> CommitDraft<'a> {
             adopted: HashMap::new(),
             writes: Vec::new(),
             contents: Vec::new(),
-            cut: Vec::new(),
+            truncated: Vec::new(),
             outgrown: None,
             forms: FormCounts::default(),
             replaced: Replacements::default(),
@@ -157,8 +157,8 @@ impl<'a> CommitDraft<'a> {
     }
 
     pub(super) fn finish(self) -> DraftResult {
-        let Self { writes, contents, cut, open, outgrown, forms, replaced, purges, shares, .. } = self;
-        DraftResult { writes, contents, cut, open, outgrown, forms, replaced, purges, shares }
+        let Self { writes, contents, truncated, open, outgrown, forms, replaced, purges, shares, .. } = self;
+        DraftResult { writes, contents, truncated, open, outgrown, forms, replaced, purges, shares }
     }
 
     pub(super) fn run(&mut self, cache: &mut Cache, request: &WriteRequest) -> Result<Committed, WriteError> {
@@ -356,8 +356,8 @@ impl<'a> CommitDraft<'a> {
         });
         let now =
             self.indexes.keys_with(&request.doc, json.as_deref(), std::mem::take(&mut keys.conflict_files));
-        let newly_cut = now.cut.iter().filter(|index| !keys.cut.contains(index));
-        self.cut.extend(newly_cut.map(|index| (request.doc.clone(), Arc::clone(index))));
+        let newly_truncated = now.truncated.iter().filter(|index| !keys.truncated.contains(index));
+        self.truncated.extend(newly_truncated.map(|index| (request.doc.clone(), Arc::clone(index))));
         let index = now.since(keys);
         *keys = now;
         self.seq += 1;

@@ -75,7 +75,7 @@ pub struct Indexed {
     /// Documents with changed keys, in the order of their writes.
     pub changes: Vec<(DocId, IndexChanges)>,
     /// Documents that have too many keys for an index since this commit, and the name of the index.
-    pub cut: Vec<(DocId, Arc<str>)>,
+    pub truncated: Vec<(DocId, Arc<str>)>,
     /// Whether the indexes may have changed in other ways, too.
     pub is_incomplete: bool,
 }
@@ -84,7 +84,7 @@ impl Indexed {
     /// Returns whether the commit has changed nothing in the indexes.
     #[must_use]
     pub fn is_empty(&self) -> bool {
-        self.changes.is_empty() && self.cut.is_empty() && !self.is_incomplete
+        self.changes.is_empty() && self.truncated.is_empty() && !self.is_incomplete
     }
 }
 

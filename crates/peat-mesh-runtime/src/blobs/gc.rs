@@ -183,7 +183,7 @@ impl CollectorTask {
     /// Starts and ends fetches, pins and grace periods after changes of references.
     async fn follow(&mut self) -> Result<(), BlobError> {
         let changes = self.references.take_changes();
-        let has_missed_changes = self.has_missed_changes || changes.is_cut;
+        let has_missed_changes = self.has_missed_changes || changes.is_truncated;
         // If anything below fails or is canceled, the rest of the changes is lost.
         self.has_missed_changes = has_missed_changes || !changes.blobs.is_empty();
         if has_missed_changes {

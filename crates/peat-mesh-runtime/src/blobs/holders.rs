@@ -47,7 +47,7 @@ pub(super) struct HolderNews {
     /// Blobs to ask about, each with the peer that has sent or received it. `None`: any peer may have it.
     pub(super) doubts: BTreeSet<(BlobHash, Option<EndpointId>)>,
     /// Whether there were too many doubts, so that some are missing here.
-    pub(super) is_cut: bool,
+    pub(super) is_truncated: bool,
     pub(super) has_changes: bool,
 }
 
@@ -68,7 +68,7 @@ impl HolderTable {
     fn doubt(&mut self, hash: BlobHash, peer: Option<EndpointId>) {
         match self.news.doubts.len() < DOUBTS_COUNT_MAX {
             true => _ = self.news.doubts.insert((hash, peer)),
-            false => self.news.is_cut = true,
+            false => self.news.is_truncated = true,
         }
     }
 }
@@ -129,7 +129,7 @@ impl Holders {
         }
         let has_changes = known.len() < count;
         // Other peers may have the blobs.
-        news.is_cut |= has_changes;
+        news.is_truncated |= has_changes;
         news.has_changes |= has_changes;
         if has_changes {
             self.changed.notify_one();

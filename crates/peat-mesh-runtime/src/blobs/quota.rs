@@ -89,7 +89,7 @@ struct UsedSpace {
     blobs: HashMap<BlobHash, (u64, KeptAs)>,
     changes: BTreeSet<BlobHash>,
     /// Whether some changes did not fit.
-    are_changes_cut: bool,
+    are_changes_truncated: bool,
     /// For the receipts of a leaf. [`Quota::changed`] wakes another task.
     whole_changed: Arc<Notify>,
     /// Size of all blobs.
@@ -117,7 +117,7 @@ impl UsedSpace {
             self.whole_changed.notify_one();
             match self.changes.len() < CHANGES_COUNT_MAX {
                 true => _ = self.changes.insert(hash),
-                false => self.are_changes_cut = true,
+                false => self.are_changes_truncated = true,
             }
         }
     }
@@ -243,7 +243,7 @@ impl Quota {
     /// Returns the blobs that have become complete or were deleted since the last call, and whether some are left out.
     pub(super) fn take_changes(&self) -> (BTreeSet<BlobHash>, bool) {
         let mut taken = self.taken();
-        (std::mem::take(&mut taken.changes), std::mem::take(&mut taken.are_changes_cut))
+        (std::mem::take(&mut taken.changes), std::mem::take(&mut taken.are_changes_truncated))
     }
 
     /// Returns the number of blobs and their size. All other counters are 0.

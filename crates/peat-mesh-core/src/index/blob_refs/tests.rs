@@ -21,12 +21,12 @@ fn find(json: &str) -> (BTreeSet<[u8; 32]>, bool) {
     let doc = DocId::new("c", "x").unwrap();
     let keys = Indexes::default().keys(&doc, Some(json));
     let changes = keys.since(&Default::default());
-    (changes.added.iter().map(|key| (*key.key).try_into().unwrap()).collect(), !keys.cut.is_empty())
+    (changes.added.iter().map(|key| (*key.key).try_into().unwrap()).collect(), !keys.truncated.is_empty())
 }
 
 fn found(value: &Value) -> Vec<u8> {
-    let (hashes, is_cut) = find(&value.to_string());
-    assert!(!is_cut);
+    let (hashes, is_truncated) = find(&value.to_string());
+    assert!(!is_truncated);
     hashes.iter().map(|hash| hash[0]).collect()
 }
 

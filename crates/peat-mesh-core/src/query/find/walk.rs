@@ -1,6 +1,6 @@
 //! Fills a page by walking an index in the direction of an order, from the position of the cursor.
 //!
-//! The rows of an index are only roughly in order: they cut texts sooner, a list has a row for each element, and equal values are
+//! The rows of an index are only roughly in order: they truncate texts sooner, a list has a row for each element, and equal values are
 //! always followed by ascending ones. So the [`Ranking`] sorts by what the documents say. A row only gives a *floor*: bytes with
 //! which the order key of its document begins. Floors rise, so the walk ends at the first one that comes too late for the page.
 //!

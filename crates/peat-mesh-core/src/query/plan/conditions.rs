@@ -95,7 +95,7 @@ struct TrueKeys {
 impl TrueKeys {
     fn equal_to<'a>(values: impl IntoIterator<Item = Datum<'a>>) -> Self {
         let (always, sometimes) =
-            values.into_iter().partition(|value| key::is_distinct(*value) && !is_cut(*value));
+            values.into_iter().partition(|value| key::is_distinct(*value) && !is_truncated(*value));
         let set =
             |values: Vec<_>| KeyRanges::new(values.into_iter().map(key::indexed).map(key::starting_with));
         Self { always: set(always), sometimes: set(sometimes) }
@@ -112,8 +112,8 @@ impl TrueKeys {
             let (kind, own) =
                 (key::starting_with(vec![key::kind(*limit)]), key::starting_with(key::indexed(*limit)));
             match comparison {
-                Comparison::LessOrEqual if !is_cut(*limit) => kind.start..own.end,
-                Comparison::GreaterOrEqual if !is_cut(*limit) => own.start..kind.end,
+                Comparison::LessOrEqual if !is_truncated(*limit) => kind.start..own.end,
+                Comparison::GreaterOrEqual if !is_truncated(*limit) => own.start..kind.end,
                 Comparison::Less | Comparison::LessOrEqual => kind.start..own.start,
                 _ => own.end..kind.end,
             }
@@ -122,7 +122,7 @@ impl TrueKeys {
     }
 
     fn starting_with(start: &str) -> Self {
-        if is_cut(Datum::Text(start)) {
+        if is_truncated(Datum::Text(start)) {
             return Self::equal_to([Datum::Text(start)]);
         }
         let mut bytes = Vec::new();
@@ -136,7 +136,7 @@ impl TrueKeys {
 }
 
 /// Returns whether longer texts have the same key in an index.
-fn is_cut(value: Datum<'_>) -> bool {
+fn is_truncated(value: Datum<'_>) -> bool {
     matches!(value, Datum::Text(text) if text.len() >= INDEX_TEXT_BYTES_MAX)
 }
 

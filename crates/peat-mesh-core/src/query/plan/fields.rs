@@ -79,13 +79,13 @@ pub(super) fn route(index: usize, paths: &[FieldPath], conditions: &[&Expression
     let is_whole_key = known_count == paths.len();
     route.rank += usize::from(is_whole_key);
     for start in &starts {
-        let cut = &start[..start.len().min(INDEX_KEY_BYTES_MAX)];
+        let truncated = &start[..start.len().min(INDEX_KEY_BYTES_MAX)];
         match &next {
             Some(ranges) => {
                 route.parts.extend(ranges.iter().map(|keys| Stretch::Rows(index, rows(start, keys))))
             }
-            None if is_whole_key => route.parts.push(Stretch::Key(index, cut.to_vec())),
-            None => route.parts.push(Stretch::Rows(index, IndexRange::prefix(cut))),
+            None if is_whole_key => route.parts.push(Stretch::Key(index, truncated.to_vec())),
+            None => route.parts.push(Stretch::Rows(index, IndexRange::prefix(truncated))),
         }
     }
     let is_exact = route.precision == Precision::Exact && starts.iter().all(|start| key::has_room(start));

@@ -29,7 +29,7 @@ const INDEXES: [&[&str]; 11] = [
 
 /// Has few different values, so that conditions match and orders have ties.
 fn scalar() -> impl Strategy<Value = Value> + Clone {
-    // An index cuts texts at 60 bytes, an order at 128, and a zero takes two bytes of a key.
+    // An index truncates texts at 60 bytes, an order at 128, and a zero takes two bytes of a key.
     let long = (select(vec!["x", "\0"]), select(vec![59, 60, 127, 128]), "[ab]{0,2}");
     prop_oneof![
         8 => (0..3_i64).prop_map(Value::from),

@@ -112,7 +112,7 @@ impl Engine {
                 let sections = sections.filter(|section| section.is_in(&sent) && section.is_in(exact));
                 let sections = sections.filter_map(|section| section_receipt(&self.fingerprints, section));
                 let mut receipt = DeliveryReceipt::new(sections);
-                receipt.is_cut |= has_mirror;
+                receipt.is_truncated |= has_mirror;
                 watch.receipt = Some(receipt);
             }
         }

@@ -68,7 +68,7 @@ pub(super) struct ReferenceChanges {
     /// removed.
     pub(super) blobs: BTreeMap<BlobHash, Option<Policy>>,
     /// Whether there were too many changes, so that some are missing here.
-    pub(super) is_cut: bool,
+    pub(super) is_truncated: bool,
 }
 
 impl References {
@@ -121,14 +121,14 @@ impl References {
 
     /// Records the references that a commit has changed. The writer calls this after each commit and before the next one.
     pub(in crate::blobs) fn record(&self, indexed: &Indexed) {
-        for (doc, _) in indexed.cut.iter().filter(|(_, index)| **index == *blob_refs::NAME) {
+        for (doc, _) in indexed.truncated.iter().filter(|(_, index)| **index == *blob_refs::NAME) {
             warn!(
                 %doc,
                 "Document references more than {INDEX_KEYS_COUNT_MAX} blobs; it does not keep the others"
             );
         }
         let mut changes = self.changes();
-        changes.is_cut |= indexed.is_incomplete;
+        changes.is_truncated |= indexed.is_incomplete;
         for (doc, keys) in &indexed.changes {
             let policy = Some(self.policy_of(doc));
             for hash in keys.removed.iter().filter_map(hash) {
@@ -139,10 +139,10 @@ impl References {
                 *highest = policy.max(*highest);
             }
             if changes.blobs.len() > CHANGES_COUNT_MAX {
-                *changes = ReferenceChanges { blobs: BTreeMap::new(), is_cut: true };
+                *changes = ReferenceChanges { blobs: BTreeMap::new(), is_truncated: true };
             }
         }
-        if !changes.blobs.is_empty() || changes.is_cut {
+        if !changes.blobs.is_empty() || changes.is_truncated {
             self.changed.notify_one();
         }
     }
@@ -163,7 +163,7 @@ impl References {
     /// Returns whether a document may have referenced a blob since [`References::take_changes`].
     pub(super) fn may_be_new(&self, hash: BlobHash) -> bool {
         let changes = self.changes();
-        changes.is_cut || changes.blobs.contains_key(&hash)
+        changes.is_truncated || changes.blobs.contains_key(&hash)
     }
 
     /// Returns how many documents reference a blob.

@@ -272,7 +272,7 @@ impl BlobSafety {
 
     /// Turns new blobs, deleted blobs and doubts into questions. Returns whether a holder has changed.
     fn follow_blobs(&self, peers: &mut SurveyedPeers) -> bool {
-        let (changes, are_cut) = self.fetcher.stored.space.take_changes();
+        let (changes, are_truncated) = self.fetcher.stored.space.take_changes();
         if let Some(deliveries) = self.references.deliveries.get().filter(|_| !changes.is_empty()) {
             deliveries.changed.notify_one();
         }
@@ -286,7 +286,7 @@ impl BlobSafety {
                     Some(_) => {}
                 }
             }
-            if are_cut || news.is_cut {
+            if are_truncated || news.is_truncated {
                 peer.add_pass(PassKind::Unknown);
             }
         }

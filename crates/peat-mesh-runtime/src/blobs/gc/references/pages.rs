@@ -43,7 +43,7 @@ impl References {
     fn read_page(&self, after: Option<BlobHash>) -> Result<Vec<ReferencedBlob>, BlobError> {
         let key = after.map(|after| [&after.0[..], &[0]].concat()).unwrap_or_default();
         let rows = self.rows(&IndexRange { key, ..IndexRange::all() }, PAGE_ROWS_COUNT_MAX)?;
-        let is_cut = rows.len() == PAGE_ROWS_COUNT_MAX;
+        let is_truncated = rows.len() == PAGE_ROWS_COUNT_MAX;
         let mut page: Vec<ReferencedBlob> = Vec::new();
         for (hash, row) in rows {
             let policy = self.policy_of(&row.doc);
@@ -53,7 +53,7 @@ impl References {
             }
         }
         // The last blob can have more rows, which the next page skips.
-        if let Some(last) = page.last_mut().filter(|_| is_cut) {
+        if let Some(last) = page.last_mut().filter(|_| is_truncated) {
             last.policy = self.policy(last.hash)?.unwrap_or(last.policy);
         }
         Ok(page)

@@ -113,7 +113,7 @@ fn too_many_changes_count_as_changes_of_all_blobs() {
     references.record(&Indexed { changes, ..Indexed::default() });
     assert!(references.may_be_new(hash(9)));
     let changes = references.take_changes();
-    assert!(changes.is_cut && changes.blobs.is_empty());
+    assert!(changes.is_truncated && changes.blobs.is_empty());
     assert!(!references.may_be_new(hash(9)));
 }
 
