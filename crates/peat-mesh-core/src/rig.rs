@@ -83,7 +83,7 @@ impl Rig {
 
     /// Crashes a site, and starts it with the same store. It then knows no peers.
     pub fn restart(&mut self, at: usize) {
-        self.cut(at);
+        self.disconnect(at);
         self.inputs.retain(|(site, _)| *site != at);
         let old = &self.sites[at];
         let mut member = old.member.clone();
@@ -119,7 +119,7 @@ impl Rig {
     }
 
     /// Breaks all connections of a site. Frames on their way are lost.
-    pub fn cut(&mut self, at: usize) {
+    pub fn disconnect(&mut self, at: usize) {
         for (conn, _) in self.connections(at) {
             let why = Disconnect::Other("cut".to_owned());
             self.close(at, conn, why.clone());

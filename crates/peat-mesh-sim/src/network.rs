@@ -1,7 +1,7 @@
 //! The simulated network: delays, reorders, duplicates and loses frames.
 //!
 //! It is worse than QUIC on purpose. The ends of a connection open, close and time out independently. Only connections between
-//! two places keep all their frames in order, as QUIC does: far sessions rely on that. Member records also outlast a cut that their
+//! two places keep all their frames in order, as QUIC does: far sessions rely on that. Member records also outlast an outage that their
 //! connection survives, because nodes compare their lists only when they connect.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -51,7 +51,7 @@ pub(crate) struct End {
     admitted_ms: u64,
     free_ms: u64,
     last_arrival_ms: u64,
-    /// Frames that this end gets after a cut.
+    /// Frames that this end gets after an outage.
     held: Vec<Vec<u8>>,
     /// Bytes that wait to be sent.
     pub(crate) unsent_bytes: usize,
@@ -81,7 +81,7 @@ pub(crate) struct ThinLink {
     pub(crate) bytes: u64,
 }
 
-/// Connections, links and cuts.
+/// Connections, links and outages.
 #[derive(Debug)]
 pub(crate) struct Network {
     pub(crate) weather: Weather,
@@ -90,7 +90,7 @@ pub(crate) struct Network {
     pub(crate) routes: BTreeSet<(Site, Site)>,
     /// The machines behind a NAT, and those that each of them discovers. Nobody can dial them.
     pub(crate) hubs: BTreeMap<Site, Vec<Site>>,
-    cuts: BTreeSet<(Site, Site)>,
+    disconnected: BTreeSet<(Site, Site)>,
     /// Speeds that replace that in `weather`, in bytes per millisecond.
     pub(crate) speeds: BTreeMap<(Site, Site), u64>,
     /// The place of each machine that is not in place 0.
@@ -132,7 +132,7 @@ impl Network {
             links: BTreeSet::new(),
             routes: BTreeSet::new(),
             hubs: BTreeMap::new(),
-            cuts: BTreeSet::new(),
+            disconnected: BTreeSet::new(),
             speeds: BTreeMap::new(),
             places: BTreeMap::new(),
             thin_links: BTreeMap::new(),
@@ -164,13 +164,13 @@ impl Network {
 
     pub(crate) fn reaches(&self, a: Site, b: Site) -> bool {
         (self.links.contains(&pair(a, b)) || self.routes.contains(&pair(a, b)))
-            && !self.cuts.contains(&pair(a, b))
+            && !self.disconnected.contains(&pair(a, b))
     }
 
-    /// Cuts the link between two sites. Frames that arrive during the cut are lost.
-    pub(crate) fn cut(&mut self, rng: &mut StdRng, now_ms: u64, a: Site, b: Site) -> Plan {
+    /// Disconnects two sites. Frames that arrive during the outage are lost.
+    pub(crate) fn disconnect(&mut self, rng: &mut StdRng, now_ms: u64, a: Site, b: Site) -> Plan {
         let mut plan = Vec::new();
-        if !self.cuts.insert(pair(a, b)) {
+        if !self.disconnected.insert(pair(a, b)) {
             return plan;
         }
         for number in self.between(a, b) {
@@ -186,7 +186,7 @@ impl Network {
 
     /// Restores the link between two sites.
     pub(crate) fn heal(&mut self, now_ms: u64, a: Site, b: Site) -> Plan {
-        self.cuts.remove(&pair(a, b));
+        self.disconnected.remove(&pair(a, b));
         let ends =
             self.between(a, b).into_iter().flat_map(|number| [0, 1].map(|end| ConnId(number * 2 + end)));
         ends.map(|conn| (now_ms + 1, Happening::Sound { conn })).collect()
@@ -281,7 +281,7 @@ impl Network {
         Some(link.free_us / 1_000 + self.thin_delay_ms)
     }
 
-    /// Keeps a frame that arrives during a cut, if nodes rely on its delivery.
+    /// Keeps a frame that arrives during an outage, if nodes rely on its delivery.
     pub(crate) fn hold(&mut self, conn: ConnId, frame: Vec<u8>) {
         if (self.distance(conn) == Distance::Far || has_member_records(&frame))
             && let Some(end) = self.end_mut(conn)
@@ -290,7 +290,7 @@ impl Network {
         }
     }
 
-    /// Returns the frames that have waited for the end of a cut.
+    /// Returns the frames that have waited for the end of an outage.
     pub(crate) fn take_held(&mut self, conn: ConnId) -> Vec<Vec<u8>> {
         self.end_mut(conn).map(|end| std::mem::take(&mut end.held)).unwrap_or_default()
     }

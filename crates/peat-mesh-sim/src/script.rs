@@ -62,8 +62,8 @@ pub enum Step {
     Rule(usize, usize),
     /// A node takes only these collections, in the format of `PEAT_TAKE`.
     Take(usize, &'static str),
-    /// The link between two machines is cut.
-    Cut(usize, usize),
+    /// The link between two machines goes down. Printed scripts call this step `cut`.
+    Disconnect(usize, usize),
     /// The link between two machines is restored.
     Heal(usize, usize),
     /// The connections between two machines break. The link stays.
@@ -88,7 +88,7 @@ pub enum Step {
     Move(usize),
     /// Discovery of the first machine forgets the second one for some milliseconds.
     Forget(usize, usize, u64),
-    /// All links between the machines below this number and the other machines are cut.
+    /// All links between the machines below this number and the other machines go down.
     Split(usize),
     /// All links are restored.
     HealAll,
@@ -106,7 +106,7 @@ impl fmt::Display for Step {
             Self::Delete(site, doc) => write!(f, "delete {} d/{doc}", name(site)),
             Self::Rule(site, number) => write!(f, "rule {} {number}", name(site)),
             Self::Take(site, list) => write!(f, "take {} {list}", name(site)),
-            Self::Cut(a, b) => write!(f, "cut {} {}", name(a), name(b)),
+            Self::Disconnect(a, b) => write!(f, "cut {} {}", name(a), name(b)),
             Self::Heal(a, b) => write!(f, "heal {} {}", name(a), name(b)),
             Self::Break(a, b) => write!(f, "break {} {}", name(a), name(b)),
             Self::Crash(site) => write!(f, "crash {}", name(site)),
@@ -169,7 +169,7 @@ pub struct Report {
     pub seed: u64,
     /// Number of nodes.
     pub nodes: usize,
-    /// Number of steps that cut links or broke connections.
+    /// Number of steps that disconnected links or broke connections.
     pub cuts: usize,
     /// Number of steps that killed a node.
     pub crashes: usize,

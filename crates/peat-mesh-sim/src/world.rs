@@ -479,7 +479,7 @@ impl World {
         (0..self.machines.len()).map(Site).collect()
     }
 
-    /// Returns all links, including cut ones.
+    /// Returns all links, including those that are down.
     #[must_use]
     pub fn links(&self) -> Vec<(Site, Site)> {
         self.net.links()

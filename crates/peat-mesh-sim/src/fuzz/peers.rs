@@ -1,4 +1,4 @@
-//! Runs nodes that edit documents and rows, while the input cuts the connection between two of them and corrupts its frames.
+//! Runs nodes that edit documents and rows, while the input breaks the connection between two of them and corrupts its frames.
 //!
 //! Corrupt frames stand for a faulty or hostile peer, hub or leaf. `checks` has what must hold all the same.
 //!
@@ -167,7 +167,7 @@ impl Nodes {
         let stopped = std::mem::take(&mut self.rig.stopped);
         self.rig.run_for(FIRST_SYNC_MS);
         // A leaf names its anchors only on a later connection.
-        self.rig.cut(ALICE);
+        self.rig.disconnect(ALICE);
         self.rig.run_for(FIRST_SYNC_MS);
         self.rig.stopped = stopped;
     }
@@ -202,7 +202,7 @@ impl Nodes {
             }
             (8..11, _) => self.insert(who, &corrupt::forge(input)),
             (11, _) => self.rig.run_for(1 << (input.byte() % 14)),
-            (12, _) => self.rig.cut(who),
+            (12, _) => self.rig.disconnect(who),
             (13, _) => {
                 self.rig.restart(who);
                 self.link_all();
@@ -269,7 +269,7 @@ impl Nodes {
                     self.foreign.insert(frame.name());
                     self.rig.feed(who, Fact::Received { conn, frame });
                 }
-                Ok(None) | Err(_) => self.rig.cut(BOB),
+                Ok(None) | Err(_) => self.rig.disconnect(BOB),
             }
         }
     }
@@ -287,7 +287,7 @@ impl Nodes {
 
     /// Ends all faults, reconnects the nodes, and waits until they converge.
     fn heal(&mut self) {
-        self.rig.cut(BOB);
+        self.rig.disconnect(BOB);
         self.link_all();
         self.rig.settle();
         if self.has_moved_changes() {

@@ -199,7 +199,7 @@ fn step(rng: &mut StdRng, nodes: usize, links: &[(usize, usize)], documents: usi
     let step = match rng.random_range(0..100) {
         0..52 => Step::Edit(site, doc, Edit::ALL[rng.random_range(0..Edit::ALL.len())]),
         52..62 => Step::Delete(site, doc),
-        62..69 => Step::Cut(a, b),
+        62..69 => Step::Disconnect(a, b),
         69..76 => Step::Heal(a, b),
         76..80 => Step::Break(a, b),
         80..85 => Step::Crash(site),

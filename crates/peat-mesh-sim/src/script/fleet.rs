@@ -385,7 +385,7 @@ impl FleetScenario {
             world.name(b)
         ));
         match kind {
-            0 | 1 => world.cut(a, b),
+            0 | 1 => world.disconnect(a, b),
             2 => world.heal_all(),
             3 => world.break_connections(a, b),
             4 => world.crash(site),

@@ -71,7 +71,7 @@ fn play_through(world: &mut World, script: &Script) -> Result<Report, String> {
     for (number, step) in script.steps.iter().enumerate() {
         world.remark(&step.to_string());
         ops.extend(take_step(world, &sites, step));
-        cuts += usize::from(matches!(step, Step::Cut(..) | Step::Break(..) | Step::Split(_)));
+        cuts += usize::from(matches!(step, Step::Disconnect(..) | Step::Break(..) | Step::Split(_)));
         crashes += usize::from(matches!(step, Step::Crash(_) | Step::Restore(_)));
         look(world, &mut read_rng, script.documents);
         checks::check_step(world, number).map_err(|error| format!("after step {number}, {step}: {error}"))?;
@@ -126,7 +126,7 @@ pub(super) fn take_step(world: &mut World, sites: &[Site], step: &Step) -> Optio
         Step::Delete(site, doc) => return Some(world.delete(sites[*site], &format!("d/{doc}"))),
         Step::Rule(site, number) => return Some(world.set_rule(sites[*site], "d", *number)),
         Step::Take(site, list) => world.take(sites[*site], list),
-        Step::Cut(a, b) => world.cut(sites[*a], sites[*b]),
+        Step::Disconnect(a, b) => world.disconnect(sites[*a], sites[*b]),
         Step::Heal(a, b) => world.heal(sites[*a], sites[*b]),
         Step::Break(a, b) => world.break_connections(sites[*a], sites[*b]),
         Step::Crash(site) => world.crash(sites[*site]),

@@ -64,7 +64,7 @@ pub(crate) fn absence(world: &World) -> Option<String> {
     })
 }
 
-/// Checks all invariants. Requires that all nodes run, no link is cut, and the mesh is idle.
+/// Checks all invariants. Requires that all nodes run, no link is down, and the mesh is idle.
 ///
 /// # Errors
 /// Returns the violations, one per line.

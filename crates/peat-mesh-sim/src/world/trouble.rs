@@ -1,4 +1,4 @@
-//! Violations: cuts, crashes, restored backups and changed addresses.
+//! Violations: outages, crashes, restored backups and changed addresses.
 
 use std::collections::BTreeSet;
 
@@ -14,13 +14,13 @@ use crate::site::{Disk, Site};
 
 /// Violations.
 impl World {
-    /// Cuts the link between two machines.
-    pub fn cut(&mut self, a: Site, b: Site) {
-        let plan = self.net.cut(&mut self.rng, self.agenda.now_ms(), a, b);
+    /// Takes down the link between two machines.
+    pub fn disconnect(&mut self, a: Site, b: Site) {
+        let plan = self.net.disconnect(&mut self.rng, self.agenda.now_ms(), a, b);
         self.plan(plan);
     }
 
-    /// Undoes [`World::cut`].
+    /// Undoes [`World::disconnect`].
     pub fn heal(&mut self, a: Site, b: Site) {
         let plan = self.net.heal(self.agenda.now_ms(), a, b);
         self.plan(plan);
@@ -32,10 +32,10 @@ impl World {
         self.feed(site, epoch, Input::Drain);
     }
 
-    /// Cuts every link between the two groups.
+    /// Takes down every link between the two groups.
     pub fn split(&mut self, left: &[Site], right: &[Site]) {
         for a in left {
-            right.iter().for_each(|b| self.cut(*a, *b));
+            right.iter().for_each(|b| self.disconnect(*a, *b));
         }
     }
 

@@ -68,7 +68,7 @@ fn an_idle_pair_sends_few_bytes() {
 
 /// Returns the cost of finding this many differences among 10,000 documents, without the changes themselves.
 fn cost_of(world: &mut World, alice: Site, bob: Site, differences: usize) -> Count {
-    world.cut(alice, bob);
+    world.disconnect(alice, bob);
     world.run_for(20_000);
     for number in 0..differences {
         world.edit(alice, &format!("d/{}", number * (10_000 / differences)), Edit::Field);

@@ -63,7 +63,7 @@ fn a_write_comes_back_from_a_peer_after_a_failed_commit() {
 #[test]
 fn a_write_that_is_stored_after_an_error_reaches_peers_later() {
     let (mut world, alice, bob) = pair(4);
-    world.cut(alice, bob);
+    world.disconnect(alice, bob);
     world.fail_after_next_commit(bob);
     let op = world.put(bob, DOC, json!({ "name": "Frankfurt" }));
     world.run_until_quiet();

@@ -38,7 +38,7 @@ impl Workshop {
     }
 
     fn replace_disk(&mut self) {
-        self.fleet.world.cut(self.hub, self.device);
+        self.fleet.world.disconnect(self.hub, self.device);
         self.fleet.world.restore_backup(self.device);
     }
 

@@ -57,7 +57,7 @@ fn long_diverged_histories_exchange_only_missing_changes() {
         world.edit(alice, "d/long", Edit::Status);
     }
     world.run_until_quiet();
-    world.cut(alice, bob);
+    world.disconnect(alice, bob);
     for _ in 0..400 {
         world.edit(alice, "d/long", Edit::Status);
         world.edit(bob, "d/long", Edit::Status);

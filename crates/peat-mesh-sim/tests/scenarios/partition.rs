@@ -5,12 +5,12 @@ use serde_json::{Value, json};
 
 const DOC: &str = "airports/EDDF";
 
-fn cut_off_pair(seed: u64) -> (World, Site, Site) {
+fn disconnected_pair(seed: u64) -> (World, Site, Site) {
     let mut world = World::new(seed);
     let [alice, bob] = world.nodes(["alice", "bob"]);
     world.link(alice, bob);
     world.run_until_quiet();
-    world.cut(alice, bob);
+    world.disconnect(alice, bob);
     (world, alice, bob)
 }
 
@@ -26,11 +26,11 @@ fn agreed(world: &World, doc: &str) -> Option<Value> {
 
 #[test]
 fn both_sides_of_a_partition_keep_their_edits() {
-    let (mut world, alice, bob) = cut_off_pair(1);
+    let (mut world, alice, bob) = disconnected_pair(1);
     world.heal_all();
     world.put(alice, DOC, json!({ "name": "Frankfurt", "gates": 100, "open": true }));
     world.run_until_quiet();
-    world.cut(alice, bob);
+    world.disconnect(alice, bob);
     world.put(alice, DOC, json!({ "name": "Frankfurt am Main", "gates": 100, "open": true }));
     world.put(bob, DOC, json!({ "name": "Frankfurt", "gates": 101 }));
     world.run_for(20_000);
@@ -41,7 +41,7 @@ fn both_sides_of_a_partition_keep_their_edits() {
 
 #[test]
 fn a_node_accepts_writes_during_a_partition() {
-    let (mut world, alice, bob) = cut_off_pair(2);
+    let (mut world, alice, bob) = disconnected_pair(2);
     let op = world.put(alice, DOC, json!({ "name": "Frankfurt" }));
     world.run_for(1_000);
     assert_eq!(world.reply(op), &Reply::Done);
@@ -53,7 +53,7 @@ fn a_node_accepts_writes_during_a_partition() {
 #[test]
 fn concurrently_created_documents_keep_the_fields_of_both_nodes() {
     for seed in 0..10 {
-        let (mut world, alice, bob) = cut_off_pair(seed);
+        let (mut world, alice, bob) = disconnected_pair(seed);
         world.put(alice, DOC, json!({ "a": 1, "deep": { "a": 1, "deeper": { "a": 1 } } }));
         world.put(bob, DOC, json!({ "b": 2, "deep": { "b": 2, "deeper": { "b": 2 } } }));
         world.run_for(20_000);
@@ -69,12 +69,12 @@ fn concurrently_created_documents_keep_the_fields_of_both_nodes() {
 #[test]
 fn concurrently_created_objects_keep_later_edits() {
     for seed in 0..10 {
-        let (mut world, alice, bob) = cut_off_pair(seed);
+        let (mut world, alice, bob) = disconnected_pair(seed);
         world.edit(alice, DOC, Edit::Nested);
         world.edit(bob, DOC, Edit::Nested);
         world.run_for(20_000);
         world.come_together();
-        world.cut(alice, bob);
+        world.disconnect(alice, bob);
         for _ in 0..3 {
             world.edit(alice, DOC, Edit::Nested);
             world.edit(bob, DOC, Edit::Nested);
@@ -88,11 +88,11 @@ fn concurrently_created_objects_keep_later_edits() {
 
 #[test]
 fn counters_add_the_increments_of_both_sides() {
-    let (mut world, alice, bob) = cut_off_pair(5);
+    let (mut world, alice, bob) = disconnected_pair(5);
     world.heal_all();
     world.put(alice, DOC, json!({ "landings": { "$counter": 10 } }));
     world.run_until_quiet();
-    world.cut(alice, bob);
+    world.disconnect(alice, bob);
     world.put(alice, DOC, json!({ "landings": { "$counter": 15 } }));
     world.put(bob, DOC, json!({ "landings": { "$counter": 11 } }));
     world.run_for(20_000);
@@ -114,8 +114,8 @@ fn a_change_is_forwarded_over_a_chain_of_three() {
         Some(json!({ "name": "Frankfurt" })),
         "forwarded at once, without a reconciliation"
     );
-    world.cut(alice, bob);
-    world.cut(bob, carol);
+    world.disconnect(alice, bob);
+    world.disconnect(bob, carol);
     for site in [alice, bob, carol] {
         world.edit(site, "d/each", Edit::Field);
     }
@@ -147,7 +147,7 @@ fn a_split_mesh_converges_soon_after_it_heals() {
 
 #[test]
 fn discovery_on_one_side_gives_one_connection() {
-    let (mut world, alice, bob) = cut_off_pair(8);
+    let (mut world, alice, bob) = disconnected_pair(8);
     world.run_for(20_000);
     world.forget(alice, bob, 60_000);
     world.come_together();

@@ -80,7 +80,7 @@ fn both_ends_of_a_chain_know_each_other() {
 fn each_node_reports_a_partition_and_its_end_once() {
     let (mut world, sites) = mesh(3, 5);
     let (left, right) = sites.split_at(2);
-    let cut_ms = world.now_ms();
+    let split_ms = world.now_ms();
     world.split(left, right);
     world.run_for(8_000);
     let told = turns(&mut world);
@@ -95,7 +95,7 @@ fn each_node_reports_a_partition_and_its_end_once() {
         let here: Vec<_> = told.iter().filter(|(site, ..)| site == at).collect();
         let [(_, ms, count, _)] = here[..] else { panic!("{} reports {here:?}", world.name(*at)) };
         assert_eq!(*count, other.len() as i64);
-        assert!((500..=3_000).contains(&(ms - cut_ms)), "reported after {} ms", ms - cut_ms);
+        assert!((500..=3_000).contains(&(ms - split_ms)), "reported after {} ms", ms - split_ms);
     }
     world.heal_all();
     world.run_for(40_000);
@@ -129,7 +129,7 @@ fn a_crashed_node_becomes_unreachable_on_all_nodes() {
 #[test]
 fn a_node_with_one_connected_peer_stays_reachable() {
     let (mut world, sites) = mesh(5, 3);
-    world.cut(sites[0], sites[1]);
+    world.disconnect(sites[0], sites[1]);
     world.run_for(20_000);
     assert_eq!(turns(&mut world), []);
     assert_eq!(state(&world, sites[0], sites[1]), NodeState::Reachable);
@@ -179,10 +179,10 @@ fn a_restart_with_a_wrong_clock_replaces_the_old_record() {
 
 #[test]
 fn an_old_record_on_a_distant_node_does_not_win() {
-    // The chain is cut behind Alice. Dave restarts with a clock that is one day slow. All other nodes on his side
+    // The chain is broken behind Alice. Dave restarts with a clock that is one day slow. All other nodes on his side
     // restart too, so only Alice has his old record.
     let (mut world, sites) = chain(8, 5);
-    world.cut(sites[0], sites[1]);
+    world.disconnect(sites[0], sites[1]);
     world.run_for(8_000);
     for site in &sites[1..] {
         world.crash(*site);
@@ -203,13 +203,13 @@ fn an_old_record_on_a_distant_node_does_not_win() {
 }
 
 #[test]
-fn a_cut_link_in_a_full_mesh_costs_few_records() {
+fn a_disconnected_link_in_a_full_mesh_costs_few_records() {
     let (mut world, sites) = mesh(9, 5);
     world.reset_traffic();
-    world.cut(sites[0], sites[1]);
+    world.disconnect(sites[0], sites[1]);
     world.run_for(12_000);
     let presence = world.traffic().kind("presence");
-    println!("a link of a full mesh of five is cut: {presence:?}");
+    println!("a link of a full mesh of five is down: {presence:?}");
     // Each end reports a silent link, then a closed connection. Each of these 4 records is sent to 3 peers and over the
     // silent link, and the other end gets it from 2 nodes.
     assert!(presence.frames <= 4 * (3 + 1 + 2), "{presence:?}");

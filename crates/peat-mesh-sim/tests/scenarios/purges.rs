@@ -119,7 +119,7 @@ fn offline_edit_brings_back_a_long_history_only_if_its_pieces_are_joined() {
             world.omit(OmittedRule::JoinedPieces);
         }
         lengthen(&mut world, office);
-        world.cut(office, ship);
+        world.disconnect(office, ship);
         world.edit(ship, DOC, Edit::Field);
         world.delete(office, DOC);
         world.purge(office, DOC, MarkerKind::Soft);
@@ -168,7 +168,7 @@ fn write_that_is_purged_before_it_crosses_gets_its_ack() {
 fn write_that_crosses_a_hard_marker_fails_its_wait_and_a_second_attempt_gets_its_ack() {
     for kind in [MarkerKind::Cut, MarkerKind::Erase] {
         let (mut world, [hub, truck]) = formation(|_, _| {});
-        world.cut(hub, truck);
+        world.disconnect(hub, truck);
         world.edit(truck, DOC, Edit::Field);
         world.purge(hub, DOC, kind);
         world.run_for(1_000);
@@ -188,7 +188,7 @@ fn write_that_a_cut_has_seen_keeps_its_ack() {
     let (mut world, [hub, truck]) = formation(|_, _| {});
     world.edit(truck, DOC, Edit::Field);
     world.run_for(1_000);
-    world.cut(hub, truck);
+    world.disconnect(hub, truck);
     world.run_for(SETTLE_MS);
     world.wait_for_acks(truck, DOC, 1);
     world.purge(hub, DOC, MarkerKind::Cut);
@@ -200,7 +200,7 @@ fn write_that_a_cut_has_seen_keeps_its_ack() {
 fn delete_that_crosses_a_marker_fails_only_if_the_document_stays() {
     for (kind, is_dropped) in [(MarkerKind::Cut, true), (MarkerKind::Erase, false)] {
         let (mut world, [hub, truck]) = formation(|_, _| {});
-        world.cut(hub, truck);
+        world.disconnect(hub, truck);
         world.delete(truck, DOC);
         world.purge(hub, DOC, kind);
         world.run_for(1_000);
@@ -228,7 +228,7 @@ fn node_behind_a_one_way_scope_gets_no_ack_for_a_dropped_write_even_when_in_sync
 #[test]
 fn node_evicts_a_document_that_its_peer_has_erased() {
     let (mut world, [depot, edge]) = formation(|_, _| {});
-    world.cut(depot, edge);
+    world.disconnect(depot, edge);
     world.edit(edge, DOC, Edit::Field);
     world.run_for(1_000);
     world.take(edge, "other");
@@ -255,7 +255,7 @@ fn marker_outlasts_the_secret_that_has_signed_it() {
 #[test]
 fn evicted_write_gets_no_ack_for_a_marker_that_comes_later() {
     let (mut world, [writer, other]) = formation(|_, _| {});
-    world.cut(writer, other);
+    world.disconnect(writer, other);
     world.run_for(SETTLE_MS);
     world.put(writer, DOC, json!({ "password": "pasted", "note": 1 }));
     world.purge(other, DOC, MarkerKind::Erase);

@@ -96,11 +96,11 @@ fn gateways_send_only_allowed_collections_in_each_direction() {
 }
 
 #[test]
-fn reconciliation_after_a_cut_respects_the_scope() {
+fn reconciliation_after_an_outage_respects_the_scope() {
     for seed in 0..5 {
         let mut clusters = Clusters::new(seed, TRACKS_OUT, "");
         clusters.settle();
-        clusters.world.cut(clusters.a[0], clusters.b[0]);
+        clusters.world.disconnect(clusters.a[0], clusters.b[0]);
         for number in 0..40 {
             clusters.write(number);
         }
@@ -160,11 +160,11 @@ fn a_one_way_collection_does_not_send_edits_back() {
         clusters.world.put(clusters.b[1], "tracks/a1", json!({ "n": 1, "seen": true }));
         clusters.settle();
         assert_eq!(clusters.world.get(clusters.a[1], "tracks/a1"), Some(json!({ "n": 1 })), "SEED={seed}");
-        // One change is sent while the gateways are connected, and one after a cut.
+        // One change is sent while the gateways are connected, and one after an outage.
         clusters.world.put(clusters.a[1], "tracks/a1", json!({ "n": 2 }));
         clusters.settle();
         assert_eq!(clusters.world.get(clusters.b[1], "tracks/a1"), Some(json!({ "n": 2, "seen": true })));
-        clusters.world.cut(clusters.a[0], clusters.b[0]);
+        clusters.world.disconnect(clusters.a[0], clusters.b[0]);
         clusters.settle();
         clusters.world.put(clusters.a[1], "tracks/a1", json!({ "n": 3 }));
         clusters.settle();

@@ -64,7 +64,7 @@ fn new_disk_ends_the_deliveries_also_behind_a_hub_of_version_0_3() {
         let (mut fleet, [leaf, own, other]) = one_leaf(1);
         write(&mut fleet, own, FIRST);
         fleet.world.set_capabilities(other, capabilities);
-        fleet.world.cut(leaf, own);
+        fleet.world.disconnect(leaf, own);
         fleet.world.set_disk_failing(leaf, true);
         fleet.world.replace_disk(leaf);
         fleet.world.run_for(60_000);

@@ -83,7 +83,7 @@ fn write_under_a_former_right_reaches_an_emptied_hub() {
 #[test]
 fn refused_write_stays_on_the_leaf() {
     let (mut fleet, hub, leaf) = one_truck(None);
-    fleet.world.cut(hub, leaf);
+    fleet.world.disconnect(hub, leaf);
     fleet.world.run_for(10_000);
     fleet.world.put(leaf, "orders/truck-7:1", json!({}));
     edit(&mut fleet, &GroupEdit { refuse: Some("orders".to_owned()), ..rights("p", "maps") });
@@ -151,7 +151,7 @@ fn leaf_keeps_an_address_that_has_only_answered_its_question() {
 fn leaf_that_was_off_follows_a_move_and_two_changes_of_the_secret_with_its_writes() {
     let (mut fleet, hub, leaf) = one_truck(None);
     let forgotten = fleet.add([truck(8)])[0];
-    fleet.world.cut(hub, leaf);
+    fleet.world.disconnect(hub, leaf);
     fleet.world.run_for(10_000);
     fleet.world.put(leaf, "orders/truck-7:1", json!({}));
     fleet.set_group(hub, "vans", &rights("", "maps")).unwrap();
@@ -205,12 +205,12 @@ fn hub_of_version_0_4_serves_a_renewed_leaf_and_gets_no_group() {
     let mut fleet = super::hubs(1, 2);
     let (new, old, leaf) = (fleet.hubs[0], fleet.hubs[1], fleet.add([truck(7)])[0]);
     fleet.world.set_capabilities(old, Capabilities::VERSION_0_4);
-    fleet.world.cut(old, leaf);
+    fleet.world.disconnect(old, leaf);
     edit(&mut fleet, &rights("orders", "depots"));
     fleet.set_places(new, &[leaf], "trucks").unwrap();
     settle(&mut fleet);
     fleet.world.heal_all();
-    fleet.world.cut(new, leaf);
+    fleet.world.disconnect(new, leaf);
     fleet.world.put(old, "depots/1", json!({}));
     settle(&mut fleet);
     assert!(has(&fleet, leaf, "depots/1"));
@@ -274,10 +274,10 @@ fn thousand_devices_renew_with_jitter_and_lose_no_needless_session() {
 }
 
 #[test]
-fn group_reaches_a_hub_after_a_cut_that_the_connection_has_survived() {
+fn group_reaches_a_hub_after_an_outage_that_the_connection_has_survived() {
     let mut fleet = super::hubs(1, 2);
     let [first, second] = [fleet.hubs[0], fleet.hubs[1]];
-    fleet.world.cut(first, second);
+    fleet.world.disconnect(first, second);
     fleet.set_group(first, "vans", &GroupEdit::default()).unwrap();
     fleet.world.run_for(100);
     let agree =
@@ -305,12 +305,12 @@ fn leaf_reports_its_trial_again_when_an_older_result_of_another_hub_wins() {
     };
     fleet.world.split(&[leaf], &[ahead, other]);
     move_to(&mut fleet, ahead);
-    fleet.world.cut(ahead, other);
+    fleet.world.disconnect(ahead, other);
     fleet.world.run_for(SETTLE_MS);
     fleet.world.set_clock_error_ms(ahead, 3_600_000);
     fleet.world.heal(ahead, leaf);
     fleet.world.run_for(SETTLE_MS);
-    fleet.world.cut(ahead, leaf);
+    fleet.world.disconnect(ahead, leaf);
     fleet.world.heal(other, leaf);
     move_to(&mut fleet, other);
     let warnings = |fleet: &FleetWorld, hub| {

@@ -42,7 +42,7 @@ fn warning_of_a_leaf_reaches_all_hubs_outlasts_its_connection_and_ends_with_its_
     fleet.world.run_for(2_000);
     assert_eq!(report(&fleet, other).health(), Some(&full()));
 
-    fleet.world.cut(leaf, own);
+    fleet.world.disconnect(leaf, own);
     for _ in 0..600 {
         fleet.world.run_for(100);
         assert_eq!(warns(&fleet), [true; 2]);
@@ -143,9 +143,9 @@ fn leaf_that_goes_back_to_version_0_4_has_sessions_and_uptime_but_no_health() {
 fn each_hub_knows_why_the_last_sessions_of_a_leaf_have_ended() {
     let (mut fleet, [leaf, own, other]) = one_leaf(1);
     let [first, second] = [own, other].map(|hub| fleet.world.name(hub).to_owned());
-    // Only a cut makes a connection silent, and it must last that long.
+    // Only an outage makes a connection silent, and it must last that long.
     fleet.world.set_weather(Weather { silence_ms: 5_000..=5_000, ..Weather::calm() });
-    fleet.world.cut(leaf, own);
+    fleet.world.disconnect(leaf, own);
     fleet.world.crash(leaf);
     fleet.world.run_for(SETTLE_MS);
     assert_eq!(sessions(&fleet, other), [(first.clone(), "silence")]);
@@ -196,7 +196,7 @@ fn only_unconfirmed_writes_outside_a_narrower_invitation_are_stranded() {
         fleet.world.keep_confirmation(leaf);
         write(&mut fleet, hub, "t:foreign");
         settle(&mut fleet);
-        fleet.world.cut(leaf, hub);
+        fleet.world.disconnect(leaf, hub);
         write(&mut fleet, leaf, "t:unsent");
         fleet.world.put(leaf, "notes/t:unsent", json!({}));
         fleet.world.run_for(SETTLE_MS);

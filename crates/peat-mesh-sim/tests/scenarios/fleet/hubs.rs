@@ -31,7 +31,7 @@ fn writes_reach_the_other_hub_within_30_s() {
     type Fault = fn(&mut FleetWorld, Site, Site);
     let faults: [(&str, Fault); 4] = [
         ("killed", |fleet, _, hub| fleet.world.crash(hub)),
-        ("cut", |fleet, leaf, hub| fleet.world.cut(leaf, hub)),
+        ("cut", |fleet, leaf, hub| fleet.world.disconnect(leaf, hub)),
         ("cannot commit", |fleet, _, hub| fleet.world.set_disk_failing(hub, true)),
         ("full", |fleet, leaf, hub| {
             fleet.world.set_leaves_count_max(hub, 0);
@@ -155,7 +155,7 @@ fn emptied_hub_takes_no_leaf_until_it_has_the_documents_of_the_other_hub() {
     fleet.world.restore_backup(own);
     fleet.world.run_for(600_000);
     assert!(!fleet.world.is_ready(own) && fleet.world.leaves(own).is_empty());
-    fleet.world.cut(leaf, other);
+    fleet.world.disconnect(leaf, other);
     fleet.world.restart(other);
     settle(&mut fleet);
     assert_eq!(fleet.uplink(leaf).unwrap().0, own);

@@ -48,7 +48,7 @@ fn approved_device_joins_within_45_s_after_outages_of_its_link() {
         let (mut fleet, hub, van) = pending(outage_ms, 1, false);
         for _ in 0..6 {
             fleet.world.run_for(MINUTE_MS);
-            fleet.world.cut(hub, van);
+            fleet.world.disconnect(hub, van);
             fleet.world.run_for(outage_ms);
             fleet.world.heal_all();
         }

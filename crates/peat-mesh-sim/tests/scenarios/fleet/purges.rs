@@ -182,7 +182,7 @@ fn write_only_leaf_is_in_sync_after_an_edit_has_undone_the_purge_of_its_kept_par
     settle(&mut fleet);
     fleet.world.purge(purger, DOC, MarkerKind::Cut);
     settle(&mut fleet);
-    fleet.world.cut(purger, editor);
+    fleet.world.disconnect(purger, editor);
     fleet.world.delete(purger, DOC);
     fleet.world.purge(purger, DOC, MarkerKind::Soft);
     fleet.world.put(editor, DOC, json!({ "name": "Ada", "price": 9 }));

@@ -33,7 +33,7 @@ fn write(fleet: &mut FleetWorld, site: Site, numbers: Range<u32>) {
 }
 
 fn write_in_dead_zone(fleet: &mut FleetWorld, van: Site, numbers: Range<u32>) {
-    fleet.world.cut(fleet.hubs[0], van);
+    fleet.world.disconnect(fleet.hubs[0], van);
     fleet.world.run_for(60_000);
     write(fleet, van, numbers);
 }

@@ -132,7 +132,7 @@ fn emptied_hub_proves_nothing() {
 fn refused_write_stays_even_if_its_document_is_erased() {
     let docs = ["orders/truck-7:edited", "orders/truck-7:erased"];
     let (mut fleet, hub, leaf) = with_copies(&docs);
-    fleet.world.cut(hub, leaf);
+    fleet.world.disconnect(hub, leaf);
     fleet.world.run_for(10_000);
     write(&mut fleet, leaf, &docs);
     let edit = GroupEdit {

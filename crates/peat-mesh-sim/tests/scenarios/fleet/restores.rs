@@ -181,7 +181,7 @@ fn leaf_keeps_a_concurrent_edit_that_came_after_the_backup() {
     let writer = fleet.add([("depot".to_owned(), rights("d/depot", "d/depot"))])[0];
     put(&mut fleet, hub, "d/depot", json!({}));
     settle(&mut fleet);
-    fleet.world.cut(hub, writer);
+    fleet.world.disconnect(hub, writer);
     put(&mut fleet, writer, "d/depot", json!({ "offline": 1 }));
     put(&mut fleet, hub, "d/depot", json!({ "office": 1 }));
     fleet.world.backup(hub);
@@ -218,7 +218,7 @@ fn hubs_that_are_never_equal_still_prove_a_delete() {
     let mut fleet = hubs(1, 2);
     let leaf = fleet.add([("t".to_owned(), rights("p/t", "p/t"))])[0];
     let [first, second] = fleet.hubs[..] else { unreachable!() };
-    fleet.world.cut(leaf, second);
+    fleet.world.disconnect(leaf, second);
     fleet.world.set_disk_ms(50, 1);
     settle(&mut fleet);
     for step in 0..9_000 {

@@ -141,7 +141,7 @@ fn order_that_another_hub_brings_late_reaches_a_full_leaf_at_once() {
     fleet.world.run_for(HOUR_MS);
     let hub = fleet.uplink(wild).unwrap().0;
     let other = *fleet.hubs.iter().find(|other| **other != hub).unwrap();
-    fleet.world.cut(hub, other);
+    fleet.world.disconnect(hub, other);
     fleet.world.run_for(SETTLE_MS);
     fleet.world.put(other, "d/wild:order", json!({}));
     fleet.world.put(other, "maps/large", json!({ "all": Vec::from_iter((0..40).map(log)) }));

@@ -37,7 +37,7 @@ impl Van {
     }
 
     fn leave(&mut self) {
-        self.fleet.world.cut(self.hub, self.leaf);
+        self.fleet.world.disconnect(self.hub, self.leaf);
         self.fleet.world.run_for(SETTLE_MS);
     }
 
@@ -288,7 +288,7 @@ fn delete_that_a_hub_has_confirmed_ends_also_at_a_leaf_that_never_pauses() {
         van.fleet.world.run_for(60);
     }
     van.fleet.world.keep_confirmation(van.leaf);
-    van.fleet.world.cut(van.hub, van.leaf);
+    van.fleet.world.disconnect(van.hub, van.leaf);
     van.run_days(HORIZON_MS / DAY_MS + 1);
     assert_eq!(van.fleet.world.heads(van.leaf, PARCEL), None);
 }
@@ -374,7 +374,7 @@ fn write_into_a_dead_link_is_counted() {
     van.meet();
     // As with QUIC, the hub is silent for a while before the connection ends.
     van.fleet.world.set_weather(Weather { silence_ms: 10_000..=10_000, ..Weather::calm() });
-    van.fleet.world.cut(van.hub, van.leaf);
+    van.fleet.world.disconnect(van.hub, van.leaf);
     van.write(0..1, 20_000);
     van.fleet.world.run_for(SETTLE_MS);
     assert_eq!(van.expired_count(), 1);

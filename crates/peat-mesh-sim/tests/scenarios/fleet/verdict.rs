@@ -44,7 +44,7 @@ fn gateway_that_is_behind() -> (World, [Site; 3]) {
     let world = &mut fleet.world;
     world.set_scopes(scoped, "hub-0: send=jobs");
     world.crash(gateway);
-    world.cut(own, scoped);
+    world.disconnect(own, scoped);
     world.put(scoped, "jobs/1", json!({}));
     world.run_for(20_000);
     world.set_disk_failing(gateway, true);

@@ -46,12 +46,12 @@ fn device(world: &mut World, name: &str, rights: MemberRights) -> Site {
     site
 }
 
-/// Cuts or heals a link, or restarts a node on its disk, an old one or an empty one.
+/// Disconnects or heals a link, or restarts a node on its disk, an old one or an empty one.
 fn trouble(world: &mut World, rng: &mut StdRng) {
     let (a, b) = *world.links().choose(rng).unwrap();
     let site = if rng.random() { a } else { b };
     match rng.random_range(0..7) {
-        0 | 1 => world.cut(a, b),
+        0 | 1 => world.disconnect(a, b),
         2 => world.heal(a, b),
         3 => world.break_connections(a, b),
         4 => world.backup(site),

@@ -42,7 +42,7 @@ fn write_to_a_collection_that_is_taken_again_merges() {
     world.take(edge, "");
     world.run_for(20_000);
     assert_eq!(world.heads(edge, "logs/1"), None);
-    world.cut(edge, depot);
+    world.disconnect(edge, depot);
     world.take(edge, "*");
     world.edit(edge, "logs/1", Edit::Field);
     world.run_for(1_000);

@@ -99,7 +99,7 @@ fn write_of_a_wiped_box_with_a_slow_clock_survives_the_delete_of_its_earlier_one
     world.run_for(5_000);
     world.delete_row(depot, ROW);
     world.run_for(5_000);
-    world.cut(depot, edge);
+    world.disconnect(depot, edge);
     world.crash(edge);
     world.set_clock_error_ms(edge, -(HOUR_MS as i64));
     world.restore_backup(edge);

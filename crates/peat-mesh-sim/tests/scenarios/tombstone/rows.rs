@@ -311,7 +311,7 @@ fn sites_that_only_an_older_node_joins_open_a_bridge_for_rows() {
 #[test]
 fn evicted_write_gets_no_ack_for_an_earlier_row_that_comes_back() {
     let (mut world, [writer, other]) = formation(|_, _| {});
-    world.cut(writer, other);
+    world.disconnect(writer, other);
     world.run_for(30_000);
     world.set_fields(writer, "p~/a", json!({ "n": 1 }), None);
     world.run_for(1_000);
@@ -358,7 +358,7 @@ fn node_confirms_no_merged_write_after_its_row_has_left_the_store() {
     let (mut world, [writer, other]) = formation(|_, _| {});
     world.set_fields(writer, "p~/c", json!({ "n": 1 }), Some(7_200_000));
     world.run_for(1_000);
-    world.cut(writer, other);
+    world.disconnect(writer, other);
     world.run_for(30_000);
     world.wait_for_acks(writer, "p~/c", 1);
     world.skip_ms(2 * HORIZON_MS);
@@ -374,7 +374,7 @@ fn node_that_waits_for_a_slow_clock_sends_no_ended_row_to_one_of_version_0_2() {
         world.set_vouches(old, false);
         world.set_clock_error_ms(slow, -600_000);
     });
-    world.cut(slow, old);
+    world.disconnect(slow, old);
     world.set_fields(middle, "p~/c", json!({}), Some(30_000));
     world.run_for(60_000);
     assert_eq!([middle, old].map(|site| world.heads(site, "p~/c").is_some()), [true, false]);
@@ -426,7 +426,7 @@ fn ended_delete_passes_a_node_on_its_way_to_the_last_copy() {
     world.set_clock_error_ms(deleter, -2 * HORIZON_MS as i64);
     world.run_for(30_000);
     world.heal_all();
-    world.cut(deleter, holder);
+    world.disconnect(deleter, holder);
     world.run_for(60_000);
     world.run_until_rows_rest().unwrap();
     assert_eq!([middle, holder].map(|site| world.get(site, "p~/a")), [None, None]);
