@@ -58,8 +58,8 @@ impl CommitDraft<'_> {
         self.open.remove(doc);
         (self.known, self.last_op_set) = (None, None);
         match self.writes.iter().rposition(|write| write.doc == *doc) {
-            Some(place) => self.adopted.insert(doc.clone(), place),
-            None => self.adopted.remove(doc),
+            Some(place) => self.unloaded.insert(doc.clone(), place),
+            None => self.unloaded.remove(doc),
         };
     }
 }

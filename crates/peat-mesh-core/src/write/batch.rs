@@ -73,7 +73,7 @@ pub(super) struct CommitDraft<'a> {
     /// The documents that this batch has loaded. They cannot leave memory before the commit.
     pub(super) open: HashMap<DocId, Loaded>,
     /// The documents that this batch has stored and not kept loaded, and their places in `writes`.
-    pub(super) adopted: HashMap<DocId, usize>,
+    pub(super) unloaded: HashMap<DocId, usize>,
     pub(super) writes: Vec<DocWrite>,
     /// For each write, the content before and after.
     pub(super) contents: Vec<ContentChange>,
@@ -137,7 +137,7 @@ impl<'a> CommitDraft<'a> {
             rights,
             seq: last_seq,
             open: HashMap::new(),
-            adopted: HashMap::new(),
+            unloaded: HashMap::new(),
             writes: Vec::new(),
             contents: Vec::new(),
             truncated: Vec::new(),
@@ -184,14 +184,14 @@ impl<'a> CommitDraft<'a> {
             return self.replace(cache, request, expected);
         }
         if !self.open.contains_key(&request.doc) && !cache.contains(&request.doc) {
-            let is_adopted = self.adopted.contains_key(&request.doc);
-            let record = if is_adopted { None } else { self.store.record(&request.doc)? };
-            if is_adopted || record.is_some() {
+            let is_unloaded = self.unloaded.contains_key(&request.doc);
+            let record = if is_unloaded { None } else { self.store.record(&request.doc)? };
+            if is_unloaded || record.is_some() {
                 if let Some(committed) = self.repeated(request, record)? {
                     return Ok(committed);
                 }
             } else if let Some((chunks, parsed)) = self.parse_first(request)? {
-                return self.adopt(request, chunks, parsed);
+                return self.store_parsed(request, chunks, parsed);
             }
         }
         let rest = match self.remainder(request)? {
@@ -243,7 +243,7 @@ impl<'a> CommitDraft<'a> {
             return result;
         }
         if let Some(place) = self.writes.iter().rposition(|write| write.doc == request.doc) {
-            self.adopted.insert(request.doc.clone(), place);
+            self.unloaded.insert(request.doc.clone(), place);
         }
         if loaded.is_op_set() && result.is_ok() {
             self.last_op_set = Some((request.doc.clone(), loaded));
@@ -266,11 +266,13 @@ impl<'a> CommitDraft<'a> {
         let is_large = |bytes| bytes as u64 > limits::DEFERRED_CHUNKS_BYTES_MIN && !request.doc.is_setting();
         let parsed = match &request.work {
             // Only the merge checks and obeys markers.
-            WriteOp::Merge(chunks) | WriteOp::Adopt { chunks, .. } if !Marks::of(chunks).is_empty() => None,
+            WriteOp::Merge(chunks) | WriteOp::MergeParsed { chunks, .. } if !Marks::of(chunks).is_empty() => {
+                None
+            }
             // The merge refuses a row under this address.
-            WriteOp::Adopt { chunks, .. } if latest::is_row(chunks) => None,
+            WriteOp::MergeParsed { chunks, .. } if latest::is_row(chunks) => None,
             WriteOp::PutPrepared(_) if !request.options().is_unconditional() => None,
-            WriteOp::Adopt { chunks, prepared: parsed }
+            WriteOp::MergeParsed { chunks, prepared: parsed }
             | WriteOp::PutPrepared(parsed @ ParsedDocument { new: chunks, .. }) => {
                 if is_large(chunks.len().max(parsed.json.as_ref().map_or(0, String::len))) {
                     self.defer(&request.doc)?;
@@ -295,7 +297,7 @@ impl<'a> CommitDraft<'a> {
     }
 
     /// Stores a document that is not stored here yet as it was parsed, without loading it.
-    fn adopt(
+    fn store_parsed(
         &mut self,
         request: &WriteRequest,
         chunks: Bytes,
@@ -306,7 +308,7 @@ impl<'a> CommitDraft<'a> {
             keys.conflict_files =
                 self.files_in(&request.doc, std::slice::from_ref(&chunks))?.unwrap_or_default();
         }
-        self.adopted.insert(request.doc.clone(), self.writes.len());
+        self.unloaded.insert(request.doc.clone(), self.writes.len());
         self.forms.count(Form::Unloaded);
         let ParsedDocument { heads, json, new, plain } = parsed;
         let is_live = json.is_some();
@@ -386,7 +388,7 @@ impl<'a> CommitDraft<'a> {
         let is_first = loaded.heads.is_empty();
         let mut fate = WriteFate::Applied;
         let Merged { new, is_whole, missing, is_repair, mut purged } = match &request.work {
-            WriteOp::Merge(chunks) | WriteOp::Adopt { chunks, .. } => {
+            WriteOp::Merge(chunks) | WriteOp::MergeParsed { chunks, .. } => {
                 let merged = loaded.document.merge(&self.host(request), rest.unwrap_or(chunks))?;
                 Merged { is_whole: merged.is_whole || is_first, ..merged }
             }

@@ -184,7 +184,7 @@ fn a_large_parsed_document_gets_a_commit_of_its_own() {
     let contents = [("large", list(20_000, 1)), ("small", list(1, 1))];
     let received = contents.iter().map(|(id, content)| {
         let chunks = sender.write(put(id, content)).result.unwrap().new;
-        request(id, WriteOp::Adopt { prepared: prepare(&chunks).unwrap(), chunks })
+        request(id, WriteOp::MergeParsed { prepared: prepare(&chunks).unwrap(), chunks })
     });
     let outcomes = rig.run(received.collect());
     assert!(is_deferred(&outcomes[0]) && outcomes[1].result.is_ok(), "{outcomes:?}");

@@ -216,7 +216,7 @@ impl<'a> ClientEdit<'a> {
             }
             // The draft merges the changes of peers, purges, and has parsed the text of a put. Only rows expire.
             WriteOp::Merge(_)
-            | WriteOp::Adopt { .. }
+            | WriteOp::MergeParsed { .. }
             | WriteOp::PutText(_)
             | WriteOp::Purge(_)
             | WriteOp::Expire => {
@@ -341,7 +341,7 @@ fn digest(op: &WriteOp) -> blake3::Hash {
         WriteOp::PutText(_)
         | WriteOp::PutPrepared(_)
         | WriteOp::Merge(_)
-        | WriteOp::Adopt { .. }
+        | WriteOp::MergeParsed { .. }
         | WriteOp::Purge(_)
         | WriteOp::Expire => Ok(Vec::new()),
     };

@@ -141,7 +141,7 @@ fn a_node_that_gets_a_long_history_reads_it_once() {
     car.drive(500);
     let chunks = car.full.save();
     let prepared = prepare(&chunks).unwrap();
-    desk.run(WriteOp::Adopt { chunks, prepared }).unwrap();
+    desk.run(WriteOp::MergeParsed { chunks, prepared }).unwrap();
     desk.histories_count();
     desk.set("name", json!("A")).unwrap();
     assert_eq!(desk.histories_count(), 0);

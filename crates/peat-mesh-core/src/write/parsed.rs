@@ -45,7 +45,7 @@ pub fn prepare_put(
         | WriteOp::Purge(_)
         | WriteOp::Expire
         | WriteOp::Merge(_)
-        | WriteOp::Adopt { .. } => None,
+        | WriteOp::MergeParsed { .. } => None,
     };
     let prepared = parsed.filter(|_| matches!(store.record(&request.doc), Ok(None))).and_then(|object| {
         EditableDocument::create(Thresholds::DEFAULT, &object, &ActorId::from(actor), &intent).ok()?

@@ -38,13 +38,13 @@ fn request(address: &str, work: WriteOp) -> WriteRequest {
     WriteRequest::new(doc(address), work, source)
 }
 
-fn adopt(chunks: &Bytes) -> WriteOp {
-    WriteOp::Adopt { chunks: chunks.clone(), prepared: prepare(chunks).unwrap() }
+fn merge_parsed(chunks: &Bytes) -> WriteOp {
+    WriteOp::MergeParsed { chunks: chunks.clone(), prepared: prepare(chunks).unwrap() }
 }
 
 /// Writes a document by a merge and as a parsed document.
 fn both(before: Option<Value>, chunks: &Bytes) -> [(Committed, MemoryStore); 2] {
-    [WriteOp::Merge(chunks.clone()), adopt(chunks)].map(|work| {
+    [WriteOp::Merge(chunks.clone()), merge_parsed(chunks)].map(|work| {
         let store = MemoryStore::default();
         let mut writer = DocumentWriter::new(&store, [1; 16]).unwrap();
         if let Some(before) = &before {
@@ -56,9 +56,9 @@ fn both(before: Option<Value>, chunks: &Bytes) -> [(Committed, MemoryStore); 2] 
     })
 }
 
-fn assert_same([(merged, one), (adopted, other)]: [(Committed, MemoryStore); 2]) {
+fn assert_same([(merged, one), (parsed, other)]: [(Committed, MemoryStore); 2]) {
     let doc = doc("c/x");
-    assert_eq!(merged, adopted);
+    assert_eq!(merged, parsed);
     assert_eq!(one.record(&doc).unwrap(), other.record(&doc).unwrap());
     assert_eq!(one.document(&doc).unwrap(), other.document(&doc).unwrap());
     assert_eq!(one.chunks(&doc).unwrap(), other.chunks(&doc).unwrap());
@@ -73,9 +73,9 @@ fn a_new_document_is_the_same_parsed_or_merged() {
 #[test]
 fn a_deleted_document_is_the_same_parsed_or_merged() {
     let chunks = shipped(&[Some(json!({"n": 1})), None]);
-    let [merged, adopted] = both(None, &chunks);
-    assert_eq!((adopted.0.action, adopted.0.created), (Action::Delete, false));
-    assert_same([merged, adopted]);
+    let [merged, parsed] = both(None, &chunks);
+    assert_eq!((parsed.0.action, parsed.0.created), (Action::Delete, false));
+    assert_same([merged, parsed]);
 }
 
 #[test]
@@ -85,7 +85,7 @@ fn a_parsed_document_that_exists_by_now_is_merged() {
     let mut writer = DocumentWriter::new(&store, [1; 16]).unwrap();
     let mine = json!({"mine": 1}).as_object().unwrap().clone();
     let put = WriteRequest::of_client(doc("c/x"), WriteOp::Put(mine));
-    let outcomes = writer.run(&store, vec![put, request("c/x", adopt(&chunks))], NOW_MS);
+    let outcomes = writer.run(&store, vec![put, request("c/x", merge_parsed(&chunks))], NOW_MS);
     assert!(outcomes.iter().all(|outcome| outcome.result.is_ok()));
     let both: Value = serde_json::from_str(&store.document(&doc("c/x")).unwrap().unwrap().json).unwrap();
     assert_eq!(both, json!({"mine": 1, "theirs": 1}));
@@ -96,12 +96,12 @@ fn a_document_received_twice_is_written_once() {
     let chunks = shipped(&[Some(json!({"n": 1}))]);
     let store = MemoryStore::default();
     let mut writer = DocumentWriter::new(&store, [1; 16]).unwrap();
-    let requests = vec![request("c/x", adopt(&chunks)), request("c/x", adopt(&chunks))];
+    let requests = vec![request("c/x", merge_parsed(&chunks)), request("c/x", merge_parsed(&chunks))];
     let outcomes = writer.run(&store, requests, NOW_MS);
     let seqs: Vec<Option<u64>> =
         outcomes.iter().map(|outcome| outcome.result.as_ref().unwrap().seq).collect();
     assert_eq!(seqs, [Some(1), None]);
-    let again = writer.run(&store, vec![request("c/x", adopt(&chunks))], NOW_MS).remove(0);
+    let again = writer.run(&store, vec![request("c/x", merge_parsed(&chunks))], NOW_MS).remove(0);
     assert_eq!(again.result.unwrap().seq, None);
 }
 
@@ -112,8 +112,8 @@ fn a_document_received_twice_is_not_loaded() {
         let store = MemoryStore::default();
         let mut writer = DocumentWriter::new(&store, [1; 16]).unwrap();
         let first =
-            writer.run(&store, vec![request("c/x", adopt(&chunks))], NOW_MS).remove(0).result.unwrap();
-        for work in [adopt(&chunks), WriteOp::Merge(chunks.clone())] {
+            writer.run(&store, vec![request("c/x", merge_parsed(&chunks))], NOW_MS).remove(0).result.unwrap();
+        for work in [merge_parsed(&chunks), WriteOp::Merge(chunks.clone())] {
             let again = writer.run(&store, vec![request("c/x", work)], NOW_MS).remove(0).result.unwrap();
             let nothing = Committed { seq: None, created: false, new: Bytes::new(), ..first.clone() };
             assert_eq!(again, nothing);

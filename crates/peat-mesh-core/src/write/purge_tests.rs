@@ -43,8 +43,8 @@ fn a_marker_fits_only_its_own_document() {
     );
     assert!(queue::batch::early_changes(&outcomes).is_empty());
     let chunks = outcomes[2].result.as_ref().unwrap().new.clone();
-    let adopt = WriteOp::Adopt { prepared: prepare(&chunks).unwrap(), chunks };
-    for outcome in writer.run(&store, ["c/y", "d/new"].map(|address| request(address, adopt.clone())), 1_000)
+    let merge = WriteOp::MergeParsed { prepared: prepare(&chunks).unwrap(), chunks };
+    for outcome in writer.run(&store, ["c/y", "d/new"].map(|address| request(address, merge.clone())), 1_000)
     {
         assert!(matches!(outcome.result, Err(WriteError::Refused { .. })), "{outcome:?}");
     }

@@ -31,15 +31,17 @@ pub(super) enum Remainder {
 
 impl CommitDraft<'_> {
     /// Returns the result for a document that is stored with the same changes. `record` is the stored one, unless this batch has
-    /// adopted the document.
+    /// stored the document without keeping it loaded.
     pub(super) fn repeated(
         &self,
         request: &WriteRequest,
         record: Option<DocumentMeta>,
     ) -> Result<Option<Committed>, WriteError> {
-        let (WriteOp::Merge(chunks) | WriteOp::Adopt { chunks, .. }) = &request.work else { return Ok(None) };
+        let (WriteOp::Merge(chunks) | WriteOp::MergeParsed { chunks, .. }) = &request.work else {
+            return Ok(None);
+        };
         let heads = document::claimed_heads(chunks);
-        if let Some(write) = self.adopted.get(&request.doc).and_then(|place| self.writes.get(*place)) {
+        if let Some(write) = self.unloaded.get(&request.doc).and_then(|place| self.writes.get(*place)) {
             let is_same = heads.as_ref() == Some(&write.heads)
                 || matches!(&write.chunk, ChunkWrite::Replace(bytes) if bytes == chunks);
             return Ok(is_same.then(|| unchanged(write.heads.clone(), write.json.is_none())));
@@ -54,7 +56,7 @@ impl CommitDraft<'_> {
 
     /// Compares the changes of a peer with all stored ones. That reads all chunks, so the writer leaves it to other threads.
     pub(super) fn remainder(&mut self, request: &WriteRequest) -> Result<Remainder, WriteError> {
-        let (WriteOp::Merge(chunks) | WriteOp::Adopt { chunks, .. }, None) = (&request.work, self.held)
+        let (WriteOp::Merge(chunks) | WriteOp::MergeParsed { chunks, .. }, None) = (&request.work, self.held)
         else {
             return Ok(Remainder::All);
         };

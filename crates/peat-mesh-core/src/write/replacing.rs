@@ -97,16 +97,17 @@ impl CommitDraft<'_> {
         if present != *expected {
             return Ok(unchanged(present, before.is_none()));
         }
-        let ParsedDocument { heads, json, new, .. } = if let WriteOp::Adopt { prepared, .. } = &request.work {
-            prepared.clone()
-        } else {
-            // It has no common history with the document. So even if a crash leaves it behind, it deletes no later import.
-            let mut tombstone = Document::new(self.actor);
-            tombstone.put(&Map::new(), self.now_ms).map_err(|error| request.refused(&error))?;
-            tombstone.delete(self.now_ms);
-            self.replaced.tombstones.push((doc.clone(), tombstone.heads()));
-            ParsedDocument { heads: tombstone.heads(), json: None, new: tombstone.save(), plain: None }
-        };
+        let ParsedDocument { heads, json, new, .. } =
+            if let WriteOp::MergeParsed { prepared, .. } = &request.work {
+                prepared.clone()
+            } else {
+                // It has no common history with the document. So even if a crash leaves it behind, it deletes no later import.
+                let mut tombstone = Document::new(self.actor);
+                tombstone.put(&Map::new(), self.now_ms).map_err(|error| request.refused(&error))?;
+                tombstone.delete(self.now_ms);
+                self.replaced.tombstones.push((doc.clone(), tombstone.heads()));
+                ParsedDocument { heads: tombstone.heads(), json: None, new: tombstone.save(), plain: None }
+            };
         let mut keys = self.present_keys(doc, before.as_deref())?;
         keys.conflict_files = self.files_in(doc, std::slice::from_ref(&new))?.unwrap_or_default();
         match self.own_version(doc, expected, &heads)? {

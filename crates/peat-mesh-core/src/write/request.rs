@@ -46,7 +46,7 @@ pub enum WriteOp {
     Merge(Bytes),
     /// Merge Automerge chunks that [`prepare`](super::prepare) has parsed. If the document is new here, it is stored without
     /// another parse.
-    Adopt {
+    MergeParsed {
         /// The chunks.
         chunks: Bytes,
         /// The parsed chunks.
@@ -60,7 +60,7 @@ impl WriteOp {
             Self::Delete => true,
             Self::Purge(kind) => *kind != MarkerKind::Cut,
             Self::Merge(chunks) => Lifetime::read(chunks).is_some_and(|row| row.is_deleted),
-            Self::Adopt { prepared, .. } => prepared.json.is_none(),
+            Self::MergeParsed { prepared, .. } => prepared.json.is_none(),
             Self::Put(_)
             | Self::PutText(_)
             | Self::PutPrepared(_)
@@ -73,7 +73,7 @@ impl WriteOp {
     /// Returns the Automerge chunks, if a peer sent them.
     pub(crate) fn chunks(&self) -> Option<&Bytes> {
         match self {
-            Self::Merge(chunks) | Self::Adopt { chunks, .. } => Some(chunks),
+            Self::Merge(chunks) | Self::MergeParsed { chunks, .. } => Some(chunks),
             Self::Put(_)
             | Self::PutText(_)
             | Self::PutPrepared(_)
@@ -295,7 +295,7 @@ impl WriteRequest {
             | WriteOp::Purge(_)
             | WriteOp::Expire
             | WriteOp::Merge(_)
-            | WriteOp::Adopt { .. } => self.options().base.is_none(),
+            | WriteOp::MergeParsed { .. } => self.options().base.is_none(),
         }
     }
 
@@ -308,7 +308,7 @@ impl WriteRequest {
         };
         let own_bytes = match &self.work {
             WriteOp::PutText(text) => document::text_work_bytes(text),
-            WriteOp::Merge(chunks) | WriteOp::Adopt { chunks, .. } => document::work_bytes(chunks),
+            WriteOp::Merge(chunks) | WriteOp::MergeParsed { chunks, .. } => document::work_bytes(chunks),
             WriteOp::Put(_)
             | WriteOp::PutPrepared(_)
             | WriteOp::Patch(_)

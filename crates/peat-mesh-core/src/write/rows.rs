@@ -100,10 +100,10 @@ impl CommitDraft<'_> {
             return Err(StoreError::Io { operation: format!("write {}", request.doc), reason }.into());
         }
         match (&request.work, &stored) {
-            (WriteOp::Adopt { chunks, prepared }, _) if latest::is_row(chunks) => {
+            (WriteOp::MergeParsed { chunks, prepared }, _) if latest::is_row(chunks) => {
                 self.merge_row(request, &before, prepared.clone())
             }
-            (WriteOp::Merge(chunks) | WriteOp::Adopt { chunks, .. }, _) => {
+            (WriteOp::Merge(chunks) | WriteOp::MergeParsed { chunks, .. }, _) => {
                 self.defer_large(&request.doc, chunks)?;
                 let dated = match request.options().adopted {
                     Some(from) => {
@@ -204,7 +204,7 @@ impl CommitDraft<'_> {
 
     /// Returns a row as the store and the writes of this batch have it.
     fn stored_row(&self, doc: &DocId) -> Result<Option<StoredRow>, WriteError> {
-        match self.adopted.get(doc) {
+        match self.unloaded.get(doc) {
             Some(place) => Ok(Some(StoredRow::from(&self.writes[*place]))),
             None => Ok(self.store.row(doc)?),
         }
@@ -373,7 +373,7 @@ impl CommitDraft<'_> {
         let stamp_ms = lifetime.map(|row| row.stamp.ms()).filter(|ms| *ms > now_ms + STEP_MS_MIN);
         let late_ms = before.ahead_ms.zip(stamp_ms).map_or(0, |(ahead_ms, ms)| ahead_ms.saturating_sub(ms));
         self.writes[place].changed_ms = now_ms.saturating_sub(late_ms);
-        self.adopted.insert(request.doc.clone(), place);
+        self.unloaded.insert(request.doc.clone(), place);
         let deadline_ms = lifetime.and_then(|lifetime| lifetime.deadline_ms);
         let lifetimes = lifetime.into_iter().chain(before.present(now_ms).map(|_| before.row.lifetime()));
         let half_life_ms = lifetimes.filter_map(|lifetime| lifetime.half_life_ms(now_ms)).min();

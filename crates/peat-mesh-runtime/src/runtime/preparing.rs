@@ -97,7 +97,7 @@ impl ParseStage {
                     if let WriteOp::Merge(chunks) = &job.work
                         && let Some(prepared) = prepare(chunks)
                     {
-                        job.work = WriteOp::Adopt { chunks: chunks.clone(), prepared };
+                        job.work = WriteOp::MergeParsed { chunks: chunks.clone(), prepared };
                     }
                 }
                 merge

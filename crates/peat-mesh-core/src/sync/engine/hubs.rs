@@ -150,7 +150,9 @@ impl Engine {
                 SurplusFate::Replaced(version) => {
                     let work = match version {
                         HubVersion::Absent => WriteOp::Delete,
-                        HubVersion::History { chunks, parsed } => WriteOp::Adopt { chunks, prepared: parsed },
+                        HubVersion::History { chunks, parsed } => {
+                            WriteOp::MergeParsed { chunks, prepared: parsed }
+                        }
                         HubVersion::Row(row) => WriteOp::Merge(row),
                     };
                     let source = Source::Peer {

@@ -142,7 +142,7 @@ impl ClientEdit<'_> {
             WriteOp::PutText(_)
             | WriteOp::PutPrepared(_)
             | WriteOp::Merge(_)
-            | WriteOp::Adopt { .. }
+            | WriteOp::MergeParsed { .. }
             | WriteOp::Purge(_)
             | WriteOp::Expire => return Ok(present.map(str::to_owned)),
         };

@@ -95,9 +95,10 @@ fn bytes_of_one_kind_are_refused_for_the_other() {
     let store = RedbStore::open(folder.path()).unwrap();
     for (from, to) in [("p~/a", "p/b"), ("p/a", "p~/b")] {
         let chunks = write(&store, from, put(1), CLOCK_MS_MIN).unwrap().new;
-        for work in
-            [WriteOp::Merge(chunks.clone()), WriteOp::Adopt { prepared: prepare(&chunks).unwrap(), chunks }]
-        {
+        for work in [
+            WriteOp::Merge(chunks.clone()),
+            WriteOp::MergeParsed { prepared: prepare(&chunks).unwrap(), chunks },
+        ] {
             assert!(matches!(write(&store, to, (work, None), CLOCK_MS_MIN), Err(WriteError::Refused { .. })));
         }
     }
