@@ -28,7 +28,6 @@ mod former_keys;
 #[cfg(test)]
 mod hot_tests;
 mod index_limit;
-mod judged;
 mod loading;
 mod marker_keys;
 mod outcome;
@@ -36,6 +35,7 @@ mod parsed;
 #[cfg(test)]
 mod parsed_tests;
 mod purge;
+mod purge_outcome;
 #[cfg(test)]
 mod purge_tests;
 mod queue;
@@ -75,10 +75,10 @@ pub use expired::ExpiredWrites;
 pub(crate) use forgeries::remove_forgeries;
 pub use forgeries::{CleanedHistory, without_forgeries};
 pub use former_keys::{AuthorityKey, FORMER_KEYS, FormerKeys, KeyStanding};
-pub use judged::Judged;
 pub use outcome::{Chunks, Committed, ContentChange, JsonSnapshot, WriteError, WriteFate, WriteOutcome};
 pub use parsed::{ParsedDocument, prepare, prepare_put};
 pub use purge::{MarkerAuthority, are_markers, marked_collections, marks};
+pub use purge_outcome::PurgeOutcome;
 pub use queue::{FramePermit, PeerWrites, QueueRule, SlowId, SlowJob, WriteHost, WriteQueue};
 pub use replacing::drop_ahead;
 pub(crate) use replacing::{drop_id, dropping_leaf};

@@ -329,7 +329,7 @@ impl<'a> CommitDraft<'a> {
             fate: WriteFate::Applied,
             deadline_ms: None,
             half_life_ms: None,
-            judged: None,
+            purge: None,
         })
     }
 
@@ -414,7 +414,7 @@ impl<'a> CommitDraft<'a> {
         };
         let action = if loaded.document.is_deleted() { Action::Delete } else { Action::Put };
         if new.is_empty() {
-            let judged = self.judged(request, loaded, &mut purged, missing);
+            let purge = self.purge_outcome(request, loaded, &mut purged, missing);
             self.purges.note(&request.doc, purged, self.rights);
             let heads = loaded.heads.clone();
             return Ok(Committed {
@@ -427,7 +427,7 @@ impl<'a> CommitDraft<'a> {
                 fate,
                 deadline_ms: None,
                 half_life_ms: None,
-                judged,
+                purge,
             });
         }
         let json = match action {
@@ -479,7 +479,7 @@ impl<'a> CommitDraft<'a> {
             (content.previous, content.is_repair) = (previous, is_repair);
             content.marker = purged.marker;
         }
-        let judged = self.judged(request, loaded, &mut purged, missing);
+        let purge = self.purge_outcome(request, loaded, &mut purged, missing);
         self.purges.note(&request.doc, purged, self.rights);
         Ok(Committed {
             heads,
@@ -491,7 +491,7 @@ impl<'a> CommitDraft<'a> {
             fate,
             deadline_ms: None,
             half_life_ms: None,
-            judged,
+            purge,
         })
     }
 

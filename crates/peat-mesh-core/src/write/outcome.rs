@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::{Judged, Source};
+use super::{PurgeOutcome, Source};
 use crate::document::{MarkerKind, ParseError, UnverifiedMarkers};
 use crate::heads::{Heads, Version};
 use crate::id::{DocId, NodeTag};
@@ -63,7 +63,7 @@ pub struct Committed {
     /// When half the lifetime of this version has passed, or of the one before it, in milliseconds since 1970. `None` if neither expires.
     pub half_life_ms: Option<u64>,
     /// What purge markers have done; `None` if nothing.
-    pub judged: Option<Box<Judged>>,
+    pub purge: Option<Box<PurgeOutcome>>,
 }
 
 impl Committed {

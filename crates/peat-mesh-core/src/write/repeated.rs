@@ -6,7 +6,7 @@
 use bytes::Bytes;
 
 use super::batch::CommitDraft;
-use super::{Committed, Judged, WriteError, WriteFate, WriteOp, WriteRequest};
+use super::{Committed, PurgeOutcome, WriteError, WriteFate, WriteOp, WriteRequest};
 use crate::document::{self, Addition, KnownChanges};
 use crate::heads::Heads;
 use crate::id::DocId;
@@ -81,9 +81,9 @@ impl CommitDraft<'_> {
         };
         // Such requests come in hundreds.
         self.known = Some(BatchChanges { doc: doc.clone(), writes_count: self.writes.len(), known });
-        let judged =
-            missing.then(|| Box::new(Judged { left_out: Some(chunks.clone()), ..Judged::default() }));
-        Ok(Remainder::Done(Committed { missing, judged, ..unchanged(heads, is_deleted) }))
+        let purge = missing
+            .then(|| Box::new(PurgeOutcome { left_out: Some(chunks.clone()), ..PurgeOutcome::default() }));
+        Ok(Remainder::Done(Committed { missing, purge, ..unchanged(heads, is_deleted) }))
     }
 
     fn known_changes(&mut self, doc: &DocId) -> Result<Option<KnownChanges>, WriteError> {
@@ -110,6 +110,6 @@ pub(super) fn unchanged(heads: Heads, is_deleted: bool) -> Committed {
         fate: WriteFate::Applied,
         deadline_ms: None,
         half_life_ms: None,
-        judged: None,
+        purge: None,
     }
 }

@@ -46,7 +46,7 @@ impl RowBefore<'_> {
             fate: WriteFate::Applied,
             deadline_ms: self.row.newest.deadline_ms,
             half_life_ms: None,
-            judged: None,
+            purge: None,
         }
     }
 }
@@ -387,7 +387,7 @@ impl CommitDraft<'_> {
             fate: WriteFate::Applied,
             deadline_ms,
             half_life_ms,
-            judged: None,
+            purge: None,
         }
     }
 }

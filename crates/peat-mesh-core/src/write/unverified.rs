@@ -11,7 +11,7 @@ use super::cache::Cache;
 use super::forgeries::clean;
 use super::purge::{are_markers, refusal};
 use super::repeated::unchanged;
-use super::{Committed, JsonSnapshot, Judged, WriteError, WriteRequest};
+use super::{Committed, JsonSnapshot, PurgeOutcome, WriteError, WriteRequest};
 use crate::document::{Marks, UnverifiedMarkers, takes_long};
 use crate::heads::Heads;
 use crate::limits;
@@ -62,7 +62,7 @@ impl CommitDraft<'_> {
         keys.conflict_files = self.files_in(doc, std::slice::from_ref(&saved))?.unwrap_or_default();
         let committed = Committed {
             new: saved.clone(),
-            judged: Some(Box::new(Judged { has_given_up: true, ..Judged::default() })),
+            purge: Some(Box::new(PurgeOutcome { has_given_up: true, ..PurgeOutcome::default() })),
             ..unchanged(heads.clone(), json.is_none())
         };
         let mut content = JsonSnapshot::new(json.as_deref(), &before);

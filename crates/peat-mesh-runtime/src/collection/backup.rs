@@ -142,7 +142,7 @@ impl Node {
         let outcomes = self.write_group(documents.into_iter().map(request).collect(), false).await?;
         Ok(outcomes
             .into_iter()
-            .map(|it| Ok(it.result?.judged.is_some_and(|judged| judged.has_removed)))
+            .map(|it| Ok(it.result?.purge.is_some_and(|purge| purge.has_removed)))
             .collect())
     }
 

@@ -403,7 +403,7 @@ fn present_state(node: &Node, doc: &DocId) -> Result<Committed, WriteError> {
         fate: WriteFate::Applied,
         deadline_ms: row.and_then(|row| Lifetime::read(&row.bytes)?.deadline_ms),
         half_life_ms: None,
-        judged: None,
+        purge: None,
     })
 }
 

@@ -125,10 +125,10 @@ impl World {
         match (self.omitted, input) {
             (Some(OmittedRule::ReturnedMarkers), Input::ReadDone { answer, .. }) => answer.markers.clear(),
             (Some(rule), Input::Committed(outcomes)) => {
-                for judged in outcomes.iter_mut().filter_map(|it| it.result.as_mut().ok()?.judged.as_mut()) {
-                    judged.obsolete.retain(|_| rule != OmittedRule::ObsoleteHeads);
-                    judged.lost.retain(|_| rule != OmittedRule::DroppedAcks);
-                    judged.left_out.take_if(|_| rule == OmittedRule::JoinedPieces);
+                for purge in outcomes.iter_mut().filter_map(|it| it.result.as_mut().ok()?.purge.as_mut()) {
+                    purge.obsolete.retain(|_| rule != OmittedRule::ObsoleteHeads);
+                    purge.lost.retain(|_| rule != OmittedRule::DroppedAcks);
+                    purge.left_out.take_if(|_| rule == OmittedRule::JoinedPieces);
                 }
             }
             _ => {}

@@ -50,7 +50,7 @@ fn written(doc: &str, source: Source) -> WriteOutcome {
         fate: crate::write::WriteFate::Applied,
         deadline_ms: None,
         half_life_ms: None,
-        judged: None,
+        purge: None,
     };
     WriteOutcome { doc: doc.parse().unwrap(), source, result: Ok(written) }
 }

@@ -72,15 +72,15 @@ impl Engine {
         if !self.markers.is_empty() && written.seq.is_some() {
             self.markers.has_news |= !self.fingerprints.has_collection(doc.keyspace());
         }
-        let Some(judged) = &written.judged else { return };
-        if judged.has_new_marker {
+        let Some(purge) = &written.purge else { return };
+        if purge.has_new_marker {
             self.markers.add(doc.collection());
-            self.acks.marker_added(doc, &written.heads, &judged.lost, &self.sessions);
+            self.acks.marker_added(doc, &written.heads, &purge.lost, &self.sessions);
             self.ask_for_offers(now_ms, doc, &written.heads);
         }
-        self.markers.add_obsolete(doc, &judged.obsolete, &judged.lost);
-        self.markers.add_declined(doc, &judged.obsolete, &judged.under_declined);
-        if !judged.lost.is_empty() {
+        self.markers.add_obsolete(doc, &purge.obsolete, &purge.lost);
+        self.markers.add_declined(doc, &purge.obsolete, &purge.under_declined);
+        if !purge.lost.is_empty() {
             for session in self.sessions.values_mut() {
                 if session.owed_acks.refuse(|id, doc, heads| refuses_ack(&self.markers, id, doc, heads)) {
                     session.reconciler.compare_at_once(now_ms);
@@ -146,7 +146,7 @@ impl Engine {
     /// Merges a repair again together with the pieces before it, if it needs them. Returns whether nothing must be requested for it.
     pub(super) fn join_pieces(&mut self, conn: ConnId, doc: &DocId, written: Option<&Committed>) -> bool {
         let Some(session) = self.sessions.get_mut(&conn) else { return false };
-        let left_out = written.and_then(|it| Some((it.judged.as_ref()?.left_out.as_ref()?, it.missing)));
+        let left_out = written.and_then(|it| Some((it.purge.as_ref()?.left_out.as_ref()?, it.missing)));
         let step = match left_out {
             Some((chunks, is_missing)) => session.markers.pieces.left_out(doc, chunks, is_missing),
             None => session.markers.pieces.ended(doc),

@@ -80,12 +80,12 @@ impl Engine {
 
     /// Must be called for each result of a commit.
     pub(super) fn review_unverified(&mut self, now_ms: u64, doc: &DocId, written: &Committed) {
-        let Some(judged) = &written.judged else { return };
-        if judged.has_removed {
+        let Some(purge) = &written.purge else { return };
+        if purge.has_removed {
             // An admin has repeated an erasure, so the device can give up its marker now.
             self.intake.retry(IdHash::of(doc));
         }
-        if judged.has_given_up {
+        if purge.has_given_up {
             self.markers.forget_obsolete();
             self.acks.marker_added(doc, &written.heads, &[], &self.sessions);
             self.compare_soon(now_ms);

@@ -121,7 +121,7 @@ pub(in crate::write) fn early_changes(outcomes: &[WriteOutcome]) -> Vec<(DocId, 
     let bytes: usize = changes.clone().map(|(_, written)| written.new.len()).sum();
     if bytes > EARLY_BYTES_MAX
         || outcomes.iter().any(|outcome| outcome.source != Source::Client)
-        || changes.clone().any(|(_, written)| written.judged.is_some())
+        || changes.clone().any(|(_, written)| written.purge.is_some())
     {
         return Vec::new();
     }

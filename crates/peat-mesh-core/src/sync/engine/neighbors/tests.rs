@@ -192,7 +192,7 @@ fn committed(number: u8) -> Input {
             fate: crate::write::WriteFate::Applied,
             deadline_ms: None,
             half_life_ms: None,
-            judged: None,
+            purge: None,
         }),
     };
     Input::Committed(vec![outcome])

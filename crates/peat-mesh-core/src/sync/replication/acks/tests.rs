@@ -48,7 +48,7 @@ fn written(doc: &str, number: u8) -> Input {
         fate: crate::write::WriteFate::Applied,
         deadline_ms: None,
         half_life_ms: None,
-        judged: None,
+        purge: None,
     };
     Input::Committed(vec![WriteOutcome {
         doc: doc.parse().unwrap(),

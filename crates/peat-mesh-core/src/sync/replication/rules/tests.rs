@@ -50,7 +50,7 @@ fn commits(text: &str, number: u8) -> Input {
         fate: crate::write::WriteFate::Applied,
         deadline_ms: None,
         half_life_ms: None,
-        judged: None,
+        purge: None,
     };
     Input::Committed(vec![WriteOutcome { doc: doc(text), source: Source::Client, result: Ok(written) }])
 }

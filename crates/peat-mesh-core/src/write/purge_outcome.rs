@@ -10,7 +10,7 @@ use crate::heads::{ChangeHash, Heads};
 
 /// What the sync engine must know of a request whose document has markers.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Judged {
+pub struct PurgeOutcome {
     /// Whether the request has added a marker.
     pub has_new_marker: bool,
     /// Whether that marker has removed stored changes.
@@ -29,13 +29,13 @@ pub struct Judged {
 
 impl CommitDraft<'_> {
     /// Returns `None` if there is nothing to tell. Must be called after the write. `is_missing`: changes lacked their dependencies.
-    pub(super) fn judged(
+    pub(super) fn purge_outcome(
         &self,
         request: &WriteRequest,
         loaded: &Loaded,
         purged: &mut Purged,
         is_missing: bool,
-    ) -> Option<Box<Judged>> {
+    ) -> Option<Box<PurgeOutcome>> {
         // The merge can have declined the markers that it has got.
         let has_got_markers = || request.work.chunks().is_some_and(|chunks| !Marks::of(chunks).is_empty());
         if loaded.document.marks().is_empty() && !has_got_markers() {
@@ -45,7 +45,7 @@ impl CommitDraft<'_> {
         let obsolete = obsolete.unwrap_or_default();
         let left_out = request.work.chunks().filter(|_| is_missing || !obsolete.is_empty()).cloned();
         (purged.marker.is_some() || left_out.is_some() || !purged.lost.is_empty()).then(|| {
-            Box::new(Judged {
+            Box::new(PurgeOutcome {
                 has_new_marker: purged.marker.is_some(),
                 has_removed: purged.has_removed,
                 has_given_up: false,
