@@ -8,7 +8,7 @@
 //! - `settings`: which collections have rows.
 //! - `shared`: what proves that a peer once had a row.
 //!
-//! `write::rows` commits rows, `write::aging` lets them expire, and `sync::replication::rows` has what the engine knows about them.
+//! `write::rows` commits rows, `write::expiry_sweep` lets them expire, and `sync::replication::rows` has what the engine knows about them.
 
 mod dating;
 mod known;

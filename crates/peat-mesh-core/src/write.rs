@@ -13,7 +13,6 @@
 
 mod admission;
 mod adopted;
-mod aging;
 mod batch;
 mod cache;
 mod choice;
@@ -23,6 +22,7 @@ mod deferred;
 mod deferred_tests;
 mod edit;
 mod expired;
+mod expiry_sweep;
 mod forgeries;
 mod former_keys;
 #[cfg(test)]
@@ -63,7 +63,6 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 pub use adopted::Provenance;
-pub use aging::has_had_deadlines;
 pub use batch::FormCounts;
 use batch::{CommitDraft, DraftResult};
 use cache::Cache;
@@ -72,6 +71,7 @@ pub(crate) use choice::chosen_document;
 use deferred::HeldDocuments;
 pub use deferred::{DeferredWrites, PreparedWrites};
 pub use expired::ExpiredWrites;
+pub use expiry_sweep::has_had_deadlines;
 pub(crate) use forgeries::remove_forgeries;
 pub use forgeries::{CleanedHistory, without_forgeries};
 pub use former_keys::{AuthorityKey, FORMER_KEYS, FormerKeys, KeyStanding};
@@ -134,7 +134,7 @@ pub struct DocumentWriter {
     taken: taken::TakenCollections,
     /// The first document that was written with a very long history.
     outgrown: Option<DocId>,
-    aging: aging::Aging,
+    expiry: expiry_sweep::ExpirySweep,
     shares: shares::WriterShares,
     timeline: timeline::ClockTimeline,
     told_dating: retiming::ToldDating,
@@ -181,7 +181,7 @@ impl DocumentWriter {
             held: None,
             taken: taken::TakenCollections::default(),
             outgrown: None,
-            aging: aging::Aging::default(),
+            expiry: expiry_sweep::ExpirySweep::default(),
             shares: shares::WriterShares::default(),
             expired,
             timeline,
@@ -458,7 +458,7 @@ impl DocumentWriter {
         // The replaced content may be the last copy. But a setting must apply on a full disk, too.
         let kept = store.keep_replaced(&replaced.contents);
         let kept = if replaced.contents.iter().all(|stored| stored.doc.is_setting()) { Ok(()) } else { kept };
-        self.aging.tombstones.extend(replaced.tombstones);
+        self.expiry.tombstones.extend(replaced.tombstones);
         let json_before =
             |at: usize| json_before(store, &writes[..at], &writes[at].doc, &contents[at].before);
         let commit = || {

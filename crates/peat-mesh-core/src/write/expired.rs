@@ -149,7 +149,7 @@ impl DocumentWriter {
     /// Ends an absence that is over, and stores the count if that is due.
     pub(super) fn note_expired(&mut self, store: &dyn Store, now_ms: u64) -> Result<(), StoreError> {
         let ExpiredCounter { note, sending_ms, is_over, .. } = self.expired;
-        let is_counted = is_over && sending_ms.is_some_and(|ms| self.aging.has_hidden_all(ms));
+        let is_counted = is_over && sending_ms.is_some_and(|ms| self.expiry.has_hidden_all(ms));
         if let Some(HubAbsence { mut seq, .. }) = note.absence.filter(|_| is_counted) {
             let mut count = 0;
             loop {

@@ -180,17 +180,18 @@ impl<C, G> WriteQueue<C, G> {
     }
 
     /// Returns the milliseconds until the next turn has work, at this time of the node; `None` if only a new write or another time
-    /// can give it work. A caller that does not notice jumps of the wall clock limits the wait for rows with `aging_ms_max`.
+    /// can give it work. A caller that does not notice jumps of the wall clock limits the wait for rows with `expiry_ms_max`.
     #[must_use]
-    pub fn next_wakeup(&self, clock: &ClockState, reading: ClockReading, aging_ms_max: u64) -> Option<u64> {
+    pub fn next_wakeup(&self, clock: &ClockState, reading: ClockReading, expiry_ms_max: u64) -> Option<u64> {
         if self.has_waiting_writes() || self.upkeep.has_work(&self.writer) {
             return Some(0);
         }
-        let aging_ms =
-            self.writer.aging_in_ms(clock.at(reading).now_ms).filter(|_| !self.frames.is_gathering());
-        let aging_ms = aging_ms.map(|ms| ms.min(aging_ms_max).max(self.upkeep.pause_ms(reading.running_ms)));
+        let expiry_ms =
+            self.writer.expiry_in_ms(clock.at(reading).now_ms).filter(|_| !self.frames.is_gathering());
+        let expiry_ms =
+            expiry_ms.map(|ms| ms.min(expiry_ms_max).max(self.upkeep.pause_ms(reading.running_ms)));
         let others = [self.health.next_wakeup(), self.writer.timeline.note_due_ms()].into_iter().flatten();
-        others.map(|at_ms| at_ms.saturating_sub(reading.running_ms)).chain(aging_ms).min()
+        others.map(|at_ms| at_ms.saturating_sub(reading.running_ms)).chain(expiry_ms).min()
     }
 
     /// Returns whether the next turn has writes to commit.

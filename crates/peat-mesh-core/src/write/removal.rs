@@ -33,7 +33,7 @@ impl DocumentWriter {
             self.cache.take(&removal.doc);
         }
         let docs: Vec<DocId> = removals.iter().map(|removal| removal.doc.clone()).collect();
-        self.aging.evicting(store, &docs)?;
+        self.expiry.evicting(store, &docs)?;
         remove_all(store, &removals)?;
         self.shares.removed(&docs);
         let changed = removals.into_iter().filter(|removal| !removal.index.is_empty());

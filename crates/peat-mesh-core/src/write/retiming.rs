@@ -1,6 +1,6 @@
 //! The sweep that undoes what a wrong clock has done: corrects the dates of rows, and shows those that it has hidden.
 
-use super::aging::{JOINED, STEP, expiry};
+use super::expiry_sweep::{JOINED, STEP, expiry};
 use super::{DocumentWriter, WriteOutcome, WriterNews};
 use crate::clock::ClockRule;
 use crate::store::{Store, StoreError};

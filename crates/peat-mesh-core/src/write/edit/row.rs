@@ -8,7 +8,7 @@ use super::{ClientEdit, value};
 use crate::document::{self, Author, DocumentError, ValueError};
 use crate::heads::Version;
 use crate::latest::{NewestWrite, Row, RowExpiry, heads_of};
-use crate::write::aging::has_had_deadlines;
+use crate::write::expiry_sweep::has_had_deadlines;
 use crate::write::rows::RowBefore;
 use crate::write::{Condition, EditBase, WriteError, WriteOp};
 

@@ -7,7 +7,7 @@ use crate::id::{ConnId, EndpointId, NodeName};
 use crate::latest::RowExpiry;
 use crate::open::{NodeCore, NodeSetup, open};
 use crate::store::{MemoryStore, StoreError};
-use crate::write::aging::JOIN_WAIT_MS;
+use crate::write::expiry_sweep::JOIN_WAIT_MS;
 use crate::write::{Source, WriteError, WriteOp, WriteOptions};
 
 const READING: ClockReading = ClockReading { running_ms: 0, wall_ms: 1_800_000_000_000 };

@@ -18,7 +18,7 @@ pub(super) struct UpkeepState {
     /// The sequence number at which an index could not be built. The next write shows whether the store works again.
     build_failed_seq: Option<u64>,
     /// The running time at which a step for rows has failed, in milliseconds.
-    aging_failed_ms: Option<u64>,
+    expiry_failed_ms: Option<u64>,
     /// Whether that time is still the start of the step. A disk can take longer to fail than the whole pause.
     has_just_failed: bool,
     /// Whether stored documents wait to be counted for the shares of leaves.
@@ -34,20 +34,20 @@ impl UpkeepState {
         writer.is_building() && self.build_failed_seq != Some(writer.last_seq())
     }
 
-    fn note_aging(&mut self, has_failed: bool, running_ms: u64) {
-        (self.aging_failed_ms, self.has_just_failed) = (has_failed.then_some(running_ms), has_failed);
+    fn note_expiry(&mut self, has_failed: bool, running_ms: u64) {
+        (self.expiry_failed_ms, self.has_just_failed) = (has_failed.then_some(running_ms), has_failed);
     }
 
     /// Begins the pause after a step that has just failed.
     pub(super) fn note_time(&mut self, running_ms: u64) {
         if std::mem::take(&mut self.has_just_failed) {
-            self.aging_failed_ms = Some(running_ms);
+            self.expiry_failed_ms = Some(running_ms);
         }
     }
 
     /// Returns the milliseconds until a step for rows may follow one that has failed.
     pub(super) fn pause_ms(&self, running_ms: u64) -> u64 {
-        self.aging_failed_ms.map_or(0, |at_ms| (at_ms + RETRY_AFTER_MS).saturating_sub(running_ms))
+        self.expiry_failed_ms.map_or(0, |at_ms| (at_ms + RETRY_AFTER_MS).saturating_sub(running_ms))
     }
 }
 
@@ -78,7 +78,7 @@ impl<C, G> WriteQueue<C, G> {
         };
         cx.host.tick();
         let has_failed = step.as_ref().map_or(true, |outcomes| outcomes.iter().any(WriteOutcome::is_lost));
-        self.upkeep.note_aging(has_failed, cx.running_ms);
+        self.upkeep.note_expiry(has_failed, cx.running_ms);
         Some(match step {
             Ok(outcomes) => self.report(cx.store, outcomes),
             Err(cause) => CommitReport::of_failure(Upkeep::Dates, cause),
@@ -102,7 +102,7 @@ impl<C, G> WriteQueue<C, G> {
         self.writer.note_clock(cx.store);
         // Expired rows join the commit of gathered frames, or they would fill the log in their place.
         if self.frames.is_gathering()
-            || self.writer.aging_in_ms(cx.now_ms) != Some(0)
+            || self.writer.expiry_in_ms(cx.now_ms) != Some(0)
             || self.upkeep.pause_ms(cx.running_ms) > 0
         {
             return None;
@@ -116,7 +116,7 @@ impl<C, G> WriteQueue<C, G> {
                     .push_front(TurnStep::EndRows { has_failed: outcomes.iter().any(WriteOutcome::is_lost) });
                 (!outcomes.is_empty()).then(|| self.report(cx.store, outcomes))
             }
-            Err(cause) => self.pause_aging(cx, cause),
+            Err(cause) => self.pause_expiry(cx, cause),
         }
     }
 
@@ -129,27 +129,27 @@ impl<C, G> WriteQueue<C, G> {
     ) -> Option<CommitReport<C, G>> {
         match self.writer.end_rows(cx.store, now_ms) {
             Ok(ended) => {
-                self.upkeep.note_aging(has_failed, cx.running_ms);
+                self.upkeep.note_expiry(has_failed, cx.running_ms);
                 (!ended.is_empty()).then(|| CommitReport::of(WriterNews::Ended(ended)))
             }
-            Err(cause) => self.pause_aging(cx, cause),
+            Err(cause) => self.pause_expiry(cx, cause),
         }
     }
 
     /// Renews the deletes that [`end_rows`](Self::end_rows) has left, because no hub has them.
     pub(super) fn renew_rows(&mut self, cx: &StepContext<'_>) -> Option<CommitReport<C, G>> {
-        let requests = Some(std::mem::take(&mut self.writer.aging.renewals)).filter(|it| !it.is_empty())?;
+        let requests = Some(std::mem::take(&mut self.writer.expiry.renewals)).filter(|it| !it.is_empty())?;
         let outcomes = self.writer.run_essential(cx.store, requests, cx.now_ms);
         if outcomes.iter().any(WriteOutcome::is_lost) {
-            self.upkeep.note_aging(true, cx.running_ms);
+            self.upkeep.note_expiry(true, cx.running_ms);
         }
         Some(self.report(cx.store, outcomes))
     }
 
     /// Reports only the first of several failures in a row.
-    fn pause_aging(&mut self, cx: &StepContext<'_>, cause: StoreError) -> Option<CommitReport<C, G>> {
-        let is_first = self.upkeep.aging_failed_ms.is_none();
-        self.upkeep.note_aging(true, cx.running_ms);
+    fn pause_expiry(&mut self, cx: &StepContext<'_>, cause: StoreError) -> Option<CommitReport<C, G>> {
+        let is_first = self.upkeep.expiry_failed_ms.is_none();
+        self.upkeep.note_expiry(true, cx.running_ms);
         is_first.then(|| CommitReport::of_failure(Upkeep::Expiry, cause))
     }
 

@@ -22,7 +22,7 @@ const STEP_EVERY_MS: u64 = 50;
 
 /// What the writer knows about the times of rows.
 #[derive(Debug, Default)]
-pub(super) struct Aging {
+pub(super) struct ExpirySweep {
     /// No row ends before the first time, and none expires before the second one.
     due_ms: [u64; 2],
     /// The times of the last steps.
@@ -58,7 +58,7 @@ pub fn has_had_deadlines(store: &dyn Store, keyspace: &str) -> Result<bool, Stor
     Ok(!store.note(&deadlines_note(keyspace))?.is_empty())
 }
 
-impl Aging {
+impl ExpirySweep {
     /// Returns the milliseconds until the next step for live rows, or for the others.
     fn wait_ms(&self, is_live: bool, now_ms: u64) -> Option<u64> {
         let (due_ms, stepped_ms) = (self.due_ms[usize::from(is_live)], self.stepped_ms[usize::from(is_live)]);
@@ -106,13 +106,13 @@ impl DocumentWriter {
         for write in writes.iter().filter(|write| write.doc.is_row()) {
             let (is_live, keyspace) = (write.json.is_some(), write.doc.keyspace());
             let due_ms = Lifetime::due_ms(write.chunk.bytes(), is_live);
-            let next_ms = &mut self.aging.due_ms[usize::from(is_live)];
+            let next_ms = &mut self.expiry.due_ms[usize::from(is_live)];
             *next_ms = due_ms.unwrap_or(u64::MAX).min(*next_ms);
-            if (is_live && due_ms.is_some() || write.is_expired()) && !self.aging.expiring.contains(keyspace)
+            if (is_live && due_ms.is_some() || write.is_expired()) && !self.expiry.expiring.contains(keyspace)
             {
                 let is_noted = has_had_deadlines(store, keyspace).unwrap_or_default()
                     || store.set_note(&deadlines_note(keyspace), "yes").is_ok();
-                self.aging.expiring.extend(is_noted.then(|| keyspace.to_owned()));
+                self.expiry.expiring.extend(is_noted.then(|| keyspace.to_owned()));
             }
             if is_live && due_ms.is_some() && write.origin == Origin::Local {
                 self.expired.written_ms = self.expired.written_ms.max(write.changed_ms);
@@ -129,15 +129,15 @@ impl DocumentWriter {
     /// Stores the time for the next start, if that is due.
     pub(super) fn note_clock(&mut self, store: &dyn Store) {
         // 0 stands for rows that the writer has not looked for yet.
-        self.timeline.keep(store, self.aging.due_ms.iter().any(|due_ms| (1..u64::MAX).contains(due_ms)));
+        self.timeline.keep(store, self.expiry.due_ms.iter().any(|due_ms| (1..u64::MAX).contains(due_ms)));
     }
 
     /// Returns the milliseconds until [`expire_rows`](Self::expire_rows) or [`end_rows`](Self::end_rows) can have work; `None` if
     /// no row waits for them.
-    pub(super) fn aging_in_ms(&self, now_ms: u64) -> Option<u64> {
+    pub(super) fn expiry_in_ms(&self, now_ms: u64) -> Option<u64> {
         let times = [(false, now_ms.saturating_sub(self.timeline.clock.lag_ms)), (true, now_ms)];
-        let waits = times.into_iter().filter_map(|(is_live, now_ms)| self.aging.wait_ms(is_live, now_ms));
-        let is_due = self.timeline.sweep_seq.is_some() || !self.aging.tombstones.is_empty();
+        let waits = times.into_iter().filter_map(|(is_live, now_ms)| self.expiry.wait_ms(is_live, now_ms));
+        let is_due = self.timeline.sweep_seq.is_some() || !self.expiry.tombstones.is_empty();
         waits.chain(is_due.then_some(0)).min()
     }
 
@@ -152,12 +152,12 @@ impl DocumentWriter {
 
     /// Keeps [`expire_rows`](Self::expire_rows) from a commit until the first expired row has waited [`JOIN_WAIT_MS`] for other writes.
     pub(super) fn await_other_writes(&mut self, store: &dyn Store, now_ms: u64) -> Result<(), StoreError> {
-        if self.aging.wait_ms(true, now_ms) != Some(0) {
+        if self.expiry.wait_ms(true, now_ms) != Some(0) {
             return Ok(());
         }
         store.for_each_due(true, &mut |due_ms, _| {
             if due_ms <= now_ms && now_ms < due_ms + JOIN_WAIT_MS {
-                (self.aging.joining_until_ms, self.aging.stepped_ms[1]) = (due_ms + JOIN_WAIT_MS, now_ms);
+                (self.expiry.joining_until_ms, self.expiry.stepped_ms[1]) = (due_ms + JOIN_WAIT_MS, now_ms);
             }
             false
         })
@@ -169,7 +169,7 @@ impl DocumentWriter {
         store: &dyn Store,
         now_ms: u64,
     ) -> Result<impl Iterator<Item = WriteRequest> + use<>, StoreError> {
-        self.aging.joining_until_ms = 0;
+        self.expiry.joining_until_ms = 0;
         Ok(self.due_rows(store, true, now_ms, JOINED)?.into_iter().map(expiry))
     }
 
@@ -182,7 +182,7 @@ impl DocumentWriter {
             self.due_rows(store, false, now_ms.saturating_sub(self.timeline.clock.lag_ms), STEP)?;
         let renewals = self.take_renewals(store, &mut docs, now_ms)?;
         let unsent_count = self.count_unsent(store, docs.iter())?;
-        for (doc, heads) in &self.aging.tombstones {
+        for (doc, heads) in &self.expiry.tombstones {
             if store.record(doc)?.is_some_and(|record| record.heads == *heads) {
                 self.cache.take(doc);
                 docs.push(doc.clone());
@@ -193,8 +193,8 @@ impl DocumentWriter {
             remove_all(store, &docs.iter().map(removal).collect::<Vec<_>>())?;
             self.shares.removed(&docs);
         }
-        self.aging.tombstones.clear();
-        self.aging.renewals = renewals;
+        self.expiry.tombstones.clear();
+        self.expiry.renewals = renewals;
         self.expired.add(unsent_count);
         Ok(docs)
     }
@@ -208,7 +208,7 @@ impl DocumentWriter {
         size: BatchSize,
     ) -> Result<Vec<DocId>, StoreError> {
         let (mut docs, mut bytes, mut next_ms) = (Vec::new(), 0, u64::MAX);
-        if self.aging.wait_ms(is_live, now_ms) != Some(0) || self.timeline.clock.has_misdated() {
+        if self.expiry.wait_ms(is_live, now_ms) != Some(0) || self.timeline.clock.has_misdated() {
             return Ok(docs);
         }
         let mut due = Vec::new();
@@ -230,10 +230,10 @@ impl DocumentWriter {
                 break;
             }
         }
-        self.aging.due_ms[usize::from(is_live)] = next_ms;
-        self.aging.stepped_ms[usize::from(is_live)] = now_ms;
+        self.expiry.due_ms[usize::from(is_live)] = next_ms;
+        self.expiry.stepped_ms[usize::from(is_live)] = now_ms;
         if is_live {
-            self.aging.joining_until_ms = 0;
+            self.expiry.joining_until_ms = 0;
         }
         Ok(docs)
     }
@@ -245,12 +245,12 @@ impl DocumentWriter {
     pub(super) fn take_note(&mut self, store: &dyn Store, note: RowNote) -> Result<(), StoreError> {
         let RowNote { keyspace, packed, evicted_count } = note;
         let hash = blake3::hash(&packed);
-        let is_new = self.aging.remembered.get(&keyspace) != Some(&hash);
-        if is_new && evicted_count == self.aging.evicted_count && !self.has_failed_commit() {
+        let is_new = self.expiry.remembered.get(&keyspace) != Some(&hash);
+        if is_new && evicted_count == self.expiry.evicted_count && !self.has_failed_commit() {
             store.remember(&keyspace, &packed)?;
             // The other keys never repeat a value, and can be as many as the leaves.
             if !keyspace.contains('/') {
-                self.aging.remembered.insert(keyspace, hash);
+                self.expiry.remembered.insert(keyspace, hash);
             }
         }
         Ok(())
