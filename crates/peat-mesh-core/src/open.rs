@@ -56,8 +56,8 @@ pub struct NodeSetup {
     pub sync_interval_ms: Option<u64>,
     /// The fewest writes in a keyspace that a leaf sends as a backlog. Simulations have fewer documents than real nodes.
     pub backlog_count_min: u64,
-    /// The fewest frames of leaves in a second from which a hub gathers their writes. Simulations have fewer writes, too.
-    pub gathering_count_min: usize,
+    /// The fewest frames of leaves in a second from which a hub coalesces their writes. Simulations have fewer writes, too.
+    pub coalescing_count_min: usize,
     /// The configured collections. A list that an admin has set since this one was configured wins.
     pub take: Take,
     /// The time of the engine's clock at which the node begins to catch up, and what it waits for. With `None`, it is ready at once.
@@ -107,7 +107,7 @@ impl NodeSetup {
             leaves_count_max: limits::LEAVES_COUNT_DEFAULT,
             sync_interval_ms: None,
             backlog_count_min: crate::read::BACKLOG_COUNT_MIN,
-            gathering_count_min: crate::sync::GATHERING_FRAMES_COUNT_MIN,
+            coalescing_count_min: crate::sync::COALESCING_FRAMES_COUNT_MIN,
             take: Take::ALL,
             catch_up: None,
             cache_bytes: limits::DOCUMENT_CACHE_BYTES_MAX,
@@ -221,7 +221,7 @@ pub fn open<C, G>(
     }
     engine.set_relayed(setup.is_relayed);
     engine.set_link_scopes(setup.link_scopes);
-    engine.gather_from(setup.gathering_count_min);
+    engine.coalesce_from(setup.coalescing_count_min);
     engine.keep(setup.kept);
     engine.set_leaves_count_max(setup.leaves_count_max);
     // After gossip and the kept peers, because limited rights turn these off.

@@ -266,7 +266,7 @@ impl Rig {
                     self.sites[at].closes.push((other, reason));
                 }
             }
-            // The simulator gathers writes.
+            // The simulator coalesces writes.
             Effect::Commit => {}
             Effect::Merge { conn, from, met, is_authority, one_way, changes, .. } => {
                 let jobs = merge_requests(conn, from, met, is_authority, &one_way, changes);

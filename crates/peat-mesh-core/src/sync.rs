@@ -17,7 +17,7 @@ mod violations;
 pub use engine::Engine;
 pub use replication::acks::ReplicaState;
 pub use replication::catch_up::{StartOptions, StartProgress, StartReport};
-pub use replication::gathering::GATHERING_FRAMES_COUNT_MIN;
+pub use replication::write_coalescer::COALESCING_FRAMES_COUNT_MIN;
 #[doc(hidden)]
 pub use session::far::LaneReader;
 pub use topology::reporter::REPORT_EVERY_MS;

@@ -152,7 +152,7 @@ pub(crate) struct Machine {
     /// The sizes at which documents change their form.
     pub(crate) thresholds: Thresholds,
     pub(crate) backlog_count_min: u64,
-    pub(crate) gathering_count_min: usize,
+    pub(crate) coalescing_count_min: usize,
     /// Collections that peers may send and receive.
     pub(crate) scopes: LinkScopes,
     /// Whether the node sends documents without their rules, like those of version 0.1.
@@ -258,7 +258,7 @@ impl Machine {
             catch_up: catches_up.then(|| (now_ms, StartOptions::default())),
             thresholds: self.thresholds,
             backlog_count_min: self.backlog_count_min,
-            gathering_count_min: self.gathering_count_min,
+            coalescing_count_min: self.coalescing_count_min,
             omissions: Omissions {
                 rules: self.is_old,
                 vouch: self.omits_vouch,

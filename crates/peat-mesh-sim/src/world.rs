@@ -132,8 +132,8 @@ pub struct World {
     thresholds: Thresholds,
     /// No scenario has as many writes as a real backlog. So in each third world, one write is enough.
     backlog_count_min: u64,
-    /// For the same reason, the hubs of each fourth world gather all writes of leaves.
-    gathering_count_min: usize,
+    /// For the same reason, the hubs of each fourth world coalesce all writes of leaves.
+    coalescing_count_min: usize,
     /// The writes of all nodes, by the form of their documents.
     pub(crate) forms: FormCounts,
     /// How often a node has prepared writes beside its writer.
@@ -183,10 +183,10 @@ impl World {
             max_peers: usize::MAX / 4,
             thresholds: Thresholds::DEFAULT,
             backlog_count_min: if seed % 3 == 2 { 1 } else { peat_mesh_core::read::BACKLOG_COUNT_MIN },
-            gathering_count_min: if seed % 4 == 3 {
+            coalescing_count_min: if seed % 4 == 3 {
                 1
             } else {
-                peat_mesh_core::sync::GATHERING_FRAMES_COUNT_MIN
+                peat_mesh_core::sync::COALESCING_FRAMES_COUNT_MIN
             },
             forms: FormCounts::default(),
             slow_writes_count: 0,
@@ -257,7 +257,7 @@ impl World {
             client_rights: MemberRights::ALL,
             thresholds: self.thresholds,
             backlog_count_min: self.backlog_count_min,
-            gathering_count_min: self.gathering_count_min,
+            coalescing_count_min: self.coalescing_count_min,
             scopes: LinkScopes::default(),
             is_old: false,
             omits_vouch: false,

@@ -4,6 +4,7 @@ mod acks;
 mod backlog;
 mod catch_up;
 mod clocks;
+mod coalescing;
 mod connections;
 mod evictions;
 mod exchange;
@@ -12,7 +13,6 @@ mod far;
 mod flow_tests;
 #[cfg(test)]
 mod foreign_tests;
-mod gathering;
 mod groups;
 mod health;
 #[cfg(test)]
@@ -62,7 +62,6 @@ use crate::sync::replication::catch_up::CatchUp;
 use crate::sync::replication::clocks::Clocks;
 use crate::sync::replication::drain::Drain;
 use crate::sync::replication::evictions::Evictions;
-use crate::sync::replication::gathering::{GATHERING_FRAMES_COUNT_MIN, Gathering};
 use crate::sync::replication::health::HealthSender;
 use crate::sync::replication::intake::Intake;
 use crate::sync::replication::known_settings::KnownSettings;
@@ -72,6 +71,7 @@ use crate::sync::replication::rows::RowSync;
 use crate::sync::replication::rules::Rules;
 use crate::sync::replication::send_failures::SendFailures;
 use crate::sync::replication::withdrawals::Withdrawals;
+use crate::sync::replication::write_coalescer::{COALESCING_FRAMES_COUNT_MIN, WriteCoalescer};
 use crate::sync::session::Session;
 use crate::sync::session::far::UrgentDocuments;
 use crate::sync::session::outbox::Encoded;
@@ -97,7 +97,7 @@ pub struct Engine {
     neighbors: Neighbors,
     pub(super) sessions: BTreeMap<ConnId, Session>,
     intake: Intake,
-    gathering: Gathering,
+    coalescer: WriteCoalescer,
     /// `None` once this node has caught up after its start.
     catch_up: Option<CatchUp>,
     awaits_apply: bool,
@@ -152,7 +152,7 @@ impl Engine {
             neighbors: Neighbors::default(),
             sessions: BTreeMap::new(),
             intake: Intake::default(),
-            gathering: Gathering::new(GATHERING_FRAMES_COUNT_MIN),
+            coalescer: WriteCoalescer::new(COALESCING_FRAMES_COUNT_MIN),
             catch_up: None,
             awaits_apply: false,
             drain: Drain::default(),
@@ -213,7 +213,7 @@ impl Engine {
         let input = self.screen(now_ms, input);
         self.neighbors.note(&input);
         self.ask_if_refused(now_ms, &input);
-        self.review_gathered(now_ms, &input);
+        self.review_coalesced(now_ms, &input);
         match input {
             Input::Tick | Input::Members(_) | Input::Admitted { .. } => {}
             Input::Discovered { peer, name, addresses } => {
@@ -330,7 +330,7 @@ impl Engine {
             self.standby.next_wakeup(),
             self.evictions_wakeup(),
             self.clocks.next_wakeup(),
-            self.gathering.next_wakeup(),
+            self.coalescer.next_wakeup(),
             self.receipts.next_wakeup(),
             self.health.next_wakeup(),
             self.rows.lineages.next_wakeup(),

@@ -8,7 +8,6 @@ pub(super) mod clocks;
 pub(super) mod drain;
 pub(super) mod evictions;
 pub(super) mod fanout;
-pub(super) mod gathering;
 pub(super) mod health;
 pub(super) mod intake;
 pub(super) mod known_settings;
@@ -20,6 +19,7 @@ pub(super) mod rows;
 pub(super) mod rules;
 pub(super) mod send_failures;
 pub(super) mod withdrawals;
+pub(super) mod write_coalescer;
 
 use std::collections::BTreeMap;
 

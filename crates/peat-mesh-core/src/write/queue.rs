@@ -187,7 +187,7 @@ impl<C, G> WriteQueue<C, G> {
             return Some(0);
         }
         let expiry_ms =
-            self.writer.expiry_in_ms(clock.at(reading).now_ms).filter(|_| !self.frames.is_gathering());
+            self.writer.expiry_in_ms(clock.at(reading).now_ms).filter(|_| !self.frames.is_coalescing());
         let expiry_ms =
             expiry_ms.map(|ms| ms.min(expiry_ms_max).max(self.upkeep.pause_ms(reading.running_ms)));
         let others = [self.health.next_wakeup(), self.writer.timeline.note_due_ms()].into_iter().flatten();

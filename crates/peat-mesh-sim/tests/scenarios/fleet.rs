@@ -1,8 +1,8 @@
 //! Hubs and leaves. The world checks each frame: a leaf learns nothing of other devices, and brings nothing outside its rights.
 
+mod coalescing;
 mod cost;
 mod deliveries;
-mod gathering;
 mod groups;
 mod health;
 mod hubs;

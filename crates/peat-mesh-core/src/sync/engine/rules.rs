@@ -80,7 +80,7 @@ impl Engine {
                 self.intake.dropped(&session.hello.name, count);
             }
         }
-        let may_wait = self.gathers(now_ms, conn, &changes);
+        let may_wait = self.coalesces(now_ms, conn, &changes);
         self.pass_to_writer(conn, changes, may_wait);
     }
 
@@ -98,8 +98,8 @@ impl Engine {
             let one_way = session.marked_one_way(&changes.documents);
             self.effects.push(Effect::Merge { conn, from, met, is_authority, one_way, changes, may_wait });
             if !may_wait {
-                // Their commit takes the gathered writes along.
-                self.gathering.end();
+                // Their commit takes the coalesced writes along.
+                self.coalescer.end();
             }
         }
     }

@@ -62,7 +62,7 @@ impl WaitingFrames {
     }
 
     /// Returns whether frames wait for more of them.
-    pub(super) fn is_gathering(&self) -> bool {
+    pub(super) fn is_coalescing(&self) -> bool {
         !self.is_empty() && !self.is_due()
     }
 

@@ -100,8 +100,8 @@ impl<C, G> WriteQueue<C, G> {
 
     pub(super) fn expire_rows(&mut self, cx: &mut StepContext<'_>) -> Option<CommitReport<C, G>> {
         self.writer.note_clock(cx.store);
-        // Expired rows join the commit of gathered frames, or they would fill the log in their place.
-        if self.frames.is_gathering()
+        // Expired rows join the commit of coalesced frames, or they would fill the log in their place.
+        if self.frames.is_coalescing()
             || self.writer.expiry_in_ms(cx.now_ms) != Some(0)
             || self.upkeep.pause_ms(cx.running_ms) > 0
         {

@@ -1,4 +1,5 @@
 //! Decides which writes of leaves wait at a busy hub, so that several share a commit.
+//! The manual calls this *gathering*.
 //!
 //! Each commit takes a block of the store's log, and a full log makes the database write all changed pages. With a commit for each
 //! reading, that happens so often that a page is written for each of them.
@@ -7,8 +8,8 @@ use std::collections::VecDeque;
 
 use crate::wire::ChangesFrame;
 
-/// From this many frames of leaves within [`WINDOW_MS`] on, they are gathered.
-pub const GATHERING_FRAMES_COUNT_MIN: usize = 10;
+/// From this many frames of leaves within [`WINDOW_MS`] on, they are coalesced.
+pub const COALESCING_FRAMES_COUNT_MIN: usize = 10;
 const WINDOW_MS: u64 = 1_000;
 /// Longest wait, in milliseconds. A late timer still stays within the 300 ms of the manual.
 const WAIT_MS_MAX: u64 = 280;
@@ -17,21 +18,21 @@ const DOCUMENTS_COUNT_MAX: usize = 64;
 const BYTES_MAX: usize = 32 * 1024;
 
 #[derive(Debug)]
-pub(crate) struct Gathering {
+pub(crate) struct WriteCoalescer {
     frames_count_min: usize,
     /// When the last frames of leaves have arrived.
     arrivals_ms: VecDeque<u64>,
-    waiting: Option<GatheredWrites>,
+    waiting: Option<CoalescedWrites>,
 }
 
 #[derive(Debug)]
-struct GatheredWrites {
+struct CoalescedWrites {
     until_ms: u64,
     documents_count: usize,
     bytes: usize,
 }
 
-impl Gathering {
+impl WriteCoalescer {
     pub(crate) fn new(frames_count_min: usize) -> Self {
         Self { frames_count_min, arrivals_ms: VecDeque::new(), waiting: None }
     }
@@ -44,7 +45,7 @@ impl Gathering {
         if self.arrivals_ms.len() < self.frames_count_min {
             return false;
         }
-        let waiting = self.waiting.get_or_insert(GatheredWrites {
+        let waiting = self.waiting.get_or_insert(CoalescedWrites {
             until_ms: now_ms + WAIT_MS_MAX,
             documents_count: 0,
             bytes: 0,

@@ -1,4 +1,4 @@
-//! A busy hub gathers the writes of its leaves, unless someone waits for them.
+//! A busy hub coalesces the writes of its leaves, unless someone waits for them.
 
 use peat_mesh_core::store::Store;
 use peat_mesh_sim::{FleetWorld, Site};
@@ -36,7 +36,7 @@ impl Trucks {
     }
 
     /// Returns a reading that has just begun to wait at the hub.
-    fn gathered(&mut self) -> (Site, String) {
+    fn coalesced(&mut self) -> (Site, String) {
         (0..15).for_each(|_| _ = self.write(None, 25));
         self.fleet.world.run_for(300 + DIRECT_MS);
         let (truck, doc) = self.write(None, DIRECT_MS);
@@ -64,7 +64,7 @@ fn thirty_readings_a_second_share_their_commits_also_with_expiries() {
 #[test]
 fn few_writes_wait_for_nothing_also_after_many() {
     let mut all = Trucks::new();
-    all.gathered();
+    all.coalesced();
     all.fleet.world.run_for(1_000);
     for _ in 0..30 {
         let (_, doc) = all.write(None, DIRECT_MS);
@@ -76,7 +76,7 @@ fn few_writes_wait_for_nothing_also_after_many() {
 #[test]
 fn request_for_an_ack_ends_the_wait_and_is_answered_after_the_commit() {
     let mut all = Trucks::new();
-    let (truck, doc) = all.gathered();
+    let (truck, doc) = all.coalesced();
     all.fleet.world.wait_for_acks(truck, &doc, 1);
     for _ in 0..DIRECT_MS {
         all.fleet.world.run_for(1);
@@ -90,13 +90,13 @@ fn request_for_an_ack_ends_the_wait_and_is_answered_after_the_commit() {
 #[test]
 fn stop_ends_the_wait_and_a_crash_loses_nothing() {
     let mut all = Trucks::new();
-    let (_, doc) = all.gathered();
+    let (_, doc) = all.coalesced();
     all.fleet.world.crash(all.hub);
     all.fleet.world.restart(all.hub);
     settle(&mut all.fleet);
     assert!(has(&all.fleet, all.hub, &doc));
 
-    let (_, doc) = all.gathered();
+    let (_, doc) = all.coalesced();
     all.fleet.world.leave(all.hub);
     all.fleet.world.run_for(DIRECT_MS);
     assert!(has(&all.fleet, all.hub, &doc));
