@@ -359,7 +359,7 @@ impl Engine {
     /// Sends a frame, and records what the frame offers to the peer.
     fn say(&mut self, now_ms: u64, conn: ConnId, frame: &Frame) {
         if let Some(session) = self.sessions.get_mut(&conn) {
-            session.allowance.sent(now_ms, frame);
+            session.credits.sent(now_ms, frame);
             self.send(now_ms, conn, frame.into());
         }
     }

@@ -2,7 +2,6 @@
 //! sync.
 
 pub(super) mod ahead;
-pub(super) mod allowance;
 pub(super) mod backlog;
 pub(super) mod clock;
 mod comparison;
@@ -20,6 +19,7 @@ pub(super) mod pieces;
 pub(super) mod reconcile;
 pub(super) mod reconciler;
 pub(super) mod repairs;
+pub(super) mod request_credits;
 pub(super) mod role;
 pub(super) mod rows;
 pub(super) mod rule_checks;
@@ -31,7 +31,6 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 
 use self::ahead::KeptVersions;
-use self::allowance::Allowance;
 use self::backlog::SessionBacklog;
 use self::far::{FarLink, LanePlace, UrgentDocuments, is_setting};
 use self::full_store::FullStore;
@@ -45,6 +44,7 @@ use self::parting::Parting;
 use self::peer_rules::PeerRules;
 use self::reconciler::Reconciler;
 use self::repairs::Repairs;
+use self::request_credits::RequestCredits;
 use self::role::{GossipUse, SessionRole, SiteReports};
 use self::rows::PeerRows;
 use self::rule_checks::RuleChecks;
@@ -93,7 +93,7 @@ pub(crate) struct Session {
     pub(crate) full_store: FullStore,
     pub(crate) share: share::SessionShare,
     pub(crate) rows: PeerRows,
-    pub(crate) allowance: Allowance,
+    pub(crate) credits: RequestCredits,
     /// Acks that the peer has requested.
     pub(crate) owed_acks: OwedAcks,
     /// The rules that the peer has.
@@ -153,7 +153,7 @@ impl Session {
             full_store: FullStore::default(),
             share: share::SessionShare::default(),
             rows: PeerRows::default(),
-            allowance: Allowance::new(now_ms),
+            credits: RequestCredits::new(now_ms),
             owed_acks: OwedAcks::default(),
             peer_rules: PeerRules::default(),
             rule_checks: RuleChecks::default(),
@@ -188,7 +188,7 @@ impl Session {
     pub(crate) fn next_wakeup(&self, is_writing: bool) -> Option<u64> {
         let probe = self.reconciler.next_wakeup().filter(|_| self.scope.is_settled() && !is_writing);
         let far = self.far.as_ref().and_then(|far| far.next_wakeup()).filter(|_| !is_writing);
-        let timeouts = [far, self.not_reading_at_ms(), self.allowance.not_answering_at_ms()];
+        let timeouts = [far, self.not_reading_at_ms(), self.credits.not_answering_at_ms()];
         let rules =
             self.rule_checks.next_wakeup().filter(|_| self.scope.is_settled() && !self.outbox.is_full());
         probe.into_iter().chain(timeouts.into_iter().flatten()).chain(rules).min()
@@ -211,7 +211,7 @@ impl Session {
             return Some((Violation::NotReading, format!("no data was read for {secs} s")));
         }
         let secs = limits::NOT_ANSWERING_MS_MAX / 1_000;
-        is_over(self.allowance.not_answering_at_ms())
+        is_over(self.credits.not_answering_at_ms())
             .then(|| (Violation::NotAnswering, format!("no answer to a reconciliation for {secs} s")))
     }
 
@@ -456,7 +456,7 @@ impl Session {
             self.reconciler.difference_found(now_ms);
         }
         if self.outbox.unsent_bytes() > 0 {
-            self.allowance.is_sending(now_ms);
+            self.credits.is_sending(now_ms);
         }
     }
 

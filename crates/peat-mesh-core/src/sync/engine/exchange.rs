@@ -109,7 +109,7 @@ impl Engine {
         }
         frames.extend(reconcile::wants(wants));
         for frame in &frames {
-            session.allowance.sent(now_ms, frame);
+            session.credits.sent(now_ms, frame);
             session.outbox.wait(frame.into());
         }
         match sorted {
@@ -165,7 +165,7 @@ impl Engine {
             }
             Err(WriteError::OverShare { .. }) => self.share_exceeded(now_ms, conn, doc),
             // It is not the fault of the peer that the difference stays.
-            Err(WriteError::Store(_)) => session.allowance.moved(),
+            Err(WriteError::Store(_)) => session.credits.moved(),
             // Refused changes are handled already. After other errors, the next reconciliation tries again.
             Err(_) => {}
         }
@@ -285,7 +285,7 @@ impl Engine {
         }
         if !pushes.is_empty() {
             for session in self.sessions.values_mut() {
-                session.allowance.moved();
+                session.credits.moved();
             }
         }
         // Otherwise, the peers got the changes during the commit.
@@ -425,7 +425,7 @@ impl Engine {
                 if let Some(session) = self.sessions.get_mut(&conn)
                     && session.outbox.may_push(encoded.bytes.len())
                 {
-                    session.allowance.sent(now_ms, &frame);
+                    session.credits.sent(now_ms, &frame);
                     self.send(now_ms, conn, encoded.clone());
                 } else {
                     self.miss_push(conn);

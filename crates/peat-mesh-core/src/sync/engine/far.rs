@@ -92,7 +92,7 @@ impl Engine {
                 audience.is_none(),
                 audience.unwrap_or_default(),
             ) {
-                session.allowance.sent(now_ms, &frame);
+                session.credits.sent(now_ms, &frame);
                 session.queue(now_ms, place.clone(), Encoded::from(&frame));
             }
         }
@@ -134,7 +134,7 @@ impl Engine {
                 frames.extend(reconcile::versions(self.fingerprints.of(session.scope.compared()), postponed));
             }
             for frame in frames {
-                session.allowance.sent(now_ms, &frame);
+                session.credits.sent(now_ms, &frame);
                 session.send(now_ms, Encoded::from(&frame));
             }
             while let Some(frame) = session.next_piece(now_ms) {

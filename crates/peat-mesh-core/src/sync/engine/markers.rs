@@ -137,7 +137,7 @@ impl Engine {
             self.review_older_peers(now_ms);
         } else if !answer.markers.is_empty() && session.outbox.total_bytes() < limits::SEND_WINDOW_BYTES {
             for frame in fanout::pack_to(FRAME_BYTES_TARGET, &[], answer.markers.clone(), true, &[]) {
-                session.allowance.sent(now_ms, &frame);
+                session.credits.sent(now_ms, &frame);
                 session.outbox.wait((&frame).into());
             }
         }

@@ -16,7 +16,7 @@ impl Engine {
         }
         let frame = self.take_offers(now_ms, conn, frame);
         let (Some(session), Some(frame)) = (self.sessions.get_mut(&conn), frame) else { return };
-        if let Some(reason) = session.allowance.received(&frame, session.scope.is_settled()) {
+        if let Some(reason) = session.credits.received(&frame, session.scope.is_settled()) {
             return self.close_broken(now_ms, conn, Violation::Unoffered, reason);
         }
         session.received(now_ms, &frame);

@@ -128,7 +128,7 @@ impl Engine {
             self.stored(now_ms, doc, StoredChange::Ended);
         }
         for session in self.sessions.values_mut() {
-            session.allowance.moved();
+            session.credits.moved();
         }
     }
 

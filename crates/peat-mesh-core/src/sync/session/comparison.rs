@@ -35,9 +35,9 @@ impl Session {
         // On a far connection or with a full store, differences last long, and this node declines probes that come too early.
         let declines = self.far.is_some() || self.is_paused(now_ms);
         if !pending.is_empty() || declines || self.rows.clock.is_skewed() {
-            self.allowance.moved();
+            self.credits.moved();
         }
-        self.allowance.compared(now_ms, theirs, may_differ)
+        self.credits.compared(now_ms, theirs, may_differ)
     }
 
     /// Returns the next probe if it is due.

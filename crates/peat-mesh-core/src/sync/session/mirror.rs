@@ -308,7 +308,7 @@ impl Session {
         to_look_up: impl Fn(&DocId, &Heads) -> Option<Heads>,
     ) -> (ReconcileReply, Vec<ReadRequest>) {
         self.received(now_ms, &Frame::Want(Vec::new()));
-        self.allowance.received(&Frame::Want(Vec::new()), true);
+        self.credits.received(&Frame::Want(Vec::new()), true);
         self.reconciler.difference_found(now_ms);
         let mut reply = ReconcileReply::default();
         let mut gets_markers = false;

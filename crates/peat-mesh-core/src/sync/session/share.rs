@@ -163,7 +163,7 @@ impl Session {
             return;
         }
         // It is not the fault of the leaf that the difference stays.
-        self.allowance.moved();
+        self.credits.moved();
         if self.share.has_probed && matches!(frame, Frame::Ranges(_) | Frame::Items(_)) {
             self.allow_reconciliation(now_ms);
         }

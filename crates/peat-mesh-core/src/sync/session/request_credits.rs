@@ -8,7 +8,7 @@ use crate::limits;
 use crate::wire::Frame;
 
 #[derive(Debug)]
-pub(crate) struct Allowance {
+pub(crate) struct RequestCredits {
     offered: Offered,
     rounds: Rounds,
     /// Summary of all documents in the peer's last probe that found a difference.
@@ -17,7 +17,7 @@ pub(crate) struct Allowance {
     asked_since_ms: Option<u64>,
 }
 
-impl Allowance {
+impl RequestCredits {
     pub(crate) fn new(now_ms: u64) -> Self {
         Self { offered: Offered::default(), rounds: Rounds::new(now_ms), theirs: None, asked_since_ms: None }
     }
