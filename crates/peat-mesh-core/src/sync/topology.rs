@@ -1,7 +1,7 @@
 //! Whom this node talks to: known peers, members, neighbors, hubs and leaves.
 
-pub(super) mod asking;
 pub(super) mod identity;
+pub(super) mod invitation_refresh;
 pub(super) mod leaves;
 pub(super) mod neighbors;
 pub(super) mod peers;

@@ -14,7 +14,7 @@ use crate::membership::{
     Asker, Capabilities, Enrolling, LeafRefusal, LeafStanding, ListHash, PendingDevices,
 };
 use crate::sync::io::{DialError, Disconnect, Effect, GroupInput, Input};
-use crate::sync::topology::asking::Asking;
+use crate::sync::topology::invitation_refresh::InvitationRefresh;
 use crate::sync::topology::peers::Peers;
 use crate::sync::topology::trying::Trying;
 use crate::wire::Frame;
@@ -28,7 +28,7 @@ pub(super) struct GroupState {
     /// The name of this node.
     pub(super) name: Option<NodeName>,
     /// `None` unless this node is a leaf.
-    pub(super) asking: Option<Asking>,
+    pub(super) refresh: Option<InvitationRefresh>,
     pending: Arc<PendingDevices>,
     /// The standing that each connected leaf has told, and that of this hub when it last told the leaf to ask.
     pub(super) standings: BTreeMap<ConnId, (ListHash, Option<ListHash>)>,
@@ -42,12 +42,12 @@ pub(super) struct GroupState {
 impl GroupState {
     pub(super) fn next_wakeup(&self, peers: &Peers) -> Option<u64> {
         let trial_ms = self.trials.trying.as_ref().and_then(Trying::next_wakeup);
-        self.asking.as_ref().and_then(|asking| asking.next_wakeup(peers)).into_iter().chain(trial_ms).min()
+        self.refresh.as_ref().and_then(|refresh| refresh.next_wakeup(peers)).into_iter().chain(trial_ms).min()
     }
 
     /// Returns whether this leaf has a question or a trial for its hub.
     pub(super) fn is_busy(&self, now_ms: u64) -> bool {
-        self.asking.as_ref().is_some_and(Asking::is_busy)
+        self.refresh.as_ref().is_some_and(InvitationRefresh::is_busy)
             || self.trials.trying.as_ref().is_some_and(|trying| trying.is_busy(now_ms))
     }
 
@@ -174,7 +174,7 @@ impl Engine {
     /// Lets this leaf ask its hubs.
     pub(crate) fn set_standing(&mut self, standing: LeafStanding) {
         self.peers.preferred = standing.hubs.clone().unwrap_or_default();
-        self.groups.asking = Some(Asking::new(standing));
+        self.groups.refresh = Some(InvitationRefresh::new(standing));
     }
 
     /// Sets the name under which this node answers.
@@ -185,32 +185,32 @@ impl Engine {
     /// Tells a hub that has accepted this leaf which records it has.
     pub(super) fn tell_standing(&mut self, now_ms: u64, conn: ConnId) {
         let is_known = self.sessions.get(&conn).is_some_and(|it| it.capabilities.has(Capabilities::GROUPS));
-        if let Some(hash) = self.groups.asking.as_ref().filter(|_| is_known).map(|it| it.standing.hash) {
+        if let Some(hash) = self.groups.refresh.as_ref().filter(|_| is_known).map(|it| it.standing.hash) {
             self.say(now_ms, conn, &Frame::Standing(hash));
         }
     }
 
     /// Asks a hub that refuses this leaf: it can have another secret, or have lost the group.
     pub(super) fn ask_if_refused(&mut self, now_ms: u64, input: &Input) {
-        let Some(asking) = &mut self.groups.asking else { return };
+        let Some(refresh) = &mut self.groups.refresh else { return };
         let hub = match input {
             Input::DialFailed { peer, error: DialError::OtherFormation } => Some(*peer),
-            Input::Closed { conn, why: Disconnect::Unavailable(_) } if asking.standing.hubs.is_some() => {
+            Input::Closed { conn, why: Disconnect::Unavailable(_) } if refresh.standing.hubs.is_some() => {
                 self.sessions.get(conn).map(|session| session.peer)
             }
             _ => None,
         };
-        if let Some(hub) = hub.filter(|hub| asking.begin_refused(now_ms, *hub)) {
+        if let Some(hub) = hub.filter(|hub| refresh.begin_refused(now_ms, *hub)) {
             self.effects.push(Effect::Ask { hub, addresses: self.peers.addresses_of(hub) });
         }
     }
 
     /// Asks the own hub, or one at which this leaf is pending, when that is due.
     pub(super) fn ask_if_due(&mut self, now_ms: u64) {
-        let Some(asking) = &mut self.groups.asking else { return };
+        let Some(refresh) = &mut self.groups.refresh else { return };
         let hub = self.sessions.values().find(|it| it.scope.is_settled()).map(|session| session.peer);
-        let is_due = asking.begin_due(now_ms, hub.is_some());
-        if let Some(hub) = hub.filter(|_| is_due).or_else(|| asking.begin_pending(now_ms, &self.peers)) {
+        let is_due = refresh.begin_due(now_ms, hub.is_some());
+        if let Some(hub) = hub.filter(|_| is_due).or_else(|| refresh.begin_pending(now_ms, &self.peers)) {
             self.effects.push(Effect::Ask { hub, addresses: self.peers.addresses_of(hub) });
         }
     }
@@ -221,13 +221,13 @@ impl Engine {
         hub: EndpointId,
         result: Result<Option<LeafStanding>, DialError>,
     ) {
-        let (Some(asking), conn) = (&mut self.groups.asking, self.peers.conn(hub)) else { return };
-        asking.ended(now_ms, result.is_err() && conn.is_some());
-        self.peers.asked(now_ms, hub, result.as_ref().err(), asking.pending_wait_ms(now_ms, &mut self.rng));
+        let (Some(refresh), conn) = (&mut self.groups.refresh, self.peers.conn(hub)) else { return };
+        refresh.ended(now_ms, result.is_err() && conn.is_some());
+        self.peers.asked(now_ms, hub, result.as_ref().err(), refresh.pending_wait_ms(now_ms, &mut self.rng));
         match result {
-            Ok(Some(standing)) if standing != asking.standing => {
+            Ok(Some(standing)) if standing != refresh.standing => {
                 self.peers.preferred = standing.hubs.clone().unwrap_or_default();
-                asking.standing = standing;
+                refresh.standing = standing;
                 self.groups.trials.trying.iter_mut().for_each(|trying| trying.is_ordered = false);
                 self.conns().into_iter().for_each(|conn| self.tell_standing(now_ms, conn));
             }

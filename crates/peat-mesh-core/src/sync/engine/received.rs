@@ -113,9 +113,9 @@ impl Engine {
             Frame::HubsTried(result) => self.trial_reported(now_ms, conn, &result),
             Frame::Renew { within_ms } => {
                 self.groups
-                    .asking
+                    .refresh
                     .iter_mut()
-                    .for_each(|asking| asking.told(now_ms, within_ms, &mut self.rng));
+                    .for_each(|refresh| refresh.told(now_ms, within_ms, &mut self.rng));
             }
             Frame::Unverified { doc, markers } => self.give_up_markers(conn, doc, markers),
             Frame::Fleet(_) | Frame::FleetWant if !shares_reports(self.roster.as_ref(), conn, session) => {}

@@ -72,7 +72,7 @@ impl Engine {
 /// At a leaf.
 impl Engine {
     pub(super) fn trial_ordered(&mut self, now_ms: u64, bytes: &[u8]) {
-        if let Some(order) = TrialOrder::decode(bytes).filter(|_| self.groups.asking.is_some()) {
+        if let Some(order) = TrialOrder::decode(bytes).filter(|_| self.groups.refresh.is_some()) {
             let trying = &mut self.groups.trials.trying;
             *trying = Some(Trying::ordered(trying.take(), now_ms, order));
             self.report_trial(now_ms);

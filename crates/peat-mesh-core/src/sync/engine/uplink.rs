@@ -4,7 +4,7 @@ use super::Engine;
 use super::sleep::HANG_UP_REASON;
 use crate::id::{ConnId, EndpointId};
 use crate::sync::io::{DialError, Disconnect};
-use crate::sync::topology::asking::Asking;
+use crate::sync::topology::invitation_refresh::InvitationRefresh;
 use crate::sync::topology::uplink::Uplink;
 
 impl Engine {
@@ -38,7 +38,7 @@ impl Engine {
     pub(super) fn hub_found(&mut self, now_ms: u64, conn: ConnId) {
         let Some(hub) = self.sessions.get(&conn).map(|session| session.peer) else { return };
         self.uplink = Some(Uplink::accepted(now_ms, hub, &mut self.rng));
-        self.groups.asking.iter_mut().for_each(Asking::accepted);
+        self.groups.refresh.iter_mut().for_each(InvitationRefresh::accepted);
         self.peers.want(now_ms, Some([hub].into()), false);
         while let Some(other) = self.sessions.keys().copied().find(|other| *other != conn) {
             let why = Disconnect::Unavailable("the leaf has another hub".to_owned());

@@ -23,7 +23,7 @@ const EARLY_PENDING_WAIT_MS: Range<u64> = 28_000..34_000;
 const PENDING_WAIT_MS: Range<u64> = 720_000..840_000;
 
 #[derive(Debug)]
-pub(crate) struct Asking {
+pub(crate) struct InvitationRefresh {
     pub(crate) standing: LeafStanding,
     /// When this leaf asks the hub that it is connected to.
     due_ms: Option<u64>,
@@ -36,7 +36,7 @@ pub(crate) struct Asking {
     refusing: BTreeMap<EndpointId, (u64, u64)>,
 }
 
-impl Asking {
+impl InvitationRefresh {
     pub(crate) fn new(standing: LeafStanding) -> Self {
         Self {
             standing,
