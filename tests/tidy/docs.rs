@@ -1,0 +1,120 @@
+//! The links of the manual, and the files and names that it mentions.
+
+use std::collections::BTreeSet;
+use std::fs;
+use std::path::Path;
+
+use crate::{RUNTIME, TIDY, all, code_below, files, is_in_word, root};
+
+fn has_heading(page: &Path, anchor: &str) -> bool {
+    let text = fs::read_to_string(page).unwrap().to_lowercase();
+    let mut headings =
+        text.lines().filter(|line| line.starts_with('#')).filter_map(|line| line.split_once(' '));
+    headings.any(|(_, title)| title.replace(' ', "-").replace(|c| !is_in_word(c) && c != '-', "") == anchor)
+}
+
+/// Returns the targets of the links in a text of Markdown.
+fn links(text: &str) -> impl Iterator<Item = &str> {
+    text.split("](").skip(1).filter_map(|rest| rest.split(')').next())
+}
+
+#[test]
+fn links_between_documents_have_targets() {
+    let mut broken = Vec::new();
+    for (path, text) in all(".md") {
+        for link in links(&text) {
+            let (target, anchor) = link.split_once('#').unwrap_or((link, ""));
+            let is_local = !target.contains("://") && !target.starts_with("mailto:");
+            let file =
+                root().join(if target.is_empty() { path.clone() } else { path.with_file_name(target) });
+            if is_local && !(file.exists() && (anchor.is_empty() || has_heading(&file, anchor))) {
+                broken.push(format!("{}: {link}", path.display()));
+            }
+        }
+    }
+    assert!(broken.is_empty(), "{broken:#?}");
+}
+
+#[test]
+fn each_page_is_in_the_table_of_contents_and_in_the_readme() {
+    let contents = fs::read_to_string(root().join("docs/SUMMARY.md")).unwrap();
+    let readme = fs::read_to_string(root().join("README.md")).unwrap();
+    let (_, table) = readme.split_once("\n## Manual\n").unwrap();
+    let mut broken = Vec::new();
+    for (path, _) in all(".md").iter().filter(|(path, _)| !path.ends_with("SUMMARY.md")) {
+        let Ok(page) = path.strip_prefix("docs") else { continue };
+        let count = links(&contents).filter(|link| Path::new(link) == page).count();
+        if count != 1 {
+            broken.push(format!("docs/SUMMARY.md lists {} {count} times", page.display()));
+        }
+        // The decisions have a list of their own.
+        if !page.starts_with("internals/adr") && !links(table).any(|link| Path::new(link) == path) {
+            broken.push(format!("the table in README.md lacks {}", path.display()));
+        }
+    }
+    assert!(broken.is_empty(), "{broken:#?}");
+}
+
+/// Returns each `docs/….md` of a text outside URLs, with its anchor, which may be empty.
+fn named_pages(text: &str) -> Vec<(&str, &str)> {
+    let words = text.split(|letter| !is_in_word(letter) && !"/.-#".contains(letter));
+    let paths =
+        words.filter(|word| !word.starts_with("//")).filter_map(|word| word.get(word.find("docs/")?..));
+    let paths = paths.map(|path| path.trim_end_matches('.'));
+    let pages = paths.map(|path| path.split_once('#').unwrap_or((path, "")));
+    pages.filter(|(page, _)| page.ends_with(".md")).collect()
+}
+
+#[test]
+fn pages_that_code_and_messages_name_exist() {
+    let example = named_pages("See docs/a.md. Or `../docs/b/c.md#d-e`, not https://example.org/docs/f.md");
+    assert_eq!(example, [("docs/a.md", ""), ("docs/b/c.md", "d-e")]);
+    let mut found = Vec::new();
+    for folder in ["", ".ci", ".config", ".github"] {
+        files(&root().join(folder), "", &mut found);
+    }
+    // A build of the npm package can be older than its source.
+    found.retain(|path| {
+        !path.starts_with(root().join(TIDY)) && !path.starts_with(root().join("clients/js/dist"))
+    });
+    let mut broken = Vec::new();
+    for path in found {
+        let Ok(text) = fs::read_to_string(&path) else { continue };
+        for (page, anchor) in text.lines().filter(|line| line.contains("docs/")).flat_map(named_pages) {
+            let file = root().join(page);
+            if !(file.exists() && (anchor.is_empty() || has_heading(&file, anchor))) {
+                broken.push(format!("{}: {page} {anchor}", path.display()));
+            }
+        }
+    }
+    assert!(broken.is_empty(), "{broken:#?}");
+}
+
+#[test]
+fn table_of_other_names_matches_aliases_and_files() {
+    let page = fs::read_to_string(root().join("docs/ARCHITECTURE.md")).unwrap();
+    let section = page.split("\n## ").find(|it| it.starts_with("Other names for the parts")).unwrap();
+    let is_type = |name: &&str| name.starts_with(char::is_uppercase);
+    let names = section.lines().filter_map(|row| row.strip_prefix("| `")?.split('`').next());
+    let names: BTreeSet<&str> = names.filter(is_type).collect();
+
+    let files = code_below(RUNTIME);
+    let lines = files.iter().flat_map(|(_, code)| code.lines()).filter(|line| line.contains("#[doc(alias"));
+    let aliases = lines.flat_map(|line| line.split('"').skip(1).step_by(2)).filter(is_type);
+    // `PeatMesh` is a type, so a search finds it without an alias.
+    assert_eq!(names, aliases.chain(["PeatMesh"]).collect());
+
+    for code in section.split('`').skip(1).step_by(2) {
+        if let Some((name @ ("core" | "http" | "runtime"), path)) = code.split_once('/') {
+            assert!(root().join(format!("crates/peat-mesh-{name}/src/{path}")).exists(), "{code} is missing");
+        }
+    }
+}
+
+#[test]
+fn rust_on_the_kubernetes_page_is_part_of_the_compiled_example() {
+    let page = fs::read_to_string(root().join("docs/kubernetes.md")).unwrap();
+    let shown = page.split("```").find_map(|block| block.strip_prefix("rust\n")).unwrap();
+    let example = fs::read_to_string(root().join("examples/kubernetes.rs")).unwrap();
+    assert!(example.replace("\n    ", "\n").contains(shown), "examples/kubernetes.rs lacks:\n{shown}");
+}
