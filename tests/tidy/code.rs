@@ -91,8 +91,10 @@ fn no_script_pipes_into_quiet_grep() {
     // although the text was found.
     assert!(pipes_into_quiet_grep("echo x | grep -Fq x") && !pipes_into_quiet_grep("true || grep -q x file"));
     let mut scripts = [all(".sh"), all("run"), all(".md"), all(".yaml")].concat();
-    for path in [".ci/common", ".ci/release", ".ci/run", ".ci/steps"] {
-        scripts.push((path.into(), fs::read_to_string(root().join(path)).unwrap()));
+    let mut of_ci = Vec::new();
+    files(&root().join(".ci"), "", &mut of_ci);
+    for path in of_ci {
+        scripts.push((path.strip_prefix(root()).unwrap().to_owned(), fs::read_to_string(&path).unwrap()));
     }
     let mut broken = Vec::new();
     for (path, text) in scripts {
