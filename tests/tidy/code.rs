@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::Path;
 
-use crate::{HTTP, PRODUCT, RUNTIME, SYNC, TIDY, all, code_below, files, is_in_word, root};
+use crate::{CORE, HTTP, PRODUCT, RUNTIME, SYNC, TIDY, all, code_below, files, is_in_word, root};
 
 /// Public types of the library that present the core's type of the same name and meaning.
 const PUBLIC_FORMS: [&str; 5] = ["Document", "Filter", "Patch", "Reconciliation", "WriteError"];
@@ -37,7 +37,7 @@ fn type_names_have_one_meaning() {
 
 #[test]
 fn only_the_engine_folder_has_methods_of_the_engine() {
-    for (name, code) in code_below("crates/peat-mesh-core/src") {
+    for (name, code) in code_below(CORE) {
         let is_engine = Path::new(&name).starts_with("sync/engine");
         assert!(is_engine || !code.contains("impl Engine"), "{name}.rs has methods of the engine");
     }

@@ -2,9 +2,9 @@
 
 use std::collections::BTreeSet;
 use std::fs;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
-use crate::{RUNTIME, TIDY, all, code_below, files, is_in_word, root};
+use crate::{RUNTIME, TIDY, all, architecture, code_below, files, first_cells, is_in_word, root};
 
 fn has_heading(page: &Path, anchor: &str) -> bool {
     let text = fs::read_to_string(page).unwrap().to_lowercase();
@@ -92,11 +92,9 @@ fn pages_that_code_and_messages_name_exist() {
 
 #[test]
 fn table_of_other_names_matches_aliases_and_files() {
-    let page = fs::read_to_string(root().join("docs/ARCHITECTURE.md")).unwrap();
-    let section = page.split("\n## ").find(|it| it.starts_with("Other names for the parts")).unwrap();
+    let section = architecture("Other names for the parts");
     let is_type = |name: &&str| name.starts_with(char::is_uppercase);
-    let names = section.lines().filter_map(|row| row.strip_prefix("| `")?.split('`').next());
-    let names: BTreeSet<&str> = names.filter(is_type).collect();
+    let names: BTreeSet<&str> = first_cells(&section).filter(is_type).collect();
 
     let files = code_below(RUNTIME);
     let lines = files.iter().flat_map(|(_, code)| code.lines()).filter(|line| line.contains("#[doc(alias"));
@@ -105,10 +103,41 @@ fn table_of_other_names_matches_aliases_and_files() {
     assert_eq!(names, aliases.chain(["PeatMesh"]).collect());
 
     for code in section.split('`').skip(1).step_by(2) {
-        if let Some((name @ ("core" | "http" | "runtime"), path)) = code.split_once('/') {
-            assert!(root().join(format!("crates/peat-mesh-{name}/src/{path}")).exists(), "{code} is missing");
+        assert!(in_crate(code).is_none_or(|path| path.exists()), "{code} is missing");
+    }
+}
+
+/// Resolves a path that begins with the short name of a crate, such as `core/wire.rs`.
+fn in_crate(short: &str) -> Option<PathBuf> {
+    let (name, path) =
+        short.split_once('/').filter(|(name, _)| ["core", "http", "runtime"].contains(name))?;
+    Some(root().join(format!("crates/peat-mesh-{name}/src/{path}")))
+}
+
+#[test]
+fn files_and_functions_in_the_walk_through_exist() {
+    let text = architecture("Overview") + &architecture("The modules of the core");
+    // Without the diagram, prose and code alternate.
+    let text: String = text.split("```").step_by(2).collect();
+    let pieces: Vec<&str> = text.split('`').collect();
+    let mut broken = Vec::new();
+    for (at, short) in pieces.iter().enumerate().skip(1).step_by(2) {
+        if !short.ends_with(".rs") && !short.ends_with('/') {
+            continue;
+        }
+        let path = in_crate(short).unwrap_or_else(|| root().join(short));
+        if !path.exists() {
+            broken.push(format!("{short} is missing"));
+        } else if at > 1 && pieces[at - 1].trim() == "in" {
+            let name = pieces[at - 2].rsplit("::").next().unwrap();
+            let code = fs::read_to_string(path).unwrap();
+            let words: Vec<&str> = code.split(|next| !is_in_word(next)).collect();
+            if !words.windows(2).any(|pair| ["fn", "struct"].contains(&pair[0]) && pair[1] == name) {
+                broken.push(format!("{short} does not define {name}"));
+            }
         }
     }
+    assert!(broken.is_empty(), "update docs/ARCHITECTURE.md: {broken:#?}");
 }
 
 #[test]

@@ -1,10 +1,12 @@
 //! Which crates and modules may use which.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use crate::{HTTP, PRODUCT, RUNTIME, SYNC, all, code_below, is_in_word, root};
+use crate::{
+    CORE, HTTP, PRODUCT, RUNTIME, SYNC, all, architecture, code_below, first_cells, is_in_word, root,
+};
 
 /// Modules that only `runtime` connects. They import neither each other nor [`ABOVE`].
 const PARTS: [&str; 4] = ["discovery", "transport", "store", "blobs"];
@@ -67,6 +69,7 @@ fn used_paths<'a>(module: &'a str, code: &'a str) -> Vec<Vec<&'a str>> {
             }
             match (piece.chars().next_back(), lists.last().copied()) {
                 (Some('{'), _) => lists.push(path.len()),
+                (Some('*'), _) => path.push("*"),
                 (Some(':'), _) | (Some(' ' | '\n'), Some(_)) => {}
                 (end, list) => {
                     found.push(path.clone());
@@ -124,6 +127,60 @@ fn only_the_store_of_blobs_uses_iroh_blobs() {
             }
         }
     }
+}
+
+/// Returns the paths in a file of the core that begin with neither its own module nor one of the `allowed` names.
+fn paths_outside(name: &str, code: &str, allowed: &[&str]) -> BTreeSet<String> {
+    let own = name.split('/').next().unwrap();
+    let is_outside =
+        |path: &Vec<&str>| path.first().is_some_and(|used| *used != own && !allowed.contains(used));
+    used_paths(name, code).into_iter().filter(is_outside).map(|path| path.join("::")).collect()
+}
+
+#[test]
+fn paths_are_found_in_every_form_of_import() {
+    for (code, outside) in [
+        ("use crate::high::A;", "high::A"),
+        ("use crate::{low, high};", "high"),
+        ("use crate::{\n    low::{A, B},\n    high::C,\n};", "high::C"),
+        ("use super::super::high::A;", "high::A"),
+        ("fn f() { crate::low::g(crate::high::h()) }", "high::h"),
+        ("use crate::*;", "*"),
+        ("use super::A;\nuse crate::{low::B, own::C};", ""),
+    ] {
+        assert_eq!(Vec::from_iter(paths_outside("own/file", code, &["low"])).join(" "), outside, "{code}");
+    }
+}
+
+#[test]
+fn modules_of_the_core_import_only_those_listed_before_them() {
+    let section = architecture("The modules of the core");
+    let order: Vec<&str> = first_cells(&section).collect();
+    let mut files = code_below(CORE);
+    let (_, lib) = files.remove(files.iter().position(|(name, _)| name == "lib").unwrap());
+
+    // Any module may use what `lib.rs` imports, so that must come from other crates.
+    let statements = lib.split("use ").skip(1).filter_map(|rest| rest.split(';').next());
+    let exported: Vec<&str> = statements.flat_map(|it| it.split(|next| !is_in_word(next))).collect();
+    let mut broken = Vec::new();
+    for module in &order {
+        if exported.contains(module) {
+            broken.push(format!("lib.rs re-exports from {module}, which hides who imports it"));
+        }
+        if !files.iter().any(|(name, _)| name == module) {
+            broken.push(format!("{module} is listed, but does not exist"));
+        }
+    }
+    for (name, code) in &files {
+        let Some(place) = order.iter().position(|module| name.split('/').next() == Some(module)) else {
+            broken.push(format!("{name}.rs belongs to no listed module"));
+            continue;
+        };
+        let allowed = [&order[..place], &exported].concat();
+        broken
+            .extend(paths_outside(name, code, &allowed).iter().map(|path| format!("{name}.rs uses {path}")));
+    }
+    assert!(broken.is_empty(), "see docs/ARCHITECTURE.md#the-modules-of-the-core: {broken:#?}");
 }
 
 #[test]

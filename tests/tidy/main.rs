@@ -58,15 +58,29 @@ const PRODUCT: [&str; 7] = [
     HTTP,
     RUNTIME,
     "src/bin/peat-mesh-node",
-    "crates/peat-mesh-core/src",
+    CORE,
     "crates/peat-mesh-document/src",
     "crates/peat-mesh-gossip/src",
     "crates/peat-mesh-schema/src",
 ];
 /// The folder of these checks, which have to spell out what they forbid.
 const TIDY: &str = "tests/tidy";
+/// The source folder of the core.
+const CORE: &str = "crates/peat-mesh-core/src";
 /// The folder of the sync engine.
 const SYNC: &str = "crates/peat-mesh-core/src/sync";
+
+/// Returns the section of `docs/ARCHITECTURE.md` whose heading begins with `title`, including its subsections.
+fn architecture(title: &str) -> String {
+    let page = fs::read_to_string(root().join("docs/ARCHITECTURE.md")).unwrap();
+    let section = page.split("\n## ").find(|section| section.starts_with(title));
+    section.unwrap_or_else(|| panic!("docs/ARCHITECTURE.md has no section {title:?}")).to_owned()
+}
+
+/// Returns the code at the start of each table row in a text of Markdown.
+fn first_cells(text: &str) -> impl Iterator<Item = &str> {
+    text.lines().filter_map(|row| row.strip_prefix("| `")?.split('`').next())
+}
 
 fn is_in_word(letter: char) -> bool {
     letter.is_alphanumeric() || letter == '_'
