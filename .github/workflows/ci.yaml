@@ -19,10 +19,15 @@ defaults:
 
 jobs:
   test:
+    # A pull request has to pass the gate. The main branch and each release also run all other tests.
+    strategy:
+      fail-fast: false
+      matrix:
+        tier: ${{ fromJSON(github.event_name == 'pull_request' && '["run"]' || '["run", "full"]') }}
     runs-on: ubuntu-24.04
     # Without a cache, the job also compiles each released version.
     timeout-minutes: 300
-    # `.ci/run` installs its tools only as root on Debian.
+    # The scripts install their tools only as root on Debian.
     container:
       # A fixed version, because a new lint would fail the build.
       image: rust:1.95-bookworm
@@ -31,6 +36,8 @@ jobs:
       volumes:
         - /usr/local/lib/android:/unused/android
         - /usr/share/dotnet:/unused/dotnet
+        # `.ci/full` starts a Docker engine, which cannot keep its images on the container's own file system.
+        - docker:/var/lib/docker
     steps:
       - name: Free disk space for the build
         if: runner.environment == 'github-hosted'
@@ -63,7 +70,7 @@ jobs:
         run: |
           scripts/build-released.sh
           rm -rf target/released/build
-          # `.ci/run` looks for them beside the clone.
+          # The scripts look for them beside the clone.
           mkdir -p ../shared
           ln -sfn "$PWD/target/released" ../shared/released
       # Before the tests, so that a failure does not discard these builds.
@@ -73,9 +80,9 @@ jobs:
           path: target/released
           key: ${{ steps.released.outputs.cache-primary-key }}
 
-      - run: .ci/run
+      - run: .ci/${{ matrix.tier }}
       - if: failure()
         uses: actions/upload-artifact@v4
         with:
-          name: ci-logs-${{ github.run_attempt }}
+          name: ci-logs-${{ matrix.tier }}-${{ github.run_attempt }}
           path: target/ci-logs

@@ -32,6 +32,7 @@ jobs:
           has deploy/helm/peat-mesh/Chart.yaml "appVersion: \"$version\""
           has CHANGELOG.md "## $version"
 
+  # Both tiers of tests, `.ci/run` and `.ci/full`.
   test:
     needs: version
     uses: ./.github/workflows/ci.yaml

@@ -15,7 +15,7 @@ fn run(seed: u64) {
 
 #[test]
 fn small_meshes_keep_all_invariants_after_each_step() {
-    // Larger meshes take too long for a default test. `.ci/run` runs them with the program `sim`.
+    // Larger meshes take too long for a default test. `.ci/full sim` runs them with the program `sim`.
     (0..7).chain([11]).for_each(run);
 }
 
