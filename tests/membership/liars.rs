@@ -85,7 +85,7 @@ async fn check_it_comes(honest: &Honest, what: &str, number: u8) {
     let mut friend: Http = honest.friend.http();
     assert_eq!(friend.exchange("POST", "/api/v1/blobs", "", &content).unwrap().status, 201);
     let mut victim = honest.victim.http();
-    let got = tokio::task::spawn_blocking(move || {
+    let got = peat_mesh::tasks::spawn_blocking(move || {
         victim.exchange("GET", &format!("/api/v1/blobs/{hash}"), "", b"")
     });
     let got = got.await.unwrap().unwrap();

@@ -5,6 +5,7 @@ use std::process::{Child, ChildStdin, ChildStdout, Command, Stdio};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
+use peat_mesh::tasks::spawn_blocking;
 use serde_json::Value;
 
 use crate::nodes::Failed;
@@ -96,7 +97,7 @@ impl Process {
 
 /// Sends an order, if there is one, and reads the answer.
 async fn on_thread(pipes: Arc<Mutex<Pipes>>, order: Option<String>) -> Result<Value, Failed> {
-    let asked = tokio::task::spawn_blocking(move || {
+    let asked = spawn_blocking(move || {
         let mut pipes = pipes.lock().map_err(|_| "an earlier order has panicked")?;
         if let Some(order) = order {
             writeln!(pipes.input, "{order}")?;

@@ -27,6 +27,8 @@ mod runtime;
 mod sleep;
 mod status;
 mod store;
+#[doc(hidden)]
+pub mod tasks;
 mod tokens;
 mod transport;
 

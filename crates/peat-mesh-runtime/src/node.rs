@@ -86,6 +86,7 @@ use crate::blobs::uploads::Uploads;
 use crate::blobs::{BlobSafety, BlobStore};
 use crate::error::{ReadError, WriteError};
 use crate::status::{Path, PeerDetails, PeerStatus, ReadinessCheck, Status};
+use crate::tasks::spawn_blocking;
 use crate::tokens::TokenKey;
 
 /// A running node. Clones are cheap and refer to the same node.
@@ -493,7 +494,7 @@ impl Node {
         read: impl FnOnce(&dyn Store) -> Result<T, StoreError> + Send + 'static,
     ) -> Result<T, ReadError> {
         let store = self.shared.store()?;
-        let done = tokio::task::spawn_blocking(move || read(&*store)).await;
+        let done = spawn_blocking(move || read(&*store)).await;
         Ok(done.map_err(|_| ReadError::Stopped)??)
     }
 }

@@ -34,6 +34,7 @@ use crate::node::lives::Lives;
 use crate::node::publisher::Publisher;
 use crate::node::{Diagnostics, EngineQuery, EngineReply, KnownRules, Shared, WriterCommand};
 use crate::runtime::writer::{WriterChannels, WriterEvent, WriterThread};
+use crate::tasks::spawn_blocking;
 use crate::{Blobs, CheckName, FormationSecret, Node, Path, PeerDetails, ReadinessCheck, Receipt};
 
 /// How long a test waits for an event that must happen.
@@ -311,7 +312,7 @@ pub async fn within<T>(future: impl Future<Output = T>) -> T {
 async fn write(mut writer: WriterThread) {
     loop {
         writer.wait().await;
-        let turned = tokio::task::spawn_blocking(move || writer.turn().then_some(writer)).await;
+        let turned = spawn_blocking(move || writer.turn().then_some(writer)).await;
         let Ok(Some(running)) = turned else { return };
         writer = running;
     }

@@ -104,23 +104,33 @@ pub(crate) async fn run(
     strings: &dyn Strings,
     command: impl AsyncFnOnce(&Client) -> Result<(), ClientError>,
 ) -> ExitCode {
+    match connect(node, strings) {
+        Ok((client, has_credential)) => conclude(command(&client).await, has_credential),
+        Err(status) => status,
+    }
+}
+
+/// Returns the client for the selected node, and whether it has a credential. Prints what is wrong otherwise.
+fn connect(node: NodeOption, strings: &dyn Strings) -> Result<(Client, bool), ExitCode> {
     let is_given = node.address.is_some();
-    let address = match node.address.map_or_else(|| NodeUrl::of_environment(strings), Ok) {
-        Ok(address) => address,
-        Err(mistake) => return misused(mistake),
-    };
+    let address = node.address.map_or_else(|| NodeUrl::of_environment(strings), Ok).map_err(misused)?;
     // A token with all rights must not leave this machine.
     let is_own_node = !is_given || address.is_loopback();
     let credential = match node.token.or_else(|| command_token(strings)) {
         Some(token) => Some(Credential::Given(token)),
-        None if is_own_node => match optional_secret(strings) {
-            Ok(secret) => secret.map(|secret| Credential::Key(Box::new(secret.token_key()))),
-            Err(mistakes) => return misused(mistakes),
-        },
+        None if is_own_node => {
+            let secret = optional_secret(strings).map_err(misused)?;
+            secret.map(|secret| Credential::Key(Box::new(secret.token_key())))
+        }
         None => None,
     };
     let has_credential = credential.is_some();
-    let done = async { command(&Client::new(address, credential)?).await }.await;
+    let client = Client::new(address, credential).map_err(|error| conclude(Err(error), has_credential))?;
+    Ok((client, has_credential))
+}
+
+/// Like [`exit_status`], but also tells a user without a credential where to put one.
+fn conclude(done: Result<(), ClientError>, has_credential: bool) -> ExitCode {
     let lacks_token =
         !has_credential && matches!(done, Err(ClientError::Refused { status: StatusCode::UNAUTHORIZED, .. }));
     let status = exit_status(done);

@@ -7,11 +7,11 @@ use std::process::ExitCode;
 
 use clap::Subcommand;
 use peat_mesh::DocId;
+use peat_mesh::tasks::spawn_blocking;
 use reqwest::header::{CONTENT_TYPE, HeaderName};
 use reqwest::{Method, StatusCode};
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
-use tokio::task::spawn_blocking;
 
 use crate::client::{
     self, Client, ClientError, Format, NodeOption, Options, PrintedTable, or_stopped, print, query,

@@ -53,7 +53,7 @@ mod token;
 
 use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 use clap_complete::Shell;
-use futures_util::future::BoxFuture;
+use futures_util::future::{BoxFuture, LocalBoxFuture};
 use peat_mesh::{FormationSecret, Identity, LogTail};
 use rustix::fs::Mode;
 use rustix::process::umask;
@@ -440,7 +440,7 @@ fn write_private(path: &Path, content: &[u8]) -> io::Result<()> {
 }
 
 fn on_runtime(work: impl Future<Output = ExitCode>) -> ExitCode {
-    match run_to_end(work) {
+    match run_to_end(Box::pin(work)) {
         Ok((status, runtime)) => {
             runtime.shutdown_timeout(THREADS_GRACE);
             status
@@ -449,7 +449,8 @@ fn on_runtime(work: impl Future<Output = ExitCode>) -> ExitCode {
     }
 }
 
-fn run_to_end(work: impl Future<Output = ExitCode>) -> Result<(ExitCode, Runtime), String> {
+/// Takes a box, because Tokio's `block_on` would otherwise be compiled again for each command.
+fn run_to_end(work: LocalBoxFuture<'_, ExitCode>) -> Result<(ExitCode, Runtime), String> {
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build();
     let runtime = runtime.map_err(|error| format!("the runtime cannot start: {error}"))?;
     Ok((runtime.block_on(work), runtime))
@@ -503,7 +504,7 @@ fn run(is_child: bool) -> ExitCode {
         Err(error) => return failed(error),
     };
     log_unknown_variables();
-    let ended = run_to_end(serve::run(settings, strings, child.as_ref(), tail));
+    let ended = run_to_end(Box::pin(serve::run(settings, strings, child.as_ref(), tail)));
     match ended {
         Ok((status, runtime)) => {
             // Everything is on disk, and the node has left its peers. The tasks that still run can take seconds to

@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use std::time::{Duration, SystemTime};
 
 use peat_mesh::Node;
+use peat_mesh::tasks::spawn_blocking;
 use tracing::{info, warn};
 
 use crate::env;
@@ -19,7 +20,7 @@ pub(crate) async fn follow(node: &Node, file: Option<PathBuf>) -> Infallible {
     let mut last: Option<Option<(SystemTime, u64)>> = None;
     loop {
         let path = file.clone();
-        let changed = tokio::task::spawn_blocking(move || {
+        let changed = spawn_blocking(move || {
             // Follows links: Kubernetes replaces the target of one.
             let stamp = path.metadata().ok().and_then(|found| Some((found.modified().ok()?, found.len())));
             (last != Some(stamp)).then(|| (stamp, env::read_secret(&path)))

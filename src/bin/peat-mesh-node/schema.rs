@@ -6,9 +6,9 @@ use std::process::ExitCode;
 use clap::{Args, Subcommand};
 use peat_mesh::checks::{SchemaReview, repeated_key};
 use peat_mesh::decode_text;
+use peat_mesh::tasks::spawn_blocking;
 use reqwest::Method;
 use serde_json::Value;
-use tokio::task::spawn_blocking;
 
 use crate::apply::{YamlTree, file_content};
 use crate::client::{self, Client, ClientError, Format, GroupOptions, PrintedTable, or_stopped, query};

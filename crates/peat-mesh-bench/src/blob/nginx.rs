@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
+use peat_mesh::tasks::spawn_blocking;
 use serde_json::json;
 use tokio::net::TcpStream;
 
@@ -87,7 +88,7 @@ impl Nginx {
         command.args(["-sS", "--fail", "--noproxy", "*", "-o"]).arg(to);
         command.arg(format!("http://{}/{name}", self.address));
         let begun = Instant::now();
-        let done = tokio::task::spawn_blocking(move || command.status()).await??;
+        let done = spawn_blocking(move || command.status()).await??;
         let seconds = begun.elapsed().as_secs_f64();
         std::fs::remove_file(to)?;
         if done.success() { Ok(seconds) } else { Err(format!("curl failed: {done}").into()) }

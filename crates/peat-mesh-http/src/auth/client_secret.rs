@@ -5,6 +5,7 @@ use std::io::{self, Read as _};
 use std::path::PathBuf;
 
 use peat_mesh_runtime::decode_text;
+use peat_mesh_runtime::tasks::spawn_blocking;
 use zeroize::Zeroizing;
 
 /// Largest file, in bytes.
@@ -22,7 +23,7 @@ impl ClientSecretFile {
 
     pub(super) async fn read(&self) -> Result<Zeroizing<String>, String> {
         let file = self.clone();
-        tokio::task::spawn_blocking(move || file.read_blocking()).await.map_err(|error| error.to_string())?
+        spawn_blocking(move || file.read_blocking()).await.map_err(|error| error.to_string())?
     }
 
     fn content(&self) -> io::Result<Zeroizing<String>> {

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use peat_mesh_runtime::Node;
+use peat_mesh_runtime::tasks::spawn_blocking;
 use tokio::sync::{Notify, Semaphore, watch};
 use tokio::time::{Instant, sleep, timeout};
 
@@ -38,7 +39,7 @@ impl KeySource {
             Self::Url(url) => get(url).await?,
             Self::File(path) => {
                 let (path, shown) = (path.clone(), path.display().to_string());
-                let read = tokio::task::spawn_blocking(move || read_file(&path)).await;
+                let read = spawn_blocking(move || read_file(&path)).await;
                 let read = read.map_err(|error| error.to_string())?;
                 read.map_err(|error| format!("{shown} cannot be read: {error}"))?
             }

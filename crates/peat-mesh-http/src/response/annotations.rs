@@ -31,10 +31,17 @@ impl<
 > IntoResponses for Fails<A, B, C, D, E, F, G, H, I>
 {
     fn responses() -> BTreeMap<String, RefOr<Response>> {
-        let statuses = [A, B, C, D, E, F, G, H, I].into_iter().filter(|status| *status != 0);
-        let response = |status| RefOr::Ref(Ref::from_response_name(format!("{status}")));
-        statuses.map(|status| (status.to_string(), response(status))).collect()
+        error_responses(&[A, B, C, D, E, F, G, H, I])
     }
+}
+
+fn error_responses(statuses: &[u16]) -> BTreeMap<String, RefOr<Response>> {
+    let response = |status| RefOr::Ref(Ref::from_response_name(format!("{status}")));
+    statuses
+        .iter()
+        .filter(|status| **status != 0)
+        .map(|status| (status.to_string(), response(status)))
+        .collect()
 }
 
 /// The responses after a document was written, in the annotation of a handler.

@@ -8,6 +8,7 @@ use axum::extract::Request;
 use axum::http::{HeaderMap, HeaderName, HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use peat_mesh_core::limits;
+use peat_mesh_runtime::tasks::spawn_blocking;
 use peat_mesh_runtime::{DocId, History, Patch, Version, Write};
 use serde_json::Value;
 use serde_json::value::RawValue;
@@ -299,7 +300,7 @@ pub(crate) async fn patch(
     let patch = match text.len() {
         0..=QUICK_PATCH_BYTES_MAX => parse(&text)?,
         // Other requests do not wait for the parser.
-        _ => tokio::task::spawn_blocking(move || parse(&text)).await.map_err(|_| ApiError::Stopping)??,
+        _ => spawn_blocking(move || parse(&text)).await.map_err(|_| ApiError::Stopping)??,
     };
     let write = app.node.collection::<Value>(doc.collection())?.patch(doc.key(), patch).release(memory);
     acks.write(&app.node, &doc, with_options(deadline.add_to(write), base, &headers)?).await

@@ -9,6 +9,7 @@ use axum::Json;
 use axum::body::Body;
 use axum::http::{HeaderMap, StatusCode};
 use peat_mesh_core::limits;
+use peat_mesh_runtime::tasks::spawn_blocking;
 use peat_mesh_runtime::{EndpointId, LeafState, LeafStatus, RequiredSetting};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
@@ -292,7 +293,7 @@ pub(crate) async fn list(Caller(node): Caller, params: Params) -> Result<Json<Li
         }
         Json(ListedFleet { matches, devices: page.into_iter().map(FleetDevice::from).collect(), ..summary })
     };
-    tokio::task::spawn_blocking(list).await.map_err(|_| ApiError::Stopping)
+    spawn_blocking(list).await.map_err(|_| ApiError::Stopping)
 }
 
 /// A device, as `/fleet` lists it.

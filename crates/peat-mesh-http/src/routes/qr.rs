@@ -3,6 +3,7 @@
 use axum::body::Body;
 use axum::http::{HeaderMap, header};
 use axum::response::{IntoResponse, Response};
+use peat_mesh_runtime::tasks::spawn_blocking;
 use qrcode::render::svg;
 use qrcode::{EcLevel, QrCode};
 use serde::Deserialize;
@@ -54,7 +55,7 @@ pub(crate) async fn draw(
             .map(|code| code.render::<svg::Color<'_>>().build())
     };
     let _turn = DRAWING.acquire().await;
-    let picture = tokio::task::spawn_blocking(draw).await.map_err(|_| ApiError::Stopping)?;
+    let picture = spawn_blocking(draw).await.map_err(|_| ApiError::Stopping)?;
     let picture = picture.map_err(|error| ApiError::Malformed(format!("cannot draw a QR code: {error}")))?;
     Ok(([(header::CONTENT_TYPE, "image/svg+xml"), (header::CACHE_CONTROL, "no-store")], picture)
         .into_response())

@@ -6,6 +6,7 @@ use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
 use peat_mesh_core::id::check_prefix;
 use peat_mesh_core::limits;
+use peat_mesh_runtime::tasks::spawn_blocking;
 use peat_mesh_runtime::{Denial, DocId, Explanation, Filter, Node, Projection, WriteError};
 use serde::Deserialize;
 use serde_json::{Map, Value};
@@ -273,7 +274,7 @@ async fn run(node: &Node, query: QueryRequest) -> Result<Response, ApiError> {
         json::page(&head, &page.documents, &flags, fields.as_ref())
     };
     let text = match takes_long {
-        true => tokio::task::spawn_blocking(text).await.map_err(|_| ApiError::Stopping)?,
+        true => spawn_blocking(text).await.map_err(|_| ApiError::Stopping)?,
         false => text(),
     };
     Ok(([JSON], text).into_response())

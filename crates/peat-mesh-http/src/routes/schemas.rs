@@ -5,10 +5,10 @@ use axum::body::Body;
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
 use peat_mesh_runtime::checks::{SchemaChoices, SchemaField, SchemaReview, repeated_key};
+use peat_mesh_runtime::tasks::spawn_blocking;
 use peat_mesh_runtime::{Node, UnfitDocument, WriteError};
 use serde::Serialize;
 use serde_json::Value;
-use tokio::task::spawn_blocking;
 use utoipa::ToSchema;
 
 use crate::auth::Caller;

@@ -35,6 +35,7 @@ use iroh_blobs::{Hash, HashAndFormat};
 
 use super::quota;
 use crate::blobs::api::{BlobError, BlobHash};
+use crate::tasks::spawn_blocking;
 
 pub(super) use bao_tree::{ChunkNum, ChunkRanges};
 pub(super) use closed_index::{ClosedIndex, IndexEdit, IndexEntry};
@@ -180,7 +181,7 @@ impl BlobFiles {
 
     pub(super) async fn sync_inventory(&self) -> Result<(), BlobError> {
         let inventory = self.inventory.clone();
-        tokio::task::spawn_blocking(move || inventory.sync()).await.map_err(other)
+        spawn_blocking(move || inventory.sync()).await.map_err(other)
     }
 
     pub(super) async fn close(&self) -> Result<(), BlobError> {
@@ -267,7 +268,7 @@ impl BlobFiles {
             }
             File::open(folder)?.sync_all()
         };
-        tokio::task::spawn_blocking(work).await.map_err(io::Error::other)?
+        spawn_blocking(work).await.map_err(io::Error::other)?
     }
 
     /// Returns whether the file of a complete blob is missing. Returns `false` if that cannot be determined.
@@ -278,7 +279,7 @@ impl BlobFiles {
             let is_missing = |error: io::Error| error.kind() == ErrorKind::NotFound;
             folder.is_dir() && std::fs::symlink_metadata(path).is_err_and(is_missing)
         };
-        self.needs_file(size) && tokio::task::spawn_blocking(look).await.unwrap_or_default()
+        self.needs_file(size) && spawn_blocking(look).await.unwrap_or_default()
     }
 
     pub(super) fn data_path(&self, hash: BlobHash) -> PathBuf {

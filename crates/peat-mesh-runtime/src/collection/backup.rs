@@ -13,6 +13,7 @@ use tracing::warn;
 use crate::error::{ReadError, WriteError};
 use crate::node::Node;
 use crate::node::publisher::Publisher;
+use crate::tasks::spawn_blocking;
 
 /// Pages that are read ahead.
 const PAGES_COUNT_MAX: usize = 2;
@@ -70,7 +71,7 @@ impl Node {
         let (store, changes) = (self.shared().store()?, Arc::clone(&self.shared().changes));
         let (sender, pages) = mpsc::channel(PAGES_COUNT_MAX);
         // Ends after the last document, or when the `Backup` is dropped.
-        let _reader = tokio::task::spawn_blocking(move || read(&*store, &changes, &is_wanted, &sender));
+        let _reader = spawn_blocking(move || read(&*store, &changes, &is_wanted, &sender));
         Ok(Backup { pages })
     }
 

@@ -11,6 +11,7 @@ use super::Collection;
 use crate::blobs::api::BlobHash;
 use crate::error::ReadError;
 use crate::node::{Node, invited_leaves};
+use crate::tasks::spawn_blocking;
 
 /// How far one version of a document has come among the leaves that may read it.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -67,7 +68,7 @@ impl<T> Collection<T> {
         let Some(asked) = self.node.asked_version(&doc).await? else { return Ok(None) };
         let node = self.node.clone();
         let judge = move || node.delivery(&known, &doc, &asked, invited_leaves(&node.member_list()));
-        tokio::task::spawn_blocking(judge).await.map(Some).map_err(|_| ReadError::Stopped)
+        spawn_blocking(judge).await.map(Some).map_err(|_| ReadError::Stopped)
     }
 
     /// Works like [`Collection::delivery`] for one device, and waits for up to `within` until that has the newest version and its files.

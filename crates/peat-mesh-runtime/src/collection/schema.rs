@@ -8,11 +8,11 @@ use peat_mesh_core::schema::{SCHEMAS, SchemaViolation};
 use peat_mesh_core::write::{WriteOp, WriteRequest};
 use peat_mesh_schema::{CompiledSchema, SchemaReview};
 use serde_json::{Map, Value};
-use tokio::task::spawn_blocking;
 
 use super::{Collection, Page};
 use crate::error::{ReadError, WriteError};
 use crate::node::schemas::{ActiveSchema, SCHEMA_MEMBER, STRICT_MEMBER};
+use crate::tasks::spawn_blocking;
 
 /// Most documents that are checked for one page.
 const CHECKED_COUNT_MAX: usize = 1_000;

@@ -10,6 +10,7 @@ use tokio::time::{sleep, timeout};
 
 use super::{LeafStatus, Node, WriterCommand};
 use crate::error::ReadError;
+use crate::tasks::spawn_blocking;
 
 /// Longest wait for the count of a share. A large store takes longer after a crash.
 const SHARE_WAIT: Duration = Duration::from_secs(1);
@@ -97,7 +98,7 @@ impl Node {
             node.add_waiting(&mut fleet);
             fleet
         };
-        let mut fleet = tokio::task::spawn_blocking(namesakes).await.map_err(|_| ReadError::Stopped)?;
+        let mut fleet = spawn_blocking(namesakes).await.map_err(|_| ReadError::Stopped)?;
         let is_asked = |leaf: &LeafStatus| {
             Some(leaf.key) == key || leaf.name.as_str() == name_or_key && !leaf.is_inactive_key
         };

@@ -29,6 +29,7 @@ use self::delayed::{Delayed, Spent};
 pub(crate) use self::timed_rule::TimedRule;
 use crate::access::Readable;
 use crate::node::Node;
+use crate::tasks::spawn_blocking;
 use crate::{DocumentChange, Version};
 
 /// Log filters can name this target, so it does not follow the name of the module.
@@ -241,7 +242,7 @@ async fn run(dispatcher: Arc<Dispatcher>, node: Node, changes: broadcast::Receiv
     let delayed = Arc::new(Delayed::new(dispatcher.registry().delayed_bytes_max));
     let stopping = node.stopping();
     let (later, stops) = (Arc::clone(&delayed), stopping.clone());
-    let thread = tokio::task::spawn_blocking(move || later.run(&stops));
+    let thread = spawn_blocking(move || later.run(&stops));
     // The thread ends with the checker.
     check_all(Checker::new(Arc::clone(&dispatcher), node, delayed), changes, stopping).await;
     if let Err(error) = thread.await {
@@ -271,7 +272,7 @@ async fn check_all(
                         checker.check(change);
                         checker
                     };
-                    checker = match tokio::task::spawn_blocking(check).await {
+                    checker = match spawn_blocking(check).await {
                         Ok(checker) => checker,
                         Err(error) => {
                             tracing::error!(target: LOG_TARGET, %error, "The check of live queries panicked; this is a bug");

@@ -25,6 +25,7 @@ pub use self::retiring::SecretRetirement;
 pub use self::revoking::{AffectedEnrollment, RevokeOptions, enrollment_name};
 use super::{MemberError, Node};
 use crate::error::first_names;
+use crate::tasks::spawn_blocking;
 
 /// Most records in one input of the engine, which checks each signature while its peers wait.
 const RECORDS_PER_INPUT_COUNT_MAX: usize = 256;
@@ -195,7 +196,7 @@ impl Node {
     ) -> Result<T, MemberError> {
         self.check_admin()?;
         let node = self.clone();
-        let done = tokio::task::spawn_blocking(move || work(&node, &node.member_list())).await;
+        let done = spawn_blocking(move || work(&node, &node.member_list())).await;
         done.map_err(|_| MemberError::Stopped)?
     }
 

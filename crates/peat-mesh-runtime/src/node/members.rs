@@ -17,6 +17,7 @@ use tokio::sync::{mpsc, watch};
 use crate::error::WriteError;
 use crate::identity::FormationSecret;
 use crate::node::{AffectedEnrollment, Node, RevokeOptions};
+use crate::tasks::spawn_blocking;
 use crate::tokens::TokenKey;
 
 /// Fewest hex digits that select a key.
@@ -426,7 +427,7 @@ impl Node {
         let secret = self.shared.members.secret.clone();
         let check = move || records.into_iter().partition(|record| secret.keyring().trusts(record));
         let (trusted, others): (Vec<_>, Vec<_>) =
-            tokio::task::spawn_blocking(check).await.map_err(|_| MemberError::Stopped)?;
+            spawn_blocking(check).await.map_err(|_| MemberError::Stopped)?;
         // The signer can have a secret that this node does not have yet.
         let keys: BTreeSet<EndpointId> = trusted.iter().map(MemberRecord::key).collect();
         if let Some(other) = others.iter().find(|other| !keys.contains(&other.key())) {

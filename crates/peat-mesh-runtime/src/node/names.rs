@@ -14,6 +14,7 @@ use peat_mesh_core::{DocId, NodeName};
 use crate::files::private;
 use crate::files::text::decode_lossy;
 use crate::node::Node;
+use crate::tasks::spawn_blocking;
 
 /// The file has a line for each node: its tag in hex, a space, and its name.
 const FILE: &str = "names";
@@ -124,7 +125,7 @@ impl Node {
             is_unsaved |= self.shared.names.add(self.present_names());
             if is_unsaved {
                 let node = self.clone();
-                let saved = tokio::task::spawn_blocking(move || node.shared.names.save()).await;
+                let saved = spawn_blocking(move || node.shared.names.save()).await;
                 // The store reports a full or broken disk. The next round tries again.
                 is_unsaved = !matches!(saved, Ok(Ok(())));
             }

@@ -19,6 +19,7 @@ use super::Node;
 use super::budget::{Lease, ReadBudget, UnsentAnswer};
 use super::metered::{MeteredStore, ReadUsage};
 use crate::error::ReadError;
+use crate::tasks::Erased;
 
 /// Longest time for one query, in milliseconds. Waits for memory do not count.
 const QUERY_MS_MAX: u64 = 5_000;
@@ -154,8 +155,15 @@ impl Node {
 /// The query must [claim](Store::claim) what it keeps. If other reads have that memory, it runs again after a wait. Cancel safe.
 pub(crate) async fn in_time<T: Send + 'static>(
     node: &Node,
-    mut query: impl Fn(&dyn Store, MayContinue<'_>) -> Result<T, QueryError> + Send + 'static,
+    query: impl Fn(&dyn Store, MayContinue<'_>) -> Result<T, QueryError> + Send + 'static,
 ) -> Result<T, ReadError> {
+    let query: ErasedQuery = Box::new(move |store, may_continue| query(store, may_continue).map(Erased::new));
+    erased_in_time(node, query).await.map(Erased::restore)
+}
+
+type ErasedQuery = Box<dyn Fn(&dyn Store, MayContinue<'_>) -> Result<Erased, QueryError> + Send>;
+
+async fn erased_in_time(node: &Node, mut query: ErasedQuery) -> Result<Erased, ReadError> {
     let (mut usage, caller) = (ReadUsage::default(), Arc::new(()));
     loop {
         let (turn, waiting, memory) =

@@ -10,10 +10,11 @@ use peat_mesh_core::store::Store;
 use peat_mesh_schema::{CompiledSchema, SchemaReview};
 use serde_json::Value;
 use tokio::sync::{OnceCell, watch};
-use tokio::task::{JoinError, spawn_blocking};
+use tokio::task::JoinError;
 
 use super::Node;
 use crate::error::WriteError;
+use crate::tasks::spawn_blocking;
 
 /// The member of a document of [`SCHEMAS`] that has the schema as text. So two concurrent schemas never mix.
 pub(crate) const SCHEMA_MEMBER: &str = "schema";

@@ -8,6 +8,8 @@ use peat_mesh_core::store::Store;
 use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 
+use crate::tasks::spawn_blocking;
+
 /// Most concurrent reads for peers, over all connections.
 const READS_COUNT_MAX: usize = 4;
 
@@ -27,7 +29,7 @@ impl Answers {
         let (store, reads) = (Arc::clone(&self.store), Arc::clone(&self.reads));
         self.tasks.spawn(async move {
             let _permit = reads.acquire_owned().await;
-            let done = tokio::task::spawn_blocking(move || answer(&*store, requests)).await;
+            let done = spawn_blocking(move || answer(&*store, requests)).await;
             (conn, done.unwrap_or_default())
         });
     }

@@ -27,6 +27,7 @@ use crate::files::private;
 use crate::node::Node;
 use crate::node::compaction::{Compaction, CompactionPhase, CompactionStatus};
 use crate::store::RedbStore;
+use crate::tasks::spawn_blocking;
 
 /// Pause between two looks at work that the writer does by itself.
 const POLL_EVERY: Duration = Duration::from_millis(100);
@@ -385,9 +386,7 @@ impl Compactor {
         work: impl FnOnce(&RedbStore) -> Result<T, StoreError> + Send + 'static,
     ) -> Result<T, StoreError> {
         let store = Arc::clone(&self.store);
-        tokio::task::spawn_blocking(move || work(&store))
-            .await
-            .map_err(|cause| failed("compact its files", cause))?
+        spawn_blocking(move || work(&store)).await.map_err(|cause| failed("compact its files", cause))?
     }
 
     /// Runs short work between two commits.

@@ -41,6 +41,7 @@ use super::writer::WriterEvent;
 use crate::discovery::{DiscoveryEvent, PeerInfo, RunningSources};
 use crate::node::{ApplyGate, EngineQuery, NodeClock};
 use crate::store::RedbStore;
+use crate::tasks::spawn_blocking;
 use crate::transport::{Transport, TransportEvent};
 
 /// Shortest interval between two updates of the published peer status, in milliseconds.
@@ -221,7 +222,7 @@ impl Driver {
         drop(members);
         let lacking = engine.lacking();
         let (parted, saving) = (orders.parted.clone(), orders.parted.clone());
-        let saved = tokio::task::spawn_blocking(move || {
+        let saved = spawn_blocking(move || {
             // Without the note, a narrower invitation would make delivered writes look stranded.
             if let Some(Err(cause)) =
                 engine.hub_confirmation().map(|confirmation| confirmation.keep(&*database))

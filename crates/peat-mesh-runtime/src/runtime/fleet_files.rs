@@ -28,6 +28,7 @@ use tracing::debug;
 use crate::files::private;
 use crate::node::FleetView;
 use crate::node::lives::{Lives, Resume};
+use crate::tasks::spawn_blocking;
 
 const REPORTS_FILE: &str = "fleet";
 const MARKS_FILE: &str = "fleet-marks";
@@ -178,7 +179,7 @@ pub(super) async fn keep(
         let is_last = tokio::time::timeout(wait, ended.wait_for(|_| false)).await.is_ok();
         let known = views.borrow_and_update().known.clone();
         let save = move || (writer.save(known, is_last), writer);
-        let Ok((saved, back)) = tokio::task::spawn_blocking(save).await else { return };
+        let Ok((saved, back)) = spawn_blocking(save).await else { return };
         (writer, wait) = (back, if saved.is_ok() { SAVE_AFTER } else { RETRY_AFTER });
         // The store reports a full or broken disk.
         if let Err(cause) = saved {

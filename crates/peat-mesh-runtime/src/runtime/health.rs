@@ -15,6 +15,7 @@ use super::watchdog::WriterProgress;
 use crate::node::Node;
 use crate::status::CheckName;
 use crate::store::RedbStore;
+use crate::tasks::spawn_blocking;
 
 /// Time between two measurements.
 const MEASURE_EVERY: Duration = Duration::from_secs(5);
@@ -67,7 +68,7 @@ impl HealthMeter {
         let state = MeterState { expired_count: self.node.expired_writes_count(), ..MeterState::default() };
         let mut parts = (self, state);
         loop {
-            let step = tokio::task::spawn_blocking(move || {
+            let step = spawn_blocking(move || {
                 parts.0.step(&mut parts.1);
                 parts
             });

@@ -17,6 +17,7 @@ use tracing::warn;
 use crate::files::private;
 use crate::files::text::decode_lossy;
 use crate::node::StoredMembers;
+use crate::tasks::spawn_blocking;
 
 const MEMBERS: &str = "members";
 const GROUPS: &str = "groups";
@@ -143,7 +144,7 @@ pub(super) async fn keep(
         let list = Arc::clone(&lists.borrow_and_update());
         let (folder, old, new) = (folder.clone(), Arc::clone(&on_disk), Arc::clone(&list));
         let write = move || append_new(&folder, &old, &new).inspect(|()| log_lost_edits(&old, &new));
-        let Ok(written) = tokio::task::spawn_blocking(write).await else { return };
+        let Ok(written) = spawn_blocking(write).await else { return };
         match &written {
             Ok(()) => on_disk = Arc::clone(&list),
             Err(cause) if !has_failed => warn!(%cause, "Cannot store the member list, retrying"),

@@ -15,6 +15,8 @@ use peat_mesh_core::index::fingerprints::Fingerprints;
 use peat_mesh_core::write::{PeerWrites, WriteOp, prepare};
 use tracing::error;
 
+use crate::tasks::spawn_blocking;
+
 /// Most frames that are parsed at the same time. A machine with fewer cores parses fewer.
 const FRAMES_AT_ONCE_MAX: usize = 8;
 /// Fewest new documents for which a frame is parsed on another thread.
@@ -92,7 +94,7 @@ impl ParseStage {
                 self.running.push_back(Box::pin(std::future::ready(Some(merge))));
                 continue;
             }
-            let task = tokio::task::spawn_blocking(move || {
+            let task = spawn_blocking(move || {
                 for job in &mut merge.jobs {
                     if let WriteOp::Merge(chunks) = &job.work
                         && let Some(prepared) = prepare(chunks)

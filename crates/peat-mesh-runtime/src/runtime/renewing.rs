@@ -23,6 +23,7 @@ use crate::config::Config;
 use crate::discovery::static_list::{StaticAddress, StaticPeer};
 use crate::identity::{FormationSecret, kept};
 use crate::node::LeafNews;
+use crate::tasks::spawn_blocking;
 use crate::transport::HubAsker;
 
 /// Longest wait for the addresses of one host name.
@@ -252,7 +253,7 @@ impl MembershipKeeper {
 
     async fn store(&mut self, kept: KeptMembership) -> io::Result<()> {
         let folder = self.folder.clone();
-        let written = tokio::task::spawn_blocking(move || kept::write(&folder, &kept).map(|()| kept)).await?;
+        let written = spawn_blocking(move || kept::write(&folder, &kept).map(|()| kept)).await?;
         if let (false, Err(cause)) = (std::mem::replace(&mut self.has_failed, written.is_err()), &written) {
             warn!(%cause, "Cannot store the membership of this device, retrying");
         }

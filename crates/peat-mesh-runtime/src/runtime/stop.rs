@@ -12,6 +12,7 @@ use super::writer;
 use crate::blobs;
 use crate::node::Node;
 use crate::status::PeerStatus;
+use crate::tasks::spawn_blocking;
 
 /// How long a node that stops waits for its peers to take what they lack, in milliseconds.
 const LEAVE_MS_MAX: u64 = 10_000;
@@ -61,7 +62,7 @@ impl NodeTasks {
         self.blobs.shutdown().await;
         if let Some(store) = node.shared().take_store() {
             // Fails if closing panics, which the log reports.
-            let _ = tokio::task::spawn_blocking(move || store.close()).await;
+            let _ = spawn_blocking(move || store.close()).await;
         }
         info!("Mesh stopped node_id={}", node.name());
     }

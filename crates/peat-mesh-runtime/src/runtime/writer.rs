@@ -30,6 +30,7 @@ use crate::node::dispatcher::CommittedChange;
 use crate::node::publisher::Publisher;
 use crate::node::take::{TakeCommand, TakeReply};
 use crate::node::{EngineQuery, NodeClock, NodeQueue, WriterCommand};
+use crate::tasks::spawn_blocking;
 
 /// Most requests that wait for the writer. When the channel is full, callers wait.
 const WAITING_COUNT_MAX: usize = 1024;
@@ -52,7 +53,7 @@ impl Writer {
     pub(super) async fn stop(self) -> bool {
         let ended = async {
             let _ = self.writes.send(WriterCommand::Stop).await;
-            tokio::task::spawn_blocking(|| self.thread.join()).await
+            spawn_blocking(|| self.thread.join()).await
         };
         let ended = tokio::time::timeout(Duration::from_millis(STOP_MS_MAX), ended).await;
         match &ended {

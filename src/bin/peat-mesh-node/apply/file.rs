@@ -9,11 +9,11 @@ use std::os::fd::AsFd as _;
 use std::path::{Path, PathBuf};
 
 use peat_mesh::checks::{CompiledSchema, Definition, Rule, SchemaReview, repeated_key};
+use peat_mesh::tasks::spawn_blocking;
 use peat_mesh::{check_age, check_ttl, decode_text};
 use serde::de::{Deserializer, Error as _, MapAccess, Visitor};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
-use tokio::task::spawn_blocking;
 
 use super::groups::{DeclaredGroups, WrittenGroup};
 use super::yaml::YamlTree;

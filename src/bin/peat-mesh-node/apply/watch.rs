@@ -5,8 +5,8 @@ use std::convert::Infallible;
 use std::path::Path;
 use std::time::Duration;
 
+use peat_mesh::tasks::spawn_blocking;
 use peat_mesh::{CheckName, Node, PeerState};
-use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep};
 use tracing::{info, warn};
 

@@ -2,7 +2,7 @@
 
 use std::io::{self, IsTerminal as _};
 
-use tokio::task::spawn_blocking;
+use peat_mesh::tasks::spawn_blocking;
 
 use super::ClientError;
 

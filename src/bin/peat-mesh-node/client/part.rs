@@ -8,11 +8,12 @@ use std::path::{Path, PathBuf};
 
 use blake3::Hasher;
 use bytes::Bytes;
-use tokio::task::{block_in_place, spawn_blocking, yield_now};
+use tokio::task::{block_in_place, yield_now};
 
 use super::error::ClientError;
 use super::progress::ProgressLine;
 use peat_mesh::BlobHash;
+use peat_mesh::tasks::spawn_blocking;
 
 /// Suffix of the file name until the blob is complete.
 const ENDING: &str = ".part";

@@ -88,6 +88,12 @@ impl NodeResponse {
         &mut self,
         bytes_max: usize,
     ) -> Result<T, ClientError> {
+        let text = self.read_all(bytes_max).await?;
+        serde_json::from_slice(&text)
+            .map_err(|error| if error.is_eof() { self.cut_off() } else { self.strange() })
+    }
+
+    async fn read_all(&mut self, bytes_max: usize) -> Result<Vec<u8>, ClientError> {
         let mut text = Vec::new();
         while let Some(piece) = self.piece().await? {
             if text.len() + piece.len() > bytes_max {
@@ -95,8 +101,7 @@ impl NodeResponse {
             }
             text.extend_from_slice(&piece);
         }
-        serde_json::from_slice(&text)
-            .map_err(|error| if error.is_eof() { self.cut_off() } else { self.strange() })
+        Ok(text)
     }
 
     /// Returns the error for content that the command does not understand.

@@ -8,10 +8,11 @@ use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
 use futures_util::{FutureExt, Stream, StreamExt};
+use peat_mesh::tasks::spawn_blocking;
 use reqwest::header::CONTENT_LENGTH;
 use reqwest::{Body, Method};
 use tokio::sync::{mpsc, oneshot};
-use tokio::task::{block_in_place, spawn_blocking, yield_now};
+use tokio::task::{block_in_place, yield_now};
 use tokio_stream::wrappers::ReceiverStream;
 
 use super::api::Client;

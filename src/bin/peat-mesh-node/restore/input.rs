@@ -6,7 +6,7 @@ use std::io::{self, IsTerminal as _, Seek as _};
 use std::os::fd::AsFd as _;
 use std::path::{Path, PathBuf};
 
-use tokio::task::spawn_blocking;
+use peat_mesh::tasks::spawn_blocking;
 
 use crate::client::ClientError;
 use crate::env::Strings;

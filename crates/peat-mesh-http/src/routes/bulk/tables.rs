@@ -10,6 +10,7 @@ use axum::response::{IntoResponse, Response};
 use encoding_rs::{Encoding, UTF_8};
 use futures_util::stream::{self, StreamExt};
 use peat_mesh_runtime::for_http::ActiveSchema;
+use peat_mesh_runtime::tasks::spawn_blocking;
 use peat_mesh_runtime::{Collection, DocId, History, WriteError};
 use serde_json::Value;
 use tokio::runtime::Handle;
@@ -177,7 +178,7 @@ impl TableFile {
         then: impl FnOnce(ImportTable) -> T + Send + 'static,
     ) -> Result<(T, OwnedSemaphorePermit), ApiError> {
         let Self { bytes, memory, mut cells } = self;
-        let parsed = tokio::task::spawn_blocking(move || {
+        let parsed = spawn_blocking(move || {
             let mut table = ImportTable::read(&bytes, &choices, schema.as_ref().map(|schema| &schema.0))?;
             drop((bytes, memory, cells.split(GRID_BYTES_MAX.saturating_sub(table.memory_bytes()))));
             if let Some(documents) = &documents {

@@ -11,6 +11,7 @@ use super::transfer::BlobTransfer;
 use crate::blobs::api::{BlobError, BlobHash};
 use crate::blobs::leaves::shares::{BlobAccount, SHARE, account};
 use crate::blobs::stored::tag;
+use crate::tasks::spawn_blocking;
 
 pub(super) struct AttemptCharge {
     fetcher: Arc<Fetcher>,
@@ -80,7 +81,7 @@ impl AttemptCharge {
         let members = self.fetcher.claims.members()?;
         let providers = Arc::clone(&self.fetcher.providers.providers);
         let hash = self.hash;
-        let leaf = tokio::task::spawn_blocking(move || providers.author(&members, hash)).await.ok()??;
+        let leaf = spawn_blocking(move || providers.author(&members, hash)).await.ok()??;
         Some(account(&leaf))
     }
 }

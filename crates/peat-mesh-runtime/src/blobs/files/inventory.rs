@@ -18,6 +18,7 @@ use tracing::warn;
 
 use crate::blobs::api::BlobHash;
 use crate::files::private;
+use crate::tasks::spawn_blocking;
 
 /// Prefix of the tags of complete blobs.
 pub(in crate::blobs) const WHOLE: &str = "blob:";
@@ -112,7 +113,7 @@ impl InventoryWriter {
     pub(super) async fn record(&self, tag: &str, is_set: bool) {
         if [WHOLE, PINNED].iter().any(|prefix| tag.starts_with(prefix)) {
             let (this, line) = (self.clone(), format!("{}{tag}\n", if is_set { '+' } else { '-' }));
-            let _ = tokio::task::spawn_blocking(move || this.append(&line)).await;
+            let _ = spawn_blocking(move || this.append(&line)).await;
         }
     }
 

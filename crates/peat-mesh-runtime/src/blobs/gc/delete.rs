@@ -16,6 +16,7 @@ use super::references::References;
 use crate::blobs::api::{BlobError, BlobHash, BlobState, Retention};
 use crate::blobs::leaves::deliveries::Deliveries;
 use crate::blobs::stored::{PARTIAL, PINNED, StoredBlobs, UNREFERENCED, WANTED, WHOLE, tag};
+use crate::tasks::spawn_blocking;
 
 /// Most blobs that are deleted in one step. Uploads wait until the step is over.
 pub(in crate::blobs) const DELETIONS_COUNT_MAX: usize = 256;
@@ -166,5 +167,5 @@ impl Sweeper {
 pub(in crate::blobs) async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> Result<T, BlobError> + Send + 'static,
 ) -> Result<T, BlobError> {
-    tokio::task::spawn_blocking(work).await.map_err(|error| BlobError::Store(error.to_string()))?
+    spawn_blocking(work).await.map_err(|error| BlobError::Store(error.to_string()))?
 }

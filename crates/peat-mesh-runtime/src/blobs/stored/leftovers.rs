@@ -16,6 +16,7 @@ use tokio::sync::Notify;
 use tracing::{debug, warn};
 
 use crate::blobs::api::BlobHash;
+use crate::tasks::spawn_blocking;
 
 /// Wait before the next attempt while files are still in use.
 const AGAIN: Duration = Duration::from_millis(500);
@@ -92,7 +93,7 @@ impl Leftovers {
     pub(in crate::blobs) async fn sweep(self: &Arc<Self>) {
         for _ in 0..LOOKS_COUNT_MAX {
             let this = Arc::clone(self);
-            match tokio::task::spawn_blocking(move || this.look()).await {
+            match spawn_blocking(move || this.look()).await {
                 Ok(Ok(0)) => return,
                 Ok(Ok(_)) => tokio::time::sleep(AGAIN).await,
                 Ok(Err(error)) => {

@@ -15,6 +15,7 @@ use super::*;
 use crate::node::WriterCommand;
 use crate::node::publisher::Publisher;
 use crate::runtime::writer::WriterThread;
+use crate::tasks::spawn_blocking;
 
 #[test]
 fn idle_writer_is_never_late() {
@@ -171,7 +172,7 @@ async fn writer_whose_commit_hangs_is_late_then_stuck() {
     let job = WriteRequest::of_client("c/x".parse().unwrap(), WriteOp::Put(Default::default()));
     let (reply, answer) = oneshot::channel();
     channels.writes.send(WriterCommand::Write { request: job, reply }).await.unwrap();
-    tokio::task::spawn_blocking(move || commit_began.recv()).await.unwrap().unwrap();
+    spawn_blocking(move || commit_began.recv()).await.unwrap().unwrap();
     assert_eq!(progress.late(Instant::now()), None);
     assert!(progress.late(after(LATE_MS + 1)).is_some());
     assert_eq!(progress.stuck(after(LATE_MS + 1)), None);

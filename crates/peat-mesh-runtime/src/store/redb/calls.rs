@@ -11,6 +11,9 @@ use super::{Fault, Opened, RedbStore, corrupt, failed};
 use crate::store::error;
 use crate::store::view::{DocumentView, ViewDepth};
 
+/// Work that keeps its result itself. The functions that take it are compiled once, instead of for each of their many callers.
+type SharedWork<'a> = &'a mut dyn FnMut(&Opened) -> Result<(), Fault>;
+
 impl RedbStore {
     /// Calls `work` with the database, which has all commits.
     pub(super) fn with<T>(
@@ -39,7 +42,13 @@ impl RedbStore {
         operation: &dyn Fn() -> String,
         work: impl Fn(&Opened) -> Result<T, Fault>,
     ) -> Result<T, StoreError> {
-        let read = || self.with_log(operation, &work);
+        let mut value = None;
+        self.read_shared(operation, &mut |opened| work(opened).map(|found| value = Some(found)))?;
+        Ok(produced(value))
+    }
+
+    fn read_shared(&self, operation: &dyn Fn() -> String, work: SharedWork<'_>) -> Result<(), StoreError> {
+        let mut read = || self.with_log_shared(operation, work);
         // After a failure, for example of a commit on a full disk, the second call opens the database again.
         let result = read().or_else(|error| if is_passing(&error) { read() } else { Err(error) });
         // A full disk gets two attempts of a commit, and each can take a read with it.
@@ -63,8 +72,16 @@ impl RedbStore {
         operation: &dyn Fn() -> String,
         work: impl FnOnce(&Opened) -> Result<T, Fault>,
     ) -> Result<T, StoreError> {
+        once(work, |work| self.with_log_shared(operation, work))
+    }
+
+    fn with_log_shared(
+        &self,
+        operation: &dyn Fn() -> String,
+        work: SharedWork<'_>,
+    ) -> Result<(), StoreError> {
         let opened = self.opened(operation)?;
-        let result = self.call(&opened, operation, work);
+        let result = self.call_shared(&opened, operation, work);
         if let Some(failed) = Arc::into_inner(opened) {
             drop(failed);
             self.unused.notify_all();
@@ -82,8 +99,17 @@ impl RedbStore {
         operation: &dyn Fn() -> String,
         work: impl FnOnce(&Opened) -> Result<T, Fault>,
     ) -> Result<T, StoreError> {
+        once(work, |work| self.call_shared(opened, operation, work))
+    }
+
+    fn call_shared(
+        &self,
+        opened: &Arc<Opened>,
+        operation: &dyn Fn() -> String,
+        work: SharedWork<'_>,
+    ) -> Result<(), StoreError> {
         let error = match panics::caught(|| work(opened)) {
-            Ok(Ok(value)) => return Ok(value),
+            Ok(Ok(())) => return Ok(()),
             Ok(Err(fault)) => match (fault.corruption(), fault) {
                 (Some(reason), _) => corrupt(&self.path, &reason),
                 (None, Fault::Store(error)) => {
@@ -105,6 +131,20 @@ impl RedbStore {
         self.drop_failed(opened, &error);
         Err(error)
     }
+}
+
+/// Passes `work` to `call`, which runs it at most once, and returns its result.
+fn once<T>(
+    work: impl FnOnce(&Opened) -> Result<T, Fault>,
+    call: impl FnOnce(SharedWork<'_>) -> Result<(), StoreError>,
+) -> Result<T, StoreError> {
+    let (mut work, mut value) = (Some(work), None);
+    call(&mut |opened| work.take().map_or(Ok(()), |work| work(opened).map(|found| value = Some(found))))?;
+    Ok(produced(value))
+}
+
+fn produced<T>(value: Option<T>) -> T {
+    value.unwrap_or_else(|| unreachable!("a call succeeds only if its work has produced a value"))
 }
 
 /// Returns whether the next call can succeed because it opens the database again.

@@ -130,7 +130,7 @@ impl RedbStore {
             true => CommitNeed { purpose: CommitPurpose::Relief, bytes: needed_bytes(writes) },
             false => self.need(writes)?,
         };
-        self.write_for(&|| format!("commit {} documents", writes.len()), need, |opened, spare_bytes| {
+        self.write_for(&|| format!("commit {} documents", writes.len()), need, &|opened, spare_bytes| {
             opened.commit(writes, may_log(opened, need, spare_bytes))
         })
     }
@@ -143,7 +143,7 @@ impl RedbStore {
         work: impl Fn(&Opened, bool) -> Result<(), Fault>,
     ) -> Result<(), StoreError> {
         let logged = CommitNeed { purpose, bytes: COMMIT_BYTES + rows_count as u64 * WRITE_BYTES };
-        self.write_for(operation, CommitNeed { purpose, bytes: COMMIT_BYTES }, |opened, spare_bytes| {
+        self.write_for(operation, CommitNeed { purpose, bytes: COMMIT_BYTES }, &|opened, spare_bytes| {
             work(opened, may_log(opened, logged, spare_bytes))
         })
     }
@@ -156,7 +156,7 @@ impl RedbStore {
         work: impl Fn(&Opened) -> Result<(), Fault>,
     ) -> Result<(), StoreError> {
         let purpose = if is_essential { CommitPurpose::Relief } else { CommitPurpose::Content };
-        self.write_for(operation, CommitNeed { purpose, bytes: COMMIT_BYTES }, |opened, _| work(opened))
+        self.write_for(operation, CommitNeed { purpose, bytes: COMMIT_BYTES }, &|opened, _| work(opened))
     }
 
     /// Calls `work`, which commits, with the free space beside the reserve. Calls it once more if it fails and there is more space then.
@@ -164,7 +164,7 @@ impl RedbStore {
         &self,
         operation: &dyn Fn() -> String,
         need: CommitNeed,
-        work: impl Fn(&Opened, u64) -> Result<(), Fault>,
+        work: &dyn Fn(&Opened, u64) -> Result<(), Fault>,
     ) -> Result<(), StoreError> {
         self.sync_name()?;
         self.check_need(operation, need)?;
