@@ -5,7 +5,7 @@
 //! without. Address discovery (QUIC) uses the UDP port with the same number. Nodes identify the relay by the key of its
 //! certificate, so the certificate needs no renewal. The relay accepts only nodes that show the token of the formation.
 
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener, UdpSocket};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -94,17 +94,10 @@ impl Relay {
         let ip = bind.unwrap_or_else(everywhere);
         let failed = |reason: String| RelayError::Bind { port, reason };
         let certificate = certificate(&keys)?;
-        // Both sockets need the same number, so a free port is picked before the first one is bound.
-        let port = match port {
-            0 => free_port(ip).map_err(|error| failed(error.to_string()))?,
-            port => port,
-        };
-        let address = SocketAddr::from((ip, port));
-        let socket =
-            tokio::net::TcpListener::bind(address).await.map_err(|error| failed(error.to_string()))?;
-        let acceptor = tls.then(|| Arc::new(certificate.clone()).into());
-        let endpoint =
-            address_discovery::bind(address, certificate).map_err(|error| failed(error.to_string()))?;
+        let (socket, endpoint) =
+            bind_both(ip, port, &certificate).await.map_err(|error| failed(error.to_string()))?;
+        let address = socket.local_addr().map_err(|error| failed(error.to_string()))?;
+        let acceptor = tls.then(|| Arc::new(certificate).into());
         let members = Arc::new(MembersOnly::new(&keys));
         let service = service(Arc::clone(&members)).await.map_err(failed)?;
         let mut listeners = JoinSet::new();
@@ -112,6 +105,7 @@ impl Relay {
         listeners
             .spawn(Listener { service: service.clone(), members, tls: acceptor, login_timeout }.run(socket));
         let relay = Self { endpoint, listeners, service, tls, address };
+        let port = address.port();
         info!("Relay listening on {} (TCP) and on UDP port {port} (address discovery)", relay.url_of(ip));
         Ok(relay)
     }
@@ -166,16 +160,20 @@ fn everywhere() -> IpAddr {
     }
 }
 
-/// Returns a port number that is free for both TCP and UDP.
-fn free_port(ip: IpAddr) -> std::io::Result<u16> {
+/// Binds the same port for TCP and UDP. If the system picks the port, it stays bound from the start, so that no other program
+/// can take it in between.
+async fn bind_both(
+    ip: IpAddr,
+    port: u16,
+    certificate: &rustls::ServerConfig,
+) -> Result<(tokio::net::TcpListener, noq::Endpoint), Box<dyn std::error::Error>> {
     let mut tries = 0;
     loop {
-        let tcp = TcpListener::bind((ip, 0))?;
-        let port = tcp.local_addr()?.port();
-        match UdpSocket::bind((ip, port)) {
-            Ok(_) => return Ok(port),
-            Err(error) if tries == FREE_PORT_TRIES_MAX => return Err(error),
-            Err(_) => tries += 1,
+        let socket = tokio::net::TcpListener::bind((ip, port)).await?;
+        match address_discovery::bind(socket.local_addr()?, certificate.clone()) {
+            Ok(endpoint) => return Ok((socket, endpoint)),
+            Err(_) if port == 0 && tries < FREE_PORT_TRIES_MAX => tries += 1,
+            Err(error) => return Err(error),
         }
     }
 }
