@@ -77,7 +77,25 @@ fn files_of_a_fetch_that_is_missing_in_the_index_are_collected() {
     }
     fs::write(data.join(format!("{}.obao4", hash(b"deleted"))), [1; 100_000]).unwrap();
     let _node = setup.serve();
-    until("the files are gone", || files(&data).is_empty());
+    until_empty(&data);
+}
+
+#[test]
+#[ignore = "extended: waits for the garbage collector"]
+fn bitfield_that_is_written_after_the_deletion_of_its_blob_is_collected() {
+    let folder = tempfile::tempdir().unwrap();
+    let data = folder.path().join("blobs/data");
+    let _node = Setup::node("n", folder.path()).set("PEAT_BLOB_GRACE_SECS", "1").serve();
+    // The store does this if a slow disk delays it while it closes the files of an incomplete blob.
+    fs::write(data.join(format!("{}.bitfield", hash(b"deleted"))), [1; 40]).unwrap();
+    until_empty(&data);
+}
+
+fn until_empty(folder: &std::path::Path) {
+    until("the files are gone", || {
+        let left = files(folder);
+        if left.is_empty() { Ok(()) } else { Err(left.join(", ")) }
+    });
 }
 
 #[test]

@@ -232,6 +232,7 @@ impl CollectorTask {
     /// Deletes some of the blobs that are due. The others stay in `due`: peers and documents may change in between.
     async fn sweep(&mut self) -> Result<(), BlobError> {
         if self.due.is_empty() {
+            self.sweeper.remove_late_bitfields().await;
             self.due = self.sweeper.find_due().await?;
         }
         let mut some = self.due.split_off(self.due.len().saturating_sub(DELETIONS_COUNT_MAX));

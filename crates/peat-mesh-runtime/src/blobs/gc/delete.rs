@@ -10,12 +10,14 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use tracing::info;
+use tracing::{debug, info};
 
 use super::references::References;
 use crate::blobs::api::{BlobError, BlobHash, BlobState, Retention};
+use crate::blobs::files;
 use crate::blobs::leaves::deliveries::Deliveries;
-use crate::blobs::stored::{PARTIAL, PINNED, StoredBlobs, UNREFERENCED, WANTED, WHOLE, tag};
+use crate::blobs::quota::io_failed;
+use crate::blobs::stored::{PARTIAL, PINNED, StoredBlobs, UNREFERENCED, WANTED, WHOLE, leftovers, tag};
 use crate::tasks::spawn_blocking;
 
 /// Most blobs that are deleted in one step. Uploads wait until the step is over.
@@ -75,6 +77,15 @@ impl Sweeper {
             here.extend(self.stored.files.tags(kind).await?.into_iter().map(|(hash, _)| hash));
         }
         Ok(here)
+    }
+
+    /// Removes the files that the store has written for a blob after its deletion. They are tiny, so a failure stops nothing.
+    pub(super) async fn remove_late_bitfields(&self) {
+        let [data, _] = files::folders(self.stored.files.folder());
+        let remove = move || leftovers::remove_late_bitfields(&data).map_err(|error| io_failed(&error));
+        if let Err(error) = blocking(remove).await {
+            debug!("Cannot remove the bitfields of deleted blobs: {error}");
+        }
     }
 
     /// Starts the grace period of blobs that are newly unreferenced, and returns those whose grace period is over.

@@ -2,6 +2,7 @@
 //!
 //! - Temporary files of failed uploads: all of them before the store is opened, and unused ones after each failed upload.
 //! - The files that describe a blob whose content is gone, when the store is opened. Content is never removed here.
+//! - The bitfields of deleted blobs, whenever the garbage collector searches for unreferenced blobs.
 
 use std::collections::HashSet;
 use std::ffi::OsString;
@@ -16,6 +17,7 @@ use tokio::sync::Notify;
 use tracing::{debug, warn};
 
 use crate::blobs::api::BlobHash;
+use crate::files::private;
 use crate::tasks::spawn_blocking;
 
 /// Wait before the next attempt while files are still in use.
@@ -51,6 +53,23 @@ pub(in crate::blobs) fn remove_unknown(folder: &Path, known: &HashSet<BlobHash>)
         }
     }
     Ok(removed)
+}
+
+/// Removes the bitfields whose blob has no content file.
+///
+/// The store writes the bitfield of an incomplete blob when it closes the blob's files, and it does so in the background after
+/// syncing them. On a slow disk, that can be long after the blob was deleted, and the store offers no way to wait for it.
+/// If a new fetch of the blob loses its bitfield here, the store computes it again from the content.
+pub(in crate::blobs) fn remove_late_bitfields(folder: &Path) -> io::Result<()> {
+    for entry in fs::read_dir(folder)? {
+        let path = entry?.path();
+        if path.extension().is_some_and(|end| end == "bitfield")
+            && !path.with_extension("data").try_exists()?
+        {
+            private::remove_file(&path)?;
+        }
+    }
+    Ok(())
 }
 
 fn names(folder: &Path) -> io::Result<Vec<OsString>> {
