@@ -3,9 +3,11 @@
 #![allow(clippy::unwrap_used)]
 
 use std::path::{Path, PathBuf};
-use std::process::{Command, Output};
+use std::process::Command;
 
 use peat_mesh_testing::skip;
+
+const NO_HELM: &str = "Helm is not installed; scripts/chart-test.sh installs it below target/";
 
 fn root() -> &'static Path {
     Path::new(env!("CARGO_MANIFEST_DIR"))
@@ -23,27 +25,35 @@ fn runs(program: &str, argument: &str) -> bool {
     Command::new(program).arg(argument).output().is_ok_and(|output| output.status.success())
 }
 
-fn check(python: &Path, arguments: &[&str]) -> Output {
+fn check(python: &Path, arguments: &[&str]) {
     let mut command = Command::new(python);
     // For `ports.py` and `node_logs.py`.
     command.env("PYTHONPATH", root().join("clients/python/tests"));
     #[cfg(feature = "program")]
     command.env("NODE", env!("CARGO_BIN_EXE_peat-mesh-node"));
-    command.arg(root().join("tests/chart/check.py")).args(arguments).output().unwrap()
+    let output = command.arg(root().join("tests/chart/check.py")).args(arguments).output().unwrap();
+    let printed = String::from_utf8_lossy(&output.stdout);
+    assert!(output.status.success(), "{printed}{}", String::from_utf8_lossy(&output.stderr));
+    printed.lines().filter_map(|line| line.strip_prefix("skipped: ")).for_each(skip);
 }
 
 #[test]
 #[ignore = "extended: needs Helm"]
 fn chart_matches_the_golden_files_and_refuses_invalid_values() {
-    let output = if let Some(python) = python_with_helm() {
-        check(&python, &[])
+    if let Some(python) = python_with_helm() {
+        check(&python, &["--short"]);
     } else if runs("helm", "version") && runs("python3", "--version") {
-        check(Path::new("python3"), &["--helm", "helm"])
+        check(Path::new("python3"), &["--helm", "helm"]);
     } else {
-        skip("Helm is not installed; scripts/chart-test.sh installs it below target/");
-        return;
-    };
-    let printed = String::from_utf8_lossy(&output.stdout);
-    assert!(output.status.success(), "{printed}{}", String::from_utf8_lossy(&output.stderr));
-    printed.lines().filter_map(|line| line.strip_prefix("skipped: ")).for_each(skip);
+        skip(NO_HELM);
+    }
+}
+
+#[test]
+#[ignore = "extended: needs Helm"]
+fn chart_renders_random_secrets_and_its_jobs_work_with_real_nodes() {
+    match python_with_helm() {
+        Some(python) => check(&python, &["--long"]),
+        None => skip(NO_HELM),
+    }
 }

@@ -3,6 +3,8 @@
 
     check.py                 with Helm as a library (package helm-python-sdk) and all checks
     check.py --update        writes the golden files instead of comparing with them
+    check.py --short         leaves out the random secrets and the runs of the jobs
+    check.py --long          runs only those
     check.py --helm PATH     with a helm binary, and only the checks that need no Python packages
 """
 
@@ -235,7 +237,6 @@ def checks_of_objects(helm):
     schema = json.loads((CHART / "values.schema.json").read_text())
     check("values.yaml and values.schema.json have the same keys", keys(schema, schema["definitions"], defaults))
     check("defaults are the promised ones", differing(cases.PROMISED, defaults))
-    check(f"{SECRETS} random secrets are rendered correctly", secrets_are_rendered_correctly(helm, yaml.safe_load))
     check("the checksum of the pods does not help to guess the secret", checksum_hides_the_secret(helm, yaml.safe_load))
     check("the HTTP API accepts host names of the cluster and no public domain", http_hosts(helm, yaml.safe_load))
     check("documented commands keep the backups", documented_commands_keep_the_backups(objects(rendered(helm, "web"))))
@@ -246,14 +247,18 @@ def checks_of_objects(helm):
     check("docs/reference/configuration.md has every variable that the chart sets", missing)
 
 
-def main():
-    arguments = sys.argv[1:]
-    update = "--update" in arguments
-    if "--helm" in arguments:
-        helm, is_library = engine.Binary(CHART, arguments[arguments.index("--helm") + 1]), False
-    else:
-        helm, is_library = engine.Library(CHART), True
-    print(helm.name)
+def run_tests(helm, tests):
+    from node_logs import logs_kept_on_failure, report_logs
+
+    for test in tests:
+        failed_count = len(failed)
+        with logs_kept_on_failure(f"chart-{test.__name__}"):
+            check(test.__name__.replace("_", " "), test(helm))
+        if len(failed) > failed_count:
+            report_logs(f"chart-{test.__name__}")
+
+
+def short_checks(helm, update, is_library):
     golden(helm, update, with_notes=is_library)
     # Schema messages differ between versions of Helm. Only the version of the library is pinned.
     refusals(helm, update, with_golden=is_library)
@@ -265,22 +270,37 @@ def main():
     if is_library:
         import additions
         import blobs
-        import jobs
         import platforms
-        from node_logs import logs_kept_on_failure, report_logs
 
         checks_of_objects(helm)
-        for test in (*platforms.ALL, *additions.ALL, *blobs.ALL, *jobs.runnable(), *blobs.runnable()):
-            failed_count = len(failed)
-            with logs_kept_on_failure(f"chart-{test.__name__}"):
-                check(test.__name__.replace("_", " "), test(helm))
-            if len(failed) > failed_count:
-                report_logs(f"chart-{test.__name__}")
+        run_tests(helm, (*platforms.ALL, *additions.ALL, *blobs.ALL))
         # Helm waits most of the time.
         with ThreadPoolExecutor(len(cases.UPGRADES)) as pool:
             found = pool.map(lambda case: list(upgrade(helm, *case)), cases.UPGRADES.values())
             for case, problems in zip(cases.UPGRADES, found):
                 check(f"upgrade: {case}", problems)
+
+
+def long_checks(helm):
+    import blobs
+    import jobs
+    import yaml
+
+    check(f"{SECRETS} random secrets are rendered correctly", secrets_are_rendered_correctly(helm, yaml.safe_load))
+    run_tests(helm, (*jobs.runnable(), *blobs.runnable()))
+
+
+def main():
+    arguments = sys.argv[1:]
+    if "--helm" in arguments:
+        helm, is_library = engine.Binary(CHART, arguments[arguments.index("--helm") + 1]), False
+    else:
+        helm, is_library = engine.Library(CHART), True
+    print(helm.name)
+    if "--long" not in arguments:
+        short_checks(helm, "--update" in arguments, is_library)
+    if is_library and "--short" not in arguments:
+        long_checks(helm)
     print(f"{passed} passed, {len(failed)} failed")
     sys.exit(1 if failed else 0)
 

@@ -23,6 +23,8 @@ from rig import PHONE, Browser, button, link, node, program, sees
 from schemas import prefix, schema, schema_form
 
 DOCUMENTS = 100_000
+# The tests with many nodes or documents, and the long stories. `--short` leaves them out.
+LONG = {"partition", "large", "formations", "people", "fleet", "large_fleet", "groups", "enrollment", "large_group", "sleep", "overview"}
 
 
 def partition(browser):
@@ -188,8 +190,11 @@ def main():
     tests.update(crowd=crowd)
     options = argparse.ArgumentParser()
     options.add_argument("--pictures", type=Path)
+    options.add_argument("--short", action="store_true", help="leave out the long tests")
     options.add_argument("names", nargs="*", help=f"some of: {', '.join(tests)}")
     arguments = options.parse_args()
+    if arguments.short:
+        usual = [name for name in usual if name not in LONG]
     with sync_playwright() as playwright:
         browser = Browser(playwright, arguments.pictures)
         for name in arguments.names or usual:

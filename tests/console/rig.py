@@ -24,7 +24,8 @@ PATIENCE_MS = 60_000
 PHONE = {"viewport": {"width": 390, "height": 800}, "has_touch": True}
 # A text of a user, which must stay a text everywhere.
 MARKUP = "<img src=x onerror=alert(1)>"
-FLAGS = ["--disable-background-networking", "--disable-component-update", "--disable-sync", "--no-first-run"]
+# Without a graphics card, Chromium would emulate one, which costs much more CPU than drawing directly.
+FLAGS = ["--disable-gpu", "--disable-background-networking", "--disable-component-update", "--disable-sync", "--no-first-run"]
 expect.set_options(timeout=PATIENCE_MS)
 
 

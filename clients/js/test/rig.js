@@ -312,7 +312,7 @@ export function installed(...names) {
   return path;
 }
 
-export const findChromium = () => installed('chromium', 'chromium-browser', 'google-chrome');
+export const findChromium = () => process.env.CHROMIUM || installed('chromium', 'chromium-browser', 'google-chrome');
 
 export async function startChromium(executablePath, env) {
   const { chromium } = await import('playwright-core');
