@@ -45,7 +45,11 @@ fn everything_can_be_deleted_and_restored() {
     let before = documents(&first);
     assert!(run(&first, &["backup", "all.tar"]).well().ends_with(" documents and 1 blobs saved\n"));
     assert_eq!(fs::metadata(folder.path().join("all.tar")).unwrap().mode() & 0o777, 0o600);
-    first.http().request("DELETE", "/api/v1/documents/orders?filter=true", None).unwrap();
+    // The rig limits the time of each request, so no single one may do all the work.
+    for end in (500..=5_000).step_by(500) {
+        let path = format!("/api/v1/documents/orders?filter=doc.number%3C{end}");
+        assert_eq!(first.http().request("DELETE", &path, None).unwrap().1["deleted"], 500);
+    }
     first.http().request("DELETE", "/api/v1/rules/orders", None).unwrap();
     assert_eq!(documents(&first), json!([]));
 
