@@ -10,6 +10,7 @@ import { connect, createServer } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { setTimeout as pause } from 'node:timers/promises';
+import { isDeepStrictEqual } from 'node:util';
 import { appendLog, finishLogs } from './node-logs.js';
 import { COMMITS, releasedPackage } from './releases.js';
 import { drivers, storageOf } from './storages.js';
@@ -269,11 +270,17 @@ export async function phone(test, nodes, { storage = storageOf(test), client = C
     status: () => new Promise((resolve) => {
       const stop = self.mesh.status((status) => (stop(), resolve(status)));
     }),
-    has: (wanted) => until(async () => {
-      const status = await self.status();
-      assert.deepEqual(status, { ...status, ...wanted });
-      return status;
-    }),
+    /** Waits for this status. The time limit starts again whenever a sync gets further than before, so it only catches a stall. */
+    async has(wanted, mostDone = 0) {
+      const isWanted = (status) => isDeepStrictEqual(status, { ...status, ...wanted });
+      const done = (status) => status.syncing?.[0]?.done ?? 0;
+      const found = await until(async () => {
+        const status = await self.status();
+        if (done(status) <= mostDone) assert.deepEqual(status, { ...status, ...wanted });
+        return status;
+      });
+      return isWanted(found) ? found : self.has(wanted, done(found));
+    },
     synced: () => self.has({ live: true, waiting: 0 }),
     /** Leaves only the radio with this index on. */
     moveTo(index) {

@@ -10,13 +10,18 @@ const token = await node.token('anna');
 
 const isUploaded = async ({ $blob }) => (await node.call('GET', `/blobs/${$blob}/status`))?.state === 'complete';
 
-/** Holds back each request of the phone until `delay` has resolved for its URL. */
+/** Holds back each request of the phone until `delay` has resolved for its URL. Returns the phone's unanswered requests. */
 function delayRequests(t, delay) {
   const { fetch } = globalThis;
+  const unanswered = new Set();
   t.mock.method(globalThis, 'fetch', async (url, request) => {
-    if (!url.startsWith(node.url)) await delay(url, request);
-    return fetch(url, request);
+    if (url.startsWith(node.url)) return fetch(url, request);
+    await delay(url, request);
+    const answer = fetch(url, request);
+    unanswered.add(answer);
+    return answer.finally(() => unanswered.delete(answer));
   });
+  return unanswered;
 }
 
 /** Returns an offline phone with a waiting photo for each id. It now keeps only `slow`, so no event reports an erasure. */
@@ -43,11 +48,15 @@ test('file is not uploaded if its document is erased while the documents catch u
   assert.deepEqual([refused.map(({ code }) => code), await isUploaded(photos[0])], [['erased'], false]);
 });
 
-/** Lets each connection break after half a second, before the collection `slow` has caught up. */
+/**
+ * Lets each connection break after half a second, before the collection `slow` has caught up. If the phone is still waiting for an
+ * answer then, the break comes later. Otherwise, no upload would ever get through on a slow machine.
+ */
 function breakEachConnection(t, link, onBreak) {
-  delayRequests(t, (url, { signal }) => {
+  const unanswered = delayRequests(t, (url, { signal }) => {
     if (!url.includes('/rights/slow')) return;
-    setTimeout(() => {
+    const timer = setTimeout(() => {
+      if (unanswered.size) return timer.refresh();
       onBreak?.();
       ['off', 'on'].forEach(link.set);
     }, 500);
