@@ -276,8 +276,10 @@ fn store_beyond_its_limit_takes_updates_of_equal_size() {
 #[test]
 #[ignore = "extended: a long run of real processes"]
 fn store_at_its_limit_takes_missed_deletes_and_updates_beside_changes_that_do_not_fit() {
-    let pair = Pair::new();
-    let (full, hub) = (pair.alice.clone().set("PEAT_STORE_MAX_BYTES", "6MB").serve(), pair.bob.serve());
+    let mut pair = Pair::new();
+    pair.alice = pair.alice.set("PEAT_STORE_MAX_BYTES", "6MB");
+    // Both nodes must be ready first, because a full store cannot finish its initial sync.
+    let (full, hub) = pair.serve();
     send(&hub, "PUT", "collections/orders", Some(json!({"history": "latest"})));
     for doc in ["orders/1", "orders/2", "keys/door", "keys/edited", "a/report", "z/report"] {
         assert_eq!(hub.put(&format!("{doc}?acks=2&timeout_ms=30000"), &json!({"state": "open"})).0, 201);
