@@ -11,6 +11,7 @@ def fleet(browser):
     """A hub with a leaf that runs, a leaf that has never connected, and a device of the mesh."""
     with node("hub") as hub:
         page = browser.open(f"{hub.url}/#token={hub.admin}")
+        mesh = link(page, "Mesh").element_handle()
         link(page, "Members").click()
         for name, layout, membership in [("convoy-1", "mesh", "invited"), ("truck-8", "leaf", "invited, leaf"), ("truck-7", "", "invited, leaf")]:
             fill(page, {"Name": name, "Own collections": "orders", "Reads (* is all)": "maps"})
@@ -21,6 +22,9 @@ def fleet(browser):
             expect(cells).to_contain_text([name, membership, f"orders/{name}", f"orders/{name}"])
             expect(cells.nth(2)).to_have_text(membership)
         expect(page.get_by_role("img", name="Invitation of truck-7")).to_be_visible()
+        # The menu of a hub has another order. A link that someone is about to use must still lead to the same view.
+        expect(link(page, "Overview")).to_be_visible()
+        assert mesh.get_attribute("href") == "#/mesh"
         with node("truck-7", hub, PEAT_FORMATION_SECRET=scan(page)) as truck:
             link(page, "Fleet").click()
             sees(page, "2 devices: 1 in sync, 1 invited")

@@ -45,4 +45,10 @@ def lost_phone(browser):
 
         tokens.get_by_label("For", exact=True).select_option("program")
         assert create({"Name": "dashboard"})[1]["ends"] is None
+
+        # A new row above a button must not change whom that button revokes.
+        revoke = button(tokens.get_by_role("row", name="dashboard"), "Revoke").element_handle()
+        create({"Name": "alarms"})
+        expect(tokens.get_by_role("row", name="alarms")).to_be_visible()
+        assert revoke.evaluate("button => button.closest('tr').cells[0].textContent") == "dashboard"
         browser.close()

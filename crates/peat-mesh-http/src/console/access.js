@@ -29,7 +29,7 @@ function Tokens() {
     again();
   };
   const state = token => token.revoked ? "revoked" : token.expires ? (token.expires * 1000 < Date.now() ? "expired" : `${token.renews ? "renews while it is used, " : ""}until ${moment(token.expires * 1000)}`) : "does not expire";
-  const row = token => html`<tr><td>${token.name}</td><td><code>${token.rights}</code></td><td>${token.roles.join(", ")}</td><td>${state(token)}</td>
+  const row = token => html`<tr key=${`${token.name} ${token.created}`}><td>${token.name}</td><td><code>${token.rights}</code></td><td>${token.roles.join(", ")}</td><td>${state(token)}</td>
     <td>${!token.revoked && html`<${Action} ask=${`Log ${token.name} out in all browsers and apps? Today's links and tokens stop working, and you can create new ones.`} run=${() => revoke(token, "?before=now")}>Log out everywhere<//> `}
       ${!token.blocked && html`<${Action} class="danger" ask=${`Revoke all tokens named ${token.name} for good? The name cannot be used again.`} run=${() => revoke(token)}>Revoke<//>`}</td></tr>`;
   return html`<section aria-label="Tokens"><h2>Tokens for people and programs</h2><${Problem} error=${error} />

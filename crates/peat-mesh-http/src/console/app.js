@@ -78,7 +78,7 @@ function Frame({ exchanged, warning, leave }) {
   if (isHub === undefined) return null;
   return html`<a class="skip" href="#main" onClick=${event => { event.preventDefault(); document.querySelector("main").focus(); }}>Skip to the content</a>
     <header><a class="name" href="#/"><img src=${nodeUrl("/console/icon.svg")} alt="" width="22" height="22" /><span title=${node?.node_id}>${node?.node_id ?? "peat-mesh"}</span></a>
-      <nav aria-label="Views">${Object.entries(views).map(([name, [title]]) => html`<a href=${`#/${name}`} aria-current=${name === view ? "page" : undefined}>${title}</a>`)}</nav>
+      <nav aria-label="Views">${Object.entries(views).map(([name, [title]]) => html`<a key=${name} href=${`#/${name}`} aria-current=${name === view ? "page" : undefined}>${title}</a>`)}</nav>
       <span class="end">${summary && html`<a href="#/mesh" title=${summary.text} class=${`state ${summary.isGood ? "" : "behind"}`}>${summary.isGood ? "✓" : "✗"} ${summary.text}</a>`}
         ${!who.open && html`<${Action} run=${leave} title=${expires ? `Logged in until ${moment(expires * 1000)}` : ""}>${who.name ? `Log out ${who.name}` : "Log in"}<//>`}
         ${who.isAdmin && html`<a href=${nodeUrl("/api/docs")}>API</a>`}</span></header>

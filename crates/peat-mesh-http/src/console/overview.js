@@ -91,7 +91,7 @@ const Attention = ({ fleet }) => html`<${Card} title="Warnings" number=${fleet.n
 function Conflicts({ conflicts, error }) {
   const { found = [], failed = [], checked = 0, isWhole = false } = conflicts ?? {};
   return html`<${Card} title="Conflicts" number=${found.length} link="#/conflicts" more="All conflicts"><${Problem} error=${error} />
-    <ul class="rows">${found.slice(0, SHOWN_COUNT).map(({ collection, id }) => html`<li><div><a href=${documentLink(collection, id)}>${collection}/${id}</a></div></li>`)}</ul>
+    <ul class="rows">${found.slice(0, SHOWN_COUNT).map(({ collection, id }) => html`<li key=${documentLink(collection, id)}><div><a href=${documentLink(collection, id)}>${collection}/${id}</a></div></li>`)}</ul>
     ${!error && html`<p class="faint">${conflicts ? `${found.length.toLocaleString()} of ${isWhole ? "" : "the first "}${count(checked, "document")} with history had conflicts at the last search.` : "Searching…"}</p>`}
     ${failed.length > 0 && html`<p class="behind">Not checked: ${failed.slice(0, SHOWN_COUNT).join(", ")}</p>`}<//>`;
 }
@@ -137,7 +137,7 @@ export function Overview({ state: sync, node }) {
       <${Conflicts} conflicts=${conflicts} error=${conflictsError} />
       <${Space} resources=${space.resources} low=${attention.low_space ?? 0} />
       <${Card} title="This hub" number=${findings.length} link="#/mesh" more="Its connections">
-        ${findings.length > 0 ? html`<ul class="rows">${findings.map(({ text, link }) => html`<li><div><a class="behind" href=${link}>${text}</a></div></li>`)}</ul>`
+        ${findings.length > 0 ? html`<ul class="rows">${findings.map(({ text, link }) => html`<li key=${link}><div><a class="behind" href=${link}>${text}</a></div></li>`)}</ul>`
           : html`<p class="faint">Ready, and running for ${span(Math.max(1, node.uptime_secs))}. ${sync.summary[0].toUpperCase() + sync.summary.slice(1)}.</p>`}<//></div>
     <${Command} path=${path} />`;
 }

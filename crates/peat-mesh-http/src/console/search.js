@@ -37,5 +37,5 @@ export function Search({ text, examples, search }) {
   return html`<form class="search" onSubmit=${event => { event.preventDefault(); setWord(""); search(value.trim()); }}>
       <input ref=${input} type="search" aria-label="Words or a filter" placeholder="Words, or a filter: doc.n > 3" value=${value} onInput=${edit} autocapitalize="off" autocomplete="off" />
       <button>Search</button></form>
-    ${fitting.length > 0 && html`<div class="hints" role="group" aria-label="Fields">${fitting.map(name => html`<button onClick=${() => insert(name)}>${name}</button>`)}</div>`}`;
+    ${fitting.length > 0 && html`<div class="hints" role="group" aria-label="Fields">${fitting.map(name => html`<button key=${name} onClick=${() => insert(name)}>${name}</button>`)}</div>`}`;
 }
