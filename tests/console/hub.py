@@ -118,6 +118,7 @@ def overview(browser: Browser) -> None:
         page.goto(f"{hub.url}/#/fleet?group=north&search=van-1")
         expect(names(page)).to_have_text(["van-1", "van-12", "van-13"])
         button(page, "Select all 3").click()
+        expect(field(page, "Select van-12")).to_be_checked()
         field(page, "Select van-12").uncheck()
         field(page, "Move into").select_option("south")
         button(page, "Move 2 devices").click()

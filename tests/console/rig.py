@@ -26,6 +26,9 @@ PHONE = {"viewport": {"width": 390, "height": 800}, "has_touch": True}
 MARKUP = "<img src=x onerror=alert(1)>"
 # Without a graphics card, Chromium would emulate one, which costs much more CPU than drawing directly.
 FLAGS = ["--disable-gpu", "--disable-background-networking", "--disable-component-update", "--disable-sync", "--no-first-run"]
+# Chromium sends `hashchange` a moment after a click, so the next step of a test could still find the fields and the heading of the
+# previous view. It sends `popstate` at once.
+CHANGE_VIEWS_AT_ONCE = "addEventListener('popstate', () => dispatchEvent(new Event('hashchange')))"
 expect.set_options(timeout=PATIENCE_MS)
 
 
@@ -123,6 +126,7 @@ class Browser:
         options = {"viewport": {"width": 1280, "height": 800}, "locale": "en-GB", "timezone_id": "Europe/Berlin", **options}
         page = self.browser.new_context(**options).new_page()
         page.set_default_timeout(PATIENCE_MS)
+        page.add_init_script(CHANGE_VIEWS_AT_ONCE)
 
         def report(text, source=""):
             if not any(part in text for part in expected):
