@@ -91,7 +91,7 @@ def look(browser: Browser, hub: Node, count: int, full: int) -> None:
         page.go_back()
         card(page, "Warnings").get_by_role("link", name=f"van-{full}", exact=True).click()
         sees(page, "✗ refuses writes")
-        sees(page, "127.0.0.1")
+        expect(page.locator("dt:text-is('Last address') + dd")).to_have_text(re.compile(r"^[0-9a-f.:]+$"))
         browser.check(page, f"device{suffix}")
         page.context.close()
 

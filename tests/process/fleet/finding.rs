@@ -1,5 +1,7 @@
 //! How an operator finds a device: filters, the order, and what tells one device from another.
 
+use std::net::{IpAddr, UdpSocket};
+
 use peat_mesh_testing::Process;
 use serde_json::{Value, json};
 
@@ -38,6 +40,12 @@ fn fleet_is_filtered_and_paged_and_keeps_its_order_unless_asked() {
     assert_eq!(all["attention"].get("outdated"), None);
 }
 
+/// Returns whether an address belongs to this machine. A connection begins on loopback, but can move to any other interface.
+fn is_local(address: &Value) -> bool {
+    let address = address.as_str().and_then(|text| text.parse::<IpAddr>().ok());
+    address.is_some_and(|address| !address.is_unspecified() && UdpSocket::bind((address, 0)).is_ok())
+}
+
 #[test]
 fn enrolled_device_shows_its_host_and_only_admins_see_its_address() {
     let fleet = Fleet::new();
@@ -58,7 +66,7 @@ fn enrolled_device_shows_its_host_and_only_admins_see_its_address() {
 
     let late = with_line(&fleet, "second", "van-18", &line).listen();
     let pending = &until_pending(&hub, 1)[0];
-    assert_eq!([&pending["host"], &pending["address"]], ["van-18", "127.0.0.1"]);
+    assert!(pending["host"] == "van-18" && is_local(&pending["address"]), "{pending}");
     assert!(pending["pending_secs"].as_u64().unwrap() >= pending["last_asked_secs"].as_u64().unwrap());
 
     let tokens = ["admin", "read=_fleet"].map(|rights| {
@@ -74,7 +82,11 @@ fn enrolled_device_shows_its_host_and_only_admins_see_its_address() {
         })
     };
     let pages = ask(&format!("fleet/devices/{}", name.as_str().unwrap()));
+    let address = pages[0]["address"].clone();
+    assert!(is_local(&address), "{address}");
     let seen = pages.map(|page| json!([page["host"], page["address"]]));
-    assert_eq!(seen, [json!(["Van-17", "127.0.0.1"]), json!(["Van-17", null])]);
-    assert_eq!(ask("fleet?search=127.0&hosts=true").map(|mut all| all["matches"].take()), [1, 0]);
+    assert_eq!(seen, [json!(["Van-17", address]), json!(["Van-17", null])]);
+    let search =
+        format!("fleet?search={}&hosts=true", address.as_str().unwrap().trim_end_matches(char::is_numeric));
+    assert_eq!(ask(&search).map(|mut all| all["matches"].take()), [1, 0]);
 }
