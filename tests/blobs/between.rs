@@ -144,7 +144,9 @@ fn a_read_waits_for_a_provider_that_restarts() {
         let reading = scope.spawn(|| get(&bob, &hash));
         until("peers are asked for the blob", || status(&bob, &hash)["fetch"]["state"] == "looking");
         let _alice = pair.alice.serve();
-        assert!(reading.join().unwrap().body == bytes);
+        let answer = reading.join().unwrap();
+        assert_eq!(answer.status, 200, "{answer:?}");
+        assert!(answer.body == bytes);
     });
 }
 

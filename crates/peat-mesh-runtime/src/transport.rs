@@ -325,26 +325,25 @@ impl Transport {
 
     /// Closes a connection. `Input::Closed` follows.
     pub fn close(&self, conn: ConnId, reason: &Disconnect) {
-        if let Some(connection) = self.shared.live.connection(conn) {
-            let (code, text) = match reason {
-                Disconnect::Revoked => (peer::REVOKED, "revoked"),
-                Disconnect::Duplicate => (peer::DUPLICATE, "another connection is in use"),
-                Disconnect::OtherCollections => {
-                    (peer::OTHER_COLLECTIONS, "connecting again with other collections")
-                }
-                Disconnect::NotNeeded => (peer::NOT_NEEDED, "not needed, there are other neighbors"),
-                Disconnect::DuplicateIdentity => (peer::DUPLICATE_IDENTITY, "another process uses your name"),
-                Disconnect::Unavailable(reason) => (peer::UNAVAILABLE, reason.as_str()),
-                Disconnect::Starting(reason) => (peer::STARTING, reason.as_str()),
-                Disconnect::Violation { reason, .. } | Disconnect::Other(reason) => {
-                    (peer::BROKEN_RULE, reason.as_str())
-                }
-                _ => (peer::GOODBYE, "goodbye"),
-            };
-            peer::close(&connection, code, text);
-            if self.shared.sleep.is_asleep() {
-                self.shared.live.close_opened(EndpointId(*connection.remote_id().as_bytes()), code, text);
+        let (code, text) = match reason {
+            Disconnect::Revoked => (peer::REVOKED, "revoked"),
+            Disconnect::Duplicate => (peer::DUPLICATE, "another connection is in use"),
+            Disconnect::OtherCollections => {
+                (peer::OTHER_COLLECTIONS, "connecting again with other collections")
             }
+            Disconnect::NotNeeded => (peer::NOT_NEEDED, "not needed, there are other neighbors"),
+            Disconnect::DuplicateIdentity => (peer::DUPLICATE_IDENTITY, "another process uses your name"),
+            Disconnect::Unavailable(reason) => (peer::UNAVAILABLE, reason.as_str()),
+            Disconnect::Starting(reason) => (peer::STARTING, reason.as_str()),
+            Disconnect::Violation { reason, .. } | Disconnect::Other(reason) => {
+                (peer::BROKEN_RULE, reason.as_str())
+            }
+            _ => (peer::GOODBYE, "goodbye"),
+        };
+        if let Some(peer) = self.shared.live.close(conn, code, text)
+            && self.shared.sleep.is_asleep()
+        {
+            self.shared.live.close_opened(peer, code, text);
         }
     }
 

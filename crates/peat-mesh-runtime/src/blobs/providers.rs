@@ -33,6 +33,8 @@ pub struct Provider {
 /// What the documents that reference a blob allow a leaf.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum LeafAccess {
+    /// The peer has no session at the moment, so its permissions are unknown. It gets no reply.
+    Unknown,
     /// For this leaf, the blob does not exist.
     Nothing,
     /// The leaf can ask whether its blob has arrived.
@@ -61,7 +63,7 @@ pub trait Providers: Send + Sync + std::fmt::Debug {
     fn leaves(&self) -> Vec<EndpointId> {
         Vec::new()
     }
-    /// Returns what a peer may do with a blob; `None` unless the peer is a leaf.
+    /// Returns what a peer may do with a blob; `None` if the peer is connected and is not a leaf.
     fn leaf_access(&self, _peer: EndpointId, _hash: BlobHash) -> Option<LeafAccess> {
         None
     }

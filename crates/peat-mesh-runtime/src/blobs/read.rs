@@ -203,7 +203,7 @@ impl BlobStream {
 #[cfg(test)]
 mod tests {
     use std::collections::BTreeSet;
-    use std::sync::atomic::{AtomicUsize, Ordering};
+    use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
     use std::time::Duration;
 
     use futures_util::future::BoxFuture;
@@ -234,19 +234,40 @@ mod tests {
         }
     }
 
-    async fn start(folder: &std::path::Path, peers: &Arc<ExpectedPeers>) -> (BlobStore, BlobTasks) {
+    /// Has one peer, which connects just as a read checks whether more peers are expected.
+    #[derive(Debug, Default)]
+    struct LatePeer(AtomicBool);
+
+    impl Providers for LatePeer {
+        fn all(&self) -> Vec<Provider> {
+            let peer =
+                Provider { peer: EndpointId([1; 32]), rtt: Duration::ZERO, is_relayed: false, is_far: false };
+            self.0.load(Ordering::Relaxed).then_some(peer).into_iter().collect()
+        }
+
+        fn are_more_expected(&self, _: &BTreeSet<EndpointId>) -> bool {
+            self.0.store(true, Ordering::Relaxed);
+            false
+        }
+
+        fn open(&self, _: EndpointId, _: &'static [u8]) -> BoxFuture<'_, Result<Connection, String>> {
+            Box::pin(async { Err("the peer does not answer".to_owned()) })
+        }
+    }
+
+    async fn start(folder: &std::path::Path, peers: Arc<dyn Providers>) -> (BlobStore, BlobTasks) {
         let documents = Arc::new(MemoryStore::default());
         let opened = crate::blobs::open(folder, documents, Attachments::default(), BlobLimits::default())
             .await
             .unwrap();
-        opened.start(Arc::clone(peers) as Arc<_>, mpsc::channel(1).1)
+        opened.start(peers, mpsc::channel(1).1)
     }
 
     #[tokio::test]
     async fn a_read_waits_while_peers_are_expected() {
         let folder = tempfile::tempdir().unwrap();
         let peers = Arc::new(ExpectedPeers(3.into()));
-        let (store, server) = start(folder.path(), &peers).await;
+        let (store, server) = start(folder.path(), Arc::clone(&peers) as Arc<_>).await;
         let opened = store.fetcher.open(BlobHash([7; 32])).await;
         assert!(matches!(opened, Err(BlobError::NotFound { asked: 0, .. })), "{opened:?}");
         assert_eq!(peers.0.load(Ordering::Relaxed), 0);
@@ -254,9 +275,18 @@ mod tests {
     }
 
     #[tokio::test]
+    async fn a_read_asks_a_peer_that_connects_as_the_wait_ends() {
+        let folder = tempfile::tempdir().unwrap();
+        let (store, server) = start(folder.path(), Arc::new(LatePeer::default())).await;
+        let opened = store.fetcher.open(BlobHash([7; 32])).await;
+        assert!(matches!(opened, Err(BlobError::NotFound { asked: 1, .. })), "{opened:?}");
+        server.shutdown().await;
+    }
+
+    #[tokio::test]
     async fn a_read_during_a_fetch_in_the_background_ends_if_no_peer_has_the_blob() {
         let folder = tempfile::tempdir().unwrap();
-        let (store, server) = start(folder.path(), &Arc::default()).await;
+        let (store, server) = start(folder.path(), Arc::new(ExpectedPeers::default())).await;
         let hash = BlobHash([7; 32]);
         store.fetcher.request(hash).await.unwrap();
         for _ in 0..2 {
@@ -272,7 +302,7 @@ mod tests {
     async fn a_slow_reader_gets_bytes_that_arrive_after_its_fetch() {
         const SIZE: u64 = 4 * 1024 * 1024;
         let folder = tempfile::tempdir().unwrap();
-        let (store, server) = start(folder.path(), &Arc::default()).await;
+        let (store, server) = start(folder.path(), Arc::new(ExpectedPeers::default())).await;
         let fetcher = &store.fetcher;
         let bytes: Vec<u8> = (0..SIZE).map(|at| (at / 1000) as u8).collect();
         // The first quarter, and the last chunk, which proves the size.

@@ -107,8 +107,8 @@ impl Providers for Connected {
 
     fn leaf_access(&self, peer: EndpointId, hash: BlobHash) -> Option<LeafAccess> {
         let Some(leaf) = self.opener.leaf(peer) else {
-            // A request can outlast the session of its leaf for a moment.
-            return (!self.opener.is_connected(peer)).then_some(LeafAccess::Nothing);
+            // A request can outlast the session of its peer for a moment, and that peer may have been a leaf.
+            return (!self.opener.is_connected(peer)).then_some(LeafAccess::Unknown);
         };
         let mut access = LeafAccess::Nothing;
         for doc in self.referrers(hash) {

@@ -64,6 +64,8 @@ struct ConnectionEntry {
     is_silent: bool,
     /// `None` unless the peer is far or has a limit.
     link: Option<Arc<FarPath>>,
+    /// The code with which the engine has closed the connection, which QUIC only tells the other end.
+    own_close_code: Option<u32>,
 }
 
 impl ConnectionEntry {
@@ -71,11 +73,15 @@ impl ConnectionEntry {
         EndpointId(*self.connection.remote_id().as_bytes())
     }
 
-    /// Returns whether the peer stopped or was cut off. False when this node closed the connection, or none is needed.
-    fn has_left(&self) -> bool {
+    /// Returns whether the peer of a closed connection is likely to come back: it has stopped or was cut off, or either end has
+    /// closed the connection in favor of another one, which can take a few round trips to arrive.
+    fn is_expected_back(&self) -> bool {
+        let gives_way = |code| matches!(code, peer::DUPLICATE | peer::OTHER_COLLECTIONS);
         match self.connection.close_reason() {
-            None | Some(ConnectionError::LocallyClosed) => false,
-            Some(ConnectionError::ApplicationClosed(close)) => close.error_code == peer::GOODBYE.into(),
+            None => false,
+            Some(ConnectionError::LocallyClosed) => self.own_close_code.is_some_and(gives_way),
+            Some(ConnectionError::ApplicationClosed(close)) => u32::try_from(close.error_code.into_inner())
+                .is_ok_and(|code| code == peer::GOODBYE || gives_way(code)),
             Some(_) => true,
         }
     }
@@ -134,8 +140,14 @@ impl Connections {
         let conn = self.with(|table| {
             table.next += 1;
             let conn = ConnId(table.next);
-            let mut entry =
-                ConnectionEntry { connection, outbox: Some(outbox), measure, is_silent: false, link: None };
+            let mut entry = ConnectionEntry {
+                connection,
+                outbox: Some(outbox),
+                measure,
+                is_silent: false,
+                link: None,
+                own_close_code: None,
+            };
             if distance == Distance::Far || limit.is_some() {
                 // Transfers of blobs outlast a connection that is replaced, and keep its link.
                 let old = table.newest(entry.peer()).and_then(|old| old.link.clone());
@@ -166,7 +178,7 @@ impl Connections {
                 traffic.release();
             }
             // No read waits for a leaf, which can be off for days.
-            if !table.has(peer) && table.leaves.remove(&peer).is_none() && entry.has_left() {
+            if !table.has(peer) && table.leaves.remove(&peer).is_none() && entry.is_expected_back() {
                 table.away.retain(|_, left| left.elapsed() < AWAY);
                 // A full table already shows that peers are away.
                 if table.away.len() < AWAY_COUNT_MAX {
@@ -205,8 +217,15 @@ impl Connections {
         }
     }
 
-    pub(super) fn connection(&self, conn: ConnId) -> Option<Connection> {
-        self.with(|table| table.connections.get(&conn).map(|entry| entry.connection.clone()))
+    /// Closes a connection, and returns its peer. Returns `None` if the connection has already been removed.
+    pub(super) fn close(&self, conn: ConnId, code: u32, reason: &str) -> Option<EndpointId> {
+        let (peer, connection) = self.with(|table| {
+            let entry = table.connections.get_mut(&conn)?;
+            entry.own_close_code.get_or_insert(code);
+            Some((entry.peer(), entry.connection.clone()))
+        })?;
+        peer::close(&connection, code, reason);
+        Some(peer)
     }
 
     pub(super) fn outbox(&self, conn: ConnId) -> Option<mpsc::Sender<Bytes>> {

@@ -53,6 +53,29 @@ async fn a_dial_ends_when_the_peer_connects_first() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn both_ends_expect_their_peer_back_only_if_the_connection_gives_way_to_another() {
+    let reasons =
+        [(Disconnect::Duplicate, true), (Disconnect::OtherCollections, true), (Disconnect::NotNeeded, false)];
+    for (reason, is_expected) in reasons {
+        let secret = FormationSecret::generate();
+        let (mut alice, mut alices_events) = network(&secret, "alice").await;
+        let (bob, mut bobs_events) = network(&secret, "bob").await;
+        alice.dial(bob.shared.identity.endpoint_id(), None, bob.bound_addresses());
+        let connected = async |events: &mut mpsc::Receiver<TransportEvent>| loop {
+            if let Input::Connected { conn, .. } = events.recv().await.unwrap().input {
+                break conn;
+            }
+        };
+        let (conn, _) = tokio::join!(connected(&mut alices_events), connected(&mut bobs_events));
+        alice.close(conn, &reason);
+        for end in [alice.live(), bob.live()] {
+            end.until_empty().await;
+            assert_eq!(end.is_any_away(), is_expected, "{reason:?}");
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn answered_knock_leads_to_a_near_connection() {
     let secret = FormationSecret::generate();
     let (alice, _alices_events) = network(&secret, "alice").await;

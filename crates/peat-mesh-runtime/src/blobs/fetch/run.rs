@@ -289,6 +289,8 @@ impl<'a> FetchAttempt<'a> {
             let can_ask = asks.is_empty() && !self.transfer.has_wanted();
             let is_idle = can_ask && self.requests.is_empty() && queued.is_none();
             if is_idle {
+                // A peer that connects is no longer expected, so this check must come before the one for other peers.
+                let awaits_peers = self.task.awaits_peers(begun);
                 // If no connected peer has the blob, ask the peers of the peers.
                 let must_forward = hops == 0 && !self.task.asked.all.is_empty();
                 if must_forward {
@@ -299,7 +301,7 @@ impl<'a> FetchAttempt<'a> {
                     continue;
                 }
                 let may_continue = self.transfer.may_continue() && self.task.progress_at.elapsed() < PATIENCE;
-                if !may_continue && !self.task.awaits_peers(begun) {
+                if !may_continue && !awaits_peers {
                     return Err(self.transfer.failure(self.task.asked.all.len()));
                 }
             }

@@ -42,6 +42,8 @@ impl ServedBlobs {
         let access = self.access(from, question.hash).await;
         let (reply, promise) = match question.purpose {
             QueryPurpose::Offer => return self.answer_offer(send, recv, from).await,
+            // The peer is probably replacing its connection. It asks again, whereas it would believe a denial.
+            _ if access == Some(LeafAccess::Unknown) => return Ok(()),
             // A leaf can also read this as the state of a copy.
             _ if access == Some(LeafAccess::Nothing) => (
                 ProviderReply { has: Availability::Nothing, size: None, have_bytes: 0, busy: 0 }.bytes(),
@@ -183,7 +185,77 @@ fn hops_left(hops: u8, from: EndpointId, tried_count: usize, peers: &[Provider])
 
 #[cfg(test)]
 mod tests {
+    use std::collections::BTreeSet;
+    use std::net::Ipv4Addr;
+
+    use futures_util::future::BoxFuture;
+    use iroh::endpoint::{Connection, presets};
+    use iroh::{Endpoint, EndpointAddr};
+    use peat_mesh_core::store::MemoryStore;
+    use tokio::sync::mpsc;
+
     use super::*;
+    use crate::blobs::{FIND_ALPN, Providers};
+    use crate::config::{Attachments, BlobLimits};
+
+    /// Gives every peer the same access.
+    #[derive(Debug)]
+    struct FixedAccess(LeafAccess);
+
+    impl Providers for FixedAccess {
+        fn all(&self) -> Vec<Provider> {
+            Vec::new()
+        }
+
+        fn leaf_access(&self, _: EndpointId, _: BlobHash) -> Option<LeafAccess> {
+            Some(self.0)
+        }
+
+        fn are_more_expected(&self, _: &BTreeSet<EndpointId>) -> bool {
+            false
+        }
+
+        fn open(&self, _: EndpointId, _: &'static [u8]) -> BoxFuture<'_, Result<Connection, String>> {
+            Box::pin(async { Err("there are no peers".to_owned()) })
+        }
+    }
+
+    async fn endpoint() -> Endpoint {
+        let builder = Endpoint::builder(presets::Minimal).alpns(vec![FIND_ALPN.to_vec()]);
+        builder.clear_ip_transports().bind_addr((Ipv4Addr::LOCALHOST, 0)).unwrap().bind().await.unwrap()
+    }
+
+    /// Returns the bytes with which a node replies to a query of a peer that has this access.
+    async fn reply(access: LeafAccess) -> Vec<u8> {
+        let (folder, documents) = (tempfile::tempdir().unwrap(), Arc::new(MemoryStore::default()));
+        let opening =
+            crate::blobs::open(folder.path(), documents, Attachments::default(), BlobLimits::default());
+        let (accepted, connections) = mpsc::channel(1);
+        let (_store, tasks) = opening.await.unwrap().start(Arc::new(FixedAccess(access)), connections);
+        let (node, peer) = (endpoint().await, endpoint().await);
+        let address = EndpointAddr::new(node.id()).with_ip_addr(node.bound_sockets()[0]);
+        let accepting = async { accepted.send(node.accept().await.unwrap().await.unwrap()).await.unwrap() };
+        let connection = tokio::join!(peer.connect(address, FIND_ALPN), accepting).0.unwrap();
+        let (mut send, mut recv) = connection.open_bi().await.unwrap();
+        let query = ProviderQuery {
+            hash: BlobHash([7; 32]),
+            hops: 0,
+            tried: BTreeSet::new(),
+            purpose: QueryPurpose::Find,
+        };
+        send.write_all(&query.bytes()).await.unwrap();
+        send.finish().unwrap();
+        let reply = recv.read_to_end(1024).await.unwrap();
+        tasks.shutdown().await;
+        reply
+    }
+
+    #[tokio::test]
+    async fn peer_between_two_sessions_is_not_told_that_the_blob_is_missing() {
+        let missing = ProviderReply { has: Availability::Nothing, size: None, have_bytes: 0, busy: 0 };
+        assert_eq!(reply(LeafAccess::Nothing).await, missing.bytes());
+        assert_eq!(reply(LeafAccess::Unknown).await, [0; 0]);
+    }
 
     #[test]
     fn query_that_enters_a_site_gets_all_hops() {
