@@ -7,6 +7,7 @@ use peat_mesh::{CheckName, Discovery, HttpServer, ReadinessCheck};
 use peat_mesh_testing::cluster::{Cluster, slice};
 use peat_mesh_testing::until_async;
 use serde_json::json;
+use tempfile::TempDir;
 use tokio::net::UdpSocket;
 use tokio::time::timeout;
 
@@ -14,7 +15,10 @@ use super::name;
 use crate::rig::{PATIENCE, TestNode, builder, secret, settings};
 
 async fn start(cluster: &Cluster, name: &str) -> TestNode {
-    let folder = tempfile::tempdir().unwrap();
+    start_in(tempfile::tempdir().unwrap(), cluster, name).await
+}
+
+async fn start_in(folder: TempDir, cluster: &Cluster, name: &str) -> TestNode {
     let builder = builder(secret(1), name, folder.path(), &[]);
     TestNode::with(folder, builder.discovery([Discovery::Kubernetes(settings(cluster))])).await
 }
@@ -137,8 +141,10 @@ async fn empty_pod_is_not_ready_before_the_slices_have_it_and_its_gateway() {
     until_check(&pod, CheckName::Discovery, "waiting until they list the gateway pod-0").await;
     until_check(&pod, CheckName::Sync, "has not listed its peers yet").await;
 
-    let gateway = start(&cluster, "b/pod-0").await;
+    // The gateway starts with the document. Otherwise, the pod could find it empty and receive the document as a new write.
+    let gateway = TestNode::start(secret(1), "b/pod-0", &[]).await;
     gateway.put("c/x", json!({"n": 1})).await;
+    let gateway = start_in(gateway.stop().await, &cluster, "b/pod-0").await;
     enter(&cluster, "pod-0", &gateway);
     until_check(&pod, CheckName::Sync, "caught up with 1 peer").await;
     assert_eq!(pod.get("c/x"), Some(json!({"n": 1})));

@@ -130,6 +130,10 @@ impl Engine {
         (doc, result): (&DocId, &Result<Committed, WriteError>),
     ) {
         let is_joined = repair && self.join_pieces(conn, doc, result.as_ref().ok());
+        let was_missing = repair && result.as_ref().is_ok_and(|written| written.seq.is_some());
+        if was_missing && let Some(catch_up) = &mut self.catch_up {
+            catch_up.note_repair(now_ms, from);
+        }
         let Some(session) = self.sessions.get_mut(&conn) else {
             return self.forget_pending(from);
         };
@@ -140,7 +144,7 @@ impl Engine {
         if let Ok(written) = result {
             session.note_merged(&mut self.fingerprints, doc, written, repair);
         }
-        if repair && result.as_ref().is_ok_and(|written| written.seq.is_some()) {
+        if was_missing {
             session.repairs.repaired(now_ms);
             session.reconciler.wake();
         }

@@ -23,6 +23,7 @@ use std::mem::{self, Discriminant};
 
 use self::rule::{OTHERS_MS_MAX, PeerHistory, StartClock, connected};
 use self::state::{Blocked, QUIET_MS_MAX, ReadyReason, StartState};
+use crate::id::NodeName;
 use crate::presence::{PeerStarts, StartPhase};
 use crate::sync::io::{Input, WaitFor};
 use crate::sync::view::{PeerView, SyncVerdict};
@@ -107,6 +108,11 @@ impl CatchUp {
             wakeup_ms: None,
             history,
         }
+    }
+
+    /// Notes that reconciliation with a peer has delivered a change that this node was missing.
+    pub(crate) fn note_repair(&mut self, now_ms: u64, from: &NodeName) {
+        self.history.note_repair(now_ms, from);
     }
 
     /// Updates the state. `is_listed`: whether discovery has listed all peers that it knows.

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::StartOptions;
 use super::state::{Blocked, QUIET_MS_MAX, ReadyReason, StartState};
-use crate::id::EndpointId;
+use crate::id::{EndpointId, NodeName};
 use crate::sync::io::DialError;
 use crate::sync::view::{PeerState, PeerView, SyncVerdict};
 use crate::wire::LeafWarning;
@@ -43,13 +43,16 @@ pub(super) struct PeerHistory {
     started_ms: u64,
     /// When [`PeerHistory::record`] was last called.
     looked_at_ms: u64,
-    /// Peers that sent documents which this node lacked. Only those count that [have all](Self::has_all) of the data.
+    /// Peers that sent documents which this node lacked, over any connection since the start.
+    senders: BTreeSet<NodeName>,
+    /// The `senders` that [have all](Self::has_all) of the data.
     sources: BTreeSet<EndpointId>,
     /// When [`PeerHistory::record`] was last called before a peer in `sources` sent its first document.
     received_after_ms: Option<u64>,
-    repaired: u64,
-    /// When a missing document last arrived.
+    /// When a missing document last arrived. New writes of peers do not count, because under load they never end.
     pub(super) progress_at_ms: Option<u64>,
+    /// Since when a node that started empty has been connected to one of its `sources`.
+    has_source_since_ms: Option<u64>,
     /// When this node had first caught up with a peer.
     met_at_ms: Option<u64>,
     /// When discovery last listed each peer, for [`FORGOTTEN_MS_MIN`].
@@ -133,16 +136,19 @@ impl PeerHistory {
         }
     }
 
+    /// Notes that reconciliation has delivered a missing change. A peer's view cannot tell this, because its connection can
+    /// end or be replaced between two looks.
+    pub(super) fn note_repair(&mut self, now_ms: u64, from: &NodeName) {
+        self.progress_at_ms = Some(now_ms);
+        if !self.senders.contains(from) {
+            self.senders.insert(from.clone());
+        }
+    }
+
     /// Adds the current state of the peers.
     pub(super) fn record(&mut self, now_ms: u64, views: &[PeerView]) {
-        // New writes of peers do not count as progress: under load, they never end.
-        let repaired = views.iter().map(|view| view.documents_repaired).sum();
-        if repaired > self.repaired {
-            self.progress_at_ms = Some(now_ms);
-        }
-        self.repaired = repaired;
-        for view in views {
-            if view.documents_repaired > 0 && self.has_all(view) {
+        for view in connected(views) {
+            if self.has_all(view) && view.name.as_ref().is_some_and(|name| self.senders.contains(name)) {
                 self.sources.insert(view.peer);
             }
         }
@@ -150,6 +156,8 @@ impl PeerHistory {
             self.received_after_ms.get_or_insert(self.looked_at_ms);
         }
         self.looked_at_ms = now_ms;
+        let has_source = self.needs_peers && !self.lacks_source(views);
+        self.has_source_since_ms = has_source.then(|| self.has_source_since_ms.unwrap_or(now_ms));
         if self.lacks_source(views) {
             self.listed_at_ms.retain(|_, at_ms| now_ms < *at_ms + FORGOTTEN_MS_MIN);
             self.listed_at_ms
@@ -174,7 +182,8 @@ impl PeerHistory {
         match self.met_at_ms {
             // An empty node waits longer, because the other peers may have documents that it lacks.
             Some(met_at_ms) if !self.needs_peers => progress_at_ms.max(met_at_ms) + OTHERS_MS_MAX,
-            _ => progress_at_ms + QUIET_MS_MAX,
+            // Otherwise, an empty node would become ready with part of the data as soon as a long outage ends.
+            _ => progress_at_ms.max(self.has_source_since_ms.unwrap_or(0)) + QUIET_MS_MAX,
         }
     }
 

@@ -56,9 +56,13 @@ impl StartingNode {
     }
 
     fn admitted(&mut self, now_ms: u64) {
+        self.admitted_over(now_ms, ConnId(1));
+    }
+
+    fn admitted_over(&mut self, now_ms: u64, conn: ConnId) {
         let hello = Hello { name: NodeName::new("peer").unwrap(), incarnation: 1 };
         let admitted = Input::Connected {
-            conn: ConnId(1),
+            conn,
             peer: PEER,
             hello,
             dialed: true,
@@ -173,6 +177,9 @@ fn change(start: &mut StartingNode, now_ms: u64, number: u64, repair: bool) {
     let doc: crate::DocId = format!("c/{number}").parse().unwrap();
     let (conn, name) = (ConnId(1), NodeName::new("peer").unwrap());
     let documents = vec![(doc.clone(), bytes::Bytes::new())];
+    if repair {
+        start.catch_up.note_repair(now_ms, &name);
+    }
     let changes = crate::wire::ChangesFrame { documents, audience: Vec::new(), repair };
     // The peer reads the frames that were sent to it.
     start.engine.handle(now_ms, Input::Sent { conn, bytes: usize::MAX });
@@ -275,6 +282,33 @@ fn empty_node_is_ready_with_the_documents_of_one_peer() {
     assert!(start.is_ready(20, true));
 }
 
+/// Two nodes that dial each other at the same time keep one of the two connections.
+#[test]
+fn empty_node_is_ready_with_the_documents_from_a_connection_that_was_replaced() {
+    for is_committed_first in [true, false] {
+        let mut start = StartingNode::found();
+        start.engine.begin_catch_up(0, StartOptions::default());
+        let (other, addresses) = (EndpointId([8; 32]), vec!["127.0.0.1:2".parse().unwrap()]);
+        start.engine.handle(0, Input::Discovered { peer: other, name: None, addresses });
+        start.engine.handle(0, Input::DialFailed { peer: other, error: DialError::NoAnswer });
+        start.admitted(0);
+        if is_committed_first {
+            change(&mut start, 10, 1, true);
+        }
+        let why = Disconnect::Other("there is another connection".to_owned());
+        start.engine.handle(10, Input::Closed { conn: ConnId(1), why });
+        if !is_committed_first {
+            change(&mut start, 10, 1, true);
+        }
+        assert!(!start.engine.advance_catch_up(10, true).unwrap().is_ready);
+        start.admitted_over(20, ConnId(2));
+        assert!(!start.engine.advance_catch_up(20, true).unwrap().is_ready, "the peer may have more");
+        start.engine.handle(30, Input::Received { conn: ConnId(2), frame: Frame::InStep { round: 1 } });
+        let progress = start.engine.advance_catch_up(30, true).unwrap();
+        assert!(progress.is_ready && progress.detail.contains("caught up with 1 peer"), "{progress:?}");
+    }
+}
+
 #[test]
 fn empty_node_is_ready_when_all_listed_peers_are_empty() {
     let mut start = StartingNode::empty();
@@ -340,16 +374,13 @@ fn unsynced_empty_node_is_ready_only_while_connected() {
     assert!(!start.is_ready(5, false), "the list of peers is not complete");
     change(&mut start, 10, 1, true);
     assert!(!start.is_ready(10, true), "being as empty as the peer does not count");
-    let connected = start.engine.peers();
     let why = Disconnect::Other("the cable was pulled".to_owned());
     start.engine.handle(20, Input::Closed { conn: ConnId(1), why });
     assert!(!start.is_ready(DAY_MS, true), "the peer has more documents");
-    // The peer is connected again.
-    assert_eq!(start.catch_up.look(DAY_MS, &connected, true, PeerStarts::Settled), None);
-    assert!(matches!(
-        start.catch_up.look(DAY_MS + QUIET_MS_MAX, &connected, true, PeerStarts::Settled),
-        Some(StartReport::Ready(_))
-    ));
+    start.admitted_over(DAY_MS, ConnId(2));
+    assert!(!start.is_ready(DAY_MS, true), "the peer has had no time to send the rest");
+    assert_eq!(start.catch_up.wakeup_ms, Some(DAY_MS + QUIET_MS_MAX));
+    assert!(start.is_ready(DAY_MS + QUIET_MS_MAX, true));
 }
 
 #[test]
@@ -381,9 +412,8 @@ fn empty_node_waits_for_the_source_of_its_documents() {
     assert_eq!(start.catch_up.look(10, &views, true, PeerStarts::Settled), None);
     // The source is cut off, and another node has the same part of the documents.
     let mut other = views[0].clone();
-    (other.peer, other.in_step_at_ms, other.documents_repaired) = (EndpointId([8; 32]), Some(20), 0);
-    (views[0].state, views[0].documents_repaired) = (PeerState::Waiting, 0);
-    views[0].dial_error = Some(DialError::NoAnswer);
+    (other.peer, other.name, other.in_step_at_ms) = (EndpointId([8; 32]), None, Some(20));
+    (views[0].state, views[0].dial_error) = (PeerState::Waiting, Some(DialError::NoAnswer));
     views.push(other);
     assert_eq!(start.catch_up.look(20, &views, true, PeerStarts::Settled), None);
     assert!(matches!(
