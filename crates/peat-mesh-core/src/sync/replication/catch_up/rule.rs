@@ -43,8 +43,9 @@ pub(super) struct PeerHistory {
     started_ms: u64,
     /// When [`PeerHistory::record`] was last called.
     looked_at_ms: u64,
-    /// Peers that sent documents which this node lacked, over any connection since the start.
-    senders: BTreeSet<NodeName>,
+    /// Peers that sent documents which this node lacked, over any connection since the start. The value is `looked_at_ms` at
+    /// the time of their first document.
+    senders: BTreeMap<NodeName, u64>,
     /// The `senders` that [have all](Self::has_all) of the data.
     sources: BTreeSet<EndpointId>,
     /// When [`PeerHistory::record`] was last called before a peer in `sources` sent its first document.
@@ -140,20 +141,23 @@ impl PeerHistory {
     /// end or be replaced between two looks.
     pub(super) fn note_repair(&mut self, now_ms: u64, from: &NodeName) {
         self.progress_at_ms = Some(now_ms);
-        if !self.senders.contains(from) {
-            self.senders.insert(from.clone());
+        if !self.senders.contains_key(from) {
+            self.senders.insert(from.clone(), self.looked_at_ms);
         }
     }
 
     /// Adds the current state of the peers.
     pub(super) fn record(&mut self, now_ms: u64, views: &[PeerView]) {
         for view in connected(views) {
-            if self.has_all(view) && view.name.as_ref().is_some_and(|name| self.senders.contains(name)) {
+            // A new connection has no scope until the peer has sent it, which the peer does before it reconciles.
+            let is_scope_known = view.documents_repaired > 0 || view.in_step_at_ms.is_some();
+            if is_scope_known
+                && self.has_all(view)
+                && let Some(after_ms) = view.name.as_ref().and_then(|name| self.senders.get(name))
+            {
                 self.sources.insert(view.peer);
+                self.received_after_ms.get_or_insert(*after_ms);
             }
-        }
-        if !self.sources.is_empty() {
-            self.received_after_ms.get_or_insert(self.looked_at_ms);
         }
         self.looked_at_ms = now_ms;
         let has_source = self.needs_peers && !self.lacks_source(views);

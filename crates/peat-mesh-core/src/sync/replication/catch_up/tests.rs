@@ -423,6 +423,25 @@ fn empty_node_waits_for_the_source_of_its_documents() {
 }
 
 #[test]
+fn limited_peer_that_reconnects_does_not_make_an_empty_node_ready() {
+    let mut start = StartingNode::empty();
+    let (other, addresses) = (EndpointId([8; 32]), vec!["127.0.0.1:2".parse().unwrap()]);
+    start.engine.handle(0, Input::Discovered { peer: other, name: None, addresses });
+    start.engine.handle(0, Input::DialFailed { peer: other, error: DialError::NoAnswer });
+    start.admitted(0);
+    change(&mut start, 10, 1, true);
+    let why = Disconnect::Other("the cable was pulled".to_owned());
+    start.engine.handle(20, Input::Closed { conn: ConnId(1), why });
+    start.admitted_over(30, ConnId(2));
+    assert!(!start.is_ready(30, true), "the peer's scope has not arrived yet");
+    let mut views = start.engine.peers();
+    views.iter_mut().find(|view| view.peer == PEER).unwrap().scope = Some("receives orders".to_owned());
+    start.catch_up.look(DAY_MS, &views, true, PeerStarts::Settled);
+    let state = start.catch_up.state;
+    assert!(matches!(state, StartState::Blocked(Blocked::Unreachable(..))), "{state:?}");
+}
+
+#[test]
 fn empty_gateway_waits_30_seconds_for_a_peer_that_cannot_become_equal() {
     let mut start = StartingNode::empty();
     start.admitted(0);
