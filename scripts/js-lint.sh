@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Lints all JavaScript and TypeScript but the files in .config/unlinted-js. Needs Node.js 20.19.
-# Also checks the types of the console, with the same exceptions. The build of the package checks its own.
+# Also checks the types of create-peat-mesh, and those of the console with the same exceptions. The build of the package checks its own.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 source tests/suite.sh
@@ -15,3 +15,5 @@ for file in "${typed[@]}"; do
     grep -qx '// @ts-check' "$file" || { echo "$file is not checked: add the line // @ts-check above its imports" >&2 && exit 1; }
 done
 $package/node_modules/.bin/tsc --noEmit --allowJs --strict --skipLibCheck --target es2023 --module preserve "${typed[@]}"
+$package/node_modules/.bin/tsc --noEmit --allowJs --checkJs --strict --skipLibCheck --target es2023 --module nodenext \
+    --typeRoots $package/node_modules/@types --types node clients/create-peat-mesh/src/*.js

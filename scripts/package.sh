@@ -1,12 +1,15 @@
 #!/usr/bin/env bash
 # Packs the node for x86-64 and ARM64, in target/packages: as an archive, a Debian package, a wheel and an npm package.
+# Also packs the Python client, the npm client and create-peat-mesh, or says why this machine cannot.
 #
 #   scripts/package.sh                        both
 #   scripts/package.sh arm64                  one: amd64 or arm64
 #   scripts/package.sh amd64=PROGRAM arm64    takes a program instead of compiling it
+#   scripts/package.sh clients                only the clients and create-peat-mesh, and fails instead of skipping one
 #
 # What it compiles starts with glibc 2.28. The packages of a given program ask for the glibc that this program needs.
 # Needs Linux, dpkg-deb, binutils, rustup, a C compiler and Python 3 with venv. PROFILE selects another profile of Cargo than `image`.
+# The npm client and create-peat-mesh need Node.js 20.19 with npm. Both clients download their build tools.
 # DEBFULLNAME and DEBEMAIL name the maintainer of the Debian package.
 set -euo pipefail
 root=$(realpath "$(dirname "$0")/..")
@@ -196,7 +199,52 @@ END
         package/{package.json,LICENSE,THIRD-PARTY-NOTICES,README.md,bin/peat-mesh-node}
 }
 
+skip() { # <what, and why>
+    $is_skipping_allowed || die "cannot build $1"
+    skipped+=("skipped: $1")
+}
+
+# In both functions below, a package of an earlier run must not pass for one of this run.
+make_python_client() {
+    local venv=$CARGO_TARGET_DIR/package-venv
+    rm -f "$packages"/peat_mesh-*.whl
+    if "$venv/bin/python" -c 'import flit_core' 2>/dev/null ||
+        { python3 -m venv --clear "$venv" && "$venv/bin/pip" install --quiet --disable-pip-version-check --retries 1 'flit_core>=3.11'; }; then
+        (cd "$root/clients/python" && "$venv/bin/python" -m flit_core.wheel --outdir "$packages" >/dev/null)
+    else
+        skip "the Python client, because flit_core could not be installed in a virtual environment"
+    fi
+}
+
+make_npm_clients() {
+    local folder
+    rm -f "$packages"/{,create-}peat-mesh-[0-9]*.tgz
+    if ! in_suite has_node_js; then
+        skip "the npm client and create-peat-mesh, because there is no Node.js 20 with npm"
+    elif ! npm_config_include=dev in_suite install_node_modules clients/js; then
+        skip "the npm client and create-peat-mesh, because npm could not install the client's build tools"
+    else
+        in_suite build_npm_package
+        for folder in js create-peat-mesh; do
+            (cd "$root/clients/$folder" && npm pack --ignore-scripts --loglevel=error --pack-destination "$packages" >/dev/null)
+        done
+    fi
+}
+
+# Runs a function of tests/suite.sh, whose variables would overwrite those of this script.
+in_suite() (
+    cd "$root"
+    # shellcheck source=/dev/null
+    source tests/suite.sh
+    "$@"
+)
+
 [ $# -gt 0 ] || set -- amd64 arm64
+is_skipping_allowed=true
+if [ "$*" = clients ]; then
+    is_skipping_allowed=false
+    set --
+fi
 # A missing tool must not show only after the first build.
 for argument; do
     choose "$argument"
@@ -216,5 +264,9 @@ for argument; do
     make_wheel
     make_npm_package
 done
-(cd "$packages" && sha256sum peat[-_]mesh[-_]node* >SHA256SUMS)
+skipped=()
+make_python_client
+make_npm_clients
+(cd "$packages" && sha256sum -- *peat[-_]mesh* >SHA256SUMS)
 ls "$packages"/*
+if [ ${#skipped[@]} -gt 0 ]; then printf '%s\n' "${skipped[@]}"; fi
