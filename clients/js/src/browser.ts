@@ -5,13 +5,16 @@ import { watchAddress } from './links/page.js';
 import { checked, start } from './mesh.js';
 import { openChannel } from './tabs/channel.js';
 import { watchSyncingTab } from './tabs/watchdog.js';
-import type { Mesh, Options } from './types.js';
+import type { Client, Mesh, Options } from './types.js';
 import { within } from './waiting.js';
 
 export * from './types.js';
 
 /** Opens the copy on this device. Needs no node, so the app starts in a dead zone. */
-export async function open(options: Options): Promise<Mesh> {
+export function open(options: Options): Promise<Client>;
+// `ReturnType` uses the last signature, so a test can still let `open` return a mock of `Mesh`.
+export function open(options: Options): Promise<Mesh>;
+export async function open(options: Options): Promise<Client> {
   const settings = checked(options);
   watchAddress();
   const shared = `peat-mesh ${settings.name}`;

@@ -2,6 +2,7 @@
 
 import { adding, counting } from './adding.js';
 import { type Schemas, hasStatus } from './api.js';
+import { watchConflicts } from './conflicts/watch.js';
 import type { Copy } from './copy.js';
 import { attach, openFile } from './files.js';
 import { historyOf, touches } from './history.js';
@@ -13,9 +14,10 @@ import { List } from './list.js';
 import { Lists } from './lists.js';
 import { refresh } from './lookup.js';
 import { partOf } from './prefixes.js';
+import { aggregate } from './queries/aggregate.js';
 import { type Edit, type Row, contentOf, newId } from './row.js';
 import { sortingOf } from './sorting.js';
-import { type Collection, type Delivery, type Doc, type Index, Offline, type Options, type PastEdit, type Query } from './types.js';
+import { type ClientCollection, type Delivery, type Doc, type Index, Offline, type Options, type PastEdit, type Query } from './types.js';
 import { argumentsFrom, contentFrom, forApp, withoutKnownNulls } from './values.js';
 import { hasMoved, lookUpDetails } from './versions.js';
 import { Bell, within } from './waiting.js';
@@ -32,13 +34,16 @@ export function checkCollection(name: string) {
   if (!/^[\w.-]{1,64}$/.test(name)) throw new TypeError(`"${name}" is no name of a collection: use up to 64 of a-z A-Z 0-9 - _ .`);
 }
 
-export function openCollection<T extends object>(name: string, copy: Copy, connected: () => Promise<Link>, prefixOf: PrefixOf, indexes: StoredIndex[], closed: AbortSignal, { dates: hasDates, joinEdits }: Options): Collection<T> {
+export function openCollection<T extends object>(name: string, copy: Copy, connected: () => Promise<Link>, onConnection: (listener: () => void, ended: AbortSignal) => void, prefixOf: PrefixOf, indexes: StoredIndex[], closed: AbortSignal, { dates: hasDates, joinEdits }: Options): ClientCollection<T> {
   checkCollection(name);
   const read = <V>(value: V) => forApp(value, hasDates);
   const addressOf = (id: string) => {
     if (typeof id === 'string' && /^(?!\.\.?$)[\w.:@+=~,-]{1,192}$/.test(id)) return `${name}/${id}`;
     throw new TypeError(`"${id}" is no id: use up to 192 of a-z A-Z 0-9 - _ . : @ + = ~ ,`);
   };
+
+  // At an older node, a date finds only the form in which this app stores it.
+  const argumentsFor = (link: Link, args?: object) => args && argumentsFrom(args, link.hasInstants ? '$instant' : hasDates ? '$timestamp' : undefined);
 
   let lists: Lists | undefined;
   const previews = new Set<Preview>();
@@ -84,6 +89,12 @@ export function openCollection<T extends object>(name: string, copy: Copy, conne
     } finally {
       waiting.abort();
     }
+  }
+
+  async function conflictsOf(id: string) {
+    const [address, { api }] = [addressOf(id), await connected()];
+    const { conflicts } = await api.json<Schemas['Conflicts']>(`${pathOf(address)}/conflicts`);
+    return conflicts.map((conflict) => ({ by: null, node: null, ...read(conflict), kind: conflict.kind ?? 'value' }));
   }
 
   return {
@@ -133,10 +144,14 @@ export function openCollection<T extends object>(name: string, copy: Copy, conne
     async search(query) {
       const link = await connected();
       const conflicts = link.conflicts ? (await partOf(link, name)).conflicts : undefined;
-      // At an older node, a date finds only the form in which this app stores it.
-      const args = query.args && argumentsFrom(query.args, link.hasInstants ? '$instant' : hasDates ? '$timestamp' : undefined);
+      const args = argumentsFor(link, query.args);
       const { documents, next = null, notes } = await link.api.json<Schemas['Page']>('/query', { ...query, args, collection: name, conflicts });
       return { documents: documents.map(({ id, document, has_conflicts }) => ({ ...read(document), $id: id, $waiting: false, ...conflictMark(has_conflicts) }) as Doc<T>), next, ...(notes && { notes }) };
+    },
+
+    async aggregate(query) {
+      const link = await connected();
+      return read(await aggregate(link.api, name, { ...query, args: argumentsFor(link, query.args) })) as never;
     },
 
     async claim(id, key, value) {
@@ -187,16 +202,27 @@ export function openCollection<T extends object>(name: string, copy: Copy, conne
       return (await api.json<{ delivery?: Delivery }>(`${pathOf(address)}/sync`)).delivery;
     },
 
-    async conflicts(id) {
-      const [address, { api }] = [addressOf(id), await connected()];
-      const { conflicts } = await api.json<Schemas['Conflicts']>(`${pathOf(address)}/conflicts`);
-      return conflicts.map((conflict) => ({ by: null, node: null, ...read(conflict), kind: conflict.kind ?? 'value' }));
+    conflicts: conflictsOf,
+
+    watchConflicts(id, show) {
+      const address = addressOf(id);
+      return stoppable((signal) => {
+        const onChange = (listener: () => void) => {
+          copy.listen([`row/${address}`], signal, async (addresses) => {
+            // An edit changes no conflict until a node has it, and each typed letter would cost a request.
+            if (addresses.includes(address) && !(await copy.get('task', address).catch(() => {}))) listener();
+          });
+          copy.listen([`conflicts/${address}`], signal, (addresses) => addresses.includes(address) && listener());
+        };
+        watchConflicts({ ask: () => conflictsOf(id), onChange, onConnection: (listener) => onConnection(listener, signal) }, show, signal);
+      });
     },
 
     async resolve(id, { use = [], discard = [] }) {
       const address = addressOf(id);
       const link = await connected();
-      await link.api.json(`${pathOf(address)}/conflicts`, { use: use.map(({ id }) => id), discard: discard.map(({ id }) => id) });
+      // A rejection can mean that someone else has resolved the conflict.
+      await link.api.json(`${pathOf(address)}/conflicts`, { use: use.map(({ id }) => id), discard: discard.map(({ id }) => id) }).finally(() => copy.announce(`conflicts/${address}`));
       if (link.keep.has(name)) await refresh(link, [address]).catch(() => {});
     },
   };

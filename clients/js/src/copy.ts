@@ -71,7 +71,7 @@ export interface Tables {
   login: StoredLogin;
   /**
    * `name`; `offered` for the name in a token that no node has accepted yet; `cookie` while a logout has not removed that; `out` after a
-   * logout; `subject` for the person in the token of a provider.
+   * logout; `subject` for the person in the token of a provider; `roles` as in `roles/stored.ts`.
    */
   user: string;
   /** By the URL of a node, what it has last allowed a client without a login. */
@@ -116,6 +116,8 @@ export interface Parked {
 }
 
 export type Table = keyof Tables;
+/** An event that is reported like a changed key, but is not stored: `resolve` was called for an address. */
+type Announcement = `conflicts/${string}`;
 export type Write = <T extends Table>(table: T, key: string, value: Tables[T] | undefined) => void;
 
 type Change = (write: Write, values: unknown[], seal?: Seal) => void;
@@ -249,13 +251,19 @@ export class Copy {
   }
 
   /** Reports changed keys that begin with a prefix, without their table, until `signal` aborts. */
-  listen(prefixes: `${Table}/${string}`[], signal: AbortSignal, report: (keys: string[]) => void) {
+  listen(prefixes: (`${Table}/${string}` | Announcement)[], signal: AbortSignal, report: (keys: string[]) => void) {
     const listener = (keys: string[]) => {
       const wanted = keys.filter((key) => !key.startsWith(`task/${SEALED}`) && prefixes.some((prefix) => key.startsWith(prefix)));
       if (wanted.length) report(wanted.map(withoutTable));
     };
     if (!signal.aborted) this.listeners.add(listener);
     signal.addEventListener('abort', () => this.listeners.delete(listener));
+  }
+
+  /** Reports an event to the listeners of all tabs. */
+  announce(event: Announcement) {
+    this.changed([event]);
+    this.tellTabs([event]);
   }
 
   changed(keys: string[]) {

@@ -1,5 +1,6 @@
 // One live list: selects its documents, and reports its page when that has changed.
 
+import type { Deadlines } from './expiry/deadlines.js';
 import type { Stored } from './indexes.js';
 import { same } from './json.js';
 import type { Keyed, Sorting } from './sorting.js';
@@ -27,6 +28,8 @@ export function merged(sorted: Keyed[], gone: Set<unknown>, added: Keyed[], { co
 export class List {
   /** All matching documents in their order. Missing until the whole collection is read. */
   matching?: Keyed[];
+  /** Set if the list hides expired documents, which `matching` still includes. */
+  deadlines?: Deadlines;
   readonly skip: number;
   readonly limit: number;
   #total?: number;

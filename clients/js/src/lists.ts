@@ -1,6 +1,7 @@
 // The live lists of one collection. They share what they have read, so another screen or the next letter of a search reads nothing again.
 
 import { type Copy, split } from './copy.js';
+import { Deadlines } from './expiry/deadlines.js';
 import { type IndexState, type Load, type Stored, type StoredIndex, keyed } from './indexes.js';
 import { type List, merged } from './list.js';
 import type { Keyed, Sorting } from './sorting.js';
@@ -72,6 +73,7 @@ export class Lists {
   add(list: List, signal: AbortSignal): void {
     clearTimeout(this.#lingering);
     this.#lists.add(list);
+    if (list.query.hideExpired) list.deadlines = new Deadlines(this.#update, signal);
     signal.addEventListener('abort', () => {
       this.#lists.delete(list);
       if (!this.#lists.size && !this.closed.aborted) this.#lingering = setTimeout(this.#forget, LINGER_MS);
@@ -118,7 +120,8 @@ export class Lists {
       report(list, () => {
         const { sorting, skip, limit } = list;
         list.matching ??= list.select(shared.sorted(sorting), shared.documents.values());
-        return [list.matching.length, list.matching.slice(skip, skip + limit)];
+        const shown = list.deadlines?.unexpired(list.matching) ?? list.matching;
+        return [shown.length, shown.slice(skip, skip + limit)];
       });
     }
   }
@@ -146,8 +149,9 @@ export class Lists {
     shared.isWhole = true;
   }
 
-  async #indexedPage({ documents, indexStates }: Shared, { sorting, skip, limit, query: { where } }: List): Promise<[number, Keyed[]] | undefined> {
-    if (where || !(skip >= 0 && limit >= 0 && limit <= READS_COUNT_MAX)) return;
+  async #indexedPage({ documents, indexStates }: Shared, { sorting, skip, limit, deadlines, query: { where } }: List): Promise<[number, Keyed[]] | undefined> {
+    // An index has no deadlines, so it cannot tell how many documents have expired.
+    if (where || deadlines || !(skip >= 0 && limit >= 0 && limit <= READS_COUNT_MAX)) return;
     const index = this.indexes.find((one) => one.sorting.name === sorting.name);
     if (index && !indexStates.has(index)) indexStates.set(index, await index.read());
     const state = index && indexStates.get(index);

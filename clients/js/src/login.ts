@@ -7,6 +7,7 @@ import { same } from './json.js';
 import type { Link } from './link.js';
 import { handOver, isForeign, ownerOf, unpark } from './owner.js';
 import type { Rights } from './rights.js';
+import { rolesRecord } from './roles/stored.js';
 import { type Credentials, type Options, Refused } from './types.js';
 import { Bell } from './waiting.js';
 
@@ -114,7 +115,7 @@ async function dropCookie(copy: Copy, api: Api) {
 }
 
 /** Gives the copy to the person whom a node has accepted. Returns the copy in the epoch of this person. */
-async function become(before: Copy, { name, open }: Schemas['Who'], subject?: string) {
+async function become(before: Copy, { name, open, roles }: Schemas['Who'], subject?: string) {
   let copy = before;
   if (name && subject && subject === (await ownerOf(copy))) await copy.write((write) => write('user', 'offered', name));
   if (!open && (await isForeign(copy, name ?? ''))) {
@@ -127,6 +128,7 @@ async function become(before: Copy, { name, open }: Schemas['Who'], subject?: st
   if (name) {
     await copy.write((write) => {
       write('user', 'name', name);
+      write('user', 'roles', rolesRecord(name, roles));
       if (subject) write('user', 'subject', subject);
       write('user', 'offered', undefined);
     });

@@ -23,7 +23,7 @@ import { statusOf, withoutStorage } from './status.js';
 import { type Connection, type Settings, Sync } from './sync.js';
 import { Tasks } from './tasks.js';
 import { errorCodeOf, observed } from './trouble.js';
-import { type Collection, type Mesh, Offline, type Options, type Status } from './types.js';
+import { type Client, type ClientCollection, type ClientStatus, Offline, type Options } from './types.js';
 import { Bell, coalesced, within } from './waiting.js';
 
 /** Interval at which the status checks the end of the login, in milliseconds. */
@@ -35,7 +35,7 @@ const START_MS_MAX = 10_000;
 
 const OPTION_NAMES: OptionNames<Options> = {
   nodes: true, keep: true, token: true, exchange: true, conflicts: true, dates: true, indexes: true, joinEdits: true, name: true, catchUpMs: true,
-  pinFormation: true,
+  pinFormation: true, prefetch: true,
 };
 /** What an index can have. With the last two, an app can use one object for its index and its query. */
 const INDEX_NAMES = ['sort', 'descending', 'order', 'skip', 'limit'];
@@ -73,13 +73,13 @@ function checkedKeep(keep: Options['keep']) {
   return Object.fromEntries(Object.entries(keep).map(([collection, filter]) => [collection, `${filter || true}`]));
 }
 
-export async function start(settings: Settings, platform: Platform): Promise<Mesh> {
+export async function start(settings: Settings, platform: Platform): Promise<Client> {
   watchAddress();
   const { tabs } = platform;
   const life = new AbortController();
   const { signal } = life;
   const watchers = new Set<() => void>();
-  const collections = new Map<string, Collection<never>>();
+  const collections = new Map<string, ClientCollection<never>>();
   let connection: Connection = { isStarting: true };
   /** Aborts when this tab stops syncing. */
   let turn: AbortSignal | undefined;
@@ -135,6 +135,15 @@ export async function start(settings: Settings, platform: Platform): Promise<Mes
     if (!at) throw new Offline(error ?? 'no node can be reached');
     const keep = new Map(Object.entries(settings.keep));
     return { api: new Api(at.url, at.token, signal), node: at.node, run: at.run, hasInstants: at.hasInstants, copy: copy.during(at.epoch), keep, conflicts: settings.conflicts, reported: new Map() };
+  }
+
+  /** Calls `listener` when a connection or an epoch begins or ends, until `ended` aborts. */
+  function onConnection(listener: () => void, ended: AbortSignal) {
+    let { at } = connection;
+    const watcher = () => same(at, (at = connection.at)) || listener();
+    watchers.add(watcher);
+    ended.addEventListener('abort', () => watchers.delete(watcher));
+    copy.listen(['epoch/id'], ended, listener);
   }
 
   /** Follows a login with this token, or a logout. */
@@ -234,7 +243,7 @@ export async function start(settings: Settings, platform: Platform): Promise<Mes
   return {
     // Always the same object, so that it can be a dependency of a hook.
     collection: <T extends object>(name: string) =>
-      (collections.get(name) ?? collections.set(name, openCollection(name, copyOfApp, connected, prefixOf, indexesOf(name), signal, settings)).get(name)) as unknown as Collection<T>,
+      (collections.get(name) ?? collections.set(name, openCollection(name, copyOfApp, connected, onConnection, prefixOf, indexesOf(name), signal, settings)).get(name)) as unknown as ClientCollection<T>,
     login,
     logout: () => logOut(copy).then(() => restart()),
     async keep(filters) {
@@ -247,7 +256,7 @@ export async function start(settings: Settings, platform: Platform): Promise<Mes
     status(show) {
       const watching = within(signal);
       let shown: string;
-      let last: [Status, string[]] | undefined;
+      let last: [ClientStatus, string[]] | undefined;
       const report = () => {
         const status = failure ? withoutStorage(last?.[0], failure) : last![0];
         const text = JSON.stringify([status, last?.[1]]);

@@ -3,11 +3,11 @@
 import Socket from 'ws';
 import { openJournal } from './journal.js';
 import { checked, start } from './mesh.js';
-import type { Mesh, Options } from './types.js';
+import type { Client, Options } from './types.js';
 
 export * from './types.js';
 
-export async function open(options: Options): Promise<Mesh> {
+export async function open(options: Options): Promise<Client> {
   const settings = checked(options);
   return start(settings, {
     storage: await openJournal(settings.name),

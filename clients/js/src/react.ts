@@ -1,11 +1,14 @@
 // Hooks for React.
 
 import { type DependencyList, useMemo, useSyncExternalStore } from 'react';
-import type { Collection, Delivery, Doc, File, Mesh, Page, Query, Status } from './types.js';
+import type { Client, ClientCollection, ClientStatus, Collection, Conflict, Delivery, Doc, File, Mesh, Page, Query, Status } from './types.js';
 
 /** Shortest and longest pause between two requests for a delivery or a file, in milliseconds. */
 const POLL_MS_MIN = 500;
 const POLL_MS_MAX = 10_000;
+
+/** Always the same list, so that it can be a dependency of a hook. */
+const NO_CONFLICTS: Conflict[] = [];
 
 /**
  * Returns the last report of a watch, which begins again when a dependency changes. So a render never has the data of earlier ones.
@@ -34,8 +37,8 @@ export function useList<T extends object>(
   dependencies: DependencyList = [],
   { keepPrevious }: { keepPrevious?: boolean } = {},
 ): Page<T> | undefined {
-  const { where, sort, descending, order, skip, limit } = query;
-  const selection = [!where, sort, descending, order, ...dependencies];
+  const { where, sort, descending, order, skip, limit, hideExpired } = query;
+  const selection = [!where, sort, descending, order, !hideExpired, ...dependencies];
   // React needs the same number of dependencies in each render.
   const clearing = selection.map((value) => (keepPrevious ? null : value));
   return useReports((show) => collection.watch(query, show), [collection, ...clearing], [skip, limit, ...selection]);
@@ -80,6 +83,23 @@ export function useDelivery<T extends object>(collection: Collection<T>, documen
 }
 
 /**
+ * Returns the live conflicts of a document of `useList` or `useDocument`; `undefined` until a node has answered, and while offline.
+ * If `$hasConflicts` is `false`, the list is empty without a request, even offline.
+ */
+export function useConflicts<T extends object>(collection: Collection<T>, document: Doc<T> | null | undefined): Conflict[] | undefined {
+  const hasNone = document?.$hasConflicts === false;
+  // The collection follows the documents in the copy. A result of `search` only changes when the app passes another one.
+  const foundContent = document?.$nodes ? '' : JSON.stringify(document);
+  const conflicts = useReports<Conflict[] | undefined>((show) => {
+    if (!document || hasNone) return () => {};
+    if ('watchConflicts' in collection) return (collection as ClientCollection<T>).watchConflicts(document.$id, show);
+    // A mock only needs the methods of `Collection`.
+    return poll(() => collection.conflicts(document.$id), (answer) => (show(answer), !!answer));
+  }, [collection, document?.$id, hasNone], [foundContent]);
+  return hasNone ? NO_CONFLICTS : conflicts;
+}
+
+/**
  * Returns a URL of a file, for the `src` of an image or for a download; `undefined` until the device or a node has the file.
  * Only raster images, audio and video keep their type, because a page or an SVG would run its scripts with the login of the app.
  */
@@ -100,6 +120,8 @@ export function useFile<T extends object>(collection: Collection<T>, file: File 
 }
 
 /** Returns the live status; `undefined` until the copy is read. */
+export function useStatus(mesh: Client): ClientStatus | undefined;
+export function useStatus(mesh: Mesh): Status | undefined;
 export function useStatus(mesh: Mesh): Status | undefined {
   return useReports((show) => mesh.status(show), [mesh]);
 }

@@ -5,25 +5,28 @@ import type { Logins } from './links/logins.js';
 import { claimsOf } from './login.js';
 import { authorOf } from './owner.js';
 import { byDocument, refusedEditOf } from './refusals.js';
+import { rolesOf } from './roles/stored.js';
 import type { Connection } from './sync.js';
 import type { Tasks } from './tasks.js';
-import type { Status } from './types.js';
+import type { ClientStatus } from './types.js';
 
 /** The share of the lifetime of a token from which the status warns. A token that renews does that earlier. */
 const WARNING_SHARE = 3 / 4;
 
 /** Returns the status, and the keys of its refused edits. */
-export async function statusOf(copy: Copy, known: Tasks, connection: Connection, logins: Logins, hasDates?: boolean): Promise<[Status, string[]]> {
+export async function statusOf(copy: Copy, known: Tasks, connection: Connection, logins: Logins, hasDates?: boolean): Promise<[ClientStatus, string[]]> {
   const { at, live = false, upToDate = false, needsLogin = false, error, errorCode = 'other', syncing, missing, sentBytes } = connection;
-  const [tasks, uploads, all, denied, user = null, [login, offered], epoch] = await Promise.all([
+  const [tasks, uploads, all, denied, [name, next, storedRoles], [login, offered], epoch] = await Promise.all([
     known.read(),
     copy.list('upload'),
     copy.list('refused'),
     copy.list('denied'),
-    copy.get('user', 'name'),
+    copy.read('user', ['name', 'offered', 'roles']),
     copy.read('login', ['accepted', 'offered']),
     copy.get('epoch', 'id'),
   ]);
+  const user = name ?? null;
+  const roles = rolesOf({ name, offered: next, roles: storedRoles }, claimsOf(login?.token));
   const isDenied = (address: string) => denied.some(([collection]) => collection === split(address)[0]);
   const refusals = all.filter(([, refusal]) => !isDenied(refusal.address) && (authorOf(refusal) ?? user) === user);
   const refused = refusals.map((entry) => refusedEditOf(copy, entry, hasDates));
@@ -35,7 +38,7 @@ export async function statusOf(copy: Copy, known: Tasks, connection: Connection,
   const failedLogin = logins.troubleOf(connection, { user, offered: offered?.token, accepted: login?.token, epoch });
   const cause = error ?? uploads.find(([, upload]) => upload.reason)?.[1].reason ?? null;
   const reason = failedLogin && cause ? `${failedLogin}; ${cause}` : (failedLogin ?? cause);
-  const status: Status = { node: at?.url ?? null, live, upToDate, user, needsLogin, loginEnds, error: reason, waiting, refused, refusedDocuments: byDocument(refused) };
+  const status: ClientStatus = { node: at?.url ?? null, live, upToDate, user, roles, needsLogin, loginEnds, error: reason, waiting, refused, refusedDocuments: byDocument(refused) };
   if (reason) status.errorCode = failedLogin ? 'login' : error ? errorCode : 'elsewhere';
   if (syncing?.length) status.syncing = syncing;
   if (missing?.length) status.missing = missing;
@@ -45,7 +48,7 @@ export async function statusOf(copy: Copy, known: Tasks, connection: Connection,
 }
 
 /** Returns the status while the storage fails. Its numbers are the last ones that could be read. */
-export function withoutStorage(last: Status | undefined, error: string): Status {
-  const unknown = { user: null, needsLogin: false, loginEnds: null, waiting: 0, refused: [], refusedDocuments: [] };
+export function withoutStorage(last: ClientStatus | undefined, error: string): ClientStatus {
+  const unknown = { user: null, roles: [], needsLogin: false, loginEnds: null, waiting: 0, refused: [], refusedDocuments: [] };
   return { ...unknown, ...last, node: null, live: false, upToDate: false, error, errorCode: 'storage' };
 }

@@ -28,6 +28,11 @@ export interface Options {
   joinEdits?: boolean;
   /** Whether the copy refuses to sync with a node of another formation, so that edits made against staging never reach production. */
   pinFormation?: boolean;
+  /**
+   * Downloads the files of the kept documents in advance, the smallest first, so that they open offline. `maxBytes` limits the total
+   * size of these files. `Status.prefetch` reports the progress.
+   */
+  prefetch?: { maxBytes: number };
   /** The database in a browser, or the folder in Node. Default: `peat-mesh`. */
   name?: string;
   /**
@@ -41,6 +46,18 @@ export type Index = Pick<Query<Record<string, unknown>>, 'sort' | 'descending' |
 
 /** With `exchange` and a `refreshToken`, the node renews the login. */
 export type Credentials = string | { token: string; refreshToken?: string };
+
+/** What `open` returns. `Mesh`, `Collection` and `Status` require fewer members, so that the mocks in existing tests remain valid. */
+export interface Client extends Mesh {
+  collection<T extends object = Record<string, unknown>>(name: string): ClientCollection<T>;
+  /** Reports the status now and after each change. Returns a function that stops the reports. */
+  status(show: (status: ClientStatus) => void): () => void;
+}
+
+export interface ClientStatus extends Status {
+  /** The roles of `user`, as a node has last reported them. Empty after a logout and for a visitor. */
+  roles: string[];
+}
 
 export interface Mesh {
   collection<T extends object = Record<string, unknown>>(name: string): Collection<T>;
@@ -71,6 +88,8 @@ export interface Status {
   upToDate: boolean;
   /** The name in the last token that a node has accepted; `null` once this person is logged out. */
   user: string | null;
+  /** The client always sets this. See `ClientStatus`. */
+  roles?: string[];
   /** Whether a node can be reached, but accepts no token of this device, or needs one for waiting edits. */
   needsLogin: boolean;
   /** When the stored token expires, in RFC 3339. Set only in the last quarter of its lifetime, when no node has renewed it. */
@@ -91,6 +110,23 @@ export interface Status {
   uploads?: UploadProgress[];
   /** The kept collections that this device has never had, and that the connected node lacks. */
   missing?: string[];
+  /** The progress of the option `prefetch`. Missing without that option, and until the client has counted the files. */
+  prefetch?: PrefetchProgress;
+}
+
+export interface PrefetchProgress {
+  /** Whether the device has the files of all documents in the copy. Check `Status.live` to know that it has all documents, too. */
+  complete: boolean;
+  /** The number of files that are on this device. */
+  done: number;
+  /** The number of files that the documents in the copy reference. */
+  total: number;
+  doneBytes: number;
+  totalBytes: number;
+  /** The number of files whose download has failed, usually because no reachable node has them. The client keeps trying. */
+  unavailable: number;
+  /** Set when the remaining files don't fit: `limit` stands for `maxBytes`, and `device` for the storage of the device. */
+  stopped: 'limit' | 'device' | null;
 }
 
 export interface SyncProgress {
@@ -215,6 +251,8 @@ export interface Query<T> {
   order?: string;
   skip?: number;
   limit?: number;
+  /** Leaves out the documents whose `$expiresAt` has passed on this device's clock, unless they have waiting edits. Such a list uses no index. */
+  hideExpired?: boolean;
 }
 
 export interface Page<T> {
@@ -231,6 +269,25 @@ export interface Search {
   limit?: number;
   after?: string;
 }
+
+export interface Aggregation<Functions extends string = string, Groups extends string = string> {
+  /** What to compute, with one function in each item: `['count', 'sum(doc.price)']`. There are also `avg`, `min` and `max`. */
+  functions: readonly Functions[];
+  /** The fields or expressions to group by: `['doc.status', 'day(doc.due)']`. By default, all documents form one group. */
+  group?: readonly Groups[];
+  filter?: string;
+  /** As in `Search`. */
+  args?: object;
+  /** Sorts the groups by items of `functions` or `group`, as in `'-count'`. */
+  order?: string;
+  /** The maximum number of groups, up to 1,000. Default: all. */
+  limit?: number;
+}
+
+/** The results for one group, under the names that the query has used. */
+export type Group<Functions extends string = string, Groups extends string = string> = Record<Groups, unknown> & {
+  [Name in Functions]: Name extends 'count' | `sum(${string}` ? number : Name extends `avg(${string}` ? number | null : unknown;
+};
 
 export interface PastEdit {
   /** When the node got the edit. */
@@ -319,6 +376,13 @@ export interface Collection<T extends object> {
   conflicts(id: string): Promise<Conflict[]>;
   /** Applies some conflicts, and drops others, in one write. Rejects with `Offline`, and with status 412 if one is resolved already. */
   resolve(id: string, choice: { use?: Conflict[]; discard?: Conflict[] }): Promise<void>;
+}
+
+export interface ClientCollection<T extends object> extends Collection<T> {
+  /** Computes counts, sums and the like on a node, including documents that this device doesn't keep. `notes` is as in `search`. Rejects with `Offline`. */
+  aggregate<Functions extends string, Groups extends string = never>(query: Aggregation<Functions, Groups>): Promise<{ groups: Group<Functions, Groups>[]; notes?: string[] }>;
+  /** Reports the result of `conflicts` now and after each change, or `undefined` while no node provides it. Returns a function that stops the reports. */
+  watchConflicts(id: string, show: (conflicts: Conflict[] | undefined) => void): () => void;
 }
 
 /** No node can be reached. */
