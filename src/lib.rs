@@ -59,7 +59,7 @@ pub use peat_mesh_http::{
 };
 #[cfg(feature = "http")]
 #[doc(hidden)]
-pub use peat_mesh_http::{check_age, check_ttl};
+pub use peat_mesh_http::{REJECTIONS_TARGET, check_age, check_ttl};
 #[doc(inline)]
 pub use peat_mesh_runtime::*;
 

@@ -15,6 +15,7 @@ pub(crate) mod jwt;
 mod keys;
 mod login_page;
 pub(crate) mod provider;
+pub(crate) mod rejections;
 pub(crate) mod renewals;
 mod settings;
 
@@ -347,6 +348,10 @@ pub(super) async fn authenticate(
     };
     if let Some(error) = refusal {
         auth.audit.refused(caller.as_ref(), &method, uri.path(), &error);
+        // An app asks without a token to learn whether the node accepts visitors.
+        if uri.path() != "/api/v1/login" || !matches!(token(request.headers()), Ok(None)) {
+            rejections::trace(caller.as_ref(), &error);
+        }
         let mut response = error.into_response();
         let clock = node.clock();
         if response.status() == StatusCode::UNAUTHORIZED && clock.source == TimeSource::Peers {
@@ -380,10 +385,16 @@ pub(super) async fn authenticate(
     if is_token_ignored {
         response.headers_mut().insert(WARNING, HeaderValue::from_static(TOKEN_IGNORED));
     }
+    let refusal = response.extensions().get().map(|Refused(error)| &**error);
+    if let Some(error) = refusal {
+        rejections::trace(caller.as_ref(), error);
+    }
     if need == Need::Admin && !method.is_safe() {
         auth.audit.changed(caller.as_ref(), &method, uri.path(), response.status());
-    } else if let Some(Refused(reason)) = response.extensions().get() {
-        auth.audit.refused(caller.as_ref(), &method, uri.path(), reason);
+    } else if let Some(error) = refusal
+        && matches!(error.status(), StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN)
+    {
+        auth.audit.refused(caller.as_ref(), &method, uri.path(), error);
     }
     Ok(match &caller {
         Some(caller) => answers::counted(caller, response),

@@ -448,9 +448,9 @@ pub(crate) struct ErrorBody<'a> {
     violations: Option<Vec<ViolationJson>>,
 }
 
-/// Why a route has refused a request, for the log.
+/// The error behind a response, for the log.
 #[derive(Debug, Clone)]
-pub(crate) struct Refused(pub(crate) Arc<str>);
+pub(crate) struct Refused(pub(crate) Arc<ApiError>);
 
 impl IntoResponse for ApiError {
     fn into_response(self) -> Response {
@@ -475,9 +475,6 @@ impl IntoResponse for ApiError {
             violations: self.violations(),
         });
         let mut response = (status, body).into_response();
-        if matches!(status, StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN) {
-            response.extensions_mut().insert(Refused(error.as_str().into()));
-        }
         let headers = response.headers_mut();
         if status == StatusCode::UNAUTHORIZED {
             headers.insert(header::WWW_AUTHENTICATE, HeaderValue::from_static("Bearer"));
@@ -513,6 +510,9 @@ impl IntoResponse for ApiError {
                 headers.insert(header::CONNECTION, HeaderValue::from_static("close"));
             }
             _ => {}
+        }
+        if status.is_client_error() {
+            response.extensions_mut().insert(Refused(Arc::new(self)));
         }
         response
     }

@@ -31,6 +31,8 @@ mod spreadsheet;
 mod tests;
 mod violations;
 
+#[doc(hidden)]
+pub use self::auth::rejections::REJECTIONS_TARGET;
 pub use self::auth::{HttpAccess, Issuers, RoleRights};
 #[doc(hidden)]
 pub use self::request::deadlines::{check_age, check_ttl};

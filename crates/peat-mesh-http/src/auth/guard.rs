@@ -193,6 +193,7 @@ where
 
     fn call(&mut self, request: Request) -> Self::Future {
         if let Err(error) = self.hosts.check(&request) {
+            super::rejections::trace(None, &error);
             return Either::Right(ready(Ok(error.into_response())).boxed());
         }
         let plain: fn(S::Response) -> Response = IntoResponse::into_response;

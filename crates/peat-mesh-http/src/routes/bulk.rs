@@ -336,7 +336,10 @@ async fn commit_all(
                         error: Box::new(error),
                     });
                 }
-                Err(error) => failures.push((line, error)),
+                Err(error) => {
+                    crate::auth::rejections::trace(Some(node), &error);
+                    failures.push((line, error));
+                }
             }
         }
         if let Some(line) = postponed {

@@ -15,6 +15,7 @@ use utoipa::ToSchema;
 
 use super::bulk::{BatchRequest, Operation, operations};
 use super::documents::BASED_BODY_BYTES_MAX;
+use crate::auth::rejections;
 use crate::error::ApiError;
 use crate::request::{Params, read_text_up_to};
 use crate::response::annotations::Fails;
@@ -116,6 +117,7 @@ pub(crate) async fn write(
                     }
                 }
                 Err(error) => {
+                    rejections::trace(Some(&app.node), &error);
                     if error.status() == StatusCode::FORBIDDEN {
                         app.auth.audit.refused(Some(&app.node), &Method::POST, "/api/v1/edits", &error);
                     }

@@ -147,11 +147,15 @@ async fn first_token(line: &mut SocketLine) -> Result<String, SocketEnd> {
 }
 
 async fn log_in(app: &AppState, query: &ChangesQuery, token: &str) -> Result<SocketGrant, SocketEnd> {
-    let principal = app.auth.principal(&app.node, token).await;
-    let principal = principal.map_err(|error| SocketEnd::policy(error.to_string()))?;
-    match SocketGrant::new(app, query.clone(), app.node.on_behalf_of(principal)).await {
+    let reject = |caller: Option<&Node>, error: ApiError| {
+        auth::rejections::trace(caller, &error);
+        SocketEnd::policy(error.to_string())
+    };
+    let principal = app.auth.principal(&app.node, token).await.map_err(|error| reject(None, error))?;
+    let caller = app.node.on_behalf_of(principal);
+    match SocketGrant::new(app, query.clone(), caller.clone()).await {
         Err(ApiError::Busy { .. }) => Err(SocketEnd::again()),
-        opened => opened.map_err(|error| SocketEnd::policy(error.to_string())),
+        opened => opened.map_err(|error| reject(Some(&caller), error)),
     }
 }
 
@@ -181,7 +185,7 @@ impl SocketClient {
                     Some(change) => self.send_changes(change).await?,
                     None => return Err(SocketEnd::stopping()),
                 },
-                event = self.queries.next() => {
+                event = self.queries.next(&node) => {
                     let text = event.map_err(SocketEnd::failed)?;
                     self.line.send(&self.node, vec![text]).await?;
                 }

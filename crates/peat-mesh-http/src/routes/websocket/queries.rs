@@ -86,7 +86,9 @@ pub(crate) enum Message {
     Ping,
 }
 
-fn error_text(query: Option<&str>, error: &ApiError) -> String {
+/// Traces the error, and returns the message that reports it to the client.
+fn reject(node: &Node, query: Option<&str>, error: &ApiError) -> String {
+    crate::auth::rejections::trace(Some(node), error);
     serde_json::json!({ "type": "error", "query": query, "error": error.to_string() }).to_string()
 }
 
@@ -106,13 +108,13 @@ impl Default for Queries {
 
 impl Queries {
     /// Waits for the text of the next event of any query.
-    pub(super) async fn next(&mut self) -> Result<String, ApiError> {
+    pub(super) async fn next(&mut self, node: &Node) -> Result<String, ApiError> {
         match self.streams.next().await {
             // Only this query ends. The client can have others, which need less time.
             Some((query, Err(error @ ApiError::Query(_)))) => {
                 self.streams.remove(&query);
                 self.windows.remove(&query);
-                Ok(error_text(Some(&query), &error))
+                Ok(reject(node, Some(&query), &error))
             }
             Some((_, event)) => event,
             None => std::future::pending().await,
@@ -133,7 +135,7 @@ impl Queries {
                 (None, Err(ApiError::Malformed(format!("{error}; a message is {example}"))))
             }
         };
-        Some(error_text(query.as_deref(), &result.err()?))
+        Some(reject(node, query.as_deref(), &result.err()?))
     }
 
     async fn run(&mut self, node: &Node, message: Message) -> (Option<String>, Result<(), ApiError>) {
@@ -184,7 +186,7 @@ impl Queries {
                     Ok(stream::once(async move {
                         let _turn = comparing.acquire().await;
                         let answer = parts.compare(&node, name.clone(), &collection, filter).await;
-                        Ok(answer.unwrap_or_else(|error| error_text(Some(&name), &error)))
+                        Ok(answer.unwrap_or_else(|error| reject(&node, Some(&name), &error)))
                     }))
                 };
                 let result = start().map(|answer| _ = self.streams.insert(query.clone(), answer.boxed()));

@@ -159,7 +159,9 @@ async fn log_in(
                 let (RxHeaders { authorization },) = call.params()?;
                 if let Some(header) = authorization {
                     let token = header.rsplit(' ').next().unwrap_or_default();
-                    let principal = app.auth.principal(&app.node, token).await.map_err(ended)?;
+                    let principal = app.auth.principal(&app.node, token).await;
+                    let principal =
+                        principal.inspect_err(|error| auth::rejections::trace(None, error)).map_err(ended)?;
                     caller = Some(app.node.on_behalf_of(principal));
                 }
                 break;
@@ -276,6 +278,7 @@ impl RxClient {
 
     /// RxDB waits forever for a missing answer. It pulls again when it reconnects.
     async fn fail_pull(&mut self, call: &RxCall<'_>, error: ApiError) -> Result<(), SocketEnd> {
+        auth::rejections::trace(Some(&self.node), &error);
         self.answer(&call.id, &call.collection, json!({ "documents": [] })).await?;
         Err(ended(error))
     }

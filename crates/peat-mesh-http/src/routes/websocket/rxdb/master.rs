@@ -262,7 +262,8 @@ impl RxMaster {
                 };
                 writes.push(write.based_on_json(std::mem::take(&mut edit.base)));
             }
-            written.extend(self.node.batch(writes).independent().await.into_iter().map(is_written));
+            let results = self.node.batch(writes).independent().await;
+            written.extend(results.into_iter().map(|result| is_written(&self.node, result)));
         }
         written.into_iter().collect()
     }
@@ -305,17 +306,18 @@ impl RxMaster {
 }
 
 /// An edit that a rule forbids is a conflict. After other errors, the client keeps its edits.
-fn is_written<T>(result: Result<T, WriteError>) -> Result<bool, ApiError> {
-    match result {
-        Ok(_) => Ok(true),
-        Err(
-            WriteError::Forbidden(_)
+fn is_written<T>(node: &Node, result: Result<T, WriteError>) -> Result<bool, ApiError> {
+    let Err(error) = result else { return Ok(true) };
+    let is_conflict = matches!(
+        error,
+        WriteError::Forbidden(_)
             | WriteError::Erased(_)
             | WriteError::NotFound(_)
-            | WriteError::Unexpected { .. },
-        ) => Ok(false),
-        Err(error) => Err(error.into()),
-    }
+            | WriteError::Unexpected { .. }
+    );
+    let error = error.into();
+    crate::auth::rejections::trace(Some(node), &error);
+    if is_conflict { Ok(false) } else { Err(error) }
 }
 
 fn too_large() -> ApiError {

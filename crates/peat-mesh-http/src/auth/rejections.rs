@@ -1,0 +1,43 @@
+//! Traces each request that was rejected because of its sender or its content, also inside a WebSocket or a batch of edits.
+//!
+//! Unlike the [audit log](super::audit), this trace has no rate limit, so the default log filter leaves it out.
+//! `peat-mesh-node dev` reads its fields.
+
+use axum::http::StatusCode;
+use peat_mesh_runtime::{DocId, Node, Principal, WriteError};
+
+use crate::error::ApiError;
+
+/// The target of the events in the log.
+pub const REJECTIONS_TARGET: &str = module_path!();
+
+/// Traces an error if the client has caused it. `caller` is `None` if the sender has no valid token.
+pub(crate) fn trace(caller: Option<&Node>, error: &ApiError) {
+    let (status, doc) = (error.status(), ruled_document(error));
+    // Clients get these while they work normally, for example when they resume an upload.
+    let is_routine =
+        matches!(status, StatusCode::NOT_FOUND | StatusCode::CONFLICT | StatusCode::PRECONDITION_FAILED);
+    if !status.is_client_error() || is_routine && doc.is_none() {
+        return;
+    }
+    tracing::trace!(
+        principal = caller.and_then(Node::principal).and_then(Principal::name),
+        status = status.as_u16(),
+        collection = doc.map(DocId::collection),
+        id = doc.map(DocId::key),
+        reason = %error,
+        "Request rejected"
+    );
+}
+
+/// Returns the document of an error that a rule can have caused. A document that the rule hides looks absent.
+fn ruled_document(error: &ApiError) -> Option<&DocId> {
+    match error {
+        ApiError::Ruled(WriteError::Forbidden(doc) | WriteError::Taken(doc))
+        | ApiError::NoDocument { doc }
+        | ApiError::UnknownVersion { doc, .. }
+        | ApiError::Unexpected { doc, current: None } => Some(doc),
+        ApiError::Operation { error, .. } | ApiError::Import { error, .. } => ruled_document(error),
+        _ => None,
+    }
+}
