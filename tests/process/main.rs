@@ -12,6 +12,7 @@ mod closed_network;
 mod compaction;
 mod conflicts;
 mod crashes;
+mod dev;
 mod disk;
 mod environment;
 mod fleet;

@@ -38,8 +38,23 @@ const PARSED_BYTES_PER_STEP: usize = 2;
 
 /// Why a JSON Schema cannot be used.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("the schema is not valid: {0}")]
-pub struct SchemaError(String);
+#[error("the schema is not valid: {cause}")]
+pub struct SchemaError {
+    cause: String,
+    pointer: String,
+}
+
+impl SchemaError {
+    fn of_whole(cause: String) -> Self {
+        Self { cause, pointer: String::new() }
+    }
+
+    /// Returns a JSON Pointer to the mistake in the schema. It is empty if the place is not known.
+    #[must_use]
+    pub fn pointer(&self) -> &str {
+        &self.pointer
+    }
+}
 
 /// A JSON Schema that is ready for checks.
 pub struct CompiledSchema {
@@ -73,17 +88,19 @@ impl CompiledSchema {
     }
 
     fn on_large_stack(schema: &Value, is_lenient: bool) -> Result<Self, SchemaError> {
-        let compiled = thread::scope(|scope| {
+        thread::scope(|scope| {
             let builder = thread::Builder::new().stack_size(COMPILER_STACK_BYTES);
             let compiler = builder.spawn_scoped(scope, || Self::compile(schema, is_lenient));
-            let compiler = compiler.map_err(|error| format!("no thread can compile it: {error}"))?;
-            compiler.join().unwrap_or_else(|_| Err("its compiler has panicked".to_owned()))
-        });
-        compiled.map_err(SchemaError)
+            let compiler = compiler
+                .map_err(|error| SchemaError::of_whole(format!("no thread can compile it: {error}")))?;
+            compiler
+                .join()
+                .unwrap_or_else(|_| Err(SchemaError::of_whole("its compiler has panicked".to_owned())))
+        })
     }
 
-    fn compile(schema: &Value, is_lenient: bool) -> Result<Self, String> {
-        let outline = shape::survey(schema)?;
+    fn compile(schema: &Value, is_lenient: bool) -> Result<Self, SchemaError> {
+        let outline = shape::survey(schema).map_err(SchemaError::of_whole)?;
         let describe = |error| mistakes::describe(schema, &error);
         // This format would compile the text of a client.
         let mut options =

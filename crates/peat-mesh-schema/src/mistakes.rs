@@ -5,16 +5,17 @@ use jsonschema::{Draft, ValidationError};
 use serde_json::Value;
 
 use crate::findings::shortened;
-use crate::patterns;
+use crate::{SchemaError, patterns};
 
 const DRAFT_7: &str = r#""$schema": "http://json-schema.org/draft-07/schema#""#;
 
 /// Describes why the library has refused a schema.
-pub(crate) fn describe(root: &Value, error: &ValidationError<'_>) -> String {
+pub(crate) fn describe(root: &Value, error: &ValidationError<'_>) -> SchemaError {
     if Draft::default().detect(root) == Draft::Unknown {
-        return format!(
+        let cause = format!(
             "/$schema: this draft is unknown; leave it out for 2020-12, or write one as in {DRAFT_7}"
         );
+        return SchemaError { cause, pointer: "/$schema".to_owned() };
     }
     let error = innermost(error);
     let path = error.instance_path().as_str();
@@ -47,7 +48,8 @@ pub(crate) fn describe(root: &Value, error: &ValidationError<'_>) -> String {
         }
         _ => shortened(&error.to_string()),
     };
-    if path.is_empty() { cause } else { format!("{}: {cause}", shortened(path)) }
+    let cause = if path.is_empty() { cause } else { format!("{}: {cause}", shortened(path)) };
+    SchemaError { cause, pointer: path.to_owned() }
 }
 
 /// Returns the error with the longest path. The drafts allow `items` as one of several forms, whose error names no place within.

@@ -3,10 +3,13 @@
 //! - `file` reads and checks the file, with `yaml`, and `state` asks the node.
 //! - `plan` lists the steps from one to the other. No step runs before all are checked.
 //! - `watch` applies `PEAT_APPLY_FILE` inside a node, which `local` reads and changes without HTTP.
+//! - `exact` makes the settings of a development node exactly those of its file, and `mistake` finds the line of a mistake.
 
+mod exact;
 mod file;
 mod groups;
 mod local;
+mod mistake;
 mod plan;
 mod state;
 mod watch;
@@ -20,8 +23,10 @@ use clap::Args;
 use reqwest::{Body, Method};
 use tokio::time::{Instant, sleep};
 
+pub(crate) use self::exact::{ExactOutcome, ExactSettings};
 use self::file::DeclaredFile;
 pub(crate) use self::file::content as file_content;
+pub(crate) use self::mistake::FileMistake;
 use self::plan::{ApplyOptions, ApplyPlan, ApplyStep, ChangedSetting};
 pub(crate) use self::watch::{is_awaited, watch};
 pub(crate) use self::yaml::YamlTree;
@@ -108,7 +113,7 @@ async fn plan_when_caught_up(
             None => {
                 let plan = plan::make(client, wanted, options).await?;
                 if !plan.refusals.is_empty() {
-                    return Err(refuse(&plan.refusals));
+                    return Err(refuse(&plan.refusal_texts()));
                 }
                 if plan.doubts.is_empty() {
                     return Ok(plan);

@@ -36,7 +36,8 @@ use peat_mesh::{
 pub(crate) use self::access::{command_token, follow_authorization, follow_signing_secret, optional_secret};
 pub(crate) use self::apply_file::ApplyFile;
 pub(crate) use self::broker::broker;
-pub(crate) use self::child::ChildEnvironment;
+pub(crate) use self::child::{ChildEnvironment, create_secret};
+pub(crate) use self::host::STORE_FOLDER;
 #[cfg(feature = "relay")]
 pub(crate) use self::relay::relay;
 pub(crate) use self::secret::{derived_relay_keys, read_secret, secret_file};

@@ -4,7 +4,7 @@ use clap::Command;
 
 /// The headings of the help, each with its commands. A command that is missing here is not listed.
 const GROUPS: [(&str, &[&str]); 9] = [
-    ("Set up and run", &["run", "demo", "secret", "identity", "relay", "relay-keys", "completion"]),
+    ("Set up and run", &["run", "dev", "demo", "secret", "identity", "relay", "relay-keys", "completion"]),
     ("Monitor", &["status", "peers", "topology", "fleet", "device"]),
     (
         "Read and write data",

@@ -7,7 +7,7 @@ use std::io;
 use peat_mesh::LogTail;
 use tracing_subscriber::layer::SubscriberExt as _;
 use tracing_subscriber::util::{SubscriberInitExt as _, TryInitError};
-use tracing_subscriber::{EnvFilter, Layer as _};
+use tracing_subscriber::{EnvFilter, Layer, Registry};
 
 use self::output::LogOutput;
 pub(crate) use self::output::LogStream;
@@ -128,6 +128,23 @@ pub(crate) fn start_with_tails(filter: &str, tail: fn() -> LogTail) -> Result<()
     let tails = tails.with_writer(move || TailWriter(tail())).with_filter(env_filter("info"));
     let output = tracing_subscriber::fmt::layer().with_ansi(has_colors(LogStream::Output)).with_target(false);
     tracing_subscriber::registry().with(tails).with(output.with_filter(env_filter(filter))).try_init()
+}
+
+/// Starts the log of a development node. `filter` applies to standard error, `tail` gets all lines from level info, and `extra`
+/// has a filter of its own.
+///
+/// # Errors
+/// When the process already has a log.
+pub(crate) fn start_for_development(
+    filter: &str,
+    tail: LogTail,
+    extra: impl Layer<Registry> + Send + Sync,
+) -> Result<(), TryInitError> {
+    let kept = tracing_subscriber::fmt::layer().with_ansi(false).with_target(false);
+    let kept = kept.with_writer(move || TailWriter(tail.clone())).with_filter(env_filter("info"));
+    let output = tracing_subscriber::fmt::layer().with_ansi(has_colors(LogStream::Error)).with_target(false);
+    let output = output.with_writer(io::stderr).with_filter(env_filter(filter));
+    tracing_subscriber::registry().with(extra).with(kept).with(output).try_init()
 }
 
 fn has_colors(stream: LogStream) -> bool {

@@ -20,6 +20,7 @@ mod collection;
 mod compact;
 mod conflict;
 mod demo;
+mod dev;
 mod device;
 mod documents;
 mod drop_ahead;
@@ -87,6 +88,8 @@ enum Command {
         #[arg(long)]
         child: bool,
     },
+    /// Run a node for developing an app in the current folder, with its mesh.yaml and test users
+    Dev(dev::DevArguments),
     /// Run three nodes on this machine and show how they sync, with temporary data
     Demo {
         /// What to show instead
@@ -280,6 +283,8 @@ fn main() -> ExitCode {
         Command::Run { .. } => {}
         #[cfg(feature = "relay")]
         Command::Relay => {}
+        // This one ignores all variables, and says so itself.
+        Command::Dev(_) => {}
         _ => {
             let unknown = env::unknown_variables(&Arguments::command());
             unknown.iter().filter(|variable| variable.is_typo()).for_each(|typo| say!("{typo}"));
@@ -287,6 +292,7 @@ fn main() -> ExitCode {
     }
     match command {
         Command::Run { child } => run(child),
+        Command::Dev(arguments) => until_signal(|stop| dev::run(arguments, stop)),
         Command::Demo { scene, exit } => demo(scene, exit),
         #[cfg(feature = "relay")]
         Command::Relay => relay::run(),
@@ -339,7 +345,8 @@ fn main() -> ExitCode {
 /// files.
 fn usage_status() -> u8 {
     let command = std::env::args_os().nth(1).unwrap_or_default();
-    let for_others = ["run", "demo", "relay", "secret", "identity", "invitation", "relay-keys", "completion"];
+    let for_others =
+        ["run", "dev", "demo", "relay", "secret", "identity", "invitation", "relay-keys", "completion"];
     let is_known = Arguments::command().get_subcommands().any(|known| command == known.get_name());
     if is_known && !for_others.iter().any(|name| command == *name) {
         client::STATUS_USAGE

@@ -1,4 +1,4 @@
-//! Talks to the program that has started this one with `run --child`, such as the Python or the npm package.
+//! Talks to the program that has started this one with `--child`, such as the Python or the npm package.
 //!
 //! Standard output has one line of JSON: where the node is, or why it cannot start. The parent keeps standard input open. The
 //! system closes that pipe however the parent ends, and unlike a parent-death signal, not when only one of its threads ends.
@@ -51,7 +51,7 @@ pub(crate) fn report_failure(cause: &dyn fmt::Display) {
     report(&json!({ "error": cause.to_string() }));
 }
 
-fn report(line: &Value) {
+pub(crate) fn report(line: &Value) {
     // Fails if the parent has ended, which also closes standard input.
     let _ = client::print(format!("{line}\n").as_bytes());
 }

@@ -1,6 +1,6 @@
 //! The command `token`: creates, lists and revokes tokens for the HTTP API.
 
-mod link;
+pub(crate) mod link;
 mod revoke;
 
 use std::process::ExitCode;

@@ -10,12 +10,13 @@ use std::path::{Path, PathBuf};
 
 use peat_mesh::checks::{CompiledSchema, Definition, Rule, SchemaReview, repeated_key};
 use peat_mesh::tasks::spawn_blocking;
-use peat_mesh::{check_age, check_ttl, decode_text};
+use peat_mesh::{RuleError, check_age, check_ttl, decode_text};
 use serde::de::{Deserializer, Error as _, MapAccess, Visitor};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use super::groups::{DeclaredGroups, WrittenGroup};
+use super::mistake::FileMistake;
 use super::yaml::YamlTree;
 use crate::client::ClientError;
 use crate::collection::collection_name;
@@ -181,6 +182,12 @@ pub(crate) fn content(path: Option<PathBuf>) -> io::Result<Vec<u8>> {
 
 /// Returns what a file in JSON or YAML names, or all its mistakes.
 pub(super) fn parse(bytes: &[u8]) -> Result<DeclaredFile, Vec<String>> {
+    let texts = |mistakes: Vec<FileMistake>| mistakes.into_iter().map(|mistake| mistake.text).collect();
+    parse_with_places(bytes).map_err(texts)
+}
+
+/// Does the same, and keeps the place of each mistake.
+pub(super) fn parse_with_places(bytes: &[u8]) -> Result<DeclaredFile, Vec<FileMistake>> {
     parse_as(bytes, FileSyntax::Today)
 }
 
@@ -206,25 +213,29 @@ enum FileSyntax {
     Version04,
 }
 
-fn parse_as(bytes: &[u8], syntax: FileSyntax) -> Result<DeclaredFile, Vec<String>> {
-    let text = decode_text(bytes).map_err(|error| vec![error.to_string()])?;
+fn parse_as(bytes: &[u8], syntax: FileSyntax) -> Result<DeclaredFile, Vec<FileMistake>> {
+    let text = decode_text(bytes).map_err(|error| vec![error.to_string().into()])?;
     let file = match text.trim_start().starts_with('{') {
-        true => from_json(&text, syntax).map(|file| (file, false)),
+        true => from_json(&text, syntax).map(|file| (file, false)).map_err(FileMistake::from),
         false => from_yaml(&text, syntax),
     };
     let (file, has_merges) = file.map_err(|mistake| vec![mistake])?;
     if file.collections.is_none() && file.groups.is_none() {
-        return Err(vec!["missing field `collections`".to_owned()]);
+        return Err(vec!["missing field `collections`".to_owned().into()]);
     }
     let (mut all, mut mistakes) = (DeclaredFile { has_merges, ..DeclaredFile::default() }, Vec::new());
     for (name, written) in file.groups.into_iter().flat_map(|groups| groups.0) {
-        mistakes.extend(group_name(&name).err().map(|mistake| format!("group {name:?}: {mistake}")));
+        if let Err(mistake) = group_name(&name) {
+            mistakes.push(FileMistake::at(["groups", &name], format!("group {name:?}: {mistake}")));
+        }
         all.groups.insert(name, (written.blank_lists(), written.into_body()));
     }
     all.names_collections = file.collections.is_some();
     for (name, written) in file.collections.into_iter().flat_map(|collections| collections.0) {
-        let declared =
-            check(&name, written, |mistake| mistakes.push(format!("collection {name:?}: {mistake}")));
+        let declared = check(&name, written, |keys, mistake| {
+            let keys = ["collections", &name].into_iter().chain(keys.iter().copied());
+            mistakes.push(FileMistake::at(keys, format!("collection {name:?}: {mistake}")));
+        });
         let warnings = declared.schema.iter().flat_map(|schema| SchemaReview::new(schema).warnings);
         all.warnings.extend(warnings.map(|warning| format!("the schema of {name}: {warning}")));
         all.collections.insert(name, declared);
@@ -238,12 +249,14 @@ fn from_json(text: &str, syntax: FileSyntax) -> Result<WrittenFile, String> {
 }
 
 /// Also returns whether the text has merges.
-fn from_yaml(text: &str, syntax: FileSyntax) -> Result<(WrittenFile, bool), String> {
+fn from_yaml(text: &str, syntax: FileSyntax) -> Result<(WrittenFile, bool), FileMistake> {
     let tree =
         if syntax == FileSyntax::Today { YamlTree::new(text) } else { YamlTree::without_merges(text) }?;
     // Nearly any text is YAML, and the parser would quote it. It can be a secret that was given by mistake.
     if !tree.value["collections"].is_object() && !tree.value["groups"].is_object() {
-        return Err(r#"expected a JSON object such as {"collections":{}}, or YAML with `collections:` and its entries"#.to_owned());
+        let expected = r#"expected a JSON object such as {"collections":{}}, or YAML with `collections:` and its entries"#;
+        let keys = tree.value.as_object().into_iter().flatten().filter(|(_, value)| !value.is_null());
+        return Err(FileMistake::at(keys.map(|(key, _)| key).take(1), expected));
     }
     Ok((tree.typed(text)?, tree.has_merges))
 }
@@ -270,23 +283,27 @@ pub(super) fn hash(all: &DeclaredFile) -> String {
     hasher.finalize().to_string()
 }
 
-/// Returns the valid parts of a collection, and reports the others.
-fn check(name: &str, written: WrittenCollection, mut report: impl FnMut(String)) -> Declared {
+/// Returns the valid parts of a collection, and reports the others with their keys.
+fn check(name: &str, written: WrittenCollection, mut report: impl FnMut(&[&str], String)) -> Declared {
     let mut declared = Declared { history: written.history, ..Declared::default() };
     if name.starts_with('_') {
-        report("names that begin with _ are reserved for the settings of the mesh".to_owned());
+        report(&[], "names that begin with _ are reserved for the settings of the mesh".to_owned());
         return declared;
     }
     if let Err(mistake) = collection_name(name) {
-        report(mistake);
+        report(&[], mistake);
         return declared;
     }
     if let Some(ttl) = written.ttl {
         if written.history != Some(DeclaredHistory::Latest) {
-            report(r#"a ttl needs "history": "latest""#.to_owned());
+            report(&["ttl"], r#"a ttl needs "history": "latest""#.to_owned());
         }
         let ttl = ttl.as_str().map_or_else(|| ttl.to_string(), str::to_owned);
-        declared.ttl = if ttl == NEVER { Some(ttl) } else { check_ttl(&ttl).map_err(&mut report).ok() };
+        declared.ttl = if ttl == NEVER {
+            Some(ttl)
+        } else {
+            check_ttl(&ttl).map_err(|mistake| report(&["ttl"], mistake)).ok()
+        };
     }
     for (member, age) in AGES.into_iter().zip([written.delete_after, written.purge_after]) {
         let Some(age) = age else { continue };
@@ -295,23 +312,31 @@ fn check(name: &str, written: WrittenCollection, mut report: impl FnMut(String))
             continue;
         }
         if written.history == Some(DeclaredHistory::Latest) {
-            report(format!(r#"{member} needs "history": "full"; use a ttl"#));
+            report(&[member], format!(r#"{member} needs "history": "full"; use a ttl"#));
         }
-        retention[member] = check_age(member, &age).map_err(&mut report).ok().into();
+        retention[member] = check_age(member, &age).map_err(|mistake| report(&[member], mistake)).ok().into();
     }
     for (index, definition) in written.indexes.into_iter().flat_map(|indexes| indexes.0) {
         match Definition::new(name, &index, &without_nulls(&definition)) {
             Ok(definition) => _ = declared.indexes.insert(index, definition.to_json()),
-            Err(error) => report(format!("index {index:?}: {error}")),
+            Err(error) => report(&["indexes", &index], format!("index {index:?}: {error}")),
         }
     }
     match written.schema.as_ref().map(CompiledSchema::new) {
-        Some(Err(error)) => report(error.to_string()),
+        Some(Err(error)) => {
+            let steps = error.pointer().split('/').skip(1);
+            let keys = Vec::from_iter(steps.map(|step| step.replace("~1", "/").replace("~0", "~")));
+            let keys = Vec::from_iter(["schema"].into_iter().chain(keys.iter().map(String::as_str)));
+            report(&keys, error.to_string());
+        }
         _ => declared.schema = written.schema,
     }
     match written.rule.map(|rule| Rule::new(&without_nulls(&rule))).transpose() {
         Ok(rule) => declared.rule = rule.map(|rule| rule.to_json()),
-        Err(error) => report(format!("rule: {error}")),
+        Err(error @ RuleError::Condition { member, .. }) => {
+            report(&["rule", member], format!("rule: {error}"))
+        }
+        Err(error) => report(&["rule"], format!("rule: {error}")),
     }
     declared
 }

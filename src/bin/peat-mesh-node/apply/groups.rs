@@ -65,6 +65,19 @@ impl WrittenGroup {
     }
 }
 
+/// Adds the default of each setting that a body leaves out, so that the group keeps nothing from before.
+pub(super) fn fill_in_defaults(body: &mut Value) {
+    for (key, default) in ["own", "read", "write", "peers"]
+        .map(|list| (list, json!([])))
+        .into_iter()
+        .chain([("sync_interval", json!("off"))])
+    {
+        if body[key].is_null() {
+            body[key] = default;
+        }
+    }
+}
+
 /// Returns the warnings of a change, and one for each list without items that leaves something in place.
 pub(super) fn warnings(group: &str, blank_lists: &[&str], difference: &GroupDifference) -> Vec<String> {
     let kept = blank_lists

@@ -24,9 +24,9 @@ pub(super) struct LocalTarget<'a> {
 }
 
 impl LocalTarget<'_> {
-    /// Carries out a step of a plan without `prune`, which has no deletes.
+    /// Carries out a step of a plan.
     pub(super) async fn carry_out(&self, step: &ApplyStep) -> Result<(), LocalError> {
-        let body = step.body.as_ref().ok_or("only `apply --prune` deletes a setting")?;
+        let Some(body) = &step.body else { return self.delete(&step.setting).await };
         let collection = |name: &str| self.node.collection::<Value>(name);
         match &step.setting {
             ChangedSetting::Group(name) => {
@@ -46,6 +46,23 @@ impl LocalTarget<'_> {
                 collection(name)?.set_retention(policy(body), OlderNodes::Refuse).await?
             }
         };
+        Ok(())
+    }
+
+    pub(super) async fn delete(&self, setting: &ChangedSetting) -> Result<(), LocalError> {
+        let collection = |name: &str| self.node.collection::<Value>(name);
+        match setting {
+            ChangedSetting::Group(name) => self.node.remove_group(name).await?,
+            ChangedSetting::Rule(name) => collection(name)?.delete_rule().await?,
+            ChangedSetting::Schema(name) => collection(name)?.delete_schema().await?,
+            ChangedSetting::Index(name, index) => collection(name)?.delete_index(index).await?,
+            ChangedSetting::Collection(name) => {
+                collection(name)?.configure(CollectionSettings::default()).await?;
+            }
+            ChangedSetting::Retention(name) => {
+                collection(name)?.set_retention(RetentionPolicy::default(), OlderNodes::Refuse).await?;
+            }
+        }
         Ok(())
     }
 

@@ -1,6 +1,7 @@
 //! Lists the steps that give a node what a file names, and what stands in their way.
 
 use std::collections::BTreeSet;
+use std::fmt;
 
 use peat_mesh::checks::{INDEXES_COUNT_MAX, SchemaReview};
 use serde_json::{Value, json};
@@ -28,8 +29,8 @@ pub(super) struct ApplyPlan {
     pub(super) widenings: Vec<String>,
     /// What an admin should know about the groups.
     pub(super) warnings: Vec<String>,
-    /// Why the file cannot be applied.
-    pub(super) refusals: Vec<String>,
+    /// Why the file cannot be applied, each with the setting that causes it.
+    pub(super) refusals: Vec<(ChangedSetting, String)>,
     /// Why it cannot be applied yet.
     pub(super) doubts: Vec<String>,
     /// The settings that the refusals and doubts are about.
@@ -70,6 +71,17 @@ impl ChangedSetting {
         }
     }
 
+    /// Returns the keys that lead to the setting in a file.
+    pub(super) fn keys(&self) -> Vec<&str> {
+        match self {
+            Self::Collection(name) | Self::Retention(name) => vec!["collections", name],
+            Self::Rule(name) => vec!["collections", name, "rule"],
+            Self::Index(name, index) => vec!["collections", name, "indexes", index],
+            Self::Schema(name) => vec!["collections", name, "schema"],
+            Self::Group(name) => vec!["groups", name],
+        }
+    }
+
     /// Returns the route of the setting.
     pub(super) fn path(&self) -> String {
         match self {
@@ -79,6 +91,19 @@ impl ChangedSetting {
             Self::Schema(name) => format!("/schemas/{name}"),
             Self::Retention(name) => format!("/retention/{name}"),
             Self::Group(name) => format!("/groups/{name}"),
+        }
+    }
+}
+
+impl fmt::Display for ChangedSetting {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Collection(name) => write!(f, "collection {name}"),
+            Self::Rule(name) => write!(f, "the rule of {name}"),
+            Self::Index(name, index) => write!(f, "index {name}/{index}"),
+            Self::Schema(name) => write!(f, "the schema of {name}"),
+            Self::Retention(name) => write!(f, "the retention of {name}"),
+            Self::Group(name) => write!(f, "the group {name}"),
         }
     }
 }
@@ -101,6 +126,16 @@ enum ApplyStage {
 }
 
 impl ApplyPlan {
+    /// Returns why the file cannot be applied.
+    pub(super) fn refusal_texts(&self) -> Vec<String> {
+        self.refusals.iter().map(|(_, text)| text.clone()).collect()
+    }
+
+    fn block(&mut self, setting: &ChangedSetting, cause: &str) {
+        self.blocked.insert(setting.clone());
+        self.refusals.push((setting.clone(), format!("{setting} cannot change: {cause}")));
+    }
+
     /// Returns whether a step sets a group, or a rule or a schema that older nodes do not know.
     pub(super) fn needs_new_nodes(&self) -> bool {
         self.steps.iter().any(|step| step.stage == ApplyStage::Group || step.needs_new_nodes())
@@ -146,19 +181,17 @@ pub(super) async fn make<T: ApplyTarget>(
         let [old, new] = [&present, wanted].map(|all| all.get(name).unwrap_or(&nothing));
         planner.settings(node, name, old, new).await?;
         planner.retention(node, name, old.retention.as_ref(), new.retention.as_ref()).await?;
-        let rule = ("rule", ChangedSetting::Rule(name.clone()), [ApplyStage::Rule, ApplyStage::DeleteRule]);
-        let schema = ("schema", ChangedSetting::Schema(name.clone()), [ApplyStage::Schema; 2]);
-        for ((noun, setting, stages), old, new) in
+        let rule = (ChangedSetting::Rule(name.clone()), [ApplyStage::Rule, ApplyStage::DeleteRule]);
+        let schema = (ChangedSetting::Schema(name.clone()), [ApplyStage::Schema; 2]);
+        for ((setting, stages), old, new) in
             [(rule, &old.rule, &new.rule), (schema, &old.schema, &new.schema)]
         {
-            let subject = format!("the {noun} of {name}");
             if let Some(body) = new.as_ref().filter(|body| new != old && setting.needs_new_nodes(body))
                 && let Some(cause) = node.version_refusal(&setting, body, force).await?
             {
-                planner.plan.blocked.insert(setting.clone());
-                planner.plan.refusals.push(format!("{subject} cannot change: {cause}"));
+                planner.plan.block(&setting, &cause);
             }
-            planner.compare(stages, subject, setting, old.as_ref(), new.as_ref());
+            planner.compare(stages, setting, old.as_ref(), new.as_ref());
         }
         if let Some(rule) = new.rule.as_ref().filter(|rule| may_differ(rule)) {
             planner.plan.warnings.extend(node.rule_warnings(name, rule).await?);
@@ -169,13 +202,13 @@ pub(super) async fn make<T: ApplyTarget>(
             planner.plan.notes.push(format!("warning: {name}: {}", SchemaReview::LENIENT));
         }
         if new.schema.is_some() && !node.knows_schemas().await? {
-            planner.plan.refusals.push(format!("this node is too old for the schema of {name}; upgrade it"));
+            let text = format!("this node is too old for the schema of {name}; upgrade it");
+            planner.plan.refusals.push((ChangedSetting::Schema(name.clone()), text));
         }
         for index in BTreeSet::from_iter(new.indexes.keys().chain(old.indexes.keys())) {
-            let subject = format!("index {name}/{index}");
             let setting = ChangedSetting::Index(name.clone(), index.clone());
             let stages = [ApplyStage::Index, ApplyStage::DeleteIndex];
-            planner.compare(stages, subject, setting, old.indexes.get(index), new.indexes.get(index));
+            planner.compare(stages, setting, old.indexes.get(index), new.indexes.get(index));
         }
     }
     for (name, declared) in &file.groups {
@@ -196,16 +229,15 @@ impl ApplyPlanner {
     fn compare(
         &mut self,
         [write, delete]: [ApplyStage; 2],
-        subject: String,
         setting: ChangedSetting,
         old: Option<&Value>,
         new: Option<&Value>,
     ) {
         let (stage, subject) = match (old, new) {
-            (None, Some(new)) => (write, format!("{subject}: {new}")),
-            (Some(old), Some(new)) if old != new => (write, format!("{subject}: {new} (before: {old})")),
-            (Some(old), None) if self.prune => (delete, format!("{subject} (before: {old})")),
-            (Some(_), None) => return self.kept.push(subject),
+            (None, Some(new)) => (write, format!("{setting}: {new}")),
+            (Some(old), Some(new)) if old != new => (write, format!("{setting}: {new} (before: {old})")),
+            (Some(old), None) if self.prune => (delete, format!("{setting} (before: {old})")),
+            (Some(_), None) => return self.kept.push(setting.to_string()),
             _ => return,
         };
         self.plan.steps.push(ApplyStep {
@@ -241,10 +273,7 @@ impl ApplyPlanner {
                 });
             }
             Ok(_) => {}
-            Err(cause) => {
-                self.plan.blocked.insert(setting);
-                self.plan.refusals.push(format!("the group {name} cannot change: {cause}"));
-            }
+            Err(cause) => self.plan.block(&setting, &cause),
         }
         Ok(())
     }
@@ -261,15 +290,13 @@ impl ApplyPlanner {
             return Ok(());
         }
         let setting = ChangedSetting::Retention(name.to_owned());
-        let subject = format!("the retention of {name}");
         if new != old
             && (new.is_some() || self.prune)
             && let Some(cause) = node.retention_refusal(name, new.unwrap_or(&ended)).await?
         {
-            self.plan.blocked.insert(setting.clone());
-            self.plan.refusals.push(format!("{subject} cannot change: {cause}"));
+            self.plan.block(&setting, &cause);
         }
-        self.compare([ApplyStage::Retention; 2], subject, setting, old, new);
+        self.compare([ApplyStage::Retention; 2], setting, old, new);
         Ok(())
     }
 
@@ -295,9 +322,10 @@ impl ApplyPlanner {
         if (history, ttl) == before {
             return Ok(());
         }
+        let setting = ChangedSetting::Collection(name.to_owned());
         let leeway = node.leeway(name, history != before.0).await?;
         if !matches!(leeway, Leeway::Free) && new.history.is_some() {
-            self.plan.blocked.insert(ChangedSetting::Collection(name.to_owned()));
+            self.plan.blocked.insert(setting.clone());
         }
         if matches!(leeway, Leeway::Unsure(_)) && history != before.0 {
             self.plan.undecided.insert(name.to_owned());
@@ -308,12 +336,12 @@ impl ApplyPlanner {
                 history = before.0;
                 self.plan.notes.push(format!("{name} keeps history {}, because it has or had documents", history.as_str()));
             }
-            Leeway::Used => self.plan.refusals.push(format!(
+            Leeway::Used => self.plan.refusals.push((setting.clone(), format!(
                 "{name} has or had documents, so its history cannot change from {} to {}; correct the file, or fill a \
                  new collection with `peat-mesh-node collection copy`",
                 before.0.as_str(),
                 history.as_str()
-            )),
+            ))),
             Leeway::Unsure(reason) => self.plan.doubts.push(format!(
                 "peers can have documents or settings of {name} that this node lacks: {reason}; try later or at \
                  another node. If you are sure, run `peat-mesh-node collection set {name} --history {}{}`",
@@ -321,7 +349,8 @@ impl ApplyPlanner {
                 ttl.map(|ttl| format!(" --ttl {ttl}")).unwrap_or_default()
             )),
             Leeway::Unknown(reason) => {
-                self.plan.refusals.push(format!("the settings of {name} cannot change at this node: {reason}"));
+                let text = format!("the settings of {name} cannot change at this node: {reason}");
+                self.plan.refusals.push((setting.clone(), text));
             }
         }
         if (history, ttl) != before {
@@ -331,7 +360,7 @@ impl ApplyPlanner {
                 stage: ApplyStage::Settings,
                 is_new: false,
                 subject: format!("collection {name}: {} (before: {})", describe(&after), describe(&before)),
-                setting: ChangedSetting::Collection(name.to_owned()),
+                setting,
                 body: Some(after),
             });
         }
@@ -346,11 +375,12 @@ impl ApplyPlanner {
         let created = plan.steps.iter().filter(is_new_index).count();
         let deleted = plan.steps.iter().filter(|step| step.stage == ApplyStage::DeleteIndex).count();
         let total = indexes_count + created - deleted;
-        if created > 0 && total > INDEXES_COUNT_MAX {
+        if let Some(last) = plan.steps.iter().rfind(is_new_index).filter(|_| total > INDEXES_COUNT_MAX) {
             plan.blocked.extend(plan.steps.iter().filter(is_new_index).map(|step| step.setting.clone()));
-            plan.refusals.push(format!(
+            let text = format!(
                 "all collections together can have {INDEXES_COUNT_MAX} indexes, and with this file they would have {total}"
-            ));
+            );
+            plan.refusals.push((last.setting.clone(), text));
         }
         if !kept.is_empty() {
             plan.notes.push(format!("not in the file, and kept without --prune: {}", kept.join(", ")));

@@ -119,13 +119,14 @@ impl FileApplier<'_> {
                 self.tell("serves no documents", vec![cause]);
             }
             Ok(ApplyAttempt::Partial(plan)) if plan.doubts.is_empty() || self.has_waited() => {
+                let causes = [plan.refusal_texts(), plan.doubts].concat();
                 self.held = if is_first { plan.undecided } else { &self.held & &plan.undecided };
                 self.node.report_apply(NOT_APPLIED, &self.held);
                 let effect = match self.held.is_empty() {
                     true => "has only the rest of it",
                     false => "takes no leaves, and no writes to a collection whose history is in doubt",
                 };
-                self.tell(effect, [plan.refusals, plan.doubts].concat());
+                self.tell(effect, causes);
             }
             Ok(_) => {}
             Err(causes) if is_first => self.tell("serves no documents", causes),
@@ -201,7 +202,7 @@ impl FileApplier<'_> {
             return Ok(ApplyAttempt::Starting);
         } else if plan.leaves_unprotected() {
             // Like an invalid file, so that a starting node lets no client in.
-            return Err(plan.refusals.join("; ").into());
+            return Err(plan.refusal_texts().join("; ").into());
         } else {
             for warning in plan.warnings.iter().filter(|_| rest.is_none()) {
                 warn!("{file}: {}", one_line(warning));

@@ -6,6 +6,9 @@ use serde::de::{
     DeserializeOwned, DeserializeSeed, Deserializer, EnumAccess, Error, MapAccess, SeqAccess, Visitor,
 };
 use serde_json::{Map, Value};
+use serde_path_to_error::Segment;
+
+use super::mistake::FileMistake;
 
 /// Most keys and values, with all aliases expanded.
 const VALUES_COUNT_MAX: usize = 250_000;
@@ -15,7 +18,7 @@ const TEXT_BYTES_MAX: usize = 16 * 1024 * 1024;
 const DEPTH_LEVELS_MAX: usize = 100;
 /// Most open brackets. More than the levels, because those in texts without quotes count, too.
 const BRACKETS_COUNT_MAX: usize = 256;
-const MERGE_KEY: &str = "<<";
+pub(super) const MERGE_KEY: &str = "<<";
 
 /// The content of a YAML text.
 pub(crate) struct YamlTree {
@@ -44,15 +47,24 @@ impl YamlTree {
     }
 
     /// Converts the tree of this text. It goes through YAML again, where `90` can be a text, and where a mistake gets its place.
-    pub(super) fn typed<T: DeserializeOwned>(&self, text: &str) -> Result<T, String> {
-        if !self.has_merges {
-            return yaml_serde::from_str(text).map_err(|error| error.to_string());
-        }
-        yaml_serde::to_string(&self.value).and_then(|merged| yaml_serde::from_str(&merged)).map_err(|error| {
+    pub(crate) fn typed<T: DeserializeOwned>(&self, text: &str) -> Result<T, FileMistake> {
+        let merged = self.has_merges.then(|| yaml_serde::to_string(&self.value));
+        let merged = merged.transpose().map_err(|error| error.to_string())?;
+        let source = yaml_serde::Deserializer::from_str(merged.as_deref().unwrap_or(text));
+        serde_path_to_error::deserialize(source).map_err(|failure| {
+            let error = failure.inner();
+            if !self.has_merges {
+                return error.to_string().into();
+            }
+            let keys = failure.path().iter().map_while(|segment| match segment {
+                Segment::Map { key } => Some(key.clone()),
+                Segment::Seq { index } => Some(index.to_string()),
+                _ => None,
+            });
             // The line is not that of the file, but the keys in the message are.
             let line = error.location().map(|at| format!(" at line {} column {}", at.line(), at.column()));
             let message = error.to_string();
-            message.strip_suffix(&line.unwrap_or_default()).unwrap_or(&message).to_owned()
+            FileMistake::at(keys, message.strip_suffix(&line.unwrap_or_default()).unwrap_or(&message))
         })
     }
 }

@@ -69,7 +69,7 @@ impl Strings for ChildEnvironment {
     }
 }
 
-fn create_secret(folder: &Path, file: &Path) -> io::Result<()> {
+pub(crate) fn create_secret(folder: &Path, file: &Path) -> io::Result<()> {
     fs::create_dir_all(folder)?;
     let mut line = FormationSecret::generate().to_text();
     line.push('\n');

@@ -13,7 +13,7 @@ use super::{EnvReader, HOSTNAME_DEFAULT};
 /// The file in the data folder that has the name.
 const NAME_FILE: &str = "hostname";
 /// The folder in the data folder that each node creates.
-pub(super) const STORE_FOLDER: &str = "automerge";
+pub(crate) const STORE_FOLDER: &str = "automerge";
 /// Hex digits that make a common name distinct.
 const SUFFIX_DIGITS: usize = 8;
 /// Names that machines have until their owners choose one.

@@ -1,5 +1,6 @@
 //! A link that logs a browser in, and its QR code for the terminal.
 
+use std::fmt::Display;
 use std::io::{IsTerminal, stdout};
 
 use qrcode::render::unicode::Dense1x2;
@@ -7,15 +8,20 @@ use qrcode::{EcLevel, QrCode};
 use reqwest::Url;
 
 /// Parses the address of the page that a link opens.
-pub(super) fn parse_page(text: &str) -> Result<Url, String> {
+pub(crate) fn parse_page(text: &str) -> Result<Url, String> {
     let is_page = |url: &Url| matches!(url.scheme(), "http" | "https") && url.fragment().is_none();
     let expected = "expected an address without #, such as https://vehicle-7.example.org:8081/";
     Url::parse(text).ok().filter(is_page).ok_or_else(|| expected.to_owned())
 }
 
-/// Returns the link on the first line, and then its QR code. The token is in the fragment, which browsers send to no server.
+/// Returns the link for a page. The token is in the fragment, which browsers send to no server.
+pub(crate) fn login_link(page: impl Display, token: &str) -> String {
+    format!("{page}#token={token}")
+}
+
+/// Returns the link on the first line, and then its QR code.
 pub(super) fn with_code(page: &Url, token: &str) -> String {
-    let link = format!("{page}#token={token}");
+    let link = login_link(page, token);
     // A screen has no stains, and a smaller code is easier to scan.
     let Ok(code) = QrCode::with_error_correction_level(&link, EcLevel::L) else {
         return format!(
