@@ -4,6 +4,14 @@ import type { Status } from 'peat-mesh';
 import { type SubmitEvent, useState } from 'react';
 import { mesh } from './mesh';
 
+function problemOf({ user, error, errorCode }: Status) {
+  if (errorCode === 'offline') return 'You are offline. Logging in needs a connection.';
+  if (errorCode !== 'login') return error;
+  // The node also reports an error to people who haven't tried a link yet.
+  if (error?.includes('needs a token')) return null;
+  return `${user ? 'The server says' : 'That link didn’t work'}: ${error}.`;
+}
+
 export function Login({ status }: { status: Status }) {
   const [failure, setFailure] = useState<string>();
 
@@ -13,10 +21,10 @@ export function Login({ status }: { status: Status }) {
     const link = String(new FormData(event.currentTarget).get('link')).trim();
     event.currentTarget.reset();
     setFailure(undefined);
-    mesh.login(link).catch((error: Error) => setFailure(error.message));
+    mesh.login(link).catch((error: Error) => setFailure(`That link didn’t work: ${error.message}.`));
   }
 
-  const error = failure ?? status.error;
+  const problem = failure ?? problemOf(status);
   return (
     <main className="login card">
       <img src="/icon.svg" alt="" width="56" height="56" />
@@ -32,7 +40,7 @@ export function Login({ status }: { status: Status }) {
         </label>
         <button className="primary">Log in</button>
       </form>
-      {error && <p role="alert" className="notice bad">{error}</p>}
+      {problem && <p role="alert" className="notice bad">{problem}</p>}
       {import.meta.env.DEV && <small><code>npm run dev</code> prints a link for each test user.</small>}
     </main>
   );

@@ -8,10 +8,11 @@ const PROBLEMS: Partial<Record<ErrorCode, string>> = {
   storage: 'This device can’t save your work. Free some space, and reload the app.',
 };
 
-function summarize({ node, upToDate, waiting, refusedDocuments }: Status) {
+function summarize({ node, upToDate, waiting, refusedDocuments, prefetch }: Status) {
   if (!node) return { tone: 'warn', text: waiting > 0 ? `Offline, ${waiting} unsent` : 'Offline' };
   if (refusedDocuments.length > 0) return { tone: 'bad', text: `${refusedDocuments.length} not saved` };
   if (waiting > 0 || !upToDate) return { tone: '', text: 'Syncing' };
+  if (prefetch && !prefetch.complete) return { tone: '', text: `${prefetch.done} of ${prefetch.total} photos` };
   return { tone: 'good', text: 'Up to date' };
 }
 
@@ -21,7 +22,7 @@ export function SyncStatus({ status }: { status: Status }) {
 }
 
 /** Shows what the person has to know. Being offline is normal, so it doesn't count as a problem. */
-export function Problems({ status: { error, errorCode, loginEnds } }: { status: Status }) {
+export function Problems({ status: { error, errorCode, loginEnds, prefetch } }: { status: Status }) {
   // An edit throws if the device can't store it. Handling that here covers every edit in the app.
   const [failure, setFailure] = useState<string>();
   useEffect(() => {
@@ -40,6 +41,7 @@ export function Problems({ status: { error, errorCode, loginEnds } }: { status: 
           Your login ends on {new Date(loginEnds).toLocaleDateString()}. Ask for a new login link.
         </p>
       )}
+      {prefetch?.stopped && <p className="notice warn">Not all photos fit on this device, so some need a connection.</p>}
       {failure && (
         <div role="alert" className="notice bad">
           <p>That didn’t work: {failure}</p>

@@ -1,0 +1,208 @@
+// The template during development. The tests share one app and run in order, as a newcomer would try things.
+
+import assert from 'node:assert/strict';
+import { after } from 'node:test';
+import { becomes, reservePort, until } from '../../js/test/rig.js';
+import { add, button, createApp, enter, field, findChromium, hasStatus, look, photo, rejection, select, showsPhoto, startBrowser, step } from './app-rig.js';
+
+const chromium = findChromium() || process.exit();
+const app = await createApp();
+// Something else on this machine may use Vite's default port.
+const port = await reservePort();
+app.edit('vite.config.ts', (text) => text.replace('plugins:', `server: { port: ${port} },\n  plugins:`));
+let server = await app.serve('dev');
+after(() => server.stop());
+const { gateway, openTab } = await startBrowser(chromium);
+let [anna, ben] = [await openTab(server.links.anna), await openTab(server.links.ben)];
+
+const PUMP = 'Fire pump, hall 2';
+const valueOf = (page, label) => () => field(page, label).inputValue();
+const bothShow = (label, value) => Promise.all([anna, ben].map((page) => becomes(valueOf(page, label), value)));
+/** Cuts a user off from the node. Vite remains reachable, because only the build has a service worker. */
+async function goOffline(name, page) {
+  gateway.cut(name, '/api/');
+  await hasStatus(page, 'Offline');
+}
+
+step("the app's own test passes", async () => {
+  assert.match(await app.npm('test'), /pass 1\n/);
+});
+
+step('the printed links log two users in, side by side in one profile', async () => {
+  for (const [page, user] of [[anna, 'anna inspector'], [ben, 'ben supervisor']]) {
+    await hasStatus(page, 'Up to date');
+    await page.getByRole('banner').getByText(user).waitFor();
+    await page.getByText('No inspections yet').waitFor();
+  }
+  await look(anna, 'empty');
+  for (const [title, score] of [['Loading dock gate', '96'], ['Emergency lights, stairwell B', '71'], ['Forklift 7', '88']]) {
+    await add(ben, title);
+    await enter(field(ben, 'Score'), score);
+    if (score > 80) await field(ben, 'Approved').check();
+  }
+  await add(anna, PUMP);
+  await select(ben, PUMP);
+});
+
+step('two users end with the same data after one has edited offline and reloaded', async () => {
+  await goOffline('anna', anna);
+  await enter(field(anna, 'Notes'), 'Pressure is steady at 8 bar. The seal on the inlet valve should be replaced by spring.');
+  await field(anna, 'Add a photo').setInputFiles(await photo(anna));
+  await showsPhoto(anna);
+  await hasStatus(anna, 'Offline, 3 unsent');
+  await enter(field(ben, 'Score'), '92');
+  await anna.reload();
+  await showsPhoto(anna);
+  await look(anna, 'offline');
+  const notes = await valueOf(anna, 'Notes')();
+  assert.match(notes, /^Pressure/);
+
+  gateway.reconnect('anna');
+  await bothShow('Notes', notes);
+  await bothShow('Score', '92');
+  await showsPhoto(ben);
+  await hasStatus(anna, 'Up to date');
+  await look(anna, 'edit');
+  await anna.evaluate(() => (location.hash = '/'));
+  await look(anna, 'list');
+  await select(anna, PUMP);
+});
+
+step('an edit that breaks the schema stays visible, and can be corrected', async () => {
+  await enter(field(anna, 'Score'), '850');
+  await rejection(anna).getByText('Score must be at most 100.').waitFor();
+  assert.equal(await rejection(anna).getByLabel('Score').inputValue(), '850');
+  await bothShow('Score', '92');
+  await look(anna, 'rejected');
+  await rejection(anna).getByLabel('Score').fill('85');
+  await button(anna, 'Send correction').click();
+  await bothShow('Score', '85');
+  await rejection(anna).waitFor({ state: 'detached' });
+});
+
+step("an inspector's approval is rejected, even when retried, and can be discarded", async () => {
+  const rejectionsCount = () => server.output.split('\n').filter((line) => /anna.*rule/.test(line)).length;
+  await field(anna, 'Approved').click();
+  await rejection(anna).getByText('You don’t have permission').waitFor();
+  await until(() => rejectionsCount() > 0);
+  await look(anna, 'forbidden');
+  await goOffline('anna', anna);
+  await button(anna, 'Try again').click();
+  await hasStatus(anna, 'Offline, 1 unsent');
+  gateway.reconnect('anna');
+  await hasStatus(anna, '1 not saved');
+  await button(anna, 'Discard').click();
+  await hasStatus(anna, 'Up to date');
+  assert.equal(await field(anna, 'Approved').isChecked(), false);
+});
+
+for (const [choice, name, scores] of [['used', /^Use /, ['60', '75']], ['discarded', /^Keep /, ['80', '90']]]) {
+  step(`the losing value of a conflict can be ${choice}`, async () => {
+    await goOffline('anna', anna);
+    await enter(field(anna, 'Score'), scores[0]);
+    await enter(field(ben, 'Score'), scores[1]);
+    await ben.getByText(`Score ${scores[1]}`, { exact: true }).waitFor();
+    gateway.reconnect('anna');
+    for (const page of [anna, ben]) await button(page, name).waitFor();
+    const [winner, loser] = await ben.getByRole('definition').allTextContents();
+    assert.deepEqual([winner, loser].sort(), scores);
+    await look(ben, 'conflict');
+    await button(ben, name).click();
+    for (const page of [anna, ben]) await page.getByText('Conflict').waitFor({ state: 'detached' });
+    await bothShow('Score', choice === 'used' ? loser : winner);
+  });
+}
+
+step('hot reloading loses no input and leaks no connection', async () => {
+  const copiesCount = () => anna.evaluate(async () => Object.values(await navigator.locks.query()).flat().length);
+  await anna.getByLabel('New inspection').fill('Half a tit');
+  await field(anna, 'Notes').fill('');
+  let typed = '';
+  for (const file of ['mesh.ts', 'App.tsx', 'Editor.tsx', 'mesh.ts']) {
+    const mark = `edited after ${typed.length} letters`;
+    let hasRun = false;
+    void anna.waitForEvent('console', (message) => message.text() === mark).then(() => (hasRun = true));
+    app.edit(`src/${file}`, (text) => `${text.replace(/^console\.log.*\n/m, '')}console.log('${mark}');\n`);
+    // Type all the while, until the previous copy is closed.
+    await until(async () => {
+      await anna.keyboard.type('ab');
+      typed += 'ab';
+      return hasRun && (await copiesCount()) === 1;
+    });
+  }
+  await field(anna, 'Notes').blur();
+  await bothShow('Notes', typed);
+  assert.equal(await anna.getByLabel('New inspection').inputValue(), 'Half a tit');
+  await becomes(() => [gateway.syncSockets('anna'), gateway.syncSockets('ben')], [1, 1]);
+  assert.equal(await copiesCount(), 1);
+});
+
+step("the README's three edits add a field that only a supervisor may set", async () => {
+  const [type, input, rule] = [...app.read('README.md').matchAll(/^ +```(?:ts|tsx|yaml)\n +(.*)\n/gm)].map((match) => match[1]);
+  const printed = server.output.length;
+  app.edit('mesh.yaml', (text) => `${text}        ${rule}\n`);
+  await until(() => /rule of inspections/.test(server.output.slice(printed)));
+  app.edit('src/mesh.ts', (text) => text.replace('notes?: string;', `$&\n${type}`));
+  app.edit('src/Editor.tsx', (text) => text.replace('<Photos ', `${input}\n$&`));
+
+  await enter(field(ben, 'Deadline'), 'May');
+  await bothShow('Deadline', 'May');
+  await field(anna, 'Deadline').pressSequentially('be never');
+  await becomes(() => rejection(anna).getByLabel('Deadline').inputValue(), await valueOf(anna, 'Deadline')());
+  await hasStatus(anna, '1 not saved');
+  await until(async () => (await anna.getByText('not sent yet').count()) === 0);
+  await button(anna, 'Discard').click();
+  await bothShow('Deadline', 'May');
+
+  // Inspectors can still create and edit inspections, with and without a deadline.
+  await enter(field(anna, 'Notes'), 'Checked again.');
+  await bothShow('Notes', 'Checked again.');
+  await add(anna, 'Roof ladder');
+  await select(ben, 'Roof ladder');
+});
+
+step('a user can log out, sees why a damaged link fails, and can paste a good one', async () => {
+  anna.once('dialog', (dialog) => dialog.accept());
+  await button(anna, 'Log out').click();
+  await anna.getByRole('heading', { name: 'Log in to Inspections' }).waitFor();
+  await anna.evaluate(async () => {
+    const { mesh } = await import(performance.getEntriesByType('resource').findLast(({ name }) => name.includes('/src/mesh.ts')).name);
+    await new Promise((resolve) => mesh.status(({ needsLogin }) => needsLogin && requestAnimationFrame(resolve)));
+  });
+  assert.equal(await anna.getByRole('alert').count(), 0);
+  await look(anna, 'login');
+  await anna.getByLabel('Login link').fill(server.links.anna.slice(0, -10));
+  await button(anna, 'Log in').click();
+  await anna.getByRole('alert').getByText('That link didn’t work').waitFor();
+  await look(anna, 'login-failed');
+  await anna.getByLabel('Login link').fill(server.links.anna);
+  await button(anna, 'Log in').click();
+  await select(anna, PUMP);
+});
+
+async function restart(script) {
+  await Promise.all([anna.close(), ben.close(), server.stop()]);
+  server = await app.serve(script);
+}
+
+step('links and data survive a restart', async () => {
+  const { links } = server;
+  await restart('dev');
+  assert.deepEqual(server.links, links);
+  // This origin has no copy and no login yet, so both must come from the restarted node.
+  anna = await openTab(links.anna.replace('//anna.', '//other.'));
+  await select(anna, PUMP);
+});
+
+step('the app is empty after a fresh start, although the browser had unsent work', async () => {
+  ben = await openTab(server.links.ben);
+  await select(ben, PUMP);
+  await goOffline('ben', ben);
+  await add(ben, 'Unsent');
+  await restart('fresh');
+  gateway.reconnect('ben');
+  ben = await openTab(server.links.ben);
+  await hasStatus(ben, 'Up to date');
+  await ben.getByText('No inspections yet').waitFor();
+  assert.equal((await ben.evaluate(() => indexedDB.databases())).length, 2, 'the earlier copy is kept');
+});
