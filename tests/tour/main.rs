@@ -40,7 +40,7 @@ const LEFT_OUT: [(&str, &str); 2] = [
 ];
 
 /// What an example can need besides local nodes.
-const NEEDS: [&str; 7] = ["cargo", "docker", "kubernetes", "root", "machines", "postgresql", "nats"];
+const NEEDS: [&str; 8] = ["cargo", "npm", "docker", "kubernetes", "root", "machines", "postgresql", "nats"];
 
 /// The pages of released versions whose examples must still work. The pages of one line run in one session.
 const RELEASED: [(&str, &[&str]); 20] = [
