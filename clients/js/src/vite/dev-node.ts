@@ -41,7 +41,8 @@ const { nodes, startedIn } = (holder[KEY] ??= { nodes: new Map<string, Shared>()
 /** Returns the node that runs in the folder `root`, and starts it if necessary. */
 export async function useNode(root: string, program: string, listener: Listener): Promise<DevNode> {
   // A node that is stopping still locks its folder.
-  await nodes.get(root)?.stopped;
+  const stopped = nodes.get(root)?.stopped;
+  if (stopped) await stopped;
   const shared = nodes.get(root) ?? start(root, program);
   shared.listeners.add(listener);
   const child = await shared.child;

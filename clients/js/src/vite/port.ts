@@ -1,5 +1,6 @@
 // Keeps Vite on one port. The port is part of each origin, so on another port the links would break and the browser's copies be gone.
 
+import { errorMonitor, type EventEmitter } from 'node:events';
 import { readFileSync, writeFileSync } from 'node:fs';
 import type { AddressInfo } from 'node:net';
 import { join } from 'node:path';
@@ -23,9 +24,8 @@ export function keepPort(folder: string, { kind, httpServer, options, chosen, lo
   const port = chosen.port ?? remembered;
   if (port !== undefined) Object.assign(options, { port, strictPort: chosen.strictPort ?? true });
 
-  httpServer.on('error', (error: NodeJS.ErrnoException) => {
-    // Without another listener, Node.js would have thrown the error.
-    if (httpServer.listenerCount('error') === 1) throw error;
+  // Vite then fails by itself, but only says that the port is in use.
+  (httpServer as EventEmitter).on(errorMonitor, (error: NodeJS.ErrnoException) => {
     if (error.code !== 'EADDRINUSE' || !options.strictPort || remembered === undefined) return;
     logger.error(
       `peat-mesh: port ${remembered} is in use, and the login links and the browser's copies of this app depend on it; ` +
