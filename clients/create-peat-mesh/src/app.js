@@ -1,7 +1,7 @@
 // Writes the app: a copy of the template that has our packages in `vendor`.
 
 import { copyFileSync, cpSync, existsSync, mkdirSync, readFileSync, readdirSync, renameSync, rmSync, statSync, writeFileSync } from 'node:fs';
-import { basename, join } from 'node:path';
+import { basename, join, parse, sep } from 'node:path';
 import { fileURLToPath } from 'node:url';
 
 /** @typedef {import('./packages.js').Packages} Packages */
@@ -17,8 +17,8 @@ const NAME_LENGTH_MAX = 214;
  * @param {string} folder An absolute path.
  */
 export function checkFolder(folder) {
-  // Vite and npm read paths as URLs and as patterns, and `:` separates the entries of PATH.
-  const [odd] = /[#?*:%\\]/.exec(folder) ?? [];
+  // Vite reads paths as URLs, and `:` separates the entries of the PATH that npm gives to scripts.
+  const [odd] = /[?:\\]/.exec(folder.slice(parse(folder).root.length).replaceAll(sep, '/')) ?? [];
   if (odd) throw new Error(`the path ${folder} contains "${odd}", which Vite or npm cannot handle; choose another folder`);
   const found = statSync(folder, { throwIfNoEntry: false });
   if (found && !found.isDirectory()) throw new Error(`${folder} is a file; choose another name for the app's folder`);

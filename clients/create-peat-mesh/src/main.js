@@ -69,6 +69,8 @@ try {
   writeApp(folder, packages);
   const steps = [...(folder === process.cwd() ? [] : [`cd ${quoted(given)}`]), 'npm install', 'npm run dev'];
   console.log(`\nCreated your app in ${folder}. To start it, run:\n\n${steps.map((step) => `  ${step}\n`).join('')}`);
+  // The development server works there, and the apostrophe may be in the name of the user's home folder.
+  if (folder.includes("'")) console.warn('Move the app before you run `npm run build`: Workbox cannot build a service worker in a path with an apostrophe.');
 } catch (error) {
   console.error(`create-peat-mesh: ${interruption.signal.aborted ? 'interrupted; no app was created' : /** @type {Error} */ (error).message}`);
   process.exitCode = 1;
