@@ -1,13 +1,16 @@
 //! The static files of an app, at all paths that are not the node's own. Clients need no token for them.
 
-use std::io;
+use std::fs::File;
+use std::io::{self, Read as _};
 use std::path::Path;
+use std::sync::Arc;
 
 use axum::body::Body;
 use axum::extract::Request;
 use axum::http::request::Parts;
 use axum::http::{HeaderMap, HeaderValue, Method, StatusCode, Uri, header};
 use axum::response::{IntoResponse, Response};
+use peat_mesh_runtime::tasks::spawn_blocking;
 use percent_encoding::percent_decode_str;
 use tower_http::services::ServeDir;
 
@@ -16,20 +19,40 @@ use crate::error::ApiError;
 
 /// The first parts of the paths of the node.
 const RESERVED: [&str; 3] = ["api", "console", "metrics"];
+/// Largest file whose content is part of its tag, in bytes. Each request for such a file reads it once more.
+const HASHED_BYTES_MAX: u64 = 256 * 1024;
 
 /// A folder whose files are public.
 #[derive(Debug, Clone)]
-pub(crate) struct AppFiles(ServeDir);
+pub(crate) struct AppFiles {
+    folder: Arc<Path>,
+    service: ServeDir,
+}
 
 impl AppFiles {
     /// Checks that the folder can be read. Each request reads it again, so files can change while the node runs.
     pub(crate) fn open(folder: &Path) -> io::Result<Self> {
         std::fs::read_dir(folder)?;
-        Ok(Self(ServeDir::new(folder)))
+        Ok(Self { folder: folder.into(), service: ServeDir::new(folder) })
+    }
+
+    /// Returns the hash of a small file. Two releases of `index.html` or of a service worker usually have the same length, and
+    /// in a reproducible build also the same date, so without this hash browsers would never get an update.
+    async fn content_hash(&self, path: &str) -> Option<blake3::Hash> {
+        let index = if path.ends_with('/') { "index.html" } else { "" };
+        let file = self.folder.join(format!("{}{index}", path.trim_start_matches('/')));
+        let hash = spawn_blocking(move || {
+            file.metadata().ok().filter(|found| found.is_file() && found.len() <= HASHED_BYTES_MAX)?;
+            let content = File::open(file).ok()?.take(HASHED_BYTES_MAX);
+            Some(blake3::Hasher::new().update_reader(content).ok()?.finalize())
+        });
+        hash.await.ok()?
     }
 
     /// Returns the response with a file; `None` if there is none, or if it cannot be read.
     async fn read(&mut self, head: &Parts, uri: Uri) -> Option<Response> {
+        // First, because a client that got old content with the tag of a newer one would keep it.
+        let hash = self.content_hash(&percent_decode_str(uri.path()).decode_utf8_lossy()).await;
         let mut request = Request::from_parts(head.clone(), ());
         *request.uri_mut() = uri;
         // A file that goes back to an older version has changed, too. So only the tag counts.
@@ -38,8 +61,9 @@ impl AppFiles {
         if head.headers.contains_key(header::IF_RANGE) {
             request.headers_mut().remove(header::RANGE);
         }
-        let response = self.0.try_call(request).await.ok()?;
-        (response.status() != StatusCode::NOT_FOUND).then(|| response.map(Body::new))
+        let response = self.service.try_call(request).await.ok()?;
+        (response.status() != StatusCode::NOT_FOUND)
+            .then(|| revalidated(response.map(Body::new), hash, &head.headers))
     }
 }
 
@@ -65,7 +89,7 @@ pub(crate) async fn serve(mut files: AppFiles, request: Request) -> Result<Respo
     if found.is_none() && is_page(&path, &head.headers) {
         found = files.read(&head, Uri::from_static("/")).await;
     }
-    Ok(revalidated(found.ok_or_else(missing)?, &head.headers))
+    found.ok_or_else(missing)
 }
 
 /// Returns whether a browser opens a page such as `/orders/17`, which the router of the app shows.
@@ -75,10 +99,11 @@ fn is_page(path: &str, headers: &HeaderMap) -> bool {
 }
 
 /// Makes browsers ask for the file each time, and leaves out the body if they have it.
-fn revalidated(mut response: Response, request: &HeaderMap) -> Response {
+fn revalidated(mut response: Response, content: Option<blake3::Hash>, request: &HeaderMap) -> Response {
     if response.status() == StatusCode::OK {
         let facts = [header::LAST_MODIFIED, header::CONTENT_LENGTH].map(|name| response.headers().get(name));
-        let facts: Vec<&[u8]> = facts.into_iter().flatten().map(HeaderValue::as_bytes).collect();
+        let mut facts: Vec<&[u8]> = facts.into_iter().flatten().map(HeaderValue::as_bytes).collect();
+        facts.extend(content.as_ref().map(blake3::Hash::as_slice));
         let tag = format!("W/\"{}\"", &blake3::hash(&facts.concat()).to_hex()[..16]);
         if request.get(header::IF_NONE_MATCH).is_some_and(|known| *known == tag) {
             response = StatusCode::NOT_MODIFIED.into_response();

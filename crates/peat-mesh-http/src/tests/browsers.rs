@@ -54,6 +54,23 @@ async fn files_of_an_app_are_public_and_nothing_else() {
     assert_eq!(again().await.status, 304);
     fs::File::open(folder.join("sw.js")).unwrap().set_modified(std::time::UNIX_EPOCH).unwrap();
     assert_eq!(again().await.status, 200, "an older version is back");
+
+    // Reproducible builds give each file the same date, and a new release often has the same length.
+    for (path, file) in [("/sw.js", "sw.js"), ("/", "index.html"), ("/orders/17", "index.html")] {
+        let release = |text: &str| {
+            fs::write(folder.join(file), text).unwrap();
+            fs::File::open(folder.join(file)).unwrap().set_modified(std::time::UNIX_EPOCH).unwrap();
+        };
+        release("one");
+        let first = page(path).await;
+        release("two");
+        let request = Request::get(path).header("accept", "text/html");
+        assert_eq!(
+            rig.send(request.header("if-none-match", first.header("etag")), "").await.text,
+            "two",
+            "{path}"
+        );
+    }
 }
 
 #[tokio::test]
