@@ -8,7 +8,7 @@ import { useNode } from './vite/dev-node.js';
 import { linkLines } from './vite/links.js';
 import { keepPort, type Listening } from './vite/port.js';
 import { PRIVATE_PATH, rejectPrivateModule, rejectPrivateUrls } from './vite/private-folder.js';
-import { proxyTo } from './vite/proxy.js';
+import { proxyTo, respondWhile } from './vite/proxy.js';
 
 export interface PluginOptions {
   /** The path of `peat-mesh-node`, relative to Vite's root. Default: the binary in the npm package for this platform, or else the one on `PATH`. */
@@ -34,10 +34,15 @@ export function peatMesh(options: PluginOptions = {}): Plugin {
     function printLinks(): void {
       if (httpServer?.listening && server.resolvedUrls) logger.info(linkLines(node.report(), server.resolvedUrls, kind === 'preview').join('\n'));
     }
+    let isDead = false;
     const node = await useNode(root, options.program === undefined ? findProgram(root) : resolve(root, options.program), {
       onUsers: printLinks,
-      onDeath: (cause) => logger.error(`peat-mesh: ${cause}. The app is offline until you restart Vite.`),
+      onDeath(cause) {
+        isDead = true;
+        logger.error(`peat-mesh: the app is offline until you restart Vite, because ${cause}`);
+      },
     });
+    server.middlewares.use(respondWhile(() => isDead));
     const { close, printUrls } = server;
     server.close = () => close.call(server).finally(node.release);
     // A restart closes the old server without calling `close`.

@@ -10,9 +10,9 @@ import { PACKAGE, PROGRAMS, folder, reservePort, until } from './rig.js';
 export const usersFile = (...names) =>
   JSON.stringify({ users: Object.fromEntries(names.map((name) => [name, { roles: ['crew'], read: ['ships'], write: ['ships'] }])) });
 
-/** Returns the text of a config. `settings` is JavaScript for further properties. */
-export const configFile = (settings = '') =>
-  `import { peatMesh } from 'peat-mesh/vite';\nexport default { plugins: [peatMesh({ program: 'node.sh' })], ${settings} };\n`;
+/** Returns the text of a config. Both arguments are JavaScript, for further properties and further plugins. */
+export const configFile = (settings = '', plugins = '') =>
+  `import { peatMesh } from 'peat-mesh/vite';\nexport default { plugins: [peatMesh({ program: 'node.sh' }), ${plugins}], ${settings} };\n`;
 
 /** Creates an app with the users Anna and Ben. Its node records each start. */
 export function createApp(files = {}) {

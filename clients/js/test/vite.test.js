@@ -77,8 +77,7 @@ test('proxy passes sync, events, files and the console, but not the files of the
   const vite = await serve(t, createApp({ 'api.js': 'export const own = 1;' }));
   const phones = [];
   for (const link of vite.links.slice(0, 2)) {
-    const mesh = await open({ nodes: [vite.url], token: () => tokenOf(link), keep: { ships: 'true' }, name: folder() });
-    phones.push(mesh);
+    phones.push(await open({ nodes: [vite.url], token: () => tokenOf(link), keep: { ships: 'true' }, name: folder() }));
   }
   try {
     const [anna, ben] = phones.map((mesh) => mesh.collection('ships'));
@@ -187,7 +186,10 @@ test('port of the first start is kept, and Vite fails instead of moving', async 
 });
 
 test('--fresh applies once, and restarts of Vite keep the node even if the config is broken', async (t) => {
-  const app = createApp();
+  // The test asks for each restart, because Vite's watcher can drop a change that closely follows another.
+  const restarter = "{ name: 'restarter', configureServer(server) { server.middlewares.use('/restart', (_, response) => response.end(() => server.restart())); } }";
+  const config = (plugin = '') => configFile('server: { watch: null }', `${restarter}, ${plugin}`);
+  const app = createApp({ 'vite.config.js': config() });
   const before = await serve(t, app);
   await sendAsUser(before, 'PUT');
   const oldName = await copyName(before);
@@ -197,18 +199,22 @@ test('--fresh applies once, and restarts of Vite keep the node even if the confi
   const name = await copyName(vite);
   assert.notEqual(name, oldName);
   assert.equal((await sendAsUser(vite, 'PUT')).status, 201);
-  app.write('vite.config.js', configFile().replace('})]', "}), { name: 'broken', configureServer() { throw new Error('no'); } }]"));
+  app.write('vite.config.js', config("{ name: 'broken', configureServer() { throw new Error('no'); } }"));
+  await send(vite, '/restart');
   await vite.prints(/restart failed/);
   assert.equal((await sendAsUser(vite, 'GET')).status, 200);
-  app.write('vite.config.js', configFile());
+  app.write('vite.config.js', config());
+  await send(vite, '/restart');
   await vite.prints(/server restarted/);
   assert.deepEqual([(await sendAsUser(vite, 'GET')).status, await copyName(vite), app.starts().length], [200, name, 2]);
 
   process.kill(app.starts()[1], 'SIGKILL');
-  await vite.prints(/has ended with SIGKILL.*restart Vite/);
-  app.write('vite.config.js', configFile('appType: "spa"'));
+  await vite.prints(/restart Vite.*has ended with SIGKILL/);
+  assert.equal((await sendAsUser(vite, 'GET')).status, 502);
+  await send(vite, '/restart');
   await vite.prints(/SIGKILL.*server restarted/s);
   assert.deepEqual([(await sendAsUser(vite, 'GET')).status, await copyName(vite), app.starts().length], [200, name, 3]);
+  assert.doesNotMatch(vite.output(), /proxy error/);
 });
 
 for (const signal of ['SIGINT', 'SIGTERM', 'SIGKILL']) {

@@ -3,7 +3,6 @@
 
 import { unescape } from 'node:querystring';
 import type { Connect } from 'vite';
-import { NODE_PATHS } from './proxy.js';
 
 /** Matches the folder and everything in it. Some file systems ignore case. */
 export const PRIVATE_PATH = /(^|[/\\])\.peat-mesh([/\\]|$)/iu;
@@ -12,8 +11,7 @@ const REASON = 'peat-mesh: Vite does not serve .peat-mesh, because that folder c
 
 /** Covers static files, which Vite serves without asking plugins. */
 export const rejectPrivateUrls: Connect.NextHandleFunction = (request, response, next) => {
-  const url = request.url ?? '';
-  if (NODE_PATHS.test(url) || !PRIVATE_PATH.test(decoded(url))) return next();
+  if (!PRIVATE_PATH.test(decoded(request.url ?? ''))) return next();
   response.writeHead(403, { 'content-type': 'text/plain' }).end(REASON);
 };
 

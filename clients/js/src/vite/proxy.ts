@@ -1,9 +1,9 @@
 // Serves the node's API and console on the origin of the app.
 
-import type { ProxyOptions } from 'vite';
+import type { Connect, ProxyOptions } from 'vite';
 
 /** A plain prefix would also take files of the app, such as `/api.ts`. */
-export const NODE_PATHS = /^\/(api|console)([/?]|$)/;
+const NODE_PATHS = /^\/(api|console)([/?]|$)/;
 
 export function proxyTo(target: string): Record<string, ProxyOptions> {
   return {
@@ -19,4 +19,9 @@ export function proxyTo(target: string): Record<string, ProxyOptions> {
       },
     },
   };
+}
+
+/** Responds for a node that has died. The proxy would log a stack trace for each retry of the app, and bury the message about the node. */
+export function respondWhile(isDead: () => boolean): Connect.NextHandleFunction {
+  return (request, response, next) => (isDead() && NODE_PATHS.test(request.url ?? '') ? response.writeHead(502).end() : next());
 }
