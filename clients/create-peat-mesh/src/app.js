@@ -1,6 +1,6 @@
 // Writes the app: a copy of the template that has our packages in `vendor`.
 
-import { copyFileSync, cpSync, existsSync, mkdirSync, readFileSync, readdirSync, renameSync, rmSync, statSync, writeFileSync } from 'node:fs';
+import { copyFileSync, cpSync, mkdirSync, readFileSync, readdirSync, renameSync, rmSync, statSync, writeFileSync } from 'node:fs';
 import { basename, join, parse, sep } from 'node:path';
 import { fileURLToPath } from 'node:url';
 
@@ -74,9 +74,7 @@ function writeManifests(folder, { client, nodes }) {
   });
 
   // The lock file gives the app the versions that the template was tested with. `npm install` adds our packages to it.
-  const lockFile = join(folder, 'package-lock.json');
-  if (!existsSync(lockFile)) return;
-  rewrite(lockFile, (lock) => {
+  rewrite(join(folder, 'package-lock.json'), (lock) => {
     lock.name = lock.packages[''].name = name;
     delete lock.packages[''].dependencies['peat-mesh'];
     for (const path of Object.keys(lock.packages)) {

@@ -2,7 +2,7 @@
 
 import { spawn } from 'node:child_process';
 import { chmodSync, copyFileSync, mkdirSync, statSync, writeFileSync } from 'node:fs';
-import { join } from 'node:path';
+import { basename, join } from 'node:path';
 
 /**
  * @typedef {object} Build
@@ -54,9 +54,10 @@ export async function compileNode(clone, { signal }) {
  * Returns the path of a tarball with this binary.
  * @param {string} program
  * @param {string} version
+ * @param {string[]} licenses The files with the licenses of the binary.
  * @param {Build} build
  */
-export async function packNode(program, version, { work, signal }) {
+export async function packNode(program, version, licenses, { work, signal }) {
   console.log('Packing the node…');
   const bin = join(work, 'package/bin');
   mkdirSync(bin, { recursive: true });
@@ -74,8 +75,10 @@ export async function packNode(program, version, { work, signal }) {
     preferUnplugged: true,
   };
   writeFileSync(join(work, 'package/package.json'), `${JSON.stringify(manifest, null, 2)}\n`);
+  for (const file of licenses) copyFileSync(file, join(work, 'package', basename(file)));
+  const files = ['package.json', 'bin/peat-mesh-node', ...licenses.map((file) => basename(file))];
   const tarball = `${NODE_PACKAGE}-${version}.tgz`;
-  await run('tar', ['-czf', tarball, 'package/package.json', 'package/bin/peat-mesh-node'], { cwd: work, signal });
+  await run('tar', ['-czf', tarball, ...files.map((file) => `package/${file}`)], { cwd: work, signal });
   return join(work, tarball);
 }
 

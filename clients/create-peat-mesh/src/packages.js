@@ -13,6 +13,8 @@ import { NODE_PACKAGE, compileNode, packClient, packNode } from './build.js';
 
 const CREATOR = fileURLToPath(new URL('..', import.meta.url));
 const CLONE = resolve(CREATOR, '../..');
+const IS_IN_CLONE = CREATOR === join(CLONE, 'clients/create-peat-mesh/') && existsSync(join(CLONE, 'Cargo.toml'));
+const LICENSES = [join(CREATOR, 'LICENSE'), ...(IS_IN_CLONE ? [join(CLONE, 'THIRD-PARTY-NOTICES')] : [])];
 /** @type {string} */
 const VERSION = JSON.parse(readFileSync(join(CREATOR, 'package.json'), 'utf8')).version;
 
@@ -24,15 +26,15 @@ export async function gatherPackages({ packages, program, ...build }) {
   if (program !== undefined && !statSync(program, { throwIfNoEntry: false })?.isFile()) {
     throw new Error(`${resolve(program)} is not a file; give --program the path of a peat-mesh-node binary`);
   }
-  if (packages === undefined && CREATOR === join(CLONE, 'clients/create-peat-mesh/') && existsSync(join(CLONE, 'Cargo.toml'))) {
+  if (packages === undefined && IS_IN_CLONE) {
     // The quick step comes first, so that its failure doesn't waste the long one.
     const client = await packClient(CLONE, VERSION, build);
-    return { client, nodes: { [NODE_PACKAGE]: await packNode(program ?? (await compileNode(CLONE, build)), VERSION, build) } };
+    return { client, nodes: { [NODE_PACKAGE]: await packNode(program ?? (await compileNode(CLONE, build)), VERSION, LICENSES, build) } };
   }
 
   const folder = resolve(packages ?? folderOfOwnTarball());
   const found = packagesIn(folder);
-  if (program !== undefined) found.nodes[NODE_PACKAGE] = await packNode(program, VERSION, build);
+  if (program !== undefined) found.nodes[NODE_PACKAGE] = await packNode(program, VERSION, LICENSES, build);
   if (!found.nodes[NODE_PACKAGE]) {
     throw new Error(`${folder} has no ${NODE_PACKAGE}-${VERSION}.tgz; put that package there, or name a binary for this machine with --program`);
   }

@@ -62,7 +62,7 @@ function createClone() {
   const creator = `${clone}/clients/create-peat-mesh`;
   cpSync(CREATOR, creator, { recursive: true, filter: (path) => !['node_modules', '.peat-mesh'].includes(basename(path)) });
   for (const file of LEFTOVERS) write(`${creator}/template/${file}`, '');
-  write(`${clone}/Cargo.toml`, '');
+  for (const file of ['Cargo.toml', 'THIRD-PARTY-NOTICES']) write(`${clone}/${file}`, '');
   write(`${clone}/clients/js/package.json`, { name: 'peat-mesh', version, scripts: { build: 'echo > built.js' } });
   write(`${clone}/clients/js/package-lock.json`, { name: 'peat-mesh', version, lockfileVersion: 3, packages: { '': { name: 'peat-mesh', version } } });
   return { clone, creator };
