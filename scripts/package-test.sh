@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
 # Installs the packages of scripts/package.sh in temporary folders, runs the demo from the wheel and from the npm package, and syncs
 # documents between an x86-64 and an ARM64 node. With the argument amd64 or arm64, tests only these packages.
+# The clients must start a node from these packages, and create-peat-mesh must find them.
 # Needs curl, Python 3.10 with venv, Node.js 20.19, and QEMU for the other architecture (Debian: qemu-user).
 # A program that claims to start with the oldest glibc runs with that one, which micromamba installs below target/.
 set -euo pipefail
@@ -62,7 +63,7 @@ check_foreign_packages() {
 }
 
 check_native_packages() {
-    local python=$work/venv/bin/python client=$repository/clients/js program
+    local python=$work/venv/bin/python program
     "$python" -m pip install --quiet --no-index "$wheel"
     npm install --prefix "$root/app" --offline --ignore-scripts "$tarball" >>"$work/npm.log"
     for program in "$work/venv/bin/peat-mesh-node" "$root/app/node_modules/.bin/peat-mesh-node"; do
@@ -72,14 +73,15 @@ check_native_packages() {
     done
 
     # Without PATH, the clients can find the program only in these packages.
-    "$python" -m pip install --quiet "$repository/clients/python"
+    "$python" -m pip install --quiet ./peat_mesh-*.whl
     env -C "$root" PATH=/nowhere "$python" -c 'import peat_mesh; peat_mesh.start_node().close()'
-    [ "$client/node_modules/.package-lock.json" -nt "$client/package-lock.json" ] || npm ci --prefix "$client" >>"$work/npm.log"
-    env -C "$client" npm pack --pack-destination "$root" >>"$work/npm.log"
-    npm install --prefix "$root/app" --prefer-offline "$root"/peat-mesh-[0-9]*.tgz >>"$work/npm.log"
+    npm install --prefix "$root/app" --prefer-offline "$PWD"/peat-mesh-[0-9]*.tgz >>"$work/npm.log"
     grep -q '^@noble/hashes ' "$root/app/node_modules/peat-mesh/dist/THIRD-PARTY-NOTICES"
     env -C "$root/app" PATH=/nowhere "$(node -p process.execPath)" --input-type=module \
         -e "import { startNode } from 'peat-mesh/local-node'; await (await startNode()).close();"
+
+    npx --yes --offline --cache "$root/npx" "file:$(realpath -e create-peat-mesh-*.tgz)" "$root/created" >>"$work/npm.log"
+    cmp "$root/created/vendor/${tarball##*/}" "$tarball"
 }
 
 python3 -m venv "$work/venv"

@@ -27,6 +27,7 @@ jobs:
           has Cargo.toml "version = \"$version\""
           has clients/python/pyproject.toml "version = \"$version\""
           has clients/js/package.json "  \"version\": \"$version\","
+          has clients/create-peat-mesh/package.json "  \"version\": \"$version\","
           has deploy/Dockerfile "ARG VERSION=$version"
           has deploy/helm/peat-mesh/Chart.yaml "version: $version"
           has deploy/helm/peat-mesh/Chart.yaml "appVersion: \"$version\""
@@ -56,7 +57,8 @@ jobs:
       - uses: actions/upload-artifact@v4
         with:
           name: release-programs-${{ matrix.architecture }}
-          path: target/packages/peat*
+          # Only the node's packages, because the job `clients` uploads the others.
+          path: target/packages/peat?mesh?node*
           if-no-files-found: error
 
   # Debian 10 has glibc 2.28, and this image of it has npm.
@@ -117,19 +119,11 @@ jobs:
       - uses: actions/setup-node@v5
         with:
           node-version: 20
-      - name: Build the Python package
-        run: |
-          python3 -m venv target/venv
-          target/venv/bin/pip wheel --no-deps --wheel-dir target/packages ./clients/python
-      - name: Build the npm package
-        working-directory: clients/js
-        run: |
-          npm ci --no-audit --no-fund
-          npm pack --pack-destination ../../target/packages
+      - run: scripts/package.sh clients
       - uses: actions/upload-artifact@v4
         with:
           name: release-clients
-          path: target/packages
+          path: target/packages/*peat*
           if-no-files-found: error
 
   draft:
@@ -148,7 +142,7 @@ jobs:
           GH_TOKEN: ${{ github.token }}
           GH_REPO: ${{ github.repository }}
         run: |
-          sha256sum peat* >SHA256SUMS
+          sha256sum -- *peat* >SHA256SUMS
           changelog=$GITHUB_SERVER_URL/$GITHUB_REPOSITORY/blob/$GITHUB_REF_NAME/CHANGELOG.md
           gh release create "$GITHUB_REF_NAME" --draft --verify-tag --title "${GITHUB_REF_NAME#v}" \
-            --notes "Read the [changelog]($changelog) before you upgrade." peat* SHA256SUMS
+            --notes "Read the [changelog]($changelog) before you upgrade." ./*peat* SHA256SUMS
