@@ -2,7 +2,7 @@
 # While `npm run dev` runs, your changes apply as soon as you save.
 collections:
   inspections:
-    # What a valid inspection looks like, as a JSON Schema. To see it work, enter a score of 101.
+    # What a valid inspection looks like, as a JSON Schema. To see it work, enter a score of -5.
     schema:
       type: object
       required: [title]

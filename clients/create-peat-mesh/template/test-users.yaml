@@ -1,4 +1,4 @@
-# `npm run dev` prints a login link for each of these users. A production node never reads this file.
+# `npm run dev` prints a login link for each of these users. Production never reads this file.
 # `read` and `write` list collections, and the rules in mesh.yaml can check the roles.
 users:
   anna:

@@ -138,6 +138,7 @@ export async function startBrowser(executablePath) {
   profile.setDefaultTimeout(WAIT_MS_MAX);
   const errors = [];
   profile.on('weberror', (thrown) => errors.push(thrown.error()));
+  profile.on('console', (message) => appendLog('browser', `${message.page()?.url()}: ${message.text()}\n`));
   after(() => browser.close().then(() => assert.deepEqual(errors, [])));
   async function openTab(address) {
     const page = await profile.newPage();

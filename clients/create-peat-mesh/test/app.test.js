@@ -9,7 +9,7 @@ const chromium = findChromium() || process.exit();
 const app = await createApp();
 // Something else on this machine may use Vite's default port.
 const port = await reservePort();
-app.edit('vite.config.ts', (text) => text.replace('plugins:', `server: { port: ${port} },\n  plugins:`));
+app.edit('vite.config.ts', (text) => text.replace('plugins:', `server: { port: ${port} },\n  preview: { port: ${port} },\n  plugins:`));
 let server = await app.serve('dev');
 after(() => server.stop());
 const { gateway, openTab } = await startBrowser(chromium);
@@ -69,9 +69,13 @@ step('two users end with the same data after one has edited offline and reloaded
 });
 
 step('an edit that breaks the schema stays visible, and can be corrected', async () => {
-  await enter(field(anna, 'Score'), '850');
-  await rejection(anna).getByText('Score must be at most 100.').waitFor();
-  assert.equal(await rejection(anna).getByLabel('Score').inputValue(), '850');
+  await field(anna, 'Score').selectText();
+  await anna.keyboard.type('-85');
+  await field(anna, 'Score').blur();
+  await rejection(anna).waitFor();
+  await anna.getByText('not sent yet').waitFor({ state: 'detached' });
+  await rejection(anna).getByText('Score must be at least 0.').waitFor();
+  await becomes(() => rejection(anna).getByLabel('Score').inputValue(), '-85');
   await bothShow('Score', '92');
   await look(anna, 'rejected');
   await rejection(anna).getByLabel('Score').fill('85');
@@ -113,6 +117,24 @@ for (const [choice, name, scores] of [['used', /^Use /, ['60', '75']], ['discard
   });
 }
 
+step('a rejected new inspection can be corrected, and its title remains text', async () => {
+  await anna.getByLabel('New inspection').fill('x'.repeat(101));
+  await button(anna, /^Add$/).click();
+  await rejection(anna).getByLabel('Title').fill('<b>Boiler</b>');
+  await button(anna, 'Send correction').click();
+  await select(ben, '<b>Boiler</b>');
+  for (const page of [anna, ben]) await select(page, PUMP);
+});
+
+/** Runs in a page. A test can type faster than a slow disk stores the letters, and `open` would then never get its turn. */
+async function waitForStorage() {
+  const resultOf = (request) => new Promise((resolve) => (request.onsuccess = () => resolve(request.result)));
+  const database = await resultOf(indexedDB.open((await indexedDB.databases())[0].name));
+  const [name] = database.objectStoreNames;
+  await resultOf(database.transaction(name).objectStore(name).get('none'));
+  database.close();
+}
+
 step('hot reloading loses no input and leaks no connection', async () => {
   const copiesCount = () => anna.evaluate(async () => Object.values(await navigator.locks.query()).flat().length);
   await anna.getByLabel('New inspection').fill('Half a tit');
@@ -127,6 +149,7 @@ step('hot reloading loses no input and leaks no connection', async () => {
     await until(async () => {
       await anna.keyboard.type('ab');
       typed += 'ab';
+      await anna.evaluate(waitForStorage);
       return hasRun && (await copiesCount()) === 1;
     });
   }
@@ -134,7 +157,7 @@ step('hot reloading loses no input and leaks no connection', async () => {
   await bothShow('Notes', typed);
   assert.equal(await anna.getByLabel('New inspection').inputValue(), 'Half a tit');
   await becomes(() => [gateway.syncSockets('anna'), gateway.syncSockets('ben')], [1, 1]);
-  assert.equal(await copiesCount(), 1);
+  await becomes(copiesCount, 1);
 });
 
 step("the README's three edits add a field that only a supervisor may set", async () => {
@@ -150,7 +173,7 @@ step("the README's three edits add a field that only a supervisor may set", asyn
   await field(anna, 'Deadline').pressSequentially('be never');
   await becomes(() => rejection(anna).getByLabel('Deadline').inputValue(), await valueOf(anna, 'Deadline')());
   await hasStatus(anna, '1 not saved');
-  await until(async () => (await anna.getByText('not sent yet').count()) === 0);
+  await anna.getByText('not sent yet').waitFor({ state: 'detached' });
   await button(anna, 'Discard').click();
   await bothShow('Deadline', 'May');
 
@@ -165,6 +188,7 @@ step('a user can log out, sees why a damaged link fails, and can paste a good on
   anna.once('dialog', (dialog) => dialog.accept());
   await button(anna, 'Log out').click();
   await anna.getByRole('heading', { name: 'Log in to Inspections' }).waitFor();
+  // The node's answer to a request without a token must not show as a failed login.
   await anna.evaluate(async () => {
     const { mesh } = await import(performance.getEntriesByType('resource').findLast(({ name }) => name.includes('/src/mesh.ts')).name);
     await new Promise((resolve) => mesh.status(({ needsLogin }) => needsLogin && requestAnimationFrame(resolve)));
@@ -180,29 +204,50 @@ step('a user can log out, sees why a damaged link fails, and can paste a good on
   await select(anna, PUMP);
 });
 
-async function restart(script) {
-  await Promise.all([anna.close(), ben.close(), server.stop()]);
-  server = await app.serve(script);
-}
-
-step('links and data survive a restart', async () => {
+step('links, data and edits that were made in between survive a restart', async () => {
   const { links } = server;
-  await restart('dev');
+  await select(ben, PUMP);
+  await server.stop();
+  for (const [page, label, value] of [[anna, 'Notes', 'Written while stopped.'], [ben, 'Score', '99']]) {
+    await hasStatus(page, 'Offline');
+    await enter(field(page, label), value);
+    await hasStatus(page, 'Offline, 1 unsent');
+  }
+  server = await app.serve('dev');
   assert.deepEqual(server.links, links);
+  await bothShow('Notes', 'Written while stopped.');
+  await bothShow('Score', '99');
+  await anna.close();
   // This origin has no copy and no login yet, so both must come from the restarted node.
   anna = await openTab(links.anna.replace('//anna.', '//other.'));
   await select(anna, PUMP);
 });
 
 step('the app is empty after a fresh start, although the browser had unsent work', async () => {
+  await ben.close();
   ben = await openTab(server.links.ben);
   await select(ben, PUMP);
   await goOffline('ben', ben);
   await add(ben, 'Unsent');
-  await restart('fresh');
+  await hasStatus(ben, 'Offline, 1 unsent');
+  await Promise.all([anna.close(), ben.close(), server.stop()]);
+  server = await app.serve('fresh');
   gateway.reconnect('ben');
   ben = await openTab(server.links.ben);
   await hasStatus(ben, 'Up to date');
   await ben.getByText('No inspections yet').waitFor();
   assert.equal((await ben.evaluate(() => indexedDB.databases())).length, 2, 'the earlier copy is kept');
+});
+
+step('the app with the new field builds, and its preview starts after Vite has stopped', async () => {
+  await Promise.all([ben.close(), server.stop()]);
+  await app.npm('run', 'build');
+  server = await app.serve('preview');
+  anna = await openTab(server.links.anna);
+  await add(anna, PUMP);
+  await anna.waitForFunction(() => navigator.serviceWorker.controller?.state === 'activated');
+  await server.stop();
+  await anna.reload();
+  await hasStatus(anna, 'Offline');
+  await field(anna, 'Deadline').waitFor();
 });

@@ -29,7 +29,7 @@ let node = await startNode('production', variables);
 after(() => node.stop());
 const { gateway, profile, openTab } = await startBrowser(chromium);
 
-// `runIntervals` lets a test skip ahead to the next run of the page's timers with a given period.
+// `runIntervals` lets a test skip ahead to the next run of the page's timers with a given period, except for ignored ones.
 await profile.addInitScript(() => {
   const [intervals, { setInterval, clearInterval }] = [new Map(), window];
   window.setInterval = (run, periodMs) => {
@@ -38,6 +38,7 @@ await profile.addInitScript(() => {
     return id;
   };
   window.clearInterval = (id) => (intervals.delete(id), clearInterval(id));
+  window.ignoreIntervals = (periodMs) => intervals.forEach((one, id) => one.periodMs === periodMs && intervals.delete(id));
   window.runIntervals = (periodMs) => [...intervals.values()].filter((one) => one.periodMs === periodMs).map(({ run }) => run()).length;
 });
 
@@ -101,9 +102,19 @@ const checkForUpdate = (page) => until(() => page.evaluate(() => window.runInter
 const isUpdated = (page) => page.waitForFunction(() => document.title === 'Version 2');
 const leaveInput = (page) => page.evaluate(() => document.activeElement.blur());
 
+/** The client has a timer with the same period as the one that the app starts when it hears of an update. */
+const ignoreClientTimer = (page) => page.evaluate(() => window.ignoreIntervals(1000));
+
 /** Waits until the page knows of the update, lets it check whether it may reload, and asserts that it has decided to wait. */
 async function staysOpen(page) {
-  await page.waitForFunction(() => window.runIntervals(1000) > 0 || document.title === 'Version 2');
+  const devTools = await profile.newCDPSession(page);
+  await devTools.send('ServiceWorker.enable');
+  await until(async () => {
+    // If a request reaches the old worker just as it should make way, Chromium postpones the switch until that worker stops.
+    const isPostponed = await page.evaluate(async () => !!(await navigator.serviceWorker.getRegistration()).waiting);
+    if (isPostponed) await devTools.send('ServiceWorker.stopAllWorkers');
+    return page.evaluate(() => window.runIntervals(1000) > 0 || document.title === 'Version 2');
+  });
   assert.deepEqual(await page.evaluate(() => [document.title, document.body.inert]), ['Inspections', false]);
 }
 
@@ -119,10 +130,11 @@ step('an update that one tab finds waits for the unsaved input of each other tab
   await field(typing, 'Notes').fill('In the middle of a sent');
   const [chooser] = await Promise.all([picking.waitForEvent('filechooser'), field(picking, 'Add a photo').click()]);
 
+  await Promise.all([adding, typing, correcting, picking, ben].map(ignoreClientTimer));
   release();
   await checkForUpdate(anna);
-  await isUpdated(anna);
   for (const page of [adding, typing, correcting, picking]) await staysOpen(page);
+  await isUpdated(anna);
 
   await button(adding, /^Add$/).click();
   await leaveInput(typing);

@@ -27,10 +27,10 @@ export function App() {
           <header>
             <img src="/icon.svg" alt="" width="32" height="32" />
             <h1>Inspections</h1>
-            <p className="user">
-              <strong>{status.user}</strong> <small>{status.roles?.join(', ')}</small>
-            </p>
             <SyncStatus status={status} />
+            <p className="user">
+              <strong>{status.user}</strong> <small>{status.roles.join(', ')}</small>
+            </p>
             <button onClick={logOut}>Log out</button>
           </header>
           <main className={id ? 'editing' : undefined}>

@@ -23,8 +23,8 @@ function Choice({ inspection, conflict }: { inspection: Doc<Inspection>; conflic
         <dd>{conflict.kind === 'deleted' ? <em>deleted</em> : <Value value={conflict.value} />}</dd>
       </dl>
       <div className="actions">
-        <button onClick={() => resolve('use')}>Use {author}’s version</button>
-        <button onClick={() => resolve('discard')}>Keep the current one</button>
+        <button onClick={() => resolve('use')}>Use {author}’s</button>
+        <button onClick={() => resolve('discard')}>Keep current</button>
       </div>
     </section>
   );
@@ -32,6 +32,6 @@ function Choice({ inspection, conflict }: { inspection: Doc<Inspection>; conflic
 
 export function Conflicts({ inspection }: { inspection: Doc<Inspection> }) {
   const conflicts = useConflicts(inspections, inspection);
-  if (!conflicts) return <p className="notice warn">This inspection has a conflict. You can resolve it when you are online.</p>;
+  if (!conflicts) return <p className="notice warn">There is a conflict to resolve when you are online.</p>;
   return conflicts.map((conflict) => <Choice key={conflict.id} inspection={inspection} conflict={conflict} />);
 }

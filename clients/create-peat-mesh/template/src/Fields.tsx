@@ -19,7 +19,8 @@ function useTyping(value: string, onChange: (text: string) => void) {
     onBlur: () => setTyped(undefined),
     onChange({ target }: ChangeEvent<HTMLInputElement | HTMLTextAreaElement>) {
       setTyped(target.value);
-      onChange(target.value);
+      // Half a number, such as "-", would otherwise look like an empty input.
+      if (!target.validity.badInput) onChange(target.value);
     },
   };
 }

@@ -23,8 +23,8 @@ export function List({ selectedId }: { selectedId?: string }) {
 
   return (
     <nav className="list card" aria-label="Inspections">
-      <form onSubmit={add}>
-        <input name="title" aria-label="New inspection" placeholder="What are you inspecting?" required autoComplete="off" />
+      <form onSubmit={add} autoComplete="off">
+        <input name="title" aria-label="New inspection" placeholder="What are you inspecting?" required />
         <button className="primary">Add</button>
       </form>
       {page?.total === 0 && (
@@ -39,7 +39,10 @@ export function List({ selectedId }: { selectedId?: string }) {
             <a href={`#/${$id}`} aria-current={$id === selectedId}>
               <span>
                 <strong>{title || 'Untitled'}</strong>
-                <small>{score === undefined ? 'No score yet' : `Score ${score}`}{$waiting && ' · not sent yet'}</small>
+                <small>
+                  {score === undefined ? 'No score yet' : `Score ${score}`}
+                  {$waiting && ' · not sent yet'}
+                </small>
               </span>
               {$hasConflicts && <span className="badge warn">Conflict</span>}
               {approved && <span className="badge good">Approved</span>}

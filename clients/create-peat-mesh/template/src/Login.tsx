@@ -9,7 +9,7 @@ function problemOf({ user, error, errorCode }: Status) {
   if (errorCode !== 'login') return error;
   // The node also reports an error to people who haven't tried a link yet.
   if (error?.includes('needs a token')) return null;
-  return `${user ? 'The server says' : 'That link didn’t work'}: ${error}.`;
+  return `${user ? 'Reason' : 'That link didn’t work'}: ${error}.`;
 }
 
 export function Login({ status }: { status: Status }) {

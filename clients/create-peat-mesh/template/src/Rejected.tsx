@@ -21,7 +21,7 @@ const REASONS: Partial<Record<RefusalCode, string>> = {
 };
 
 export function Rejected({ rejected }: { rejected: RefusedDocument }) {
-  const { id, action, code, reason, violations, fields, correct, retry, discard } = rejected;
+  const { id, action, code, reason, violations, fields, edits, correct, retry, discard } = rejected;
   const title = useDocument(inspections, action === 'attach' ? undefined : id)?.title;
   const [corrections, setCorrections] = useState<RefusedField[]>([]);
   const mistakes = violations.map(({ path, message }) => `${labelOf(path.split('/')[1] ?? 'It')} ${message}.`);
@@ -31,21 +31,25 @@ export function Rejected({ rejected }: { rejected: RefusedDocument }) {
     save(correct && corrections.length > 0 ? correct(corrections) : retry());
   }
 
+  /** The type of the rejected value decides which input can correct it. */
   function showField({ path, value }: RefusedField) {
     const key = path.join('.');
-    const label = labelOf(path[0]);
     const others = corrections.filter((other) => other.path.join('.') !== key);
-    const shown = (corrections.find((other) => !others.includes(other)) ?? { value }).value;
-    const onChange = (value: unknown) => setCorrections([...others, { path, value: value ?? undefined }]);
+    const shown = corrections.find((other) => other.path.join('.') === key) ?? { value };
+    const props = {
+      label: labelOf(path[0]),
+      // In a correction, `undefined` removes the field.
+      onChange: (value: unknown) => setCorrections([...others, { path, value: value ?? undefined }]),
+    };
     switch (correct && typeof value) {
       case 'string':
-        return <TextField key={key} label={label} value={shown as string} onChange={onChange} multiline={/\n|.{60}/.test(String(value))} />;
+        return <TextField key={key} {...props} value={shown.value as string} multiline={/\n|.{60}/.test(`${value}`)} />;
       case 'number':
-        return <NumberField key={key} label={label} value={shown as number} onChange={onChange} />;
+        return <NumberField key={key} {...props} value={shown.value as number} />;
       case 'boolean':
-        return <Checkbox key={key} label={label} value={shown as boolean} onChange={onChange} />;
+        return <Checkbox key={key} {...props} value={shown.value as boolean} />;
       default:
-        return <p key={key}>{label}: <Value value={value} /></p>;
+        return <p key={key}>{props.label}: <Value value={value} /></p>;
     }
   }
 
@@ -55,9 +59,11 @@ export function Rejected({ rejected }: { rejected: RefusedDocument }) {
         <h2>{title ? `Your change to “${title}”` : 'Your change'} wasn’t saved</h2>
         <p>{mistakes.join(' ') || (REASONS[code] ?? reason)}</p>
       </div>
-      {fields.map(showField)}
+      {action === 'attach' ? <Value value={edits[0].change} /> : fields.map(showField)}
       <div className="actions">
-        {code !== 'erased' && <button className="primary">{corrections.length > 0 ? 'Send correction' : 'Try again'}</button>}
+        {code !== 'erased' && (
+          <button className="primary">{corrections.length > 0 ? 'Send correction' : 'Try again'}</button>
+        )}
         <button type="button" onClick={() => save(discard())}>Discard</button>
       </div>
     </form>

@@ -41,7 +41,7 @@ export function Problems({ status: { error, errorCode, loginEnds, prefetch } }: 
           Your login ends on {new Date(loginEnds).toLocaleDateString()}. Ask for a new login link.
         </p>
       )}
-      {prefetch?.stopped && <p className="notice warn">Not all photos fit on this device, so some need a connection.</p>}
+      {prefetch?.stopped && <p className="notice warn">Some photos don’t fit on this device, and need a connection.</p>}
       {failure && (
         <div role="alert" className="notice bad">
           <p>That didn’t work: {failure}</p>
