@@ -3,6 +3,7 @@
 import { openIndexedDb } from './indexeddb.js';
 import { watchAddress } from './links/page.js';
 import { checked, start } from './mesh.js';
+import { spareBytesInBrowser } from './prefetch/browser-space.js';
 import { openChannel } from './tabs/channel.js';
 import { watchSyncingTab } from './tabs/watchdog.js';
 import type { Client, Mesh, Options } from './types.js';
@@ -25,6 +26,7 @@ export async function open(options: Options): Promise<Client> {
   return start(settings, {
     storage,
     socket: (url) => new WebSocket(url),
+    spareBytes: spareBytesInBrowser,
     tabs,
     // Pages without HTTPS have no locks. Then each tab syncs, and the keys of edits prevent repeats.
     lead: (closed, sync) => (navigator.locks ? lead(tabs, closed, sync) : sync(closed)),

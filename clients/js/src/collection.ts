@@ -34,7 +34,7 @@ export function checkCollection(name: string) {
   if (!/^[\w.-]{1,64}$/.test(name)) throw new TypeError(`"${name}" is no name of a collection: use up to 64 of a-z A-Z 0-9 - _ .`);
 }
 
-export function openCollection<T extends object>(name: string, copy: Copy, connected: () => Promise<Link>, onConnection: (listener: () => void, ended: AbortSignal) => void, prefixOf: PrefixOf, indexes: StoredIndex[], closed: AbortSignal, { dates: hasDates, joinEdits }: Options): ClientCollection<T> {
+export function openCollection<T extends object>(name: string, copy: Copy, connected: () => Promise<Link>, onConnection: (listener: () => void, ended: AbortSignal) => void, prefixOf: PrefixOf, indexes: StoredIndex[], closed: AbortSignal, { dates: hasDates, joinEdits }: Options, aroundOpen?: (hash: string, open: () => Promise<Blob>) => Promise<Blob>): ClientCollection<T> {
   checkCollection(name);
   const read = <V>(value: V) => forApp(value, hasDates);
   const addressOf = (id: string) => {
@@ -139,7 +139,7 @@ export function openCollection<T extends object>(name: string, copy: Copy, conne
     },
     remove: async (id) => edit(id, { op: 'delete', change: null }),
     attach: (file) => attach(copy, name, file),
-    open: (file) => openFile(copy, file, connected),
+    open: async (file) => (aroundOpen ? aroundOpen(file.$blob, () => openFile(copy, file, connected)) : openFile(copy, file, connected)),
 
     async search(query) {
       const link = await connected();

@@ -2,7 +2,7 @@
 //
 // The address of a document is `collection/id`.
 
-import { makeRoom } from './cache.js';
+import { isFull, makeRoomWhenFull } from './cache.js';
 import type { Scan } from './catch-up.js';
 import { collapsed } from './collapse.js';
 import type { Formation } from './formation/check.js';
@@ -11,6 +11,7 @@ import { type Json, accumulates, difference, hasFields, hashesIn, patched, same 
 import { momentOf } from './moment.js';
 import { packed, recordsOf } from './packs.js';
 import { type Storage, type Writes, withoutTable } from './platform.js';
+import type { Ceiling, PrefetchMarks } from './prefetch/contracts.js';
 import { ENTER_AGAIN, resendable } from './rejections/bases.js';
 import { carriedItems } from './rejections/carried.js';
 import { repeatedIn, withoutRepeats } from './rejections/repeats.js';
@@ -57,7 +58,7 @@ export interface Tables {
    * Once the document `address` references an attached file, `holders` are the nodes that need no offer. Both have values of `Link.run`.
    * `documents` are the addresses of some documents that reference an opened file.
    */
-  file: { size: number; at: number; node?: string; refused?: string; address?: string; holders?: string[]; documents?: string[] };
+  file: { size: number; at: number; node?: string; refused?: string; address?: string; holders?: string[]; documents?: string[] } & PrefetchMarks;
   bytes: Uint8Array<ArrayBuffer>;
   /** `refusals` has the time of the last refusal by the URL of its node, and `since` that of the first one. `by` is as in an edit. */
   upload: { collection: string; file: File; refusals?: Record<string, number>; since?: number; reason?: string; by?: string };
@@ -96,6 +97,8 @@ export interface Tables {
   keep: Record<string, string>;
   /** `known` describes the formation that the copy has synced with. It outlasts a logout, as parked edits do. */
   formation: Formation;
+  /** Only `ceiling`. */
+  prefetch: Ceiling;
   /** `id` changes with each login, logout and `keep`, and is gone when the browser has deleted the copy. */
   epoch: string;
 }
@@ -116,8 +119,8 @@ export interface Parked {
 }
 
 export type Table = keyof Tables;
-/** An event that is reported like a changed key, but is not stored: `resolve` was called for an address. */
-type Announcement = `conflicts/${string}`;
+/** An event that is reported like a changed key, but is not stored: `resolve` was called for an address, or a write has found the device full. */
+type Announcement = `conflicts/${string}` | 'device/full';
 export type Write = <T extends Table>(table: T, key: string, value: Tables[T] | undefined) => void;
 
 type Change = (write: Write, values: unknown[], seal?: Seal) => void;
@@ -190,8 +193,11 @@ export class Copy {
     return ((await this.get(table, prefix)) as unknown as Entries<T>).filter(([key]) => !key.startsWith(SEALED));
   }
 
-  /** Reads and writes in one transaction; an empty key reads a whole table. On a full device, it runs again with fewer cached files. */
-  async transact(reads: [Table, string][], change: Change, mayEvict = true): Promise<void> {
+  /**
+   * Reads and writes in one transaction; an empty key reads a whole table. On a full device, it runs again with fewer cached files.
+   * With `mayEvict` set to `'cache'`, the prefetched files remain.
+   */
+  async transact(reads: [Table, string][], change: Change, mayEvict: boolean | 'cache' = true): Promise<void> {
     const writes: Writes = new Map();
     const write: Write = (table, key, value) => void writes.set(`${table}/${key}`, value);
     try {
@@ -202,9 +208,7 @@ export class Copy {
         return writes;
       });
     } catch (error) {
-      const { name, code } = (error ?? {}) as NodeJS.ErrnoException;
-      const isFull = name === 'QuotaExceededError' || code === 'ENOSPC';
-      if (isFull && mayEvict && (await makeRoom(this, (bytes) => bytes / 4))) return this.transact(reads, change);
+      if (isFull(error) && mayEvict && (await makeRoomWhenFull(this, mayEvict === 'cache'))) return this.transact(reads, change, mayEvict);
       throw error;
     }
     if (!writes.size) return;

@@ -4,12 +4,14 @@
 // documents, under a hash of its own. So it leaves with a logout, an erasure or a full cache, as the file would.
 
 import { blake3 } from '@noble/hashes/blake3.js';
-import { type Api, hasStatus, type Schemas } from './api.js';
-import { CACHE_BYTES_MAX, makeRoom } from './cache.js';
-import type { Copy } from './copy.js';
+import { Api, hasStatus, type Schemas, unless } from './api.js';
+import { CACHE_BYTES_MAX, isFull, makeRoom } from './cache.js';
+import type { Copy, Table } from './copy.js';
 import { bytesIn } from './http/blobs.js';
 import type { Link } from './link.js';
-import { hex } from './row.js';
+import type { Activity, Control, Source, Wanted } from './prefetch/contracts.js';
+import { DOCUMENTS_COUNT_MAX, referencesOf } from './prefetch/references.js';
+import { type Row, hex } from './row.js';
 import { Offline } from './types.js';
 import { isWithin } from './waiting.js';
 
@@ -21,8 +23,12 @@ const SAVE_EVERY_MS = 1_000;
 const PATIENCE_MS = 10_000;
 /** Pause after an attempt without progress, in milliseconds. */
 const PAUSE_MS = 250;
-/** Most documents that the device notes for an opened file. */
-const DOCUMENTS_COUNT_MAX = 4;
+
+/** What differs for a file that is downloaded in advance. */
+interface InAdvance extends Pick<Control, 'proceed' | 'timeoutMs'> {
+  documents: string[];
+  storePart(key: string, bytes: Uint8Array<ArrayBuffer>): Promise<void>;
+}
 
 export async function hashOf(bytes: Uint8Array) {
   const hash = blake3.create();
@@ -44,7 +50,7 @@ export async function documentsWith(api: Api, hash: string) {
 class Received {
   pieces: Uint8Array<ArrayBuffer>[] = [];
   size = 0;
-  documents: string[] = [];
+  documents: string[];
   savedMs = Date.now();
   #savedSize = 0;
   /** How many of the pieces are stored. */
@@ -54,7 +60,10 @@ class Received {
   constructor(
     private copy: Copy,
     private hash: string,
-  ) {}
+    readonly inAdvance?: InAdvance,
+  ) {
+    this.documents = inAdvance?.documents ?? [];
+  }
 
   add(piece: Uint8Array<ArrayBuffer>) {
     this.pieces.push(piece);
@@ -83,11 +92,11 @@ class Received {
     // No erasure could reach a part without documents.
     if (documents.length && this.size > this.#savedSize && this.size <= CACHE_BYTES_MAX) {
       const [key, bytes] = [await this.#nextKey(), await bytesIn(new Blob(this.pieces.slice(this.#savedCount)))];
-      await makeRoom(this.copy);
-      const saved = this.copy.write((write) => {
+      if (!this.inAdvance) await makeRoom(this.copy);
+      const saved = this.inAdvance?.storePart(key, bytes) ?? this.copy.transact([], (write) => {
         write('bytes', key, bytes);
         write('file', key, { size: bytes.length, at: Date.now(), documents });
-      });
+      }, 'cache');
       // A device without space continues from its memory.
       await saved.then(() => this.#noteSaved(key), () => {});
     }
@@ -105,21 +114,23 @@ class Received {
 async function receive({ api }: Link, hash: string, received: Received) {
   // Before the file, because a break would take this answer, too, and no part could be stored. If it never comes, the next sweep asks again.
   if (!received.documents.length) received.documents = await documentsWith(api, hash).catch(() => []);
+  await received.inAdvance?.proceed(received.size);
   let isFirst = true;
   const onPiece = async (piece: Uint8Array<ArrayBuffer>, status: number) => {
     // A proxy can ignore the range.
     if (isFirst && status !== 206) await received.clear();
     isFirst = false;
     received.add(piece);
+    await received.inAdvance?.proceed(received.size);
     if (!isWithin(SAVE_EVERY_MS, received.savedMs)) await received.save();
   };
   const headers = received.size ? { range: `bytes=${received.size}-` } : undefined;
-  await api.bytes(`/blobs/${hash}`, undefined, { type: 'application/octet-stream', headers, onPiece });
+  await api.bytes(`/blobs/${hash}`, undefined, { type: 'application/octet-stream', headers, onPiece, timeoutMs: received.inAdvance?.timeoutMs });
 }
 
 /** Returns a file, and some documents that have its reference. `size` is that of the reference. */
-export async function download(first: Link, connected: () => Promise<Link>, hash: string, size: unknown) {
-  const received = new Received(first.copy, hash);
+export async function download(first: Link, connected: () => Promise<Link>, hash: string, size: unknown, inAdvance?: InAdvance) {
+  const received = new Received(first.copy, hash, inAdvance);
   await received.load();
   let [furthest, progressMs, isJoined] = [received.size, 0, false];
   for (let link: Link | undefined = first; ; link = undefined) {
@@ -147,3 +158,37 @@ export async function download(first: Link, connected: () => Promise<Link>, hash
   if ((isJoined || blob.size !== size) && (await hashOf(await bytesIn(blob))) !== hash) throw new Offline(`the download from ${first.api.url} is cut off`);
   return { blob, documents: received.documents };
 }
+
+/** Stores a prefetched file or a part of it, unless its documents have left. An erasure that came during the download would never remove it. */
+async function storePrefetched(copy: Copy, { hash, documents: known }: Wanted, key: string, bytes: Uint8Array<ArrayBuffer>) {
+  await copy.transact([['file', key], ...known.map((address): [Table, string] => ['row', address])], (write, [present, ...rows]) => {
+    if (present) return;
+    const documents = known.filter((_, at) => referencesOf(rows[at] as Row | undefined).some(([other]) => other === hash));
+    if (!documents.length) throw new Error(`no document on this device references the file ${hash}`);
+    write('bytes', key, bytes);
+    write('file', key, { size: bytes.length, at: Date.now(), documents, prefetched: 'downloaded', partOf: key === hash ? undefined : hash });
+  }, false);
+}
+
+/** Returns a connection as prefetching sees it. */
+export const sourceOf = (link: Link, activity: Activity): Source => ({
+  signal: link.api.signal,
+  activity,
+  async sizeOf(hash) {
+    const status = await link.api.json<Schemas['BlobStatus']>(`/blobs/${hash}/status`).catch(unless(403, 404));
+    return status?.state === 'complete' ? (status.size ?? 0) : undefined;
+  },
+  async download(file, { signal, onFull, ...control }) {
+    const { api, copy } = link;
+    if (await copy.get('file', file.hash)) return;
+    const own = { ...link, api: new Api(api.url, api.token, signal) };
+    const store: InAdvance['storePart'] = (key, bytes) => storePrefetched(copy, file, key, bytes).catch((error) => {
+      if (isFull(error)) onFull();
+      throw error;
+    });
+    // A download that has lost its place in the plan has no space for its part.
+    const storePart: InAdvance['storePart'] = (key, bytes) => (signal.aborted && !api.signal.aborted ? Promise.reject(signal.reason) : store(key, bytes));
+    const { blob } = await download(own, async () => own, file.hash, file.size, { ...control, documents: file.documents, storePart });
+    await store(file.hash, await bytesIn(blob));
+  },
+});

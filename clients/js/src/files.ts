@@ -49,10 +49,10 @@ export async function openFile(copy: Copy, { $blob: hash, size, type }: File, co
   if (blob.size <= CACHE_BYTES_MAX) {
     const bytes = await bytesIn(blob);
     await makeRoom(copy);
-    const cached = link.copy.write((write) => {
+    const cached = link.copy.transact([], (write) => {
       write('bytes', hash, bytes);
       write('file', hash, { size: blob.size, at: Date.now(), documents });
-    });
+    }, 'cache');
     // A device without space can still show the file.
     await cached.catch(console.warn);
   }

@@ -1,6 +1,7 @@
 // Joins the copy, the other tabs and the sync to the object that the app gets.
 
 import { Api, reasonOf } from './api.js';
+import { shelfOf } from './cache.js';
 import { checkCollection, openCollection } from './collection.js';
 import { Copy } from './copy.js';
 import { openPrefixes } from './ids.js';
@@ -17,13 +18,14 @@ import { logOut, offer } from './login.js';
 import { type OptionNames, warnOfUnknown } from './options/unknown.js';
 import { hasUnsent, isForeign } from './owner.js';
 import type { Platform, Storage } from './platform.js';
+import { Prefetcher, endPrefetching } from './prefetch/prefetcher.js';
 import { SEALED } from './sealed.js';
 import { sortingOf } from './sorting.js';
 import { statusOf, withoutStorage } from './status.js';
 import { type Connection, type Settings, Sync } from './sync.js';
 import { Tasks } from './tasks.js';
 import { errorCodeOf, observed } from './trouble.js';
-import { type Client, type ClientCollection, type ClientStatus, Offline, type Options } from './types.js';
+import { type Client, type ClientCollection, type ClientStatus, Offline, type Options, type PrefetchProgress } from './types.js';
 import { Bell, coalesced, within } from './waiting.js';
 
 /** Interval at which the status checks the end of the login, in milliseconds. */
@@ -54,6 +56,9 @@ export function checked(options: Options): Settings {
     return url.replace(/(\/api\/v1)?\/*$/, '');
   });
   sortingsOf(options);
+  if (options.prefetch && !(typeof options.prefetch.maxBytes === 'number' && options.prefetch.maxBytes >= 0)) {
+    throw new TypeError('prefetch needs a limit in bytes, as in { prefetch: { maxBytes: 200_000_000 } }');
+  }
   return { ...options, nodes, name, catchUpMs, keep: checkedKeep(keep) };
 }
 
@@ -110,11 +115,16 @@ export async function start(settings: Settings, platform: Platform): Promise<Cli
   const tasks = new Tasks(copy, signal);
   const indexes = sortingsOf(settings).map(([collection, sorting]) => new StoredIndex(copy, tasks, collection, sorting));
   const indexesOf = (name: string) => indexes.filter(({ collection }) => collection === name);
-  const sync = new Sync(settings, platform, copy, (now) => {
+  let prefetch: PrefetchProgress | undefined;
+  const publish = (state: Connection) => {
+    const now = { ...state, prefetch };
     if (turn?.aborted || same(now, connection)) return;
     setConnection(now);
     tell(now);
-  });
+  };
+  const shelf = shelfOf(copy);
+  const prefetcher = settings.prefetch ? new Prefetcher(settings.prefetch.maxBytes, shelf, platform.spareBytes, (now) => ((prefetch = now), publish(connection))) : undefined;
+  const sync = new Sync(settings, platform, copy, publish, prefetcher?.downloadFrom);
 
   /** Returns the connection, unless it belongs to an earlier epoch. */
   async function current(): Promise<Connection> {
@@ -188,7 +198,8 @@ export async function start(settings: Settings, platform: Platform): Promise<Cli
     watchers.add(changed.ring);
     // A collection that is catching up would outdate its index with each page.
     const dueOf = () => indexes.filter((index) => !connection.isStarting && !connection.syncing?.some(({ collection }) => collection === index.collection));
-    await Promise.all([sync.run(ended), indexes.length && maintain(dueOf, changed, ended)]).finally(() => watchers.delete(changed.ring));
+    const prefetching = prefetcher?.run(ended) ?? endPrefetching(shelf).catch(() => {});
+    await Promise.all([sync.run(ended), prefetching, indexes.length && maintain(dueOf, changed, ended)]).finally(() => watchers.delete(changed.ring));
   }
 
   /** A tab of an older version can write rows without breaking the seal, as with `claim`. */
@@ -243,7 +254,7 @@ export async function start(settings: Settings, platform: Platform): Promise<Cli
   return {
     // Always the same object, so that it can be a dependency of a hook.
     collection: <T extends object>(name: string) =>
-      (collections.get(name) ?? collections.set(name, openCollection(name, copyOfApp, connected, onConnection, prefixOf, indexesOf(name), signal, settings)).get(name)) as unknown as ClientCollection<T>,
+      (collections.get(name) ?? collections.set(name, openCollection(name, copyOfApp, connected, onConnection, prefixOf, indexesOf(name), signal, settings, prefetcher?.around)).get(name)) as unknown as ClientCollection<T>,
     login,
     logout: () => logOut(copy).then(() => restart()),
     async keep(filters) {

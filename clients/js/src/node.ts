@@ -3,6 +3,7 @@
 import Socket from 'ws';
 import { openJournal } from './journal.js';
 import { checked, start } from './mesh.js';
+import { spareBytesIn } from './prefetch/disk-space.js';
 import type { Client, Options } from './types.js';
 
 export * from './types.js';
@@ -12,6 +13,7 @@ export async function open(options: Options): Promise<Client> {
   return start(settings, {
     storage: await openJournal(settings.name),
     socket: (url) => new Socket(url) as unknown as WebSocket,
+    spareBytes: () => spareBytesIn(settings.name),
     lead: (closed, sync) => sync(closed),
   });
 }

@@ -49,6 +49,8 @@ export function handOver(copy: Copy, to: string | undefined, also?: (write: Writ
     // Any other file goes with the edits that reference it.
     const referenced = new Set(hashesIn(waiting));
     const loose = uploads.flatMap(([hash, upload]) => (referenced.has(hash) ? [] : upload));
+    // These belong to nobody's work, and parked files cannot make room for the edits of the next person.
+    const prefetched = new Set(files.flatMap(([hash, file]) => (file.prefetched === 'downloaded' ? hash : [])));
     for (const author of new Set([name, owner, ...others, ...loose.map(({ by }) => by)].map((by = owner) => by))) {
       const own: Parked['rows'] = waiting.flatMap(([address, row]) => {
         // As after a refusal, an edit must not repeat the changes of those that leave its row.
@@ -57,7 +59,7 @@ export function handOver(copy: Copy, to: string | undefined, also?: (write: Writ
       });
       const failed = refused.filter(([, refusal]) => author === (authorOf(refusal) ?? (name || owner)));
       const atRisk = receipts.filter(([, receipt]) => !receipt.isPassedOn && author === (authorOf(receipt) ?? owner));
-      const hashes = new Set(hashesIn([own, failed, atRisk, loose.filter(({ by = owner }) => by === author)]));
+      const hashes = new Set(hashesIn([own, failed, atRisk, loose.filter(({ by = owner }) => by === author)]).filter((hash) => !prefetched.has(hash)));
       const isOwn = ([hash]: readonly [string, unknown]) => hashes.has(hash);
       if (!own.length && !failed.length && !atRisk.length && !hashes.size) continue;
       write('parked', newId(), { author, rows: own, refused: failed, uploads: uploads.filter(isOwn), files: files.filter(isOwn), receipts: atRisk, kept });

@@ -19,6 +19,8 @@ export const withoutTable = (key: string) => key.slice(key.indexOf('/') + 1);
 export interface Platform {
   storage: Storage;
   socket(url: string): WebSocket;
+  /** Returns how many more bytes of prefetched files the storage can take, and still have room for edits. */
+  spareBytes(): Promise<number>;
   /** Reaches the other tabs with this copy. */
   tabs?: BroadcastChannel;
   /** Runs `sync` whenever this tab syncs for all, until `closed`. */

@@ -3,12 +3,14 @@
 import { type Schemas, hasStatus, unless } from './api.js';
 import { makeRoom } from './cache.js';
 import { byCollection, split } from './copy.js';
+import { sourceOf } from './downloads.js';
 import { offerFiles, uploadNext } from './files.js';
 import { filesTurn } from './files/turn.js';
 import type { Link } from './link.js';
 import { refresh } from './lookup.js';
 import { audit } from './losses.js';
 import { Outbox } from './outbox.js';
+import type { Source } from './prefetch/contracts.js';
 import { may } from './rights.js';
 import { emptyRow } from './row.js';
 import { LONE_HUB, STANDING_EVERY_MS, standingOf } from './standing.js';
@@ -48,6 +50,9 @@ export class Session {
   #denial?: string;
   /** The collections that remain on the device without syncing. See `keep/resting.ts`. */
   #resting = new Set<string>();
+  #isCatchingUp = true;
+  #isSendingEdits = false;
+  #isUploading = true;
 
   /** `ended` has the signal of `link.api`. */
   constructor(
@@ -65,11 +70,12 @@ export class Session {
   }
 
   /** Syncs until `ended` aborts, which has the cause. */
-  async run(connect: (url: string) => WebSocket, report: Report) {
+  async run(connect: (url: string) => WebSocket, report: Report, prefetch?: (source: Source) => Promise<void>) {
     await this.#dropUnwanted().catch((error) => this.ended.abort(error));
     // A node that rejects the origin of the page answers each POST with 403, which must not pass for a missing permission.
     const opened = this.#open(connect);
     const loops = [opened.then(() => this.#sync(report)), opened.then(() => this.#upload()), opened.then(() => this.#review()), this.#ping(), this.#assess()];
+    if (prefetch) loops.push(prefetch(sourceOf(this.link, this)));
     await Promise.all(loops.map((loop) => loop.catch((error) => this.ended.abort(error))));
     // In Node, a graceful close would keep the process alive while the node does not answer.
     (this.#socket as { terminate?(): void } | undefined)?.terminate?.();
@@ -85,6 +91,14 @@ export class Session {
   get progress(): Pick<Connection, 'syncing' | 'missing' | 'sentBytes'> {
     const all = [...this.#subscriptions];
     return { syncing: all.flatMap(([, { progress }]) => progress ?? []), missing: all.flatMap(([name, { isMissing }]) => (isMissing ? name : [])), sentBytes: sentBytesOf(this.link) };
+  }
+
+  get isCatchingUp() {
+    return this.#isCatchingUp;
+  }
+
+  get isSending() {
+    return this.#isSendingEdits || this.#isUploading;
   }
 
   #may(right: 'read' | 'write', collection: string) {
@@ -156,10 +170,12 @@ export class Session {
       for (const subscription of all) await subscription.store();
       const waiting = tasks.flatMap(([address, { edits }]) => (edits ? address : []));
       const allowed = waiting.filter((address) => !this.#needsLogin(split(address)[0]));
-      const hasSent = await this.#outbox.send(allowed);
+      this.#isSendingEdits = allowed.length > 0;
+      const hasSent = (this.#isSendingEdits = await this.#outbox.send(allowed));
       const error = this.#denial ?? all.find(({ error }) => error)?.error;
       report(!this.#denial && all.every(({ isLive }) => isLive), error ? [error, this.#denial ? 'denied' : 'collection'] : this.#outbox.trouble, allowed.length < waiting.length);
-      if (all.every(({ isLive, error }) => isLive || error)) this.#caughtUp.ring();
+      this.#isCatchingUp = !all.every(({ isLive, error }) => isLive || error);
+      if (!this.#isCatchingUp) this.#caughtUp.ring();
       if (!hasSent && !all.some(({ isBusy }) => isBusy)) await this.#work.wait(Math.min(tickMs + TICK_MS, this.#outbox.dueMs) - Date.now(), signal);
     }
   }
@@ -227,8 +243,10 @@ export class Session {
     };
     const offer = this.#whenDue(() => offerFiles(this.link, sendNew));
     while (!signal.aborted) {
+      this.#isUploading = true;
       if (await sendNew()) continue;
       await offer();
+      this.#isUploading = false;
       await bell.wait(TICK_MS, signal);
     }
   }

@@ -15,7 +15,7 @@ const WARNING_SHARE = 3 / 4;
 
 /** Returns the status, and the keys of its refused edits. */
 export async function statusOf(copy: Copy, known: Tasks, connection: Connection, logins: Logins, hasDates?: boolean): Promise<[ClientStatus, string[]]> {
-  const { at, live = false, upToDate = false, needsLogin = false, error, errorCode = 'other', syncing, missing, sentBytes } = connection;
+  const { at, live = false, upToDate = false, needsLogin = false, error, errorCode = 'other', syncing, missing, sentBytes, prefetch } = connection;
   const [tasks, uploads, all, denied, [name, next, storedRoles], [login, offered], epoch] = await Promise.all([
     known.read(),
     copy.list('upload'),
@@ -42,6 +42,7 @@ export async function statusOf(copy: Copy, known: Tasks, connection: Connection,
   if (reason) status.errorCode = failedLogin ? 'login' : error ? errorCode : 'elsewhere';
   if (syncing?.length) status.syncing = syncing;
   if (missing?.length) status.missing = missing;
+  if (prefetch) status.prefetch = prefetch;
   const own = uploads.filter(([, { collection, by = user }]) => !isDenied(collection) && by === user);
   if (own.length) status.uploads = own.map(([hash, { collection, file }]) => ({ collection, file, sent: sentBytes?.[hash] ?? 0 }));
   return [status, refusals.map(([key]) => key)];

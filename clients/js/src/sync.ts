@@ -9,11 +9,12 @@ import type { Link } from './link.js';
 import { Login } from './login.js';
 import { runOf } from './losses.js';
 import type { Platform } from './platform.js';
+import type { Source } from './prefetch/contracts.js';
 import { sealCopy } from './sealed.js';
 import { Session, TICK_MS } from './session.js';
 import { ON_SCHEDULE, STANDING_EVERY_MS, UP_TO_DATE, rankOf, standingOf } from './standing.js';
 import { errorCodeOf } from './trouble.js';
-import { type ErrorCode, Offline, type Options, type SyncProgress } from './types.js';
+import { type ErrorCode, Offline, type Options, type PrefetchProgress, type SyncProgress } from './types.js';
 import { Bell, isWithin, within } from './waiting.js';
 
 /** Shortest and longest pause after all nodes have failed, in milliseconds. */
@@ -42,6 +43,7 @@ export interface Connection {
   missing?: string[];
   /** By the hash of a file. */
   sentBytes?: Record<string, number>;
+  prefetch?: PrefetchProgress;
 }
 
 export class Sync {
@@ -61,6 +63,7 @@ export class Sync {
     private platform: Platform,
     private copy: Copy,
     private report: (connection: Connection) => void,
+    private prefetch?: (source: Source) => Promise<void>,
   ) {
     this.#login = new Login(settings, this.#retry.ring);
   }
@@ -134,7 +137,7 @@ export class Sync {
       if (live || doneCount > this.#doneCount) this.#pauseMs = RETRY_MS_MIN;
       this.#doneCount = live ? 0 : Math.max(doneCount, this.#doneCount);
       this.report({ at: { url, node, run, token: api.token, epoch: copy.epoch, hasInstants }, live, upToDate: live && verdict === 'own' && session.standing === UP_TO_DATE, error, errorCode, needsLogin, ...progress });
-    });
+    }, this.prefetch);
     this.report({ isStarting: true });
     await improving;
   }

@@ -38,11 +38,11 @@ const [, names, , authority, , , , , pack] = blocks('../../docs/guides/apps.md',
 shell(pack, home);
 shell(blocks('README.md', 'sh')[0]);
 
-test('client is below 60 kB, and the sample without single sign-on below 100 lines', (t) => {
+test('client is below 63 kB, and the sample without single sign-on below 100 lines', (t) => {
   const bytes = gzipSync(readFileSync(`${app}/public/peat-mesh.js`)).length;
   const lines = readdirSync(`${PACKAGE}/sample`).filter((file) => file !== 'sso.js').map((file) => readFileSync(`${PACKAGE}/sample/${file}`)).join('').split('\n').length - 1;
   t.diagnostic(`${bytes} bytes with gzip, ${lines} lines`);
-  assert.ok(bytes < 60_000 && lines < 100);
+  assert.ok(bytes < 63_000 && lines < 100);
 });
 
 test('README and a client of openapi-typescript compile and write', async (t) => {
