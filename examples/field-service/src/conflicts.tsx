@@ -1,26 +1,10 @@
 // Shows the edits that an order lacks, and lets a person decide: work that came after a handover, and edits that lost against others.
 
 import type { Conflict, Doc, File } from 'peat-mesh';
-import { useStatus } from 'peat-mesh/react';
-import { useEffect, useState } from 'react';
+import { useConflicts, useStatus } from 'peat-mesh/react';
 import { type Order, mesh, orders, truckOf } from './mesh';
 import { Photos } from './photos';
 import { fieldOf, labelOf, nameOf, textOf } from './words';
-
-/** The pause between two requests for the conflicts of an order, in milliseconds. */
-const POLL_MS = 3000;
-
-/** Only a node knows conflicts, and more can arrive while the order stays the same. */
-function useConflicts(order: Doc<Order>) {
-  const [conflicts, setConflicts] = useState<Conflict[]>();
-  useEffect(() => {
-    const ask = () => orders.conflicts(order.$id).then(setConflicts, () => setConflicts(undefined));
-    const timer = setInterval(ask, POLL_MS);
-    void ask();
-    return () => clearInterval(timer);
-  }, [order]);
-  return conflicts;
-}
 
 function titleFor({ kind, by, value }: Conflict, user?: string | null) {
   const who = by && by === user ? 'You' : nameOf(by ?? 'someone');
@@ -59,7 +43,7 @@ function Choice({ order, conflict }: { order: Doc<Order>; conflict: Conflict }) 
 }
 
 export function Conflicts({ order }: { order: Doc<Order> }) {
-  const conflicts = useConflicts(order);
+  const conflicts = useConflicts(orders, order);
   const user = useStatus(mesh)?.user;
   const titleOf = (conflict: Conflict) => titleFor(conflict, user);
   if (!conflicts) return <p className="notice warn">This order has edits to review. They show when you are connected.</p>;

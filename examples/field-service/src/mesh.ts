@@ -38,6 +38,8 @@ export const mesh = await open({
   dates: true,
   // A note that is typed offline goes as one edit. The rules in mesh.yaml do not need to see each step.
   joinEdits: true,
+  // A driver needs the photos of an order at the customer's, where there may be no network.
+  prefetch: isDispatcher ? undefined : { maxBytes: 200_000_000 },
 });
 export const orders = mesh.collection<Order>('work-orders');
 export const locations = mesh.collection<Location>('locations');
