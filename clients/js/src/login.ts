@@ -24,6 +24,9 @@ const RENEW_EVERY_MS = 60_000;
 /** How long a connection waits to learn the rights of visitors, in milliseconds. */
 const VISITORS_MS_MAX = 5_000;
 
+/** A node asks for a login, and the device has no token to show. So no login has failed. */
+export class NoToken extends Refused {}
+
 function payloadOf(token = ''): Claims & { iss?: string; iat?: number; renew?: { secs: number; until: number } } {
   try {
     const bytes = Uint8Array.from(atob(token.split('.')[1]!.replace(/-/g, '+').replace(/_/g, '/')), (byte) => byte.charCodeAt(0));
@@ -147,10 +150,14 @@ export class Login {
   #openedIn?: string;
   /** The URLs that have answered `#askForVisitors`. */
   #asked = new Set<string>();
+  /** A revoked token is deleted, so later attempts would only find that there is no token. */
+  #revocation?: Refused;
 
+  /** `onAccepted` is called when a node has accepted a link or the token of `login`, before the copy names its user. */
   constructor(
     private options: Options,
     private onToken: () => void,
+    private onAccepted: () => void,
   ) {}
 
   /** Asks the app who its user is, before it can read the copy. */
@@ -166,7 +173,7 @@ export class Login {
     const [offered, accepted] = await copy.read('login', ['offered', 'accepted']);
     const [next, name, hasCookie] = await copy.read('user', ['offered', 'name', 'cookie']);
     const isCookieLeft = hasCookie && new URL(url).hostname === globalThis.location?.hostname && !(await dropCookie(copy, new Api(url, undefined, signal)));
-    let refusal = new Refused(401, 'the app has not provided a token');
+    let refusal: Refused = new NoToken(401, 'the app has not provided a token');
     let isRevoked = false;
     const attempt = async (login: Partial<StoredLogin> | undefined) => {
       // That cookie would log the person before in again.
@@ -176,16 +183,19 @@ export class Login {
         return login && { api, who: await whoIs(api, claimsOf(api.token)) };
       } catch (error) {
         if (!isUnauthorized(error)) throw error;
-        refusal = error instanceof Refused ? error : new Refused(401, error.message);
-        if (refusal.details?.revoked) isRevoked = true;
-        if (refusal === error && !login!.token) await noteVisitors(copy, url);
+        refusal = new (login!.token ? Refused : NoToken)(401, error.message, (error as Refused).details);
+        if (refusal.details?.revoked) [isRevoked, this.#revocation] = [true, refusal];
+        if (error instanceof Refused && !login!.token) await noteVisitors(copy, url);
       }
     };
     if (this.#name && name !== this.#name) this.#name = this.#given = undefined;
     if (this.#openedIn && this.#openedIn !== copy.epoch) this.#openedIn = this.#given = undefined;
     // The stored tokens can be those of the person before.
     let entry = next && next === subjectOf(this.#given?.token) ? await attempt(this.#given) : undefined;
-    if (!entry && (entry = await attempt(offered))) await accept(copy, { ...offered!, name: entry.who.name }, true);
+    if (!entry && (entry = await attempt(offered))) {
+      this.onAccepted();
+      await accept(copy, { ...offered!, name: entry.who.name }, true);
+    }
     entry ??= await attempt(accepted);
     // The token of an invited node is valid only there, so an earlier one of the same person can fit.
     for (const [, earlier] of await copy.list('login', 'signer/')) {
@@ -200,7 +210,8 @@ export class Login {
       // The device may be in other hands, and a node that is apart would still accept the token.
       if (!entry && isRevoked && (name || offered)) await logOut(copy, await ownerOf(copy));
     }
-    if (!entry) throw refusal;
+    if (!entry) throw (refusal instanceof NoToken && this.#revocation) || refusal;
+    this.#revocation = undefined;
     if (isCookieLeft) await dropCookie(copy, entry.api);
     if (!entry.who.name) await noteVisitors(copy, url, { open: entry.who.open, rights: entry.who.rights });
     // Other apps do not connect without a login, so a visitor's edit would only wait for the next person.

@@ -40,6 +40,8 @@ export async function statusOf(copy: Copy, known: Tasks, connection: Connection,
   const reason = failedLogin && cause ? `${failedLogin}; ${cause}` : (failedLogin ?? cause);
   const status: ClientStatus = { node: at?.url ?? null, live, upToDate, user, roles, needsLogin, loginEnds, error: reason, waiting, refused, refusedDocuments: byDocument(refused) };
   if (reason) status.errorCode = failedLogin ? 'login' : error ? errorCode : 'elsewhere';
+  const loginError = connection.loginError ?? failedLogin;
+  if (loginError) status.loginError = loginError;
   if (syncing?.length) status.syncing = syncing;
   if (missing?.length) status.missing = missing;
   if (prefetch) status.prefetch = prefetch;

@@ -6,7 +6,7 @@ import { type Encounter, ForeignNode, type Verdict, checkFormation } from './for
 import { encounterOf } from './formation/encounter.js';
 import { infoOf } from './http/identity.js';
 import type { Link } from './link.js';
-import { Login } from './login.js';
+import { Login, NoToken } from './login.js';
 import { runOf } from './losses.js';
 import type { Platform } from './platform.js';
 import type { Source } from './prefetch/contracts.js';
@@ -37,6 +37,7 @@ export interface Connection {
   live?: boolean;
   upToDate?: boolean;
   needsLogin?: boolean;
+  loginError?: string;
   error?: string | null;
   errorCode?: ErrorCode;
   syncing?: SyncProgress[];
@@ -65,7 +66,7 @@ export class Sync {
     private report: (connection: Connection) => void,
     private prefetch?: (source: Source) => Promise<void>,
   ) {
-    this.#login = new Login(settings, this.#retry.ring);
+    this.#login = new Login(settings, this.#retry.ring, () => report({ isStarting: true }));
   }
 
   open = (signal: AbortSignal) => this.#seal().then(() => this.#login.open(this.copy, signal));
@@ -100,7 +101,9 @@ export class Sync {
       this.#failedAtMs.clear();
       // That a node is out of reach is the usual case, so any other cause says more.
       const errorCode = errors.map(errorCodeOf).find((code) => code !== 'offline') ?? 'offline';
-      this.report({ needsLogin: errors.some((error) => hasStatus(error, 401)), error: errors.map(reasonOf).join('; '), errorCode });
+      const rejection = errors.find((error) => hasStatus(error, 401) && !(error instanceof NoToken));
+      const loginError = rejection ? reasonOf(rejection) : undefined;
+      this.report({ needsLogin: errors.some((error) => hasStatus(error, 401)), loginError, error: errors.map(reasonOf).join('; '), errorCode });
       await this.#retry.wait(this.#pauseMs * (0.5 + Math.random() / 2), signal);
       this.#pauseMs = Math.min(2 * this.#pauseMs, RETRY_MS_MAX);
     }

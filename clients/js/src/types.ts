@@ -92,6 +92,8 @@ export interface Status {
   roles?: string[];
   /** Whether a node can be reached, but accepts no token of this device, or needs one for waiting edits. */
   needsLogin: boolean;
+  /** Why the last login has failed or ended. Unlike `error`, it is missing for a person who simply hasn't logged in. */
+  loginError?: string;
   /** When the stored token expires, in RFC 3339. Set only in the last quarter of its lifetime, when no node has renewed it. */
   loginEnds: string | null;
   /** Why the client is not connected, why the last login has failed, why a collection does not sync, or what an edit waits for. */

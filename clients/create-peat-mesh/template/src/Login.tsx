@@ -4,12 +4,10 @@ import type { Status } from 'peat-mesh';
 import { type SubmitEvent, useState } from 'react';
 import { mesh } from './mesh';
 
-function problemOf({ user, error, errorCode }: Status) {
+function problemOf({ user, error, errorCode, loginError }: Status) {
   if (errorCode === 'offline') return 'You are offline. Logging in needs a connection.';
-  if (errorCode !== 'login') return error;
-  // The node also reports an error to people who haven't tried a link yet.
-  if (error?.includes('needs a token')) return null;
-  return `${user ? 'Reason' : 'That link didn’t work'}: ${error}.`;
+  if (loginError) return `${user ? 'Reason' : 'That link didn’t work'}: ${loginError}.`;
+  return errorCode === 'login' ? null : error;
 }
 
 export function Login({ status }: { status: Status }) {
