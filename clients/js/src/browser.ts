@@ -6,16 +6,13 @@ import { checked, start } from './mesh.js';
 import { spareBytesInBrowser } from './prefetch/browser-space.js';
 import { openChannel } from './tabs/channel.js';
 import { watchSyncingTab } from './tabs/watchdog.js';
-import type { Client, Mesh, Options } from './types.js';
+import type { Mesh, Options } from './types.js';
 import { within } from './waiting.js';
 
 export * from './types.js';
 
 /** Opens the copy on this device. Needs no node, so the app starts in a dead zone. */
-export function open(options: Options): Promise<Client>;
-// `ReturnType` uses the last signature, so a test can still let `open` return a mock of `Mesh`.
-export function open(options: Options): Promise<Mesh>;
-export async function open(options: Options): Promise<Client> {
+export async function open(options: Options): Promise<Mesh> {
   const settings = checked(options);
   watchAddress();
   const shared = `peat-mesh ${settings.name}`;

@@ -80,7 +80,7 @@ export const shelfOf = (copy: Copy): Shelf => ({
     const { signal } = within(ended);
     copy.listen(['row/'], signal, onRows);
     copy.listen(['file/'], signal, onFiles);
-    copy.listen(['epoch/'], signal, onEpoch);
+    copy.listen(['epoch/id'], signal, onEpoch);
     copy.listen(['device/full'], signal, onFull);
   },
 });

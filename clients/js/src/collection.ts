@@ -17,7 +17,7 @@ import { partOf } from './prefixes.js';
 import { aggregate } from './queries/aggregate.js';
 import { type Edit, type Row, contentOf, newId } from './row.js';
 import { sortingOf } from './sorting.js';
-import { type ClientCollection, type Delivery, type Doc, type Index, Offline, type Options, type PastEdit, type Query } from './types.js';
+import { type Collection, type Delivery, type Doc, type Index, Offline, type Options, type PastEdit, type Query } from './types.js';
 import { argumentsFrom, contentFrom, forApp, withoutKnownNulls } from './values.js';
 import { hasMoved, lookUpDetails } from './versions.js';
 import { Bell, within } from './waiting.js';
@@ -34,7 +34,7 @@ export function checkCollection(name: string) {
   if (!/^[\w.-]{1,64}$/.test(name)) throw new TypeError(`"${name}" is no name of a collection: use up to 64 of a-z A-Z 0-9 - _ .`);
 }
 
-export function openCollection<T extends object>(name: string, copy: Copy, connected: () => Promise<Link>, onConnection: (listener: () => void, ended: AbortSignal) => void, prefixOf: PrefixOf, indexes: StoredIndex[], closed: AbortSignal, { dates: hasDates, joinEdits }: Options, aroundOpen?: (hash: string, open: () => Promise<Blob>) => Promise<Blob>): ClientCollection<T> {
+export function openCollection<T extends object>(name: string, copy: Copy, connected: () => Promise<Link>, onConnection: (listener: () => void, ended: AbortSignal) => void, prefixOf: PrefixOf, indexes: StoredIndex[], closed: AbortSignal, { dates: hasDates, joinEdits }: Options, aroundOpen?: (hash: string, open: () => Promise<Blob>) => Promise<Blob>): Required<Collection<T>> {
   checkCollection(name);
   const read = <V>(value: V) => forApp(value, hasDates);
   const addressOf = (id: string) => {

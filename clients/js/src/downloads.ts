@@ -172,6 +172,7 @@ async function storePrefetched(copy: Copy, { hash, documents: known }: Wanted, k
 
 /** Returns a connection as prefetching sees it. */
 export const sourceOf = (link: Link, activity: Activity): Source => ({
+  node: link.node,
   signal: link.api.signal,
   activity,
   async sizeOf(hash) {

@@ -25,7 +25,7 @@ import { statusOf, withoutStorage } from './status.js';
 import { type Connection, type Settings, Sync } from './sync.js';
 import { Tasks } from './tasks.js';
 import { errorCodeOf, observed } from './trouble.js';
-import { type Client, type ClientCollection, type ClientStatus, Offline, type Options, type PrefetchProgress } from './types.js';
+import { type Collection, type Mesh, Offline, type Options, type PrefetchProgress, type Status } from './types.js';
 import { Bell, coalesced, within } from './waiting.js';
 
 /** Interval at which the status checks the end of the login, in milliseconds. */
@@ -78,13 +78,13 @@ function checkedKeep(keep: Options['keep']) {
   return Object.fromEntries(Object.entries(keep).map(([collection, filter]) => [collection, `${filter || true}`]));
 }
 
-export async function start(settings: Settings, platform: Platform): Promise<Client> {
+export async function start(settings: Settings, platform: Platform): Promise<Mesh> {
   watchAddress();
   const { tabs } = platform;
   const life = new AbortController();
   const { signal } = life;
   const watchers = new Set<() => void>();
-  const collections = new Map<string, ClientCollection<never>>();
+  const collections = new Map<string, Collection<never>>();
   let connection: Connection = { isStarting: true };
   /** Aborts when this tab stops syncing. */
   let turn: AbortSignal | undefined;
@@ -254,7 +254,7 @@ export async function start(settings: Settings, platform: Platform): Promise<Cli
   return {
     // Always the same object, so that it can be a dependency of a hook.
     collection: <T extends object>(name: string) =>
-      (collections.get(name) ?? collections.set(name, openCollection(name, copyOfApp, connected, onConnection, prefixOf, indexesOf(name), signal, settings, prefetcher?.around)).get(name)) as unknown as ClientCollection<T>,
+      (collections.get(name) ?? collections.set(name, openCollection(name, copyOfApp, connected, onConnection, prefixOf, indexesOf(name), signal, settings, prefetcher?.around)).get(name)) as unknown as Collection<T>,
     login,
     logout: () => logOut(copy).then(() => restart()),
     async keep(filters) {
@@ -267,7 +267,7 @@ export async function start(settings: Settings, platform: Platform): Promise<Cli
     status(show) {
       const watching = within(signal);
       let shown: string;
-      let last: [ClientStatus, string[]] | undefined;
+      let last: [Status, string[]] | undefined;
       const report = () => {
         const status = failure ? withoutStorage(last?.[0], failure) : last![0];
         const text = JSON.stringify([status, last?.[1]]);

@@ -43,7 +43,8 @@ export function handOver(copy: Copy, to: string | undefined, also?: (write: Writ
     const waiting = rows.filter(([, { edits }]) => edits.length).map(([address, row]) => [address, unpacked(row, records)] as const);
     const isExpired = ([, parked]: [string, Parked]) => !hasUnsent(parked) && parked.receipts?.every(([, { at }]) => isOverdue(at, RECEIPT_MS_MAX));
     const expired = (earlier as Entries<'parked'>).filter(isExpired);
-    const needed = new Set(hashesIn((earlier as Entries<'parked'>).filter((entry) => !expired.includes(entry))));
+    // A parked row can also mention a file that only this person has downloaded, and no record would be left to remove its bytes.
+    const needed = new Set((earlier as Entries<'parked'>).flatMap((entry) => (expired.includes(entry) ? [] : entry[1].files.map(([hash]) => hash))));
     const kept = [...cursors, ...denied].map(([collection]) => collection);
     const others = [...waiting.flatMap(([, { edits }]) => edits.map(({ by }) => by)), ...[...refused, ...receipts].map(([, refusal]) => authorOf(refusal))];
     // Any other file goes with the edits that reference it.

@@ -1,7 +1,7 @@
 // Hooks for React.
 
 import { type DependencyList, useMemo, useSyncExternalStore } from 'react';
-import type { Client, ClientCollection, ClientStatus, Collection, Conflict, Delivery, Doc, File, Mesh, Page, Query, Status } from './types.js';
+import type { Collection, Conflict, Delivery, Doc, File, Mesh, Page, Query, Status } from './types.js';
 
 /** Shortest and longest pause between two requests for a delivery or a file, in milliseconds. */
 const POLL_MS_MIN = 500;
@@ -92,8 +92,8 @@ export function useConflicts<T extends object>(collection: Collection<T>, docume
   const foundContent = document?.$nodes ? '' : JSON.stringify(document);
   const conflicts = useReports<Conflict[] | undefined>((show) => {
     if (!document || hasNone) return () => {};
-    if ('watchConflicts' in collection) return (collection as ClientCollection<T>).watchConflicts(document.$id, show);
-    // A mock only needs the methods of `Collection`.
+    if (collection.watchConflicts) return collection.watchConflicts(document.$id, show);
+    // A mock can lack that method.
     return poll(() => collection.conflicts(document.$id), (answer) => (show(answer), !!answer));
   }, [collection, document?.$id, hasNone], [foundContent]);
   return hasNone ? NO_CONFLICTS : conflicts;
@@ -120,8 +120,6 @@ export function useFile<T extends object>(collection: Collection<T>, file: File 
 }
 
 /** Returns the live status; `undefined` until the copy is read. */
-export function useStatus(mesh: Client): ClientStatus | undefined;
-export function useStatus(mesh: Mesh): Status | undefined;
 export function useStatus(mesh: Mesh): Status | undefined {
   return useReports((show) => mesh.status(show), [mesh]);
 }

@@ -216,7 +216,10 @@ export class Session {
       }
       if (isDenied) {
         await copy.write((write) => write('denied', collection, true));
-        await makeRoom(copy, (bytes) => bytes);
+        // Prefetched files of the other collections would all be downloaded again.
+        const isReadable = (address: string) => this.#may('read', split(address)[0]);
+        const files = (await copy.list('file')).filter(([, { prefetched, documents }]) => !(prefetched && documents?.some(isReadable)));
+        await makeRoom(copy, (bytes) => bytes, files);
       }
       // A crash in between leaves a cursor without a position.
       await copy.write((write) => write('cursor', collection, NO_CURSOR));

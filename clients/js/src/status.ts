@@ -8,13 +8,13 @@ import { byDocument, refusedEditOf } from './refusals.js';
 import { rolesOf } from './roles/stored.js';
 import type { Connection } from './sync.js';
 import type { Tasks } from './tasks.js';
-import type { ClientStatus } from './types.js';
+import type { Status } from './types.js';
 
 /** The share of the lifetime of a token from which the status warns. A token that renews does that earlier. */
 const WARNING_SHARE = 3 / 4;
 
 /** Returns the status, and the keys of its refused edits. */
-export async function statusOf(copy: Copy, known: Tasks, connection: Connection, logins: Logins, hasDates?: boolean): Promise<[ClientStatus, string[]]> {
+export async function statusOf(copy: Copy, known: Tasks, connection: Connection, logins: Logins, hasDates?: boolean): Promise<[Status, string[]]> {
   const { at, live = false, upToDate = false, needsLogin = false, error, errorCode = 'other', syncing, missing, sentBytes, prefetch } = connection;
   const [tasks, uploads, all, denied, [name, next, storedRoles], [login, offered], epoch] = await Promise.all([
     known.read(),
@@ -38,7 +38,7 @@ export async function statusOf(copy: Copy, known: Tasks, connection: Connection,
   const failedLogin = logins.troubleOf(connection, { user, offered: offered?.token, accepted: login?.token, epoch });
   const cause = error ?? uploads.find(([, upload]) => upload.reason)?.[1].reason ?? null;
   const reason = failedLogin && cause ? `${failedLogin}; ${cause}` : (failedLogin ?? cause);
-  const status: ClientStatus = { node: at?.url ?? null, live, upToDate, user, roles, needsLogin, loginEnds, error: reason, waiting, refused, refusedDocuments: byDocument(refused) };
+  const status: Status = { node: at?.url ?? null, live, upToDate, user, roles, needsLogin, loginEnds, error: reason, waiting, refused, refusedDocuments: byDocument(refused) };
   if (reason) status.errorCode = failedLogin ? 'login' : error ? errorCode : 'elsewhere';
   const loginError = connection.loginError ?? failedLogin;
   if (loginError) status.loginError = loginError;
@@ -51,7 +51,7 @@ export async function statusOf(copy: Copy, known: Tasks, connection: Connection,
 }
 
 /** Returns the status while the storage fails. Its numbers are the last ones that could be read. */
-export function withoutStorage(last: ClientStatus | undefined, error: string): ClientStatus {
+export function withoutStorage(last: Status | undefined, error: string): Status {
   const unknown = { user: null, roles: [], needsLogin: false, loginEnds: null, waiting: 0, refused: [], refusedDocuments: [] };
   return { ...unknown, ...last, node: null, live: false, upToDate: false, error, errorCode: 'storage' };
 }

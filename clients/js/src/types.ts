@@ -47,18 +47,6 @@ export type Index = Pick<Query<Record<string, unknown>>, 'sort' | 'descending' |
 /** With `exchange` and a `refreshToken`, the node renews the login. */
 export type Credentials = string | { token: string; refreshToken?: string };
 
-/** What `open` returns. `Mesh`, `Collection` and `Status` require fewer members, so that the mocks in existing tests remain valid. */
-export interface Client extends Mesh {
-  collection<T extends object = Record<string, unknown>>(name: string): ClientCollection<T>;
-  /** Reports the status now and after each change. Returns a function that stops the reports. */
-  status(show: (status: ClientStatus) => void): () => void;
-}
-
-export interface ClientStatus extends Status {
-  /** The roles of `user`, as a node has last reported them. Empty after a logout and for a visitor. */
-  roles: string[];
-}
-
 export interface Mesh {
   collection<T extends object = Record<string, unknown>>(name: string): Collection<T>;
   /** Reports the status now and after each change. Returns a function that stops the reports. */
@@ -88,7 +76,7 @@ export interface Status {
   upToDate: boolean;
   /** The name in the last token that a node has accepted; `null` once this person is logged out. */
   user: string | null;
-  /** The client always sets this. See `ClientStatus`. */
+  /** The roles of `user`, as a node has last reported them. Empty after a logout and for a visitor. Only a mock can lack this field. */
   roles?: string[];
   /** Whether a node can be reached, but accepts no token of this device, or needs one for waiting edits. */
   needsLogin: boolean;
@@ -378,13 +366,16 @@ export interface Collection<T extends object> {
   conflicts(id: string): Promise<Conflict[]>;
   /** Applies some conflicts, and drops others, in one write. Rejects with `Offline`, and with status 412 if one is resolved already. */
   resolve(id: string, choice: { use?: Conflict[]; discard?: Conflict[] }): Promise<void>;
-}
-
-export interface ClientCollection<T extends object> extends Collection<T> {
-  /** Computes counts, sums and the like on a node, including documents that this device doesn't keep. `notes` is as in `search`. Rejects with `Offline`. */
-  aggregate<Functions extends string, Groups extends string = never>(query: Aggregation<Functions, Groups>): Promise<{ groups: Group<Functions, Groups>[]; notes?: string[] }>;
-  /** Reports the result of `conflicts` now and after each change, or `undefined` while no node provides it. Returns a function that stops the reports. */
-  watchConflicts(id: string, show: (conflicts: Conflict[] | undefined) => void): () => void;
+  /**
+   * Computes counts, sums and the like on a node, including documents that this device doesn't keep. `notes` is as in `search`. Rejects with `Offline`.
+   * Only a mock can lack this method, so call it as `aggregate!(…)`.
+   */
+  aggregate?<Functions extends string, Groups extends string = never>(query: Aggregation<Functions, Groups>): Promise<{ groups: Group<Functions, Groups>[]; notes?: string[] }>;
+  /**
+   * Reports the result of `conflicts` now and after each change, or `undefined` while no node provides it. Returns a function that stops the reports.
+   * Only a mock can lack this method, so call it as `watchConflicts!(…)`.
+   */
+  watchConflicts?(id: string, show: (conflicts: Conflict[] | undefined) => void): () => void;
 }
 
 /** No node can be reached. */

@@ -31,18 +31,19 @@ test('aggregate counts documents that the phone does not keep, and takes and ret
   await assert.rejects(aggregate(query), Offline);
 });
 
-test('types know the names in a group and the roles, and still accept a mock as the result of open', () => {
+test('types know the names in a group, and the results of open and useStatus still accept mocks', () => {
   const app = `${folder()}/app.mts`;
   writeFileSync(app, `
-    import { type Mesh, open } from '${PACKAGE}/dist/browser.js';
+    import { type Mesh, type Status, open } from '${PACKAGE}/dist/browser.js';
     import { useStatus } from '${PACKAGE}/dist/react.js';
     const mesh = await open({ nodes: [], keep: {} });
-    const { groups: [group] } = await mesh.collection('orders').aggregate({ functions: ['count', 'avg(doc.price)'], group: ['doc.depot'] });
-    const values: [number, number | null, unknown, string[]] = [group.count, group['avg(doc.price)'], group['doc.depot'], useStatus(mesh)!.roles];
+    const { groups: [group] } = await mesh.collection('orders').aggregate!({ functions: ['count', 'avg(doc.price)'], group: ['doc.depot'] });
+    const values: [number, number | null, unknown, string[]?] = [group.count, group['avg(doc.price)'], group['doc.depot'], useStatus(mesh)!.roles];
     // @ts-expect-error
     group['sum(doc.price)'];
     declare const mock: Mesh;
-    const result: Awaited<ReturnType<typeof open>> = mock;`);
+    declare const status: Status;
+    const mocks: [typeof mesh, typeof open, typeof useStatus] = [mock, async () => mock, () => status];`);
   const program = ts.createProgram([app], { strict: true, skipLibCheck: true, module: ts.ModuleKind.NodeNext, types: [] });
   assert.deepEqual(ts.getPreEmitDiagnostics(program).map(({ messageText }) => messageText), []);
 });

@@ -110,3 +110,15 @@ test('response that arrives after a logout is not shown', async (t) => {
   await anna.has({ needsLogin: true, user: null });
   assert.deepEqual(reports, [undefined]);
 });
+
+test('callback that throws does not keep a logout from clearing the other watches', async (t) => {
+  t.mock.method(console, 'error', () => {});
+  await node.put('careless/a', {});
+  const anna = await start(t, 'careless');
+  let [count, page] = [];
+  t.after(anna.docs.watchConflicts('a', (conflicts) => (count = conflicts.length)));
+  t.after(anna.docs.watch({}, (shown) => (page = shown)));
+  await until(() => count === 0 && page?.total === 1);
+  await anna.mesh.logout();
+  await becomes(() => page.total, 0);
+});

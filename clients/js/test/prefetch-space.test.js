@@ -94,6 +94,23 @@ test('write that fails stops the downloads, even after a reload, until a documen
   await prefetched(anna, { done: 3, complete: true });
 });
 
+test('device that is still full waits longer before each further attempt', async (t) => {
+  const downloads = watchDownloads(t);
+  const [file] = await putFiles('never', 3000);
+  const [anna, skipMinutes] = [await start(t, 'never', 2500), fastClock(t)];
+  async function attemptsAfter(hours, count) {
+    const [before] = await anna.storage.read(['prefetch/ceiling']);
+    skipMinutes(60 * hours + 1);
+    await anna.reload();
+    await prefetched(anna, { stopped: 'device' });
+    if (count) await until(async () => (await anna.storage.read(['prefetch/ceiling']))[0].atMs > (before?.atMs ?? 0));
+    assert.equal(downloads.hashes.splice(0).filter((hash) => hash === file.$blob).length, count);
+  }
+  await until(async () => !!(await anna.storage.read(['prefetch/ceiling']))[0]);
+  downloads.hashes.length = 0;
+  for (const [hours, count] of [[1, 1], [1, 0], [3, 1], [15, 0], [1, 1]]) await attemptsAfter(hours, count);
+});
+
 test('edits and photos take the space of prefetched files, which do not return in a loop', async (t) => {
   const downloads = watchDownloads(t);
   const files = await putFiles('pushed', 3000, 3100, 3200);
@@ -104,7 +121,8 @@ test('edits and photos take the space of prefetched files, which do not return i
   await anna.docs.put('list', { files });
   const photo = await anna.docs.attach(new Blob([randomBytes(4000)]));
   await anna.docs.put('new', { photo, note: 'x'.repeat(4000) });
-  await prefetched(anna, { done: 0, stopped: 'device' });
+  await prefetched(anna, { done: 1, total: 4, stopped: 'device' });
+  assert.deepEqual(files.map(anna.has), [false, false, false]);
   anna.link.set('on');
   await until(async () => !!(await node.get('pushed/new')));
   await prefetched(anna, { done: 1, total: 4, stopped: 'device' });

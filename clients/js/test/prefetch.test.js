@@ -201,6 +201,65 @@ test('logout keeps the attached file of a waiting edit, but not the prefetched f
   assert.equal((await node.call('GET', `/blobs/${photo.$blob}/status`)).state, 'complete');
 });
 
+test('logout removes a prefetched file that the unsent edit of an earlier user refers to', async (t) => {
+  await putFile(node, 'shift/a', 100, 'SECRET');
+  const device = await start(t, 'shift');
+  await prefetched(device, { done: 1 });
+  await device.offline();
+  await device.docs.update('a', { note: 'unsent' });
+  await device.mesh.login(await node.token('ben'));
+  await device.moveTo(0);
+  await prefetched(device, { done: 1 });
+  await device.mesh.logout();
+  assert.deepEqual([device.stores('SECRET'), device.stores('unsent')], [false, true]);
+});
+
+test('losing the permission for one collection removes its files, and keeps those of the others', async (t) => {
+  const downloads = watchDownloads(t);
+  const [manual] = [await putFile(node, 'manuals/a', 1000), await putFile(node, 'payroll/a', 100, 'SECRET')];
+  const anna = await start(t, 'manuals');
+  await anna.mesh.keep({ manuals: 'true', payroll: 'true' });
+  await prefetched(anna, { done: 2 });
+  await anna.mesh.login(await node.token('anna', 'read=manuals write=manuals'));
+  await anna.has({ errorCode: 'denied' });
+  assert.ok(!anna.stores('SECRET'));
+  await prefetched(anna, { done: 1, total: 1 });
+  assert.equal(downloads.countOf(manual), 1);
+});
+
+test('progress is incomplete as soon as a new document or a waiting edit refers to a missing file', async (t) => {
+  const elsewhere = await putFile(node, 'catalog/a', 10);
+  await putFile(node, 'fresh/a', 10);
+  const anna = await start(t, 'fresh');
+  await prefetched(anna, { done: 1, complete: true });
+  await anna.offline();
+  const reports = [];
+  t.after(anna.mesh.status(({ prefetch }) => reports.push(prefetch)));
+  // The first edit makes the client count the files, after which it rests.
+  await anna.docs.update('a', { note: 'checked' });
+  await anna.has({ waiting: 1 });
+  assert.ok(reports.every(({ complete }) => complete));
+  await anna.docs.put('b', { file: elsewhere });
+  await until(() => !reports.at(-1).complete);
+  await anna.moveTo(0);
+  await prefetched(anna, { done: 2, complete: true });
+});
+
+test('reconnect to the same node does not ask for its missing files again', async (t) => {
+  const downloads = watchDownloads(t);
+  const lost = { $blob: randomBytes(32).toString('hex'), size: 10 };
+  await node.put('again/a', { lost });
+  // The pause before a retry never ends.
+  t.mock.timers.enable({ apis: ['Date'], now: Date.now() });
+  const anna = await start(t, 'again');
+  await prefetched(anna, { unavailable: 1 });
+  await anna.offline();
+  await anna.moveTo(0);
+  await node.put('again/b', { later: { $blob: randomBytes(32).toString('hex'), size: 20 } });
+  await prefetched(anna, { unavailable: 2 });
+  assert.equal(downloads.countOf(lost), 1);
+});
+
 test('attached file remains after its document has left, because other nodes may still need it', async (t) => {
   const anna = await start(t, 'attached');
   const photo = await anna.docs.attach(new Blob(['photo']));

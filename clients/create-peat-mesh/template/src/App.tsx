@@ -29,7 +29,7 @@ export function App() {
             <h1>Inspections</h1>
             <SyncStatus status={status} />
             <p className="user">
-              <strong>{status.user}</strong> <small>{status.roles.join(', ')}</small>
+              <strong>{status.user}</strong> <small>{status.roles?.join(', ')}</small>
             </p>
             <button onClick={logOut}>Log out</button>
           </header>

@@ -26,7 +26,12 @@ export function watchConflicts({ ask, onChange, onConnection }: ConflictSource, 
   let outdatedCount = 0;
 
   function report(conflicts?: Conflict[]): void {
-    if (!same(conflicts, shown)) show((shown = conflicts));
+    try {
+      if (!same(conflicts, shown)) show((shown = conflicts));
+    } catch (error) {
+      // This can run in the middle of a logout, which must go on.
+      console.error(error);
+    }
   }
 
   async function update(): Promise<void> {

@@ -30,6 +30,8 @@ export interface Wanted {
 export interface Ceiling {
   bytes: number;
   atMs: number;
+  /** How long the ceiling applies, in milliseconds. */
+  holdMs: number;
 }
 
 /** The stored copy. */
@@ -44,7 +46,7 @@ export interface Shelf {
   ceiling(): Promise<Ceiling | undefined>;
   storeCeiling(ceiling: Ceiling): Promise<void>;
   /** `onFull` is called when any other write, in any tab, has found the device full. */
-  listen(listeners: { onRows(addresses: string[]): void; onFiles(): void; onEpoch(keys: string[]): void; onFull(): void }, signal: AbortSignal): void;
+  listen(listeners: { onRows(addresses: string[]): void; onFiles(): void; onEpoch(): void; onFull(): void }, signal: AbortSignal): void;
 }
 
 export interface Control {
@@ -66,6 +68,7 @@ export interface Activity {
 
 /** The connection to one node. */
 export interface Source {
+  node: string;
   /** Aborts when the connection ends. */
   signal: AbortSignal;
   activity: Activity;

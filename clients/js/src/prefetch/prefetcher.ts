@@ -2,9 +2,10 @@
 
 import type { PrefetchProgress } from '../types.js';
 import { Bell, isWithin } from '../waiting.js';
+import { holds, nextCeiling } from './ceiling.js';
 import type { Ceiling, Shelf, Source } from './contracts.js';
 import { type Plan, planOf } from './plan.js';
-import { References } from './references.js';
+import { References, referencesOf } from './references.js';
 import { Transfers } from './transfers.js';
 
 /** Shortest and longest pause after a survey, in milliseconds. */
@@ -14,8 +15,6 @@ const REST_MS_MAX = 10_000;
 const REST_FACTOR = 10;
 /** Interval of the surveys without a change, in milliseconds. They notice when other apps have freed space. */
 const SURVEY_EVERY_MS = 60_000;
-/** How long a full device limits the downloads, in milliseconds. Without this, they would refill the space that an edit has just freed. */
-const CEILING_MS = 3_600_000;
 /** How long a file remains after its last reference, in milliseconds. A moved document leaves the copy before it returns under its new id. */
 const GRACE_MS = 2_000;
 
@@ -30,8 +29,10 @@ export class Prefetcher {
   #leftBytes?: number;
   /** Set when something has happened that makes the result of the running survey wrong, and not just late. */
   #isOverturned = false;
-  /** Set when a catch-up has changed documents since the last survey began. */
+  /** Set when documents may have gained files since the last survey began. */
   #isBehind = false;
+  /** The files that `#progress` has counted, by hash. */
+  #counted = new Map<string, unknown>();
   /** When each surplus file was first seen as such. */
   #surplusSinceMs = new Map<string, number>();
 
@@ -60,13 +61,12 @@ export class Prefetcher {
       onRows: (addresses) => {
         this.#references.note(addresses);
         // An app may tell the person to go offline as soon as the status is both live and complete.
-        if (this.#source?.activity.isCatchingUp) this.#isBehind = true;
-        this.#report(this.#progress);
+        if (this.#source?.activity.isCatchingUp) this.#fallBehind();
+        else void this.#checkForNewFiles(addresses);
         ring();
       },
       onFiles: ring,
-      // Without a new id, the tab has become visible, and may have missed messages.
-      onEpoch: (keys) => (keys.includes('id') ? restart() : (this.#references.forget(), ring())),
+      onEpoch: restart,
       // The space that an eviction has freed is meant for edits.
       onFull: () => this.#noteFull(0),
     }, signal);
@@ -81,6 +81,18 @@ export class Prefetcher {
       );
       await new Bell().wait(Math.min(REST_MS_MIN + REST_FACTOR * (performance.now() - startMs), REST_MS_MAX), signal);
     }
+  }
+
+  /** The next survey can be seconds away. Falling behind after every change would make the status flicker while someone types. */
+  async #checkForNewFiles(addresses: string[]): Promise<void> {
+    const rows = await this.shelf.rows(addresses).catch(() => []);
+    if (rows.some(([, row]) => referencesOf(row).some(([hash]) => !this.#counted.has(hash)))) this.#fallBehind();
+  }
+
+  #fallBehind(): void {
+    this.#isBehind = true;
+    this.#report(this.#progress);
+    this.#changed.ring();
   }
 
   #overturn(): void {
@@ -104,7 +116,7 @@ export class Prefetcher {
     const wanted = await this.#references.read(shelf);
     const ceiling = (this.#ceiling ??= await shelf.ceiling());
     const leftBytes = this.#leftBytes;
-    const ceilingBytes = leftBytes !== undefined ? -1 : ceiling && isWithin(CEILING_MS, ceiling.atMs) ? ceiling.bytes : Infinity;
+    const ceilingBytes = leftBytes !== undefined ? -1 : holds(ceiling) ? ceiling.bytes : Infinity;
     this.#transfers.beginPlan();
     const files = await shelf.files();
     // If the system cannot tell, a write will.
@@ -112,11 +124,12 @@ export class Prefetcher {
     if (this.#isOverturned) return;
     const plan = planOf(wanted, files, { maxBytes, ceilingBytes, spareBytes }, this.#transfers);
     this.#transfers.follow(plan.queue);
+    this.#counted = wanted;
     this.#report(plan.progress);
     // The writes can fail on a full device. The next survey repeats those that still matter.
     if (leftBytes !== undefined) {
       this.#leftBytes = undefined;
-      await shelf.storeCeiling((this.#ceiling = { bytes: plan.heldBytes + leftBytes, atMs: Date.now() })).catch(() => {});
+      await shelf.storeCeiling((this.#ceiling = nextCeiling(plan.heldBytes + leftBytes, ceiling))).catch(() => {});
     }
     await this.#release(plan).catch(() => {});
     await shelf.mark(plan.adopted, 'adopted').catch(() => {});

@@ -15,8 +15,9 @@ function referencesIn(value: unknown): Reference[] {
   return typeof value === 'object' && value ? Object.values(value).flatMap(referencesIn) : [];
 }
 
-/** Leaves out waiting edits, whose new files are on the device anyway. */
-export const referencesOf = (row?: Row): Reference[] => (row && !row.isHidden ? referencesIn([row.base, row.branch?.values]) : []);
+/** Includes waiting edits, because they can copy a reference from a document that the device doesn't keep. */
+export const referencesOf = (row?: Row): Reference[] =>
+  row && !row.isHidden ? referencesIn([row.base, row.branch?.values, row.edits.map(({ change }) => change)]) : [];
 
 export class References {
   #byAddress = new Map<string, Reference[]>();

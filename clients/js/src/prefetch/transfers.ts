@@ -10,6 +10,8 @@ import type { Findings } from './plan.js';
 /** Shortest and longest pause before a failed download is repeated, in milliseconds. */
 const RETRY_MS_MIN = 5_000;
 const RETRY_MS_MAX = 600_000;
+/** The longest pause is at least this long for each failed file, in milliseconds, so that many lost files cannot drain a data plan. */
+const RETRY_MS_PER_FILE = 120_000;
 /** How long the first attempt waits for the node to get a file from its peers, in milliseconds. Later attempts wait as `open` does. */
 const FIRST_WAIT_MS_MAX = 3_000;
 /** Interval at which a paused download checks whether the edits and uploads are through, in milliseconds. */
@@ -26,6 +28,8 @@ export class Transfers implements Findings {
   /** The files that the app is opening, once for each call. */
   #opening: string[] = [];
   #bells = [new Bell(), new Bell()];
+  /** The node of the last connection. */
+  #node?: string;
 
   /** `onFinding` is called when the plan may have to change, and `onFull` with the size of a file for which the device had no space. */
   constructor(
@@ -63,8 +67,11 @@ export class Transfers implements Findings {
   /** Downloads until the connection ends. */
   async run(source: Source): Promise<void> {
     // This node may have the files that the last one lacked.
-    this.#remote.clear();
-    for (const failure of this.failures.values()) failure.atMs = 0;
+    if (source.node !== this.#node) {
+      this.#node = source.node;
+      this.#remote.clear();
+      for (const failure of this.failures.values()) failure.atMs = 0;
+    }
     await Promise.all(this.#bells.map((bell, lane) => this.#runLane(source, bell, lane > 0)));
   }
 
@@ -73,10 +80,11 @@ export class Transfers implements Findings {
   }
 
   #next(isRemote: boolean): Wanted | undefined {
+    const longestMs = Math.max(RETRY_MS_MAX, RETRY_MS_PER_FILE * this.failures.size);
     for (const [hash, file] of this.#queue) {
       if (this.#remote.has(hash) !== isRemote || this.#opening.includes(hash)) continue;
       const failure = this.failures.get(hash);
-      if (!failure || !isWithin(Math.min(RETRY_MS_MIN * 2 ** (failure.count - 1), RETRY_MS_MAX), failure.atMs)) return file;
+      if (!failure || !isWithin(Math.min(RETRY_MS_MIN * 2 ** (failure.count - 1), longestMs), failure.atMs)) return file;
     }
   }
 
