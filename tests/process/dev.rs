@@ -1,7 +1,8 @@
 //! `dev`: a node for developing an app, with settings and users from files in the current folder.
 
 use std::fs;
-use std::net::{SocketAddr, TcpListener};
+use std::io::Write as _;
+use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 
@@ -227,6 +228,8 @@ fn dev_prints_the_line_of_a_mistake_and_keeps_the_last_good_settings() {
         (SETTINGS.replace("own: [jobs]", "own: ['no such name']"), "line 16"),
         ("\ncolections:\n  jobs: {}\n".to_owned(), "line 2"),
         (merged.to_owned(), "line 5"),
+        ("colections:\n  jobs: {}\n".to_owned(), "line 1"),
+        (SETTINGS.replace("  positions", "  jobs"), "line 14"),
     ] {
         let skip = node.err.all().len();
         node.save("mesh.yaml", &content, "the last good settings stay in force");
@@ -314,6 +317,14 @@ fn fresh_deletes_nothing_that_is_foreign_or_in_use() {
     fs::create_dir_all(foreign.join(".git")).unwrap();
     fails_with(other.path(), "has not created");
     assert!(foreign.join(".git").exists());
+    fs::remove_dir(foreign.join(".git")).unwrap();
+    assert!(DevProcess::start(other.path(), &[]).stop());
+    for (name, target) in [(".git/secret", data.join("secret")), (".git", data.clone())] {
+        let link = foreign.join(name);
+        fs::remove_dir_all(&link).or_else(|_| fs::remove_file(&link)).unwrap();
+        std::os::unix::fs::symlink(target, link).unwrap();
+        assert!(DevProcess::start(other.path(), &[]).field("error").contains("symbolic link"));
+    }
     assert_eq!(DevProcess::start(folder.path(), &[]).get("dora", "documents/jobs/1").0, 200);
 }
 
@@ -351,7 +362,11 @@ fn changed_or_removed_test_user_loses_the_old_link_and_others_keep_theirs() {
     assert!(said.starts_with("test-users.yaml, line 4: user \"ben\""), "{said}");
     assert_eq!(status(&node, &anna), 200);
 
-    node.save("test-users.yaml", &USERS.replace("driver", "office"), "anna has changed");
+    let said = node.save("test-users.yaml", &USERS.replace("users", "user"), "unknown field");
+    assert!(said.starts_with("test-users.yaml, line 1:"), "{said}");
+
+    let changed = USERS.replace("driver", "office").replace("jobs,positions", "positions,jobs");
+    node.save("test-users.yaml", &changed, "anna has changed");
     let node = node.with_report(1);
     assert_eq!([status(&node, &anna), status(&node, &dora)], [401, 200]);
     assert_eq!(node.token("dora"), dora);
@@ -364,9 +379,46 @@ fn changed_or_removed_test_user_loses_the_old_link_and_others_keep_theirs() {
 }
 
 #[test]
+fn dev_says_when_a_file_is_missing_or_misnamed() {
+    let folder = project();
+    let path = |name| folder.path().join(name);
+    fs::rename(path("test-users.yaml"), path("test-users.yml")).unwrap();
+    fs::remove_file(path("mesh.yaml")).unwrap();
+    std::os::unix::fs::symlink("moved.yaml", path("mesh.yaml")).unwrap();
+    let node = DevProcess::start(folder.path(), &[]);
+    let said = node.said(0, "test-users.yaml: not found");
+    assert!(said.contains(folder.path().to_str().unwrap()) && said.contains("test-users.yml"), "{said}");
+    node.said(0, "serves no documents");
+}
+
+#[test]
+fn dev_names_its_own_remedy_for_the_page_or_host_of_another_site() {
+    let folder = project();
+    let node = DevProcess::start(folder.path(), &["--link", "http://app.test:3000/"]);
+    let send = |method: &str, lines: &str| {
+        let mut stream = TcpStream::connect(node.address()).unwrap();
+        write!(stream, "{method} /api/v1/node HTTP/1.1\r\nconnection: close\r\n{lines}\r\n\r\n").unwrap();
+        std::io::read_to_string(stream).unwrap()
+    };
+    let page = "host: localhost\r\norigin: http://localhost:4000";
+    for method in ["GET", "OPTIONS", "POST"] {
+        send(method, page);
+    }
+    assert!(!send("GET", "host: app.test:3000").starts_with("HTTP/1.1 421"));
+    assert!(send("GET", "host: laptop.test:4000").starts_with("HTTP/1.1 421"));
+    node.said(0, "--link http://laptop.test:4000/");
+    let lines = Vec::from_iter(node.err.all().into_iter().filter(|line| line.contains("localhost:4000")));
+    assert!(lines.len() == 1 && lines[0].contains("--link http://localhost:4000/"), "{lines:?}");
+}
+
+#[test]
 fn dev_prints_one_line_for_each_rejection_with_the_user_and_the_cause() {
     let folder = project();
-    let node = DevProcess::start(folder.path(), &[]);
+    let node = DevProcess::spawn(folder.path(), &["--child"], &[("RUST_LOG", "warn")]).with_report(0);
+    let hash = "a".repeat(64);
+    assert_eq!(node.get("anna", &format!("blobs/{hash}/status")).0, 404);
+    assert_eq!(node.get("anna", &format!("blobs/{hash}")).0, 404);
+    node.said(0, &format!("rejected anna: this user can read no document that references the file {hash}"));
     assert_eq!(node.put("dora", "jobs/secret", json!({"owner": "dora"})), 201);
     assert_eq!(node.get("anna", "documents/jobs/absent").0, 404);
     assert_eq!(node.get("anna", "documents/jobs/secret").0, 404);
@@ -390,5 +442,5 @@ fn dev_prints_one_line_for_each_rejection_with_the_user_and_the_cause() {
         node.said(0, &format!("rejected anna: the write rule forbids this change of jobs/e{n}: {rule}"));
     }
     let lines = node.err.all();
-    assert_eq!(lines.iter().filter(|line| !line.starts_with("mesh.yaml")).count(), 103, "{lines:#?}");
+    assert_eq!(lines.iter().filter(|line| !line.starts_with("mesh.yaml")).count(), 104, "{lines:#?}");
 }

@@ -10,7 +10,7 @@ use std::time::Duration;
 use axum::body::{Body, Bytes};
 use axum::extract::{FromRequestParts, Path, Query};
 use axum::http::request::Parts;
-use axum::http::{HeaderMap, header};
+use axum::http::{HeaderMap, Method, header};
 use peat_mesh_core::id::check_collection;
 use peat_mesh_core::limits;
 use peat_mesh_runtime::{BlobError, BlobHash, BlobHashError, DocId};
@@ -20,7 +20,7 @@ use utoipa::IntoParams;
 use utoipa::openapi::path::{Parameter, ParameterIn};
 
 use self::decoding::{GZIP_START, body_text, check_compression, unpacked};
-use super::auth::Caller;
+use super::auth::{Caller, rejections};
 use super::error::ApiError;
 use crate::clients::bodies::BodyMemory;
 use crate::headers::media_type;
@@ -137,7 +137,14 @@ impl FromRequestParts<AppState> for Named {
         let text: String = path(parts, app).await?;
         let hash = hash(&text)?;
         let Caller(node) = Caller::from_request_parts(parts, app).await?;
-        if node.can_read_blob(hash).await? { Ok(Self(hash)) } else { Err(BlobError::NotHere { hash }.into()) }
+        if node.can_read_blob(hash).await? {
+            return Ok(Self(hash));
+        }
+        // Clients ask for the status of a file before they upload it, which is no rejection.
+        if parts.method == Method::GET && !parts.uri.path().ends_with("/status") {
+            rejections::trace_hidden_blob(&node, hash);
+        }
+        Err(BlobError::NotHere { hash }.into())
     }
 }
 

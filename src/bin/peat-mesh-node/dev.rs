@@ -39,8 +39,8 @@ const NODE_NAME: &str = "dev";
 const LOOPBACK: IpAddr = IpAddr::V4(Ipv4Addr::LOCALHOST);
 /// Interval in which the two files are checked for a save.
 const READ_EVERY: Duration = Duration::from_millis(100);
-/// The audit log would repeat the rejected requests.
-const LOG_FILTER_DEFAULT: &str = "warn,peat_mesh_http::auth::audit=off";
+/// The audit log would repeat the rejected requests. `RUST_LOG` can still turn it on by its name.
+const WITHOUT_AUDIT: &str = "peat_mesh_http::auth::audit=off";
 
 const AFTER_HELP: &str = "\
 The node reads two optional files in the current folder, and again after each save:
@@ -101,9 +101,9 @@ async fn serve(
     parent_waits: &mut bool,
 ) -> Result<(), DevError> {
     let (tail, (layer, rejected)) = (LogTail::default(), rejections::collect());
-    let filter = std::env::var("RUST_LOG").unwrap_or_else(|_| LOG_FILTER_DEFAULT.to_owned());
+    let filter = std::env::var("RUST_LOG").unwrap_or_else(|_| "warn".to_owned());
     log::check_filter(&filter).map_err(|mistake| format!("RUST_LOG: {mistake}"))?;
-    log::start_for_development(&filter, tail.clone(), layer)?;
+    log::start_for_development(&format!("{WITHOUT_AUDIT},{filter}"), tail.clone(), layer)?;
     let input = child.then(parent::watch).transpose()?;
 
     let folder = DevFolder::open()?;
@@ -125,7 +125,12 @@ async fn serve(
             http.address()
         );
         let access = HttpAccess::with_tokens(Rights::default()).hint(hint);
-        let mut server = http.access(access).origins(links.origins()).about(tail, Vec::new()).serve(&node);
+        let mut server = http
+            .access(access)
+            .origins(links.origins())
+            .hosts(links.hosts())
+            .about(tail, Vec::new())
+            .serve(&node);
         links.print(&files.logins);
         *parent_waits = false;
         let orphaned = async {

@@ -206,6 +206,10 @@ where
             _ => request.headers().contains_key(header::ORIGIN),
         };
         if needs_cors {
+            // The node responds, but the browser hides the response from the page.
+            if let Err(error) = self.hosts.check_page(request.headers()) {
+                super::rejections::trace(None, &error);
+            }
             let mut cors = self.cors.layer(MapResponse::new(self.inner.clone(), plain));
             return Either::Right(cors.call(request).boxed());
         }

@@ -4,7 +4,7 @@
 //! `peat-mesh-node dev` reads its fields.
 
 use axum::http::StatusCode;
-use peat_mesh_runtime::{DocId, Node, Principal, WriteError};
+use peat_mesh_runtime::{BlobHash, DocId, Node, Principal, WriteError};
 
 use crate::error::ApiError;
 
@@ -20,12 +20,28 @@ pub(crate) fn trace(caller: Option<&Node>, error: &ApiError) {
     if !status.is_client_error() || is_routine && doc.is_none() {
         return;
     }
+    let site = match error {
+        ApiError::ForeignOrigin { origin } => Some(origin.clone()),
+        ApiError::ForeignHost { host } => Some(format!("http://{host}")),
+        _ => None,
+    };
     tracing::trace!(
         principal = caller.and_then(Node::principal).and_then(Principal::name),
         status = status.as_u16(),
+        site,
         collection = doc.map(DocId::collection),
         id = doc.map(DocId::key),
         reason = %error,
+        "Request rejected"
+    );
+}
+
+/// Traces a download that the caller may not make. Its response only says that the file is absent.
+pub(crate) fn trace_hidden_blob(caller: &Node, hash: BlobHash) {
+    tracing::trace!(
+        principal = caller.principal().and_then(Principal::name),
+        status = StatusCode::NOT_FOUND.as_u16(),
+        reason = %format_args!("this user can read no document that references the file {hash}"),
         "Request rejected"
     );
 }

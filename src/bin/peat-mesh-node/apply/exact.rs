@@ -49,7 +49,7 @@ impl ExactSettings {
     pub(crate) async fn apply(self, node: &Node) -> Result<ExactOutcome, LocalError> {
         let Self(mut file) = self;
         let target = LocalTarget { node, is_gateway: true, starts_alone: true };
-        let mut left_out = keep_used_histories(&target, &mut file).await?;
+        let left_out = keep_used_histories(&target, &mut file).await?;
         let plan = plan::make(&target, &file, ApplyOptions { prune: true, force: false }).await?;
         let mut mistakes = Vec::new();
         for (setting, cause) in &plan.refusals {
@@ -64,7 +64,7 @@ impl ExactSettings {
         if !mistakes.is_empty() {
             return Ok(ExactOutcome { mistakes, ..ExactOutcome::default() });
         }
-        let mut changes = Vec::new();
+        let (mut changes, mut warnings) = (Vec::new(), [file.warnings, plan.warnings].concat());
         for step in &plan.steps {
             target.carry_out(step).await?;
             changes.push(format!("{}d {}", step.verb(), step.setting));
@@ -73,10 +73,10 @@ impl ExactSettings {
             let setting = ChangedSetting::Group(group.name.to_string());
             match target.delete(&setting).await {
                 Ok(()) => changes.push(format!("deleted {setting}")),
-                Err(cause) => left_out.push(format!("{setting} cannot be deleted: {cause}").into()),
+                Err(cause) => warnings.push(format!("{setting} cannot be deleted: {cause}")),
             }
         }
-        Ok(ExactOutcome { changes, warnings: [file.warnings, plan.warnings].concat(), mistakes, left_out })
+        Ok(ExactOutcome { changes, warnings, mistakes, left_out })
     }
 }
 

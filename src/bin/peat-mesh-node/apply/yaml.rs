@@ -53,7 +53,8 @@ impl YamlTree {
         let source = yaml_serde::Deserializer::from_str(merged.as_deref().unwrap_or(text));
         serde_path_to_error::deserialize(source).map_err(|failure| {
             let error = failure.inner();
-            if !self.has_merges {
+            // The library leaves out the position of a mistake at the very start.
+            if !self.has_merges && error.location().is_none_or(|at| (at.line(), at.column()) != (1, 1)) {
                 return error.to_string().into();
             }
             let keys = failure.path().iter().map_while(|segment| match segment {
@@ -102,6 +103,33 @@ fn check_marks(text: &str) -> Result<(), String> {
         }
     }
     Ok(())
+}
+
+/// Reads a key that an object doesn't have yet. An error that comes later would get the line on which the object begins.
+struct NewKey<'a>(&'a Map<String, Value>);
+
+impl<'de> DeserializeSeed<'de> for NewKey<'_> {
+    type Value = String;
+
+    fn deserialize<D: Deserializer<'de>>(self, key: D) -> Result<String, D::Error> {
+        key.deserialize_string(self)
+    }
+}
+
+impl Visitor<'_> for NewKey<'_> {
+    type Value = String;
+
+    fn expecting(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.write_str("a string")
+    }
+
+    fn visit_str<E: Error>(self, key: &str) -> Result<String, E> {
+        if !self.0.contains_key(key) {
+            return Ok(key.to_owned());
+        }
+        let remedy = if key == MERGE_KEY { "; merge several objects with <<: [*one, *other]" } else { "" };
+        Err(E::custom(format!("duplicate key {key:?}{remedy}")))
+    }
 }
 
 #[derive(Default)]
@@ -195,13 +223,8 @@ impl<'de> Visitor<'de> for &mut YamlReader {
         self.level += 1;
         self.count(0)?;
         let mut object = Map::new();
-        while let Some(key) = members.next_key::<String>()? {
+        while let Some(key) = members.next_key_seed(NewKey(&object))? {
             self.count(key.len())?;
-            if object.contains_key(&key) {
-                let remedy =
-                    if key == MERGE_KEY { "; merge several objects with <<: [*one, *other]" } else { "" };
-                return Err(A::Error::custom(format!("duplicate key {key:?}{remedy}")));
-            }
             object.insert(key, members.next_value_seed(&mut *self)?);
         }
         self.level -= 1;

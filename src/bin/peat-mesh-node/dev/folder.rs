@@ -56,6 +56,8 @@ impl DevFolder {
                 path.display()
             ));
         }
+        reject_links(&path)?;
+        reject_links(&path.join(DATA_FOLDER))?;
         let lock = lock(&marker)?;
         let ignore = path.join(".gitignore");
         if !fs::read(&ignore).is_ok_and(|content| content == b"*\n") {
@@ -92,9 +94,7 @@ impl DevFolder {
             _ => Ok(()),
         };
         // The secret goes first, so that no node starts with the half of the data that an interruption leaves.
-        if !data.is_symlink() {
-            unless_missing(fs::remove_file(data.join(SECRET_FILE)))?;
-        }
+        unless_missing(fs::remove_file(data.join(SECRET_FILE)))?;
         unless_missing(fs::remove_dir_all(&data))
     }
 
@@ -115,6 +115,18 @@ impl DevFolder {
         FormationSecret::parse(&text).ok().filter(FormationSecret::can_sign).ok_or_else(|| {
             format!("the secret in {} is missing or damaged; start over with --fresh", file.display())
         })
+    }
+}
+
+/// A link could lead to the data or the secret of a real node.
+fn reject_links(folder: &Path) -> Result<(), String> {
+    let mut paths = fs::read_dir(folder).into_iter().flatten().flatten().map(|entry| entry.path());
+    match paths.find(|path| path.is_symlink()) {
+        Some(link) => Err(format!(
+            "{} is a symbolic link, which can lead to the files of another node; delete the link",
+            link.display()
+        )),
+        None => Ok(()),
     }
 }
 

@@ -40,6 +40,11 @@ impl DevLinks {
         Vec::from_iter(self.app.as_ref().map(|app| app.origin().ascii_serialization()))
     }
 
+    /// Returns the further names of the node, for an app whose own server passes requests on.
+    pub(super) fn hosts(&self) -> Vec<String> {
+        Vec::from_iter(self.app.as_ref().and_then(Url::domain).map(str::to_owned))
+    }
+
     pub(super) fn print(&self, logins: &TestLogins) {
         let console_page = format!("{}/console/", self.url);
         let console = login_link(&console_page, logins.admin());

@@ -24,7 +24,7 @@ use super::DevError;
 
 /// Most rejections that wait for the terminal. An app can send 1,000 edits in one request.
 const WAITING_COUNT_MAX: usize = 4_096;
-/// A tab with an old link retries forever, so a failed login is printed only once within this time.
+/// A tab that cannot connect retries forever, so a request without a valid login is printed only once within this time.
 const LOGIN_REPEAT_AFTER: Duration = Duration::from_secs(60);
 
 /// The fields of one traced event.
@@ -32,6 +32,8 @@ const LOGIN_REPEAT_AFTER: Duration = Duration::from_secs(60);
 struct RejectedRequest {
     principal: Option<String>,
     status: u64,
+    /// The origin of a page, or the host name, that the node doesn't serve.
+    site: Option<String>,
     /// The document, if a rule can be the cause.
     collection: Option<String>,
     id: String,
@@ -46,6 +48,7 @@ impl Visit for RejectedRequest {
     fn record_str(&mut self, field: &Field, value: &str) {
         match field.name() {
             "principal" => self.principal = Some(value.to_owned()),
+            "site" => self.site = Some(value.to_owned()),
             "collection" => self.collection = Some(value.to_owned()),
             "id" => self.id = value.to_owned(),
             _ => {}
@@ -96,7 +99,7 @@ impl RejectedRequests {
                 failed_logins.retain(|_, printed| printed.elapsed() < LOGIN_REPEAT_AFTER);
                 if let Entry::Vacant(entry) = failed_logins.entry(line) {
                     note!("{}", entry.key());
-                    if request.has_status(StatusCode::UNAUTHORIZED) {
+                    if request.site.is_some() || request.has_status(StatusCode::UNAUTHORIZED) {
                         entry.insert(Instant::now());
                     }
                 }
@@ -118,11 +121,16 @@ impl RejectedRequest {
 
     /// Returns `None` if the client has only asked for a document that doesn't exist.
     async fn line(&self, node: &Node) -> Option<String> {
-        let cause = match &self.collection {
-            Some(collection) => {
+        let cause = match (&self.site, &self.collection) {
+            // The response names a variable, which has no effect here.
+            (Some(site), _) => format!(
+                "the site {site} may not use this node; start it with --link {site}/, or open the app through Vite at \
+                 localhost or an IP address"
+            ),
+            (None, Some(collection)) => {
                 self.rule_cause(node, collection).await.unwrap_or_else(|_| Some(self.reason.clone()))?
             }
-            None => self.reason.clone(),
+            (None, None) => self.reason.clone(),
         };
         let user = self.principal.as_deref().unwrap_or("a client");
         let remedy = if self.has_status(StatusCode::UNAUTHORIZED) {

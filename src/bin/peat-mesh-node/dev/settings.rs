@@ -1,7 +1,6 @@
 //! Applies `mesh.yaml`, and tells the developer what has happened.
 
 use std::collections::BTreeSet;
-use std::path::Path;
 
 use peat_mesh::Node;
 
@@ -10,18 +9,11 @@ use super::watched::WatchedFile;
 use crate::apply::{ExactOutcome, ExactSettings};
 
 pub(super) const FILE: &str = "mesh.yaml";
-/// Names that people expect to work, too. Without a warning, they would test their app without its rules.
-const SIMILAR_FILES: [&str; 2] = ["mesh.yml", "mesh.json"];
 /// Stands in for the hash of an applied file, and records that the node has had valid settings.
 const HAD_SETTINGS: &str = "dev";
 
 /// Makes the settings of the node those of the file. `is_save` is false at the start.
 pub(super) async fn apply(node: &Node, file: &WatchedFile, is_save: bool) {
-    let ignored =
-        SIMILAR_FILES.into_iter().find(|name| Path::new(name).exists() && !Path::new(FILE).exists());
-    if let Some(name) = ignored {
-        note!("{name} is ignored; rename it to {FILE}, which can also contain JSON");
-    }
     if let Err(cause) = attempt(node, file, is_save).await {
         note!("{FILE}: cannot apply all of it: {cause}; save it again to retry");
     }
@@ -60,7 +52,8 @@ async fn attempt(node: &Node, file: &WatchedFile, is_save: bool) -> Result<(), D
     if !left_out.is_empty() {
         file.print(&left_out);
         note!(
-            "{FILE}: the rest is applied; this change needs a start with --fresh, which deletes all development data"
+            "{FILE}: the rest is applied; this change needs a start with --fresh (`npm run fresh` in the app template), \
+             which deletes all development data"
         );
     }
     Ok(())

@@ -35,11 +35,14 @@ enum WrittenNames {
 }
 
 fn names(written: Option<WrittenNames>) -> Vec<String> {
-    match written {
+    let mut names = match written {
         Some(WrittenNames::List(names)) => names,
         Some(WrittenNames::WithCommas(text)) => text.split(',').map(|name| name.trim().to_owned()).collect(),
         None => Vec::new(),
-    }
+    };
+    // Another order must not count as a change, which would log the user out.
+    names.sort();
+    names
 }
 
 /// Returns an unsigned token for each user, or all mistakes.
