@@ -217,6 +217,8 @@ fn dev_prints_the_line_of_a_mistake_and_keeps_the_last_good_settings() {
     let folder = project();
     let node = DevProcess::start(folder.path(), &[]);
     let merged = "collections:\n  a: &shared {history: latest}\n  b:\n    <<: *shared\n    rules: {}\n";
+    node.said(0, "warning: the rule of jobs: the schema has no field \"price\"");
+    node.said(0, "created the rule of jobs");
     for (content, line) in [
         (SETTINGS.replace("doc.owner ==", "doc.owner =!="), "line 4"),
         (SETTINGS.replace("!has(new.price)", "!has(new.price"), "line 5"),

@@ -55,7 +55,8 @@ pub fn items(page: &str) -> Result<Vec<(usize, Item)>, String> {
             ("sh", _) => Some(Item::Commands(text, None)),
             ("console", _) if text.starts_with("wscat") => Some(socket(&text)),
             (
-                "json" | "text" | "ini" | "yaml" | "sql" | "js" | "python" | "rust" | "nginx" | "caddyfile",
+                "json" | "text" | "ini" | "yaml" | "sql" | "js" | "ts" | "tsx" | "python" | "rust" | "nginx"
+                | "caddyfile",
                 _,
             ) => None,
             _ => match kind.strip_prefix("sh needs=") {

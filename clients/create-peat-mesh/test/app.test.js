@@ -86,8 +86,10 @@ step('an edit that breaks the schema stays visible, and can be corrected', async
 
 step("an inspector's approval is rejected, even when retried, and can be discarded", async () => {
   const rejectionsCount = () => server.output.split('\n').filter((line) => /anna.*rule/.test(line)).length;
+  await anna.setViewportSize({ width: 390, height: 600 });
   await field(anna, 'Approved').click();
-  await rejection(anna).getByText('You don’t have permission').waitFor();
+  const { y, height } = await rejection(anna).getByText('You don’t have permission').boundingBox();
+  assert.ok(y > 0 && y + height < 600, 'the rejection is on the screen');
   await until(() => rejectionsCount() > 0);
   await look(anna, 'forbidden');
   await goOffline('anna', anna);
@@ -160,11 +162,12 @@ step('hot reloading loses no input and leaks no connection', async () => {
   await becomes(copiesCount, 1);
 });
 
-step("the README's three edits add a field that only a supervisor may set", async () => {
-  const [type, input, rule] = [...app.read('README.md').matchAll(/^ +```(?:ts|tsx|yaml)\n +(.*)\n/gm)].map((match) => match[1]);
+step("the README's edits add a field that only a supervisor may set", async () => {
+  const [type, input, property, rule] = [...app.read('README.md').matchAll(/^ +```(?:ts|tsx|yaml)\n +(.*)\n/gm)].map((match) => match[1]);
   const printed = server.output.length;
-  app.edit('mesh.yaml', (text) => `${text}        ${rule}\n`);
+  app.edit('mesh.yaml', (text) => `${text.replace('notes: { type: string }', `$&\n        ${property}`)}        ${rule}\n`);
   await until(() => /rule of inspections/.test(server.output.slice(printed)));
+  assert.doesNotMatch(server.output.slice(printed), /warning/);
   app.edit('src/mesh.ts', (text) => text.replace('notes?: string;', `$&\n${type}`));
   app.edit('src/Editor.tsx', (text) => text.replace('<Photos ', `${input}\n$&`));
 
@@ -197,7 +200,7 @@ step('a user can log out, sees why a damaged link fails, and can paste a good on
   await look(anna, 'login');
   await anna.getByLabel('Login link').fill(server.links.anna.slice(0, -10));
   await button(anna, 'Log in').click();
-  await anna.getByRole('alert').getByText('That link didn’t work').waitFor();
+  await anna.getByRole('alert').getByText('Your login link doesn’t work').waitFor();
   await look(anna, 'login-failed');
   await anna.getByLabel('Login link').fill(server.links.anna);
   await button(anna, 'Log in').click();

@@ -61,10 +61,14 @@ step('the node serves the build with types and cache headers that allow installi
 });
 
 step('the app starts offline, with a photo that its user has never opened, and syncs later', async () => {
-  const downloaded = anna.waitForResponse(/\/api\/v1\/blobs\//);
   await add(ben, PUMP);
   await field(ben, 'Add a photo').setInputFiles(await photo(ben));
-  await (await downloaded).finished();
+  await until(() => anna.evaluate(async () => {
+    const result = (request) => new Promise((resolve) => (request.onsuccess = () => resolve(request.result)));
+    const database = await result(indexedDB.open('peat-mesh'));
+    const keys = await result(database.transaction('values').objectStore('values').getAllKeys()).finally(() => database.close());
+    return keys.some((key) => key.startsWith('file/'));
+  }));
   await hasStatus(anna, 'Up to date');
 
   gateway.cut('anna');

@@ -266,6 +266,7 @@ test('attached file remains after its document has left, because other nodes may
   await anna.docs.put('a', { photo });
   const record = () => anna.records()[`file/${photo.$blob}`];
   await until(() => !!record().prefetched);
+  await anna.synced();
   await node.patch('attached/a', { done: true });
   await until(() => !record().prefetched);
   assert.ok(has(anna, photo) && record().address);

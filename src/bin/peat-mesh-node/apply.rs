@@ -3,7 +3,8 @@
 //! - `file` reads and checks the file, with `yaml`, and `state` asks the node.
 //! - `plan` lists the steps from one to the other. No step runs before all are checked.
 //! - `watch` applies `PEAT_APPLY_FILE` inside a node, which `local` reads and changes without HTTP.
-//! - `exact` makes the settings of a development node exactly those of its file, and `mistake` finds the line of a mistake.
+//! - `exact` makes the settings of a development node exactly those of its file. `mistake` finds the line of a mistake, and
+//!   `typos` finds misspelled names in rules.
 
 mod exact;
 mod file;
@@ -12,6 +13,7 @@ mod local;
 mod mistake;
 mod plan;
 mod state;
+mod typos;
 mod watch;
 mod yaml;
 

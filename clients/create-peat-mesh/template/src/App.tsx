@@ -33,13 +33,13 @@ export function App() {
             </p>
             <button onClick={logOut}>Log out</button>
           </header>
+          <div className="notices">
+            <Problems status={status} />
+            {status.refusedDocuments.map((rejected) => (
+              <Rejected key={rejected.id} rejected={rejected} />
+            ))}
+          </div>
           <main className={id ? 'editing' : undefined}>
-            <div className="notices">
-              <Problems status={status} />
-              {status.refusedDocuments.map((rejected) => (
-                <Rejected key={rejected.id} rejected={rejected} />
-              ))}
-            </div>
             <List selectedId={id} />
             {id ? <Editor key={id} id={id} /> : <p className="empty placeholder">Select or add an inspection.</p>}
           </main>

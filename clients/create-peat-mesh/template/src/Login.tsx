@@ -6,7 +6,7 @@ import { mesh } from './mesh';
 
 function problemOf({ user, error, errorCode, loginError }: Status) {
   if (errorCode === 'offline') return 'You are offline. Logging in needs a connection.';
-  if (loginError) return `${user ? 'Reason' : 'That link didn’t work'}: ${loginError}.`;
+  if (loginError) return `${user ? 'Reason' : 'Your login link doesn’t work'}: ${loginError}.`;
   return errorCode === 'login' ? null : error;
 }
 
@@ -19,7 +19,7 @@ export function Login({ status }: { status: Status }) {
     const link = String(new FormData(event.currentTarget).get('link')).trim();
     event.currentTarget.reset();
     setFailure(undefined);
-    mesh.login(link).catch((error: Error) => setFailure(`That link didn’t work: ${error.message}.`));
+    mesh.login(link).catch((error: Error) => setFailure(`Your login link doesn’t work: ${error.message}.`));
   }
 
   const problem = failure ?? problemOf(status);

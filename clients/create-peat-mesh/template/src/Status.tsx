@@ -2,15 +2,15 @@ import type { ErrorCode, Status } from 'peat-mesh';
 import { useEffect, useState } from 'react';
 
 const PROBLEMS: Partial<Record<ErrorCode, string>> = {
-  denied: 'You don’t have permission to read inspections.',
   full: 'The server is full. Your edits are kept on this device.',
   node: 'The server isn’t ready. Your edits are kept on this device.',
   storage: 'This device can’t save your work. Free some space, and reload the app.',
 };
 
-function summarize({ node, upToDate, waiting, refusedDocuments, prefetch }: Status) {
+function summarize({ node, errorCode, upToDate, waiting, refusedDocuments, prefetch }: Status) {
   if (!node) return { tone: 'warn', text: waiting > 0 ? `Offline, ${waiting} unsent` : 'Offline' };
   if (refusedDocuments.length > 0) return { tone: 'bad', text: `${refusedDocuments.length} not saved` };
+  if (errorCode === 'denied' || errorCode === 'collection') return { tone: 'bad', text: 'Incomplete' };
   if (waiting > 0 || !upToDate) return { tone: '', text: 'Syncing' };
   if (prefetch && !prefetch.complete) return { tone: '', text: `${prefetch.done} of ${prefetch.total} photos` };
   return { tone: 'good', text: 'Up to date' };
@@ -34,7 +34,7 @@ export function Problems({ status: { error, errorCode, loginEnds, prefetch } }: 
   return (
     <>
       {errorCode && errorCode !== 'offline' && (
-        <p role="alert" className="notice warn">{PROBLEMS[errorCode] ?? error}</p>
+        <p role="alert" className="notice warn">{PROBLEMS[errorCode] ?? `There is a problem: ${error}.`}</p>
       )}
       {loginEnds && (
         <p className="notice warn">

@@ -8,7 +8,7 @@ use super::local::{LocalError, LocalTarget};
 use super::mistake::FileMistake;
 use super::plan::{self, ApplyOptions, ChangedSetting};
 use super::yaml::YamlTree;
-use super::{groups, state};
+use super::{groups, state, typos};
 
 /// The content of a valid file.
 #[derive(Debug)]
@@ -39,6 +39,11 @@ impl ExactSettings {
             if is_blank { DeclaredFile::default() } else { file::parse_with_places(text.as_bytes())? };
         file.names_collections = true;
         file.groups.values_mut().for_each(|(_, body)| groups::fill_in_defaults(body));
+        for (name, declared) in &file.collections {
+            let warnings =
+                declared.rule.iter().flat_map(|rule| typos::warnings(rule, declared.schema.as_ref()));
+            file.warnings.extend(warnings.map(|warning| format!("the rule of {name}: {warning}")));
+        }
         Ok(Self(file))
     }
 
