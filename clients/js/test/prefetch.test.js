@@ -137,7 +137,7 @@ test('waiting uploads and edits go before the downloads', async (t) => {
   const [{ fetch }, paths] = [globalThis, []];
   t.mock.method(globalThis, 'fetch', async (url, request) => {
     // The upload lasts until the phone has planned the download.
-    if (url.includes('/uploads')) await prefetched(anna, { complete: false, total: 1 });
+    if (url.includes('/uploads')) await prefetched(anna, { done: 1, total: 2 });
     const response = await fetch(url, request);
     paths.push(new URL(url).pathname.split('/')[3]);
     return response;
