@@ -3,7 +3,7 @@
 import assert from 'node:assert/strict';
 import { execFile, spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { existsSync, readFileSync, readdirSync, writeFileSync } from 'node:fs';
+import { readFileSync, readdirSync, writeFileSync } from 'node:fs';
 import { createServer, request } from 'node:http';
 import { createRequire } from 'node:module';
 import { connect } from 'node:net';
@@ -17,14 +17,6 @@ const { PACKAGES, SCREENSHOTS } = process.env;
 /** The environment of a user's shell. With NODE_TEST_CONTEXT, the app's own `node --test` would run nothing. */
 const env = Object.fromEntries(Object.entries(process.env).filter(([name]) => !/^(PEAT_|NODE_TEST_CONTEXT$)/.test(name)));
 const SIZES = { desktop: { width: 1280, height: 800 }, phone: { width: 390, height: 844 } };
-
-export function findChromium() {
-  const folders = process.env.PATH.split(':');
-  const paths = ['chromium', 'chromium-browser', 'google-chrome'].flatMap((name) => folders.map((path) => join(path, name)));
-  const found = process.env.CHROMIUM || paths.find((path) => existsSync(path));
-  if (!found) console.log('skipped: the tests of the app template that need Chromium');
-  return found;
-}
 
 let hasFailed = false;
 

@@ -2,8 +2,8 @@
 
 import assert from 'node:assert/strict';
 import { after } from 'node:test';
-import { becomes, reservePort, until } from '../../js/test/rig.js';
-import { add, button, createApp, enter, field, findChromium, hasStatus, look, photo, rejection, select, showsPhoto, startBrowser, step } from './app-rig.js';
+import { becomes, findChromium, reservePort, until } from '../../js/test/rig.js';
+import { add, button, createApp, enter, field, hasStatus, look, photo, rejection, select, showsPhoto, startBrowser, step } from './app-rig.js';
 
 const chromium = findChromium() || process.exit();
 const app = await createApp();

@@ -5,8 +5,8 @@ import { randomBytes } from 'node:crypto';
 import { cpSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { after } from 'node:test';
-import { becomes, folder, startNode, until } from '../../js/test/rig.js';
-import { add, button, createApp, enter, field, findChromium, hasStatus, look, photo, rejection, select, showsPhoto, startBrowser, step } from './app-rig.js';
+import { becomes, findChromium, folder, startNode, until } from '../../js/test/rig.js';
+import { add, button, createApp, enter, field, hasStatus, look, photo, rejection, select, showsPhoto, startBrowser, step } from './app-rig.js';
 
 const chromium = findChromium() || process.exit();
 const app = await createApp();

@@ -77,9 +77,11 @@ export const accumulates = (value: unknown): boolean =>
 
 export const isHash = (value: unknown): value is string => typeof value === 'string' && /^[0-9a-f]{64}$/.test(value);
 
-/** Returns the hashes of the files that a value references. */
-export function hashesIn(value: unknown): string[] {
-  const hash = field(value, '$blob');
-  if (isHash(hash)) return [hash];
-  return typeof value === 'object' && value ? Object.values(value).flatMap(hashesIn) : [];
+/** Returns the references to files in a value. */
+export function referencesIn(value: unknown): { $blob: string; size?: unknown }[] {
+  if (isHash(field(value, '$blob'))) return [value as { $blob: string }];
+  return typeof value === 'object' && value ? Object.values(value).flatMap(referencesIn) : [];
 }
+
+/** Returns the hashes of the files that a value references. */
+export const hashesIn = (value: unknown): string[] => referencesIn(value).map(({ $blob }) => $blob);

@@ -1,6 +1,6 @@
 // Keeps track of the files that the documents in the copy reference, without reading all rows after each change.
 
-import { field, isHash } from '../json.js';
+import { referencesIn } from '../json.js';
 import type { Row } from '../row.js';
 import type { Shelf, Wanted } from './contracts.js';
 
@@ -9,15 +9,12 @@ export const DOCUMENTS_COUNT_MAX = 4;
 
 type Reference = [hash: string, size: number];
 
-function referencesIn(value: unknown): Reference[] {
-  const [hash, size] = [field(value, '$blob'), field(value, 'size')];
-  if (isHash(hash)) return [[hash, typeof size === 'number' ? Math.max(size, 0) : 0]];
-  return typeof value === 'object' && value ? Object.values(value).flatMap(referencesIn) : [];
-}
-
 /** Includes waiting edits, because they can copy a reference from a document that the device doesn't keep. */
-export const referencesOf = (row?: Row): Reference[] =>
-  row && !row.isHidden ? referencesIn([row.base, row.branch?.values, row.edits.map(({ change }) => change)]) : [];
+export function referencesOf(row?: Row): Reference[] {
+  if (!row || row.isHidden) return [];
+  const found = referencesIn([row.base, row.branch?.values, row.edits.map(({ change }) => change)]);
+  return found.map(({ $blob, size }) => [$blob, typeof size === 'number' ? Math.max(size, 0) : 0]);
+}
 
 export class References {
   #byAddress = new Map<string, Reference[]>();

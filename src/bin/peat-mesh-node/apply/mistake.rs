@@ -6,9 +6,9 @@
 use std::cell::Cell;
 use std::fmt;
 
-use serde::de::{DeserializeSeed, Deserializer, Error, IgnoredAny, MapAccess, SeqAccess, Visitor};
+use serde::de::{DeserializeSeed, Deserializer, IgnoredAny, MapAccess, SeqAccess, Visitor};
 
-use super::yaml::MERGE_KEY;
+use super::yaml::{CheckedKey, MERGE_KEY};
 
 /// What is wrong in a file.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -74,7 +74,14 @@ impl<'de> Visitor<'de> for KeySearch<'_> {
     }
 
     fn visit_map<A: MapAccess<'de>>(self, mut members: A) -> Result<(), A::Error> {
-        while let Some(key) = members.next_key_seed(KeyCheck(self))? {
+        let stop_at_last = |key: &str| {
+            if self.keys != [key] {
+                return Ok(());
+            }
+            self.is_found.set(true);
+            Err("found".to_owned())
+        };
+        while let Some(key) = members.next_key_seed(CheckedKey(stop_at_last))? {
             match self.keys.split_first() {
                 Some((first, keys)) if *first == key => members.next_value_seed(Self { keys, ..self })?,
                 _ if self.follows_merges && key == MERGE_KEY => members.next_value_seed(self)?,
@@ -93,33 +100,6 @@ impl<'de> Visitor<'de> for KeySearch<'_> {
         let keys = &self.keys[usize::from(index.is_some())..];
         while items.next_element_seed(Self { keys, ..self })?.is_some() && index.is_none() {}
         Ok(())
-    }
-}
-
-/// Reads a key, and fails if it is the last one of the search.
-struct KeyCheck<'a>(KeySearch<'a>);
-
-impl<'de> DeserializeSeed<'de> for KeyCheck<'_> {
-    type Value = String;
-
-    fn deserialize<D: Deserializer<'de>>(self, key: D) -> Result<String, D::Error> {
-        key.deserialize_str(self)
-    }
-}
-
-impl Visitor<'_> for KeyCheck<'_> {
-    type Value = String;
-
-    fn expecting(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        formatter.write_str("a key")
-    }
-
-    fn visit_str<E: Error>(self, key: &str) -> Result<String, E> {
-        if self.0.keys == [key] {
-            self.0.is_found.set(true);
-            return Err(E::custom("found"));
-        }
-        Ok(key.to_owned())
     }
 }
 

@@ -105,10 +105,10 @@ fn check_marks(text: &str) -> Result<(), String> {
     Ok(())
 }
 
-/// Reads a key that an object doesn't have yet. An error that comes later would get the line on which the object begins.
-struct NewKey<'a>(&'a Map<String, Value>);
+/// Reads a key, and fails if this function rejects it. An error that comes later would get the line on which the object begins.
+pub(super) struct CheckedKey<F>(pub(super) F);
 
-impl<'de> DeserializeSeed<'de> for NewKey<'_> {
+impl<'de, F: FnOnce(&str) -> Result<(), String>> DeserializeSeed<'de> for CheckedKey<F> {
     type Value = String;
 
     fn deserialize<D: Deserializer<'de>>(self, key: D) -> Result<String, D::Error> {
@@ -116,7 +116,7 @@ impl<'de> DeserializeSeed<'de> for NewKey<'_> {
     }
 }
 
-impl Visitor<'_> for NewKey<'_> {
+impl<F: FnOnce(&str) -> Result<(), String>> Visitor<'_> for CheckedKey<F> {
     type Value = String;
 
     fn expecting(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -124,12 +124,16 @@ impl Visitor<'_> for NewKey<'_> {
     }
 
     fn visit_str<E: Error>(self, key: &str) -> Result<String, E> {
-        if !self.0.contains_key(key) {
-            return Ok(key.to_owned());
-        }
-        let remedy = if key == MERGE_KEY { "; merge several objects with <<: [*one, *other]" } else { "" };
-        Err(E::custom(format!("duplicate key {key:?}{remedy}")))
+        self.0(key).map(|()| key.to_owned()).map_err(E::custom)
     }
+}
+
+fn check_is_new(object: &Map<String, Value>, key: &str) -> Result<(), String> {
+    if !object.contains_key(key) {
+        return Ok(());
+    }
+    let remedy = if key == MERGE_KEY { "; merge several objects with <<: [*one, *other]" } else { "" };
+    Err(format!("duplicate key {key:?}{remedy}"))
 }
 
 #[derive(Default)]
@@ -223,7 +227,7 @@ impl<'de> Visitor<'de> for &mut YamlReader {
         self.level += 1;
         self.count(0)?;
         let mut object = Map::new();
-        while let Some(key) = members.next_key_seed(NewKey(&object))? {
+        while let Some(key) = members.next_key_seed(CheckedKey(|key: &str| check_is_new(&object, key)))? {
             self.count(key.len())?;
             object.insert(key, members.next_value_seed(&mut *self)?);
         }
