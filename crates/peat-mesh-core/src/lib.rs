@@ -77,6 +77,7 @@ pub mod shares;
 pub mod store;
 pub mod sync;
 pub mod take;
+pub mod usage;
 pub mod wire;
 pub mod withdrawn;
 pub mod write;

@@ -179,7 +179,9 @@ pub mod internals {
     }
     /// See the module of the same name.
     pub mod transport {
-        pub use crate::transport::{HubAsker, Locality, Transport, TransportEvent, TransportSettings};
+        pub use crate::transport::{
+            HubAsker, Locality, TrafficMeter, Transport, TransportEvent, TransportSettings,
+        };
     }
     pub use crate::node::{peer_views, put_bytes};
 }

@@ -21,6 +21,7 @@ mod key_query;
 mod knock;
 mod liveness;
 pub(crate) mod log_limit;
+mod meter;
 mod moves;
 mod peer;
 mod protocols;
@@ -53,6 +54,7 @@ use tracing::debug;
 pub use connections::Connections;
 pub use distance::{Locality, PEER_BYTES_PER_SECOND_MIN};
 pub use endpoint::BindError;
+pub use meter::TrafficMeter;
 pub use protocols::{Protocol, ProtocolDialer};
 pub use question::HubAsker;
 use relays::RelayClient;
@@ -120,6 +122,8 @@ pub struct TransportSettings {
     pub locality: Locality,
     /// Whether this node sleeps.
     pub sleep: SleepHandle,
+    /// Counts the traffic of all sockets.
+    pub meter: TrafficMeter,
 }
 
 /// The QUIC endpoint and all its connections.
@@ -139,6 +143,7 @@ pub struct Transport {
 struct TransportState {
     endpoint: quiet::EndpointSlot,
     sleep: SleepHandle,
+    meter: TrafficMeter,
     identity: Identity,
     members: watch::Receiver<Arc<MemberList>>,
     incarnation: u64,
@@ -200,6 +205,7 @@ impl Transport {
         let shared = Arc::new(TransportState {
             endpoint: quiet::EndpointSlot::new(endpoint),
             sleep: settings.sleep.clone(),
+            meter: settings.meter.clone(),
             identity: settings.identity.clone(),
             members: settings.members.clone(),
             incarnation: settings.incarnation,

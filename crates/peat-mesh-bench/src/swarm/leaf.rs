@@ -69,6 +69,7 @@ impl Leaf {
             protocols: Vec::new(),
             locality: Locality { site: Some(LEAF_SITE.to_owned()), ..Locality::default() },
             sleep: Default::default(),
+            meter: Default::default(),
         };
         let progress = Progress::default();
         Ok(Self { device, hub, kept, settings, link: None, links_count: 0, written: 0, progress })

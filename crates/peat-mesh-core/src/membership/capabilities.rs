@@ -56,8 +56,8 @@ impl Capabilities {
             | Self::HEALTH.0
             | Self::GROUPS.0,
     );
-    /// All that this version has.
-    pub const ALL: Self = Self(
+    /// The set of version 0.6.
+    pub const VERSION_0_6: Self = Self(
         Self::VERSION_0_5.0
             | Self::GROUP_NOTES.0
             | Self::WITHDRAWAL.0
@@ -65,6 +65,8 @@ impl Capabilities {
             | Self::SLEEP.0
             | Self::HOSTS.0,
     );
+    /// All that this version has.
+    pub const ALL: Self = Self(Self::VERSION_0_6.0);
 
     /// Returns whether this set has all of another one.
     #[must_use]

@@ -16,7 +16,7 @@ use crate::config::{Config, LeafShare};
 use crate::discovery::{self, RunningSources};
 use crate::identity::Identity;
 use crate::sleep::SleepHandle;
-use crate::transport::{Protocol, Transport, TransportEvent, TransportSettings};
+use crate::transport::{Protocol, TrafficMeter, Transport, TransportEvent, TransportSettings};
 
 /// Events of connections that may wait for the driver.
 const CONNECTION_EVENTS_COUNT_MAX: usize = 1024;
@@ -77,6 +77,7 @@ pub(super) async fn connect(
         protocols: blob_protocols(&blob_connections),
         locality: sources::locality(config, identity),
         sleep: sleep.clone(),
+        meter: if rights.is_leaf() { TrafficMeter::new() } else { TrafficMeter::default() },
     };
     let network = match Transport::bind(settings, events).await {
         Ok(network) => network,

@@ -18,7 +18,8 @@ use super::endpoint::FAR_HINT;
 use super::handshake::{self, ALPN_WITH_CAPABILITIES, ALPN_WITH_DISTANCE, Authenticated};
 use super::relays::Missing;
 use super::{
-    DIAL_MS_MAX, TransportState, endpoint, handshake_timeout, key_query, knock, n0_chain, peer, ways_to,
+    DIAL_MS_MAX, TrafficMeter, TransportState, endpoint, handshake_timeout, key_query, knock, n0_chain, peer,
+    ways_to,
 };
 
 /// How long a brief dial or a single knock waits for an answer.
@@ -46,9 +47,11 @@ pub(super) async fn by_name(
         return dialed;
     }
     let addresses = super::addresses::usable(addresses).unwrap_or_default();
-    let answer =
-        timeout(Duration::from_millis(DIAL_MS_MAX), key_query::ask(&shared.endpoint.get().await, &addresses))
-            .await;
+    let answer = timeout(
+        Duration::from_millis(DIAL_MS_MAX),
+        key_query::ask(&shared.endpoint.get().await, &shared.meter, &addresses),
+    )
+    .await;
     let Some((key, address)) = answer.ok().flatten().filter(|(key, _)| *key != peer) else { return dialed };
     if shared.members.borrow().is_revoked(key) {
         return Err(DialError::RevokedPeer);
@@ -72,10 +75,12 @@ async fn paced(
     let Some(usable) = usable.filter(|_| first_dials.has(peer) && shared.live.is_online()) else {
         return thrifty(shared, peer, name, addresses).await;
     };
-    let is_answered =
-        timeout(BRIEF, knock::until_answered(&shared.endpoint.get().await, &usable, KNOCK_EVERY))
-            .await
-            .is_ok();
+    let is_answered = timeout(
+        BRIEF,
+        knock::until_answered(&shared.endpoint.get().await, &shared.meter, &usable, KNOCK_EVERY),
+    )
+    .await
+    .is_ok();
     if !first_dials.allows(Instant::now(), peer, is_answered) {
         return Err(DialError::NoAnswer);
     }
@@ -183,7 +188,10 @@ async fn reach_directly_first(
         return relayed.await;
     }
     let mut fallback = pin!(async {
-        if timeout(BRIEF, knock::until_answered(endpoint, &addresses, KNOCK_EVERY)).await.is_ok() {
+        if timeout(BRIEF, knock::until_answered(endpoint, &shared.meter, &addresses, KNOCK_EVERY))
+            .await
+            .is_ok()
+        {
             // On a thin link, the direct dial needs all its time.
             sleep(Duration::from_millis(DIAL_MS_MAX)).await;
         }
@@ -236,14 +244,14 @@ async fn reach(
     let is_leaf = shared.identity.keys.rights().is_leaf();
     if effort == Effort::Knock {
         let time = if is_leaf { LEAF_KNOCK } else { BRIEF };
-        let knocking = knock::until_answered(endpoint, &addresses, 2 * time);
+        let knocking = knock::until_answered(endpoint, &shared.meter, &addresses, 2 * time);
         timeout(time, knocking).await.map_err(|_| DialError::NoAnswer)?;
     }
     let has_relay = address.relay_urls().next().is_some();
     if is_far && effort == Effort::Full && !has_relay && endpoint.id().as_bytes() > address.id.as_bytes() {
         // The dial of the smaller id wins, so this one must not take the link from it.
         sleep(YIELD).await;
-        let _ = timeout(BRIEF, until_link_is_free(endpoint, &addresses)).await;
+        let _ = timeout(BRIEF, until_link_is_free(endpoint, &shared.meter, &addresses)).await;
     }
     let is_brief = effort == Effort::Brief;
     let time = if is_brief { BRIEF } else { Duration::from_millis(DIAL_MS_MAX) };
@@ -274,13 +282,13 @@ async fn reach(
         loop {
             // A relay can let a dial pass although no knock arrives.
             if !has_relay {
-                until_link_is_free(endpoint, &addresses).await;
+                until_link_is_free(endpoint, &shared.meter, &addresses).await;
             }
             if let Ok(result) = timeout(RETRY, connect(attempt())).await {
                 break result;
             }
             if has_relay {
-                let _ = timeout(BRIEF, until_link_is_free(endpoint, &addresses)).await;
+                let _ = timeout(BRIEF, until_link_is_free(endpoint, &shared.meter, &addresses)).await;
             }
         }
     };
@@ -300,6 +308,6 @@ async fn reach(
 }
 
 /// Waits until a knock is answered within [`KNOCK_EVERY`]. On a full link, each further handshake makes the others time out.
-async fn until_link_is_free(endpoint: &Endpoint, addresses: &[SocketAddr]) {
-    while timeout(KNOCK_EVERY, knock::until_answered(endpoint, addresses, BRIEF)).await.is_err() {}
+async fn until_link_is_free(endpoint: &Endpoint, meter: &TrafficMeter, addresses: &[SocketAddr]) {
+    while timeout(KNOCK_EVERY, knock::until_answered(endpoint, meter, addresses, BRIEF)).await.is_err() {}
 }

@@ -77,6 +77,7 @@ pub(super) async fn bind(settings: &TransportSettings, relays: &RelayClient) -> 
         .relay_mode(relay_mode)
         .ca_tls_config(relays.trust.clone())
         .dns_resolver(relays.resolver.clone())
+        .hooks(settings.meter.clone())
         .clear_address_lookup()
         .net_report_config(probes)
         .transport_config(transport(1, &Arc::default()).build())
@@ -96,7 +97,9 @@ pub(super) async fn bind(settings: &TransportSettings, relays: &RelayClient) -> 
         let socket = SocketAddr::from((*ip, port));
         builder = builder.bind_addr(socket).map_err(|error| wrong(error.to_string()))?;
     }
-    builder.bind().await.map_err(|error| wrong(super::n0_chain(&error)))
+    let endpoint = builder.bind().await.map_err(|error| wrong(super::n0_chain(&error)))?;
+    settings.meter.watch(endpoint.metrics());
+    Ok(endpoint)
 }
 
 /// Returns the names of all protocols, the preferred one first. `others` carry no frames.

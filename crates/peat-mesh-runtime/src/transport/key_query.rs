@@ -17,15 +17,20 @@ use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::sign::CertifiedKey;
 use rustls::{CertificateError, ClientConfig, DigitallySignedStruct, Error, SignatureScheme};
 
+use super::TrafficMeter;
 use super::congestion::Attempt;
 use super::handshake::ALPNS;
 
 /// Returns the first key that one of the addresses shows, and that address. The caller limits the time.
-pub(super) async fn ask(endpoint: &Endpoint, addresses: &[SocketAddr]) -> Option<(EndpointId, SocketAddr)> {
+pub(super) async fn ask(
+    endpoint: &Endpoint,
+    meter: &TrafficMeter,
+    addresses: &[SocketAddr],
+) -> Option<(EndpointId, SocketAddr)> {
     let mut answers = FuturesUnordered::new();
     for own in endpoint.bound_sockets() {
         for to in addresses.iter().filter(|to| to.is_ipv4() == own.is_ipv4()) {
-            answers.push(ask_one(own, *to));
+            answers.push(ask_one(meter, own, *to));
         }
     }
     // A peer can announce an address that this machine has, too.
@@ -37,7 +42,7 @@ pub(super) async fn ask(endpoint: &Endpoint, addresses: &[SocketAddr]) -> Option
     None
 }
 
-async fn ask_one(own: SocketAddr, to: SocketAddr) -> Option<(EndpointId, SocketAddr)> {
+async fn ask_one(meter: &TrafficMeter, own: SocketAddr, to: SocketAddr) -> Option<(EndpointId, SocketAddr)> {
     let shown = Arc::new(ShownKey::default());
     let mut tls = ClientConfig::builder_with_provider(super::tls::for_endpoint(false))
         .with_protocol_versions(&[&rustls::version::TLS13])
@@ -50,7 +55,7 @@ async fn ask_one(own: SocketAddr, to: SocketAddr) -> Option<(EndpointId, SocketA
     transport.congestion_controller_factory(Arc::<Attempt>::clone(&attempt));
     let mut config = noq::ClientConfig::new(Arc::new(QuicClientConfig::try_from(tls).ok()?));
     config.transport_config(Arc::new(transport));
-    let client = noq::Endpoint::client((own.ip(), 0).into()).ok()?;
+    let client = meter.quic_client(own.ip()).ok()?;
     client.connect_with(config, to, "peer.invalid").ok()?.await.err()?;
     attempt.failed();
     Some((*shown.0.get()?, to))

@@ -11,18 +11,25 @@ use futures_util::stream::FuturesUnordered;
 use iroh::Endpoint;
 use tokio::net::UdpSocket;
 
+use super::TrafficMeter;
+
 /// A long header up to its connection id of 8 bytes. RFC 9000, section 15, reserves the version.
 const HEADER: [u8; 6] = [0xc0, 0x1a, 0x2a, 0x3a, 0x4a, 8];
 /// Interval of the knocks of a node at its own socket.
 const OWN_KNOCK_EVERY: Duration = Duration::from_millis(500);
 
 /// Knocks at all addresses until one answers. Never returns without an answer.
-pub(super) async fn until_answered(endpoint: &Endpoint, addresses: &[SocketAddr], every: Duration) {
+pub(super) async fn until_answered(
+    endpoint: &Endpoint,
+    meter: &TrafficMeter,
+    addresses: &[SocketAddr],
+    every: Duration,
+) {
     let mut knocks = FuturesUnordered::new();
     for own in endpoint.bound_sockets() {
         for to in addresses {
             if to.is_ipv4() == own.is_ipv4() {
-                knocks.push(knock(own, *to, every));
+                knocks.push(knock(meter, own, *to, every));
             }
         }
     }
@@ -47,7 +54,7 @@ pub(super) async fn until_caught_up(endpoint: &Endpoint, is_ipv6: bool) {
         _ => {}
     }
     // Fails at once if this machine lacks the address. Only the slots limit the handshakes then.
-    let _ = knock(own, own, OWN_KNOCK_EVERY).await;
+    let _ = knock(&TrafficMeter::default(), own, own, OWN_KNOCK_EVERY).await;
 }
 
 /// Returns a knock. The answer repeats its `id`.
@@ -55,17 +62,26 @@ pub(super) fn packet(id: [u8; 8]) -> Vec<u8> {
     [&HEADER[..], &id, &[0]].concat()
 }
 
-async fn knock(own: SocketAddr, to: SocketAddr, every: Duration) -> std::io::Result<()> {
+async fn knock(
+    meter: &TrafficMeter,
+    own: SocketAddr,
+    to: SocketAddr,
+    every: Duration,
+) -> std::io::Result<()> {
     let socket = UdpSocket::bind((own.ip(), 0)).await?;
     let id: [u8; 8] = rand::random();
     let packet = packet(id);
     let mut answer = [0; 128];
     loop {
         // Fails while this machine has no route.
-        let _ = socket.send_to(&packet, to).await;
+        if let Ok(bytes) = socket.send_to(&packet, to).await {
+            meter.sent(to, bytes);
+        }
         let next = tokio::time::Instant::now() + every;
         while let Ok(received) = tokio::time::timeout_at(next, socket.recv_from(&mut answer)).await {
-            if answer[..received?.0].windows(id.len()).any(|bytes| bytes == id) {
+            let (bytes, from) = received?;
+            meter.received(from, bytes);
+            if answer[..bytes].windows(id.len()).any(|bytes| bytes == id) {
                 return Ok(());
             }
         }

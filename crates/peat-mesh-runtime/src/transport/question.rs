@@ -120,9 +120,12 @@ impl HubAsker {
 
     async fn key_at(&self, addresses: Vec<SocketAddr>) -> Option<(EndpointId, SocketAddr)> {
         let usable = super::addresses::usable(addresses).unwrap_or_default();
-        timeout(Duration::from_millis(DIAL_MS_MAX), key_query::ask(&self.0.endpoint.get().await, &usable))
-            .await
-            .ok()?
+        timeout(
+            Duration::from_millis(DIAL_MS_MAX),
+            key_query::ask(&self.0.endpoint.get().await, &self.0.meter, &usable),
+        )
+        .await
+        .ok()?
     }
 
     /// Returns a receiver that says whether the network is switched off.

@@ -24,7 +24,7 @@ use tracing::debug;
 use super::absence::Effort;
 use super::distance::Terms;
 use super::handshake::Authenticated;
-use super::{TransportState, dial, knock, liveness, peer};
+use super::{TrafficMeter, TransportState, dial, knock, liveness, peer};
 
 /// Most new connections that wait for their task.
 pub(super) const WAITING_COUNT_MAX: usize = 16;
@@ -90,7 +90,9 @@ pub(super) async fn watch(
             && gained_at.is_some_and(|gained_at| may_lack_address(began, gained_at, Instant::now(), side));
         if has_moved
             || lacks_address
-            || is_silent && Box::pin(is_stuck(&shared.endpoint.get().await, connection, &addresses)).await
+            || is_silent
+                && Box::pin(is_stuck(&shared.endpoint.get().await, &shared.meter, connection, &addresses))
+                    .await
         {
             debug!(peer = %name, has_moved, lacks_address, "Replacing the connection");
             if let Ok(new) = Box::pin(dial::with_effort(shared, peer, None, addresses, Effort::Full)).await {
@@ -111,11 +113,16 @@ fn may_lack_address(began: Instant, gained_at: Instant, now: Instant, side: usiz
 }
 
 /// Waits until a silent peer answers. Returns whether it answers only knocks.
-async fn is_stuck(endpoint: &Endpoint, connection: &Connection, addresses: &[SocketAddr]) -> bool {
+async fn is_stuck(
+    endpoint: &Endpoint,
+    meter: &TrafficMeter,
+    connection: &Connection,
+    addresses: &[SocketAddr],
+) -> bool {
     let received = || connection.stats().udp_rx.datagrams;
     let before = received();
     let answered = async {
-        knock::until_answered(endpoint, addresses, dial::KNOCK_EVERY).await;
+        knock::until_answered(endpoint, meter, addresses, dial::KNOCK_EVERY).await;
         // Several pings, because a link can lose some.
         for _ in 0..3 {
             liveness::ping(connection);

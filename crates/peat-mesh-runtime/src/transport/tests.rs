@@ -23,6 +23,7 @@ fn settings(secret: &FormationSecret, name: &str) -> TransportSettings {
         relays: Vec::new(),
         relay_proxy: None,
         sleep: SleepHandle::default(),
+        meter: TrafficMeter::new(),
         external: Vec::new(),
         protocols: Vec::new(),
         locality: Locality::default(),
@@ -229,7 +230,8 @@ async fn failed_handshakes_on_a_slow_link_send_few_packets() {
     assert!((2..=5).contains(&count), "the dial has sent {count} packets");
     let address = [second.local_addr().unwrap()];
     let endpoint = alice.shared.endpoint.get().await;
-    let (key, count) = tokio::join!(key_query::ask(&endpoint, &address), forward(&second));
+    let (key, count) =
+        tokio::join!(key_query::ask(&endpoint, &alice.shared.meter, &address), forward(&second));
     assert_eq!(key.unwrap().0, bob.shared.identity.endpoint_id());
     assert!((2..=5).contains(&count), "the query has sent {count} packets");
 }

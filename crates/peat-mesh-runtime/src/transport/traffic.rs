@@ -1,14 +1,34 @@
-//! Counts the bytes of all connections with one leaf: for documents, and for files.
+//! Counts the datagrams of all connections between a leaf and its hubs: for documents, and for files.
 
 use std::fmt;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
-use iroh::endpoint::{Connection, WeakConnectionHandle};
+use iroh::endpoint::{Connection, ConnectionStats, WeakConnectionHandle};
 
-/// UDP bytes that this node has sent and received.
-type UdpBytes = [u64; 2];
+/// A number of UDP datagrams, and the size of their payload.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Datagrams {
+    pub(super) count: u64,
+    pub(super) bytes: u64,
+}
+
+impl Datagrams {
+    pub(super) fn since(self, earlier: Self) -> Self {
+        Self {
+            count: self.count.saturating_sub(earlier.count),
+            bytes: self.bytes.saturating_sub(earlier.bytes),
+        }
+    }
+}
+
+/// What this node has sent and received.
+type BothWays = [Datagrams; 2];
+
+fn both_ways(stats: &ConnectionStats) -> BothWays {
+    [&stats.udp_tx, &stats.udp_rx].map(|udp| Datagrams { count: udp.datagrams, bytes: udp.bytes })
+}
 
 /// The bytes since a leaf has connected. It keeps no connection open.
 #[derive(Default)]
@@ -16,13 +36,16 @@ pub struct LeafTraffic(Mutex<CountedConnections>);
 
 #[derive(Default)]
 struct CountedConnections {
-    ended: UdpBytes,
+    ended: BothWays,
     /// Each with its bytes at its end.
-    open: Vec<(WeakConnectionHandle, BoxFuture<'static, UdpBytes>)>,
+    open: Vec<(WeakConnectionHandle, BoxFuture<'static, BothWays>)>,
 }
 
-fn sum(one: UdpBytes, other: UdpBytes) -> UdpBytes {
-    [one[0] + other[0], one[1] + other[1]]
+fn sum(one: BothWays, other: BothWays) -> BothWays {
+    [0, 1].map(|way| Datagrams {
+        count: one[way].count + other[way].count,
+        bytes: one[way].bytes + other[way].bytes,
+    })
 }
 
 impl LeafTraffic {
@@ -42,9 +65,7 @@ impl LeafTraffic {
 
     pub(super) fn add(&self, connection: &Connection) {
         let handle = connection.weak_handle();
-        let end = handle
-            .closed()
-            .map(|end| end.map_or([0; 2], |it| [it.stats.udp_tx.bytes, it.stats.udp_rx.bytes]));
+        let end = handle.closed().map(|end| end.map(|it| both_ways(&it.stats)).unwrap_or_default());
         let end = end.boxed();
         self.counted().open.push((handle, end));
     }
@@ -57,9 +78,13 @@ impl LeafTraffic {
     /// Returns the bytes of all UDP datagrams that were sent and received.
     #[must_use]
     pub fn bytes(&self) -> [u64; 2] {
+        self.datagrams().map(|datagrams| datagrams.bytes)
+    }
+
+    pub(super) fn datagrams(&self) -> BothWays {
         let counted = self.counted();
         let open = counted.open.iter().filter_map(|(handle, _)| Some(handle.upgrade()?.stats()));
-        open.map(|stats| [stats.udp_tx.bytes, stats.udp_rx.bytes]).fold(counted.ended, sum)
+        open.map(|stats| both_ways(&stats)).fold(counted.ended, sum)
     }
 }
 

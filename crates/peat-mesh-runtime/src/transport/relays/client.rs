@@ -18,7 +18,8 @@ use url::Url;
 use super::origin;
 use crate::identity::FormationSecret;
 use crate::transport::dial::KNOCK_EVERY;
-use crate::transport::{TransportSettings, knock, n0_chain, resolver, tls};
+use crate::transport::meter::RelayEvent;
+use crate::transport::{TrafficMeter, TransportSettings, knock, n0_chain, resolver, tls};
 
 /// Longest time for a login at a relay, as in iroh.
 const LOGIN_MAX: Duration = Duration::from_secs(10);
@@ -62,6 +63,7 @@ pub(crate) struct RelayClient {
     pub(crate) trust: CaTlsConfig,
     tls: rustls::ClientConfig,
     secret: FormationSecret,
+    meter: TrafficMeter,
     /// The result of the last test; `None` if a relay has worked since.
     failure: Mutex<Option<LoginFailure>>,
 }
@@ -81,6 +83,7 @@ impl RelayClient {
             tls: trust.client_config(tls::for_endpoint(true)).map_err(|error| error.to_string())?,
             trust,
             secret,
+            meter: settings.meter.clone(),
             failure: Mutex::default(),
         };
         let proxy = settings.relay_proxy.as_ref().filter(|_| !client.urls.is_empty());
@@ -150,7 +153,9 @@ impl RelayClient {
     async fn knock(&self, url: &RelayUrl, peer: iroh::EndpointId) -> Result<(), Missing> {
         let mut client = self.log_in(url, self.proxy.as_ref()).await.map_err(|_| Missing::Relay)?;
         for _ in 0..KNOCKS_COUNT {
-            let datagrams = knock::packet(rand::random()).into();
+            let packet = knock::packet(rand::random());
+            self.meter.relayed(RelayEvent::sent(packet.len()));
+            let datagrams = packet.into();
             let answered = async {
                 let message = ClientToRelayMsg::Datagrams { dst_endpoint_id: peer, datagrams };
                 client.send(message).await.map_err(drop)?;
@@ -195,6 +200,8 @@ impl RelayClient {
             builder = builder.proxy_url(proxy.clone());
         }
         let connected = timeout(LOGIN_MAX, builder.connect()).await.map_err(|_| LoginFailure::timed_out())?;
+        let is_unreachable = matches!(connected, Err(ConnectError::Dial { .. }));
+        self.meter.relayed(if is_unreachable { RelayEvent::FailedDial } else { RelayEvent::Login });
         connected.map_err(|error| LoginFailure {
             cause: match &error {
                 ConnectError::Dial { source: DialError::Timeout { .. }, .. } => {
@@ -202,7 +209,7 @@ impl RelayClient {
                 }
                 other => n0_chain(other),
             },
-            is_unreachable: matches!(error, ConnectError::Dial { .. }),
+            is_unreachable,
         })
     }
 }
