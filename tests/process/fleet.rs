@@ -4,6 +4,7 @@ mod ahead;
 mod cuts;
 mod delivery;
 mod erasure;
+mod files;
 mod finding;
 mod health;
 mod holdings;

@@ -11,6 +11,7 @@
 //! - `erasure`: removes the blobs of erased documents.
 //! - `uploads`: joins the requests of a resumable upload.
 //! - `health`: notices when the store fails.
+//! - `missing`: finds the devices whose files have not arrived yet.
 //! - `claiming`: finds the blobs that are fetched without a policy.
 //! - `safety`: gets the blobs of replicas, hands blobs over to them, delivers those of a leaf, and names those at risk.
 //! - `gc`: fetches blobs that documents reference, and deletes unreferenced ones.
@@ -41,6 +42,7 @@ mod health;
 mod hidden;
 mod holders;
 mod leaves;
+mod missing;
 mod open;
 mod proof;
 mod providers;
@@ -232,6 +234,7 @@ impl BlobStore {
             for hash in keys.removed.iter().filter_map(gc::references::hash) {
                 self.stored.space.release(hash);
                 self.stored.shares.end_wait(hash);
+                self.references.claims.forget_offer(hash);
             }
             keys.added
                 .iter()

@@ -10,7 +10,7 @@ use crate::client::{
     self, AFTER_HELP, Client, ClientError, Format, Options, or_stopped, percent_encoded, print,
 };
 use crate::env::Strings;
-use crate::fleet::{ago, span};
+use crate::fleet::{ago, span, with_missing_files};
 
 #[derive(Debug, Args)]
 #[command(after_help = AFTER_HELP)]
@@ -61,7 +61,7 @@ fn page(device: &Value) -> String {
     let facts = [
         ("device", device["name"].clone()),
         ("key", device["key"].clone()),
-        ("state", json!(text(&device["state"]).replace('_', " "))),
+        ("state", json!(with_missing_files(&text(&device["state"]).replace('_', " "), device))),
         ("group", device["group"].clone()),
         ("hub", device["hub"].clone()),
         ("last contact", json!(contact(device))),

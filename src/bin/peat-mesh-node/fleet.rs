@@ -14,7 +14,7 @@ use crate::env::Strings;
 #[derive(Debug, Args)]
 #[command(after_help = AFTER_HELP)]
 pub(crate) struct FleetArguments {
-    /// List only devices with this text in their name, group, hub or version, with this warning, or `pending` or `asleep`
+    /// List only devices with this text in their name, group, hub or version, with this warning, or `pending`, `asleep` or `files_missing`
     search: Option<String>,
     /// List only devices in these states, such as off,paused
     #[arg(long, value_name = "STATES")]
@@ -100,6 +100,7 @@ async fn list(
             (_, _, false) => "syncing",
             _ => "in sync",
         };
+        let state = with_missing_files(state, device);
         let bytes = |field: &str| {
             json!(device[field].as_u64().map(|bytes| indicatif::DecimalBytes(bytes).to_string()))
         };
@@ -116,8 +117,7 @@ async fn list(
             device["address"].clone(),
             device["group"].clone(),
             device["hub"].clone(),
-            if device["inactive_key"] == true { format!("{state}, inactive key") } else { state.to_owned() }
-                .into(),
+            if device["inactive_key"] == true { format!("{state}, inactive key") } else { state }.into(),
             json!(device["last_contact_secs"].as_u64().map(ago)),
             device["due_at"].clone(),
             device["waiting"].clone(),
@@ -145,11 +145,14 @@ async fn list(
     }
     table.print()?;
     let asleep = fleet["asleep"].as_u64().map(|count| format!(", asleep: {count}")).unwrap_or_default();
+    let missing = fleet["files_missing"].as_u64().filter(|count| *count > 0);
+    let missing = missing.map(|count| format!(", with files missing: {count}")).unwrap_or_default();
     note!(
-        "Devices: {}, connected: {}, in sync: {}{asleep}",
+        "Devices: {}, connected: {}, in sync: {}{asleep}{missing}",
         fleet["count"],
         fleet["connected"],
-        fleet["in_sync"]
+        // Hubs before 0.7 don't know about missing files.
+        fleet.get("up_to_date").unwrap_or(&fleet["in_sync"])
     );
     for lost in fleet["lost_settings"].as_array().into_iter().flatten() {
         note!("{}", lost["message"].as_str().unwrap_or_default());
@@ -165,6 +168,15 @@ async fn list(
         note!("Documents ahead: {ahead}. Save them with `backup --ahead` on the device, or run `drop-ahead`");
     }
     Ok(())
+}
+
+/// Returns the state of a device for people, who would take "in sync" to include its files.
+pub(crate) fn with_missing_files(state: &str, device: &Value) -> String {
+    match (state, device["files_missing"] == true) {
+        (_, false) => state.to_owned(),
+        ("in sync", true) => "files missing".to_owned(),
+        (_, true) => format!("{state}, files missing"),
+    }
 }
 
 pub(crate) fn ago(secs: u64) -> String {

@@ -284,6 +284,7 @@ impl Engine {
             }
             Input::Reports(reports) => self.share_reports(now_ms, None, reports),
             Input::Health(health) => self.health.set(health),
+            Input::FilesMissing(leaves) => self.report_missing_files(now_ms, leaves),
             Input::FilesChanged => self.renew_receipt(now_ms),
             Input::FilesFinished { conn } => {
                 self.sessions.get_mut(&conn).into_iter().for_each(|it| it.parting.files_finished());

@@ -5,7 +5,7 @@
 
 mod dial;
 
-use std::collections::HashSet;
+use std::collections::{BTreeSet, HashSet};
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
@@ -175,6 +175,8 @@ pub enum Input {
     Health(Arc<LeafHealth>),
     /// A file has become complete on this node, or a complete one was deleted.
     FilesChanged,
+    /// This hub waits for a file of each of these devices, and of no others.
+    FilesMissing(BTreeSet<NodeName>),
     /// An [`Effect::FinishFiles`] has finished.
     FilesFinished {
         /// The connection to the hub.

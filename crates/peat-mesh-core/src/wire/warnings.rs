@@ -96,6 +96,8 @@ pub struct LeafWarnings(pub(super) u64);
 impl LeafWarnings {
     /// A bit that operators do not see.
     const DOCUMENTS_WAIT: u64 = 16;
+    /// Not a [`LeafWarning`], because every upload sets it for a moment.
+    const FILES_MISSING: u64 = 1 << 13;
 
     /// Returns whether a hub has made documents wait on the leaf, for its share or a lost setting, and may still lack them.
     #[must_use]
@@ -105,6 +107,16 @@ impl LeafWarnings {
 
     pub(crate) fn note_waiting_documents(&mut self) {
         self.0 |= Self::DOCUMENTS_WAIT;
+    }
+
+    /// Returns whether the hub of the leaf still waits for one of its files.
+    #[must_use]
+    pub fn are_files_missing(self) -> bool {
+        self.0 & Self::FILES_MISSING != 0
+    }
+
+    pub(crate) fn set_files_missing(&mut self, applies: bool) {
+        self.0 = if applies { self.0 | Self::FILES_MISSING } else { self.0 & !Self::FILES_MISSING };
     }
 
     /// Adds or removes a warning.

@@ -8,7 +8,7 @@ import { Action, Command, Meter, Problem, Table, count, size, span } from "./par
 import { Revoke, RevokedNotice } from "./revoke.js";
 import { groupLink } from "./rights.js";
 import { useSession } from "./session.js";
-import { Claim, State, ago, clock, deviceLink, stateDetail, warning, warningName } from "./states.js";
+import { Claim, DeviceState, ago, clock, deviceLink, stateDetail, warning, warningName } from "./states.js";
 
 /**
  * @typedef {import("./revoke.js").Revoked} Revoked
@@ -104,7 +104,7 @@ function DropAhead({ device: { name, key, ahead } }) {
 
 /** @param {string} title @param {Leaf} [device] */
 const heading = (title, device) => html`<p><a href="#/fleet">← All devices</a></p>
-  <div class="bar"><h1>${title}</h1>${device && html`<${State} state=${device.state} /><span class="faint">${stateDetail(device)}</span>`}</div>`;
+  <div class="bar"><h1>${title}</h1>${device && html`<${DeviceState} device=${device} /><span class="faint">${stateDetail(device)}</span>`}</div>`;
 
 /** Returns the requests of a page. A revocation ends the polls, which would report the key as unknown before its answer has arrived. */
 function pageRequests() {

@@ -8,7 +8,7 @@ import { Filters, fleetLink, fleetPath, readView } from "./filters.js";
 import { usePoll } from "./hooks.js";
 import { Action, Command, Problem, SortHead, count, size } from "./parts.js";
 import { useSession } from "./session.js";
-import { DeviceName, STATES, State, Warnings, ago, clock, stateDetail, stateName } from "./states.js";
+import { DeviceName, DeviceState, STATES, Warnings, ago, clock, stateCount, stateDetail, stateName } from "./states.js";
 
 /**
  * @typedef {import("./states.js").Leaf} Leaf
@@ -23,7 +23,7 @@ const POLL_MS = 3000;
 /** @type {Column[]} */
 const COLUMNS = [
   ["device", "name", device => html`<${DeviceName} device=${device} />`],
-  ["state", "state", device => html`<${State} state=${device.state} /><small>${stateDetail(device)}</small>`],
+  ["state", "state", device => html`<${DeviceState} device=${device} /><small>${stateDetail(device)}</small>`],
   ["group", "group", device => html`<${GroupName} name=${device.group} />`],
   ["last contact", "last_contact_secs", device => device.state !== "pending" && ago(device.last_contact_secs)],
   ["waiting", "waiting", device => device.waiting > 0 && count(device.waiting, "document")],
@@ -43,8 +43,10 @@ const FURTHER_COLUMNS = [
 ];
 
 /** @param {Listing} fleet */
-const summary = fleet => `${count(fleet.count, "device")}: `
-  + Object.keys(STATES).filter(state => fleet.states[state] > 0).map(state => `${fleet.states[state].toLocaleString()} ${stateName(state)}`).join(", ");
+const summary = fleet => `${count(fleet.count, "device")}: ` + [
+  ...Object.keys(STATES).filter(state => stateCount(fleet, state) > 0).map(state => `${stateCount(fleet, state).toLocaleString()} ${stateName(state)}`),
+  ...fleet.files_missing > 0 ? [`${fleet.files_missing.toLocaleString()} with files missing`] : [],
+].join(", ");
 
 /** Points to the leaves, which the picture of the mesh leaves out. */
 export function FleetLink() {

@@ -7,7 +7,7 @@ import { fleetLink, fleetPath } from "./filters.js";
 import { usePoll } from "./hooks.js";
 import { Command, Meter, Problem, count, size, span } from "./parts.js";
 import { risks } from "./risks.js";
-import { DeviceName, STATES, State, Warnings, ago, stateDetail, warningName } from "./states.js";
+import { DeviceName, DeviceState, STATES, State, Warnings, ago, stateCount, stateDetail, warningName } from "./states.js";
 
 /**
  * @typedef {import("./states.js").Leaf} Leaf
@@ -75,7 +75,7 @@ function FirstDevices({ view, total, note }) {
 /** @param {{ fleet: Listing }} properties */
 const States = ({ fleet }) => html`<nav class="tiles" aria-label="Devices by state"><a href="#/fleet"><b>${fleet.count.toLocaleString()}</b><span>all devices</span></a>
   ${Object.entries(STATES).map(([state, meaning]) => html`<a key=${state} href=${fleetLink({ state })} title=${meaning} class=${fleet.states[state] ? "" : "faint"}>
-    <b>${fleet.states[state].toLocaleString()}</b><${State} state=${state} /></a>`)}</nav>`;
+    <b>${stateCount(fleet, state).toLocaleString()}</b><${State} state=${state} /></a>`)}</nav>`;
 
 /** @param {{ fleet: Listing }} properties Its devices are those with the most reasons for attention. */
 const Attention = ({ fleet }) => html`<${Card} title="Warnings" number=${fleet.need_attention} link=${fleetLink(NEEDY)} more="All that need attention" isWide=${fleet.need_attention > 0}>
@@ -83,7 +83,7 @@ const Attention = ({ fleet }) => html`<${Card} title="Warnings" number=${fleet.n
   ${fleet.need_attention === 0 && html`<p class="faint">No device needs attention.</p>`}
   ${fleet.need_attention > 1 && html`<p class="hints">${Object.entries(fleet.attention).map(([name, number]) =>
     html`<a key=${name} class="button" href=${fleetLink({ warning: name })}>${warningName(name)}: ${number.toLocaleString()}</a>`)}</p>`}
-  <${SomeDevices} devices=${fleet.devices} total=${fleet.need_attention} note=${(/** @type {Leaf} */ device) => html`<${Warnings} device=${device} /><small><${State} state=${device.state} /></small>`} />
+  <${SomeDevices} devices=${fleet.devices} total=${fleet.need_attention} note=${(/** @type {Leaf} */ device) => html`<${Warnings} device=${device} /><small><${DeviceState} device=${device} /></small>`} />
   ${Object.entries(fleet.warnings ?? {}).filter(([name]) => !Object.hasOwn(fleet.attention, name)).map(([name, number]) =>
     html`<p key=${name} class="faint">Until the next connection: <a href=${fleetLink({ warning: name })}>${warningName(name)}</a>, ${count(number, "device")}.</p>`)}<//>`;
 
@@ -111,7 +111,7 @@ export function Overview({ state: sync, node }) {
   const [conflicts, conflictsError] = usePoll("/conflicts", CONFLICTS_POLL_MS, countConflicts);
   if (!fleet || !ready || !node || !space || !sync) return html`<h1>Overview</h1><${Problem} error=${error} />`;
   /** @type {Listing} */
-  const { states: { pending, off }, need_attention, attention } = fleet;
+  const { states: { pending, off }, need_attention, attention, files_missing } = fleet;
   const findings = hubFindings(sync, ready, node);
   /** @type {string[]} */
   const wrong = [
@@ -122,7 +122,8 @@ export function Overview({ state: sync, node }) {
     space.resources.some((/** @type {Resource} */ one) => one.warning) && "This hub is running out of space",
     conflicts?.found.length > 0 && `${subject(conflicts.found.length, "document has", "documents have")} conflicts`,
   ].filter(Boolean);
-  const rest = wrong.length > 0 ? wrong.slice(1) : [off > 0 && `${subject(off, "device is", "devices are")} off`, !conflicts?.isWhole && "Not all documents are checked for conflicts"];
+  const rest = wrong.length > 0 ? wrong.slice(1) : [off > 0 && `${subject(off, "device is", "devices are")} off`,
+    files_missing > 0 && `Files of ${count(files_missing, "device")} have not arrived yet`, !conflicts?.isWhole && "Not all documents are checked for conflicts"];
   return html`<div class=${`verdict ${wrong.length > 0 ? "wrong" : ""}`} role="status"><h1>${wrong[0] ?? "Nothing needs attention"}</h1>
       <p>${rest.filter(Boolean).map(sentence => `${sentence}. `)}</p></div><${Problem} error=${error} />
     <${States} fleet=${fleet} />

@@ -9,6 +9,7 @@ import { moment, span } from "./parts.js";
  * @property {string} name
  * @property {string} key
  * @property {string} state
+ * @property {boolean} files_missing
  * @property {string} [host]
  * @property {string} [address]
  * @property {string} [group]
@@ -37,6 +38,8 @@ import { moment, span } from "./parts.js";
  * @property {number} count
  * @property {number} matches
  * @property {number} need_attention
+ * @property {number} up_to_date
+ * @property {number} files_missing
  * @property {Record<string, number>} states
  * @property {Record<string, number>} groups
  * @property {Record<string, number>} attention
@@ -132,12 +135,26 @@ export const Warnings = ({ device }) => (device.attention ?? device.warnings) &&
 export const State = ({ state }) => html`<span class=${`status ${state}`} title=${STATES[state]}>${stateName(state)}</span>`;
 
 /**
+ * The state of one device. People would take "in sync" to include its files.
+ * @param {{ device: Leaf }} properties
+ */
+export const DeviceState = ({ device: { state, files_missing } }) => state === "in_sync" && files_missing
+  ? html`<span class="status syncing" title="its documents have arrived, but some of its files have not">files missing</span>` : html`<${State} state=${state} />`;
+
+/**
+ * Returns how many devices are shown with a state.
+ * @param {Listing} fleet @param {string} state
+ */
+export const stateCount = (fleet, state) => state === "in_sync" ? fleet.up_to_date : fleet.states[state];
+
+/**
  * Returns what the state alone leaves open.
  * @param {Leaf} device
  */
-export const stateDetail = ({ state, due_at, pending_secs, inactive_key }) => [
+export const stateDetail = ({ state, due_at, pending_secs, inactive_key, files_missing }) => [
   due_at && `${state === "asleep" ? "due" : "was due"} ${moment(due_at)}`,
   pending_secs !== undefined && `for ${span(Math.max(1, pending_secs))}`,
+  files_missing && state !== "in_sync" && "files missing",
   inactive_key && "inactive key",
 ].filter(Boolean).join(", ");
 

@@ -30,6 +30,10 @@ pub(crate) struct ListedFleet {
     connected: usize,
     /// How many of them are in sync with their hub.
     in_sync: usize,
+    /// How many of them have the state `in_sync`, and no missing file.
+    up_to_date: usize,
+    /// How many of them have `files_missing`, in any state.
+    files_missing: usize,
     /// How many of them sleep until their next sync, and are not overdue. Only present if there are any.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(required = false, nullable = false)]
@@ -119,6 +123,8 @@ pub(super) struct FleetDevice {
     connected: bool,
     /// Whether it is connected, and each end has all that it may get from the other.
     in_sync: bool,
+    /// Whether a hub still waits for one of its files. `in_sync` and `state` only cover documents.
+    files_missing: bool,
     /// Up to a minute for a connected device.
     last_contact_secs: Option<u64>,
     last_in_sync_secs: Option<u64>,
@@ -182,6 +188,7 @@ impl From<LeafStatus> for FleetDevice {
             hub: leaf.hub.map(|hub| hub.to_string()),
             connected: leaf.is_connected,
             in_sync: leaf.is_in_sync,
+            files_missing: leaf.has_missing_files,
             last_contact_secs: leaf.last_contact.map(|age| age.as_secs()),
             last_in_sync_secs: leaf.last_in_sync.map(|age| age.as_secs()),
             due_at: json::deadline(leaf.due_at),
@@ -224,6 +231,8 @@ impl ListedFleet {
             count: leaves.len(),
             connected: count(&|leaf| leaf.is_connected),
             in_sync: count(&|leaf| leaf.is_in_sync),
+            up_to_date: count(&LeafStatus::is_up_to_date),
+            files_missing: count(&|leaf| leaf.has_missing_files),
             asleep: Some(count(&|leaf| leaf.is_asleep)).filter(|count| *count > 0),
             ahead: leaves.iter().filter_map(|leaf| leaf.ahead).fold(0, u64::saturating_add),
             warnings: tally(leaves.iter().flat_map(warning_names)),
@@ -247,7 +256,7 @@ impl ListedFleet {
 #[utoipa::path(
     get, path = "/api/v1/fleet", tag = "Status", operation_id = "list_fleet",
     params(
-        ("search" = Option<String>, Query, description = "A part of the name, group, hub or version, a warning, `pending`, `asleep`, or 6 digits of the key"),
+        ("search" = Option<String>, Query, description = "A part of the name, group, hub or version, a warning, `pending`, `asleep`, `files_missing`, or 6 digits of the key"),
         ("hosts" = Option<bool>, Query, description = "Let `search` also find a part of the host name, or the beginning of the address"),
         ("state" = Option<String>, Query, example = "off,paused", description = "Only devices in one of these states"),
         ("group" = Option<String>, Query, description = "Only devices of this group"),

@@ -122,6 +122,7 @@ impl Claimant {
                 self.stored.unmark(CLAIM, hash).await?;
             }
         }
+        self.claims().set_loaded();
         if self.claims().members().is_none() || self.policies().has_all_chosen() && !self.has_leaves() {
             return Ok(());
         }

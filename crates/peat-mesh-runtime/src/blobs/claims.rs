@@ -70,7 +70,7 @@ impl Claim {
     }
 }
 
-fn digest(name: &NodeName) -> u64 {
+pub(super) fn digest(name: &NodeName) -> u64 {
     u64::from_le_bytes(blake3::hash(name.as_str().as_bytes()).as_bytes().as_chunks().0[0]).max(1)
 }
 
@@ -95,6 +95,11 @@ struct ClaimedBlobs {
     is_full: bool,
     /// Whether documents can have arrived without their claims.
     has_missed: bool,
+    /// Whether the claims of the last run have been loaded.
+    is_loaded: bool,
+    /// The missing blobs that leaves have offered, each with the digest of the leaf's name. Most have no claim, because
+    /// they wait for their turn or for space.
+    offered: BTreeMap<BlobHash, u64>,
 }
 
 impl Claims {
@@ -180,6 +185,53 @@ impl Claims {
 
     pub(super) fn take_missed(&self) -> bool {
         std::mem::take(&mut self.state().has_missed)
+    }
+
+    pub(super) fn set_loaded(&self) {
+        self.state().is_loaded = true;
+    }
+
+    /// Notes that a leaf has offered a blob which a document references, and which is missing here.
+    pub(super) fn note_offer(&self, hash: BlobHash, leaf: &NodeName) {
+        let mut state = self.state();
+        if state.offered.len() < CLAIMS_COUNT_MAX {
+            state.offered.insert(hash, digest(leaf));
+        }
+    }
+
+    pub(super) fn forget_offer(&self, hash: BlobHash) {
+        self.state().offered.remove(&hash);
+    }
+
+    /// Returns the digests of the devices that have brought or offered a blob which is still missing. Returns `None`
+    /// until the claims are loaded.
+    pub(super) fn awaited_devices(
+        &self,
+        is_wanted: impl Fn(BlobHash) -> bool,
+        is_missing: impl Fn(BlobHash) -> bool,
+    ) -> Option<BTreeSet<u64>> {
+        // The callbacks take other locks, so they run on a copy.
+        let (brought, offered) = {
+            let state = self.state();
+            if !state.is_loaded {
+                return None;
+            }
+            (
+                Vec::from_iter(state.all.iter().map(|(hash, claim)| (*hash, claim.devices))),
+                state.offered.clone(),
+            )
+        };
+        let awaited = brought.into_iter().filter(|(hash, _)| is_wanted(*hash) && is_missing(*hash));
+        let mut devices: BTreeSet<u64> = awaited.flat_map(|(_, devices)| devices).collect();
+        devices.remove(&0);
+        for (hash, leaf) in offered {
+            if is_missing(hash) {
+                devices.insert(leaf);
+            } else {
+                self.forget_offer(hash);
+            }
+        }
+        Some(devices)
     }
 
     /// Returns the claimed blobs that were certainly here.

@@ -15,6 +15,7 @@ use peat_mesh_core::wire::{LeafReport, LeafWarning, SpaceUse, StrandedWrites};
 use peat_mesh_core::{EndpointId, NodeName};
 
 use super::Node;
+use crate::blobs::BlobStore;
 use crate::status::PeerStatus;
 
 /// How much too late the start of another hub can seem, by delays and by its clock, in milliseconds.
@@ -146,6 +147,8 @@ pub struct LeafStatus {
     pub is_connected: bool,
     /// Whether it is connected, and each end has all that it may get from the other.
     pub is_in_sync: bool,
+    /// Whether a hub still waits for one of its files. [`LeafStatus::is_in_sync`] only covers documents.
+    pub has_missing_files: bool,
     /// Whether it has hung up until its next sync, and is not overdue.
     pub is_asleep: bool,
     /// When that sync is due, or was. `None` unless it has ended its last connection to sleep.
@@ -225,6 +228,12 @@ impl LeafState {
 }
 
 impl LeafStatus {
+    /// Returns whether the device is in sync, and all its files have arrived.
+    #[must_use]
+    pub fn is_up_to_date(&self) -> bool {
+        self.state() == LeafState::InSync && !self.has_missing_files
+    }
+
     /// Returns the state of the device in one word.
     #[must_use]
     pub fn state(&self) -> LeafState {
@@ -375,6 +384,13 @@ impl Node {
         lost.retain(|setting| self.lacks_trace(setting));
         // An address tells where a driver is, which the right to see the fleet does not.
         let sees_addresses = self.check_admin().is_ok();
+        let awaited = self.shared.blob_store.as_ref().and_then(BlobStore::devices_with_missing_files);
+        let has_missing_files = |report: &LeafReport| match &awaited {
+            Some(devices) if devices.contains(&report.name) => true,
+            // This hub's own report can be a second behind.
+            Some(_) if report.hub == self.shared.name => false,
+            _ => report.warnings.are_files_missing(),
+        };
         let row = |name: &NodeName, key| {
             let leaf = known.leaf(key);
             let report = leaf.map(|leaf| &leaf.report);
@@ -393,6 +409,7 @@ impl Node {
                 hub: report.map(|report| report.hub.clone()),
                 is_connected,
                 is_in_sync: is_connected && report.is_some_and(|report| report.is_in_sync),
+                has_missing_files: report.is_some_and(has_missing_files),
                 is_asleep: leaf.is_some_and(|leaf| moment.is_asleep(leaf)),
                 due_at: leaf.and_then(|leaf| moment.due(leaf)).map(|(in_ms, _)| {
                     SystemTime::UNIX_EPOCH + Duration::from_millis(moment.now_ms.saturating_add_signed(in_ms))

@@ -72,6 +72,8 @@ pub(super) struct Driver {
     pub(super) trials: watch::Sender<Option<TrialOrder>>,
     /// The leaves with a file that does not fit into their share.
     pub(super) waiting_files: watch::Receiver<BTreeSet<NodeName>>,
+    /// The devices with a file that has not arrived yet. `None` while that is unknown.
+    pub(super) missing_files: watch::Receiver<Option<BTreeSet<NodeName>>>,
     pub(super) network: Transport,
     pub(super) discovery: RunningSources,
     pub(super) merges: mpsc::Sender<PeerWrites>,
@@ -191,6 +193,10 @@ impl Driver {
                 Ok(()) = self.waiting_files.changed() => {
                     let leaves = self.waiting_files.borrow_and_update().clone();
                     self.feed(&mut state, Input::Share(ShareNews::Files(leaves)), None);
+                }
+                Ok(()) = self.missing_files.changed() => {
+                    let devices = self.missing_files.borrow_and_update().clone();
+                    self.feed(&mut state, devices.map_or(Input::Tick, Input::FilesMissing), None);
                 }
                 Ok(()) = self.health.changed() => {
                     let health = self.health.borrow_and_update().clone();

@@ -184,6 +184,7 @@ pub(super) async fn start(
         confirmations,
         health,
     });
+    let (missing_files, missing_files_seen) = watch::channel(None);
     let driver = driver::Driver {
         name: identity.name().clone(),
         engine,
@@ -203,6 +204,7 @@ pub(super) async fn start(
         keeper,
         trials,
         waiting_files: blob_store.leaves_over_share(),
+        missing_files: missing_files_seen,
         network,
         discovery,
         merges: channels.merges,
@@ -237,6 +239,10 @@ pub(super) async fn start(
     }
     if let Some(meter) = meter {
         node.add_server(meter.run());
+    }
+    if node.can_invite() {
+        let (stopping, publishing) = (stopping.clone(), blob_store.publish_missing_files(missing_files));
+        node.add_server(async move { _ = stopping.run_until_cancelled(publishing).await });
     }
     node.add_server(node.clone().keep_names());
     node.add_server(node.clone().note_first_hub());

@@ -1,5 +1,6 @@
 //! Makes, sends and receives the reports of leaves.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::Engine;
@@ -133,6 +134,24 @@ impl Engine {
             reporter.hurry(seen.frame_ms, conn);
             reporter.ended.push(seen);
         }
+    }
+
+    /// Updates the reports of this hub, including those of leaves that are away: a file can arrive from another node, or
+    /// lose its document, while its leaf sleeps.
+    pub(super) fn report_missing_files(&mut self, now_ms: u64, leaves: BTreeSet<NodeName>) {
+        let Some(reporter) = &mut self.reporter else { return };
+        let known = self.fleet.known.clone();
+        for report in known.reports().filter(|report| report.hub == reporter.me) {
+            let are_missing = leaves.contains(&report.name);
+            if report.warnings.are_files_missing() != are_missing {
+                // A report from before a restart must not become our own, or its leaf would count as connected.
+                let is_own = known.leaf(report.key).is_some_and(|leaf| leaf.is_own);
+                let mut report = LeafReport { contact_ms: report.contact_ms + 1, ..report.clone() };
+                report.warnings.set_files_missing(are_missing);
+                self.fleet.add(now_ms, report, None, is_own, &self.fingerprints);
+            }
+        }
+        reporter.missing_files = leaves;
     }
 
     /// Moves the times in the reports of this process when its clock is set.

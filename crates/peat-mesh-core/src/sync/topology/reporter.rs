@@ -31,7 +31,7 @@ const DUPLICATE_EVERY_MS: u64 = 30_000;
 
 #[derive(Debug)]
 pub(crate) struct Reporter {
-    me: NodeName,
+    pub(crate) me: NodeName,
     watches: BTreeMap<ConnId, LeafWatch>,
     due: BTreeSet<(u64, ConnId)>,
     /// The sessions that have ended since the last look.
@@ -41,6 +41,8 @@ pub(crate) struct Reporter {
     pub(crate) connected: ShardedMap<[u8; 32], Arc<PeerView>>,
     /// The time of this node minus the time since its start, in milliseconds.
     pub(crate) clock_base_ms: Option<i64>,
+    /// The leaves with a file that this hub still waits for.
+    pub(crate) missing_files: BTreeSet<NodeName>,
 }
 
 /// What the reporter keeps for one connection. Times are on the engine's clock.
@@ -93,6 +95,7 @@ impl Reporter {
             doubted: Vec::new(),
             connected: ShardedMap::default(),
             clock_base_ms: None,
+            missing_files: BTreeSet::new(),
         }
     }
 
@@ -187,8 +190,9 @@ impl Reporter {
             }
             _ => seen.run,
         };
-        let report =
+        let mut report =
             watch.report(now_ms, &wall, &self.me, (seen, previous), known.map(|known| &known.report))?;
+        report.warnings.set_files_missing(self.missing_files.contains(&report.name));
         if known.is_some_and(|known| known.is_own && !watch.is_outdated(now_ms, &known.report, &report)) {
             return None;
         }

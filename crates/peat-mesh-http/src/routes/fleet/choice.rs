@@ -160,6 +160,7 @@ impl FleetChoice {
                 && leaf.address.is_some_and(|address| address.to_string().starts_with(text))
             || warning_names(leaf).any(|warning| warning == text)
             || ["pending", "asleep"].contains(&text) && leaf.state().as_str() == text
+            || text == "files_missing" && leaf.has_missing_files
             || text.len() >= KEY_DIGITS_MIN && leaf.key.to_string().contains(text)
     }
 }

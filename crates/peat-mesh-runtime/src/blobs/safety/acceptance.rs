@@ -56,6 +56,9 @@ impl BlobSafety {
                 answers.push(HubAnswer::OnDisk);
             } else if let Some(blob) = referenced.iter().find(|blob| blob.hash == hash) {
                 let answer = self.answer_missing(blob, offered, &name);
+                if answer != HubAnswer::Elsewhere {
+                    self.references.claims.note_offer(hash, &name);
+                }
                 if answer == HubAnswer::Wanted && accepted.len() < ACCEPTED_COUNT_MAX && accepted.insert(hash)
                 {
                     self.claim(blob, &name);
