@@ -19,6 +19,7 @@ mod error;
 mod files;
 mod identity;
 mod node;
+mod patience;
 #[cfg(feature = "relay")]
 mod relay;
 #[cfg(any(test, feature = "internals"))]

@@ -17,6 +17,7 @@ use tokio::time::{Instant, sleep_until};
 use super::api::{BlobHash, MissingBlob};
 use super::fetch::Fetcher;
 use super::find::{CopyOrder, CopyState};
+use crate::patience::allowance;
 
 /// Blobs that a node is asked for in one round. The result names at most this many for each node.
 const ROUND_BLOBS_COUNT_MAX: usize = 32;
@@ -24,7 +25,7 @@ const ROUND_BLOBS_COUNT_MAX: usize = 32;
 const ROUND_EVERY: Duration = Duration::from_millis(250);
 /// How long the choice of nodes waits for their first replies.
 const CHOOSE_WITHIN: Duration = Duration::from_millis(250);
-/// A node that has received nothing for this long is stalled.
+/// A node on a LAN that has received nothing for this long is stalled.
 const STALL: Duration = Duration::from_secs(5);
 
 /// Delivers orders to nodes.
@@ -37,6 +38,11 @@ pub(super) trait CopyOrders: Send + Sync {
         order: CopyOrder,
         failures: u32,
     ) -> BoxFuture<'_, Option<CopyState>>;
+
+    /// Returns the round-trip time to a peer.
+    fn round_trip(&self, _peer: EndpointId) -> Duration {
+        Duration::ZERO
+    }
 }
 
 impl CopyOrders for Fetcher {
@@ -52,6 +58,10 @@ impl CopyOrders for Fetcher {
             None => Box::pin(async move { Some(self.copy(hash, order).await) }),
         }
     }
+
+    fn round_trip(&self, peer: EndpointId) -> Duration {
+        self.providers.round_trip(peer)
+    }
 }
 
 /// The replies of one node, for the first of its missing blobs.
@@ -59,6 +69,7 @@ struct CopyRound {
     node: usize,
     order: CopyOrder,
     replies: Vec<Option<CopyState>>,
+    rtt: Duration,
 }
 
 /// A node that has the document.
@@ -89,7 +100,7 @@ impl CopyNode {
         bytes.fold(0, u64::saturating_add)
     }
 
-    fn record(&mut self, now: Instant, CopyRound { order, replies, .. }: CopyRound) {
+    fn record(&mut self, now: Instant, CopyRound { order, replies, rtt, .. }: CopyRound) {
         let (count, bytes) = (self.missing.len(), self.have_bytes());
         self.missing.iter_mut().zip(&replies).for_each(|((_, state), reply)| *state = *reply);
         self.missing.retain(|(_, state)| *state != Some(CopyState::OnDisk));
@@ -104,7 +115,7 @@ impl CopyNode {
             Some(CopyState::Idle { .. }) => order == CopyOrder::Store,
             _ => true,
         };
-        self.is_stuck = replies.iter().any(is_failure) || now >= self.progress_at + STALL;
+        self.is_stuck = replies.iter().any(is_failure) || now >= self.progress_at + allowance(STALL, rtt);
         self.failures += u32::from(replies.contains(&None));
         (self.last_order, self.is_in_round) = (Some(order), false);
     }
@@ -224,7 +235,8 @@ impl BlobCopies {
             self.rounds.push(Box::pin(async move {
                 let replies =
                     join_all(hashes.into_iter().map(|hash| orders.send(peer, hash, order, failures))).await;
-                CopyRound { node: index, order, replies }
+                let rtt = peer.map_or(Duration::ZERO, |peer| orders.round_trip(peer));
+                CopyRound { node: index, order, replies, rtt }
             }));
         }
     }

@@ -13,8 +13,9 @@ use super::files::INDEX;
 use super::gc::delete::{DELETIONS_COUNT_MAX, blocking};
 use super::stored::{PARTIAL, PINNED, UNREFERENCED, WANTED, WHOLE, tag};
 use super::{BlobStore, LOCK_MS_MAX, MissingDocuments, quota, recovery};
+use crate::patience::allowance;
 
-/// How long a leaf waits for the answer whether its hub needs erased blobs.
+/// How long a leaf on a LAN waits for the answer whether its hub needs erased blobs.
 const ANSWER_WITHIN: Duration = Duration::from_secs(5);
 
 /// What the calls of [`BlobStore::remove_erased`] in one compaction share.
@@ -93,9 +94,15 @@ impl BlobStore {
             }
         };
         if !removal.is_hub_silent {
-            removal.is_hub_silent = tokio::time::timeout(ANSWER_WITHIN, answered).await.is_err();
+            let time = allowance(ANSWER_WITHIN, self.slowest_round_trip());
+            removal.is_hub_silent = tokio::time::timeout(time, answered).await.is_err();
         }
         removal.undelivered.extend(offered.iter().copied().filter(|hash| self.awaits_hub(*hash)));
+    }
+
+    /// Returns the longest round-trip time to a connected peer that is not a leaf; zero without one.
+    pub(crate) fn slowest_round_trip(&self) -> Duration {
+        self.fetcher.providers.slowest_round_trip()
     }
 
     /// Returns whether this leaf must keep a blob for its hub.

@@ -12,11 +12,12 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use futures_util::stream::{FuturesUnordered, StreamExt};
-use iroh::endpoint::RecvStream;
+use iroh::endpoint::{RecvStream, SendStream};
 use peat_mesh_core::EndpointId;
 
 use super::providers::{Provider, ProviderConnections};
 use crate::blobs::api::{BlobHash, BlobProvider, BlobState};
+use crate::patience::allowance;
 
 /// ALPN of the protocol.
 pub const FIND_ALPN: &[u8] = b"peat/blob-find/1";
@@ -26,11 +27,11 @@ pub(super) const HOPS_COUNT_MAX: u8 = 4;
 pub(super) const TRIED_COUNT_MAX: usize = 64;
 /// Most peers that are asked at the same time, the nearest first.
 const ASKED_COUNT_MAX: usize = 32;
-/// Timeout for the reply to a query that is not forwarded. Each hop adds twice this time.
+/// Timeout on a LAN for the reply to a query that is not forwarded. Each hop adds twice this time.
 const ANSWER: Duration = Duration::from_millis(1_500);
 /// The timeout for an order grows to this many times [`ANSWER`].
 const ANSWER_FACTOR_MAX: u32 = 16;
-/// Timeout for listing the providers of a blob.
+/// Timeout on a LAN for listing the providers of a blob.
 const HOLDERS: Duration = Duration::from_secs(1);
 /// Most open queries on one connection. A query stays open while this node fetches the blob for the peer.
 pub const QUESTIONS_COUNT_MAX: u32 = 256;
@@ -285,7 +286,7 @@ impl ProviderConnections {
     }
 
     /// Sends an order to a peer. Returns `None` if it does not reply. The timeout doubles with each of the earlier `failures`,
-    /// because the link may be slow.
+    /// because the peer may be overloaded.
     pub(super) async fn order(
         &self,
         peer: EndpointId,
@@ -323,24 +324,21 @@ impl ProviderConnections {
         question: &ProviderQuery,
         timeout: Duration,
     ) -> Result<([u8; ANSWER_BYTES], RecvStream), String> {
-        let asking = async {
-            let (_connection, mut send, mut recv) = self.stream(peer, FIND_ALPN).await?;
+        let asking = |mut send: SendStream, mut recv: RecvStream| async move {
             let mut bytes = [0; ANSWER_BYTES];
             send.write_all(&question.bytes()).await.map_err(|error| error.to_string())?;
             send.finish().map_err(|error| error.to_string())?;
             recv.read_exact(&mut bytes).await.map_err(|error| error.to_string())?;
             Ok((bytes, recv))
         };
-        tokio::time::timeout(timeout, asking).await.unwrap_or_else(|_| {
-            self.forget(peer);
-            Err("no reply before the timeout".to_owned())
-        })
+        self.query(peer, timeout, asking).await
     }
 
     /// Returns the connected peers that have all or a part of the blob.
     pub(super) async fn list(self: &Arc<Self>, hash: BlobHash) -> Vec<BlobProvider> {
         let asked = self.ask_all(hash, 0, &BTreeSet::new());
-        let end = tokio::time::Instant::now() + HOLDERS;
+        let slowest = self.peers_for(hash).into_iter().map(|peer| self.round_trip(peer)).max();
+        let end = tokio::time::Instant::now() + allowance(HOLDERS, slowest.unwrap_or_default());
         let asked = asked.take_until(tokio::time::sleep_until(end));
         let provider = |(peer, found): AskedPeer| {
             let answer = found.ok()?.answer;

@@ -1,7 +1,7 @@
 //! Opens connections to peers for blobs, and keeps them for the next request.
 
 use std::collections::{BTreeSet, HashMap};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
@@ -11,10 +11,12 @@ use peat_mesh_core::{EndpointId, NodeName};
 
 use super::api::BlobHash;
 use super::files::ALPN;
+use super::find::FIND_ALPN;
 use super::leaves::shares::BlobShares;
+use crate::patience::{LinkProgress, unless_stalled};
 use crate::sleep::SleepHandle;
 
-/// Timeout for opening a stream. It expires when the peer allows no further stream.
+/// How long opening a stream waits without progress. It waits only while the peer allows no further stream.
 const STREAM: Duration = Duration::from_secs(10);
 
 /// A connected peer that may have a blob, and how fast it can be reached.
@@ -59,6 +61,10 @@ pub trait Providers: Send + Sync + std::fmt::Debug {
     fn author(&self, _members: &MemberList, _hash: BlobHash) -> Option<NodeName> {
         None
     }
+    /// Returns the measured round-trip time to a peer or a leaf; zero if it is not connected.
+    fn round_trip(&self, _peer: EndpointId) -> Duration {
+        Duration::ZERO
+    }
     /// Returns all connected leaves.
     fn leaves(&self) -> Vec<EndpointId> {
         Vec::new()
@@ -97,6 +103,15 @@ impl ProviderConnections {
 
     pub(super) fn all(&self) -> Vec<Provider> {
         self.providers.all()
+    }
+
+    pub(super) fn round_trip(&self, peer: EndpointId) -> Duration {
+        self.providers.round_trip(peer)
+    }
+
+    /// Returns the longest round-trip time to a connected peer that is not a leaf; zero without one.
+    pub(super) fn slowest_round_trip(&self) -> Duration {
+        self.all().iter().map(|provider| provider.rtt).max().unwrap_or_default()
     }
 
     /// Returns the peers that are connected now.
@@ -155,14 +170,36 @@ impl ProviderConnections {
         // The peer may have closed the existing connection: then the second attempt opens a new one.
         for is_last in [false, true] {
             let connection = self.connection(&kept, peer, alpn).await?;
-            match tokio::time::timeout(STREAM, connection.open_bi()).await {
-                Ok(Ok((send, recv))) => return Ok((connection, send, recv)),
-                Ok(Err(error)) if is_last => return Err(error.to_string()),
-                Ok(Err(_)) => {}
-                Err(_) => return Err("the peer allows no further stream".to_owned()),
+            match unless_stalled(STREAM, || LinkProgress::received(&connection), connection.open_bi()).await {
+                Some(Ok((send, recv))) => return Ok((connection, send, recv)),
+                Some(Err(error)) if is_last => return Err(error.to_string()),
+                Some(Err(_)) => {}
+                None => return Err("the peer allows no further stream".to_owned()),
             }
         }
         Err("the peer closes connections for blobs".to_owned())
+    }
+
+    /// Opens a stream for a query, and lets `exchange` use it. Gives up on a peer that is silent for the allowance of `base`.
+    pub(super) async fn query<T, F: Future<Output = Result<T, String>>>(
+        &self,
+        peer: EndpointId,
+        base: Duration,
+        exchange: impl FnOnce(SendStream, RecvStream) -> F,
+    ) -> Result<T, String> {
+        let opened = OnceLock::new();
+        let asking = async {
+            let (connection, send, recv) = self.stream(peer, FIND_ALPN).await?;
+            opened.get_or_init(|| connection);
+            exchange(send, recv).await
+        };
+        let link = || {
+            opened.get().map_or_else(|| LinkProgress::unknown(self.round_trip(peer)), LinkProgress::received)
+        };
+        unless_stalled(base, link, asking).await.unwrap_or_else(|| {
+            self.forget(peer);
+            Err("no reply before the timeout".to_owned())
+        })
     }
 
     /// Returns the connection to a peer for iroh-blobs requests, and opens one if there is none.

@@ -28,12 +28,14 @@ use super::safety::BlobSafety;
 use super::stored::StoredBlobs;
 use super::throttle::Throttle;
 use crate::blobs::api::BlobHash;
+use crate::patience::{LinkProgress, unless_stalled};
 
 /// Most range boundaries in a request. Nodes request one range, which has 2.
 const BOUNDARIES_COUNT_MAX: usize = 256;
 /// A connection without a request is closed after this time.
 const IDLE: Duration = Duration::from_secs(30);
-/// A response ends after this time in which its connection sends no data.
+/// A response ends after this time in which its connection sends no data. On a thin link, QUIC can take longer than that
+/// to free its buffer.
 const STALL: Duration = Duration::from_secs(30);
 /// Most open requests on one connection.
 pub const STREAMS_COUNT_MAX: u32 = 16;
@@ -87,14 +89,13 @@ impl ServedBlobs {
 
     /// Answers the queries or requests on a connection, and closes it when it is idle or the peer violates the protocol.
     pub(super) async fn serve(self: Arc<Self>, connection: Connection) {
-        let from = EndpointId(*connection.remote_id().as_bytes());
         let mut answers = JoinSet::new();
         let (code, reason) = loop {
             tokio::select! {
                 stream = connection.accept_bi() => {
                     let Ok((send, recv)) = stream else { break (GOODBYE, "") };
                     match connection.alpn() == FIND_ALPN {
-                        true => answers.spawn(Arc::clone(&self).answer_query(send, recv, from)),
+                        true => answers.spawn(Arc::clone(&self).answer_query(connection.clone(), send, recv)),
                         false => answers.spawn(Arc::clone(&self).answer_request(connection.clone(), send, recv)),
                     };
                 }
@@ -117,7 +118,7 @@ impl ServedBlobs {
         recv: RecvStream,
     ) -> Result<(), &'static str> {
         let Some(ChunkRequest { hash, chunks, mut send }) =
-            self.stored.files.receive(connection.stable_id() as u64, send, recv).await?
+            self.stored.files.receive(&connection, send, recv).await?
         else {
             return Ok(());
         };
@@ -135,7 +136,7 @@ impl ServedBlobs {
             Ok(()) => {
                 drop((busy, send.finish()));
                 // The connection is not idle while QUIC delivers the rest.
-                unless_stalled(&connection, send.stopped()).await;
+                unless_stalled(STALL, || LinkProgress::sent(&connection), send.stopped()).await;
                 if access.is_none() && self.fetcher.holders.of(hash).is_none() {
                     self.fetcher.holders.doubt(hash, Some(from));
                 }
@@ -182,8 +183,10 @@ impl ServedBlobs {
                     position = offset + count as u64;
                     self.throttle.pass(count).await;
                     let mut all = [Bytes::from(std::mem::take(&mut small)), bytes];
-                    let writing = unless_stalled(connection, to.write_all_chunks(&mut all)).await;
-                    let written = writing.ok_or("the peer accepted no data")?;
+                    let writing = to.write_all_chunks(&mut all);
+                    let written = unless_stalled(STALL, || LinkProgress::sent(connection), writing)
+                        .await
+                        .ok_or("the peer accepted no data")?;
                     written.map_err(|error| error.to_string())?;
                     self.sent_bytes.fetch_add(count as u64, Ordering::Relaxed);
                 }
@@ -202,22 +205,6 @@ impl ServedBlobs {
             to.write_all(&small).await.map_err(|error| error.to_string())?;
         }
         Ok(())
-    }
-}
-
-/// Waits for a stream. Returns `None` after a [`STALL`]. On a thin link, QUIC frees its buffer less often than that.
-async fn unless_stalled<T>(connection: &Connection, sending: impl Future<Output = T>) -> Option<T> {
-    let (mut sending, mut frames) = (std::pin::pin!(sending), None);
-    loop {
-        // Most writes end in the first wait, and need no statistics.
-        let timeout = if frames.is_none() { Duration::from_secs(1) } else { STALL };
-        if let Ok(done) = tokio::time::timeout(timeout, &mut sending).await {
-            return Some(done);
-        }
-        let sent = connection.stats().frame_tx.stream;
-        if frames.replace(sent) == Some(sent) {
-            return None;
-        }
     }
 }
 

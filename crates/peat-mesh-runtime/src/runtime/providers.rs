@@ -17,15 +17,16 @@ use tokio_util::sync::CancellationToken;
 
 use super::probes::NodeProbes;
 use crate::blobs::api::BlobHash;
-use crate::blobs::{BlobStart, LeafAccess, MissingDocuments, Provider, Providers, sender};
+use crate::blobs::{BlobStart, BlobStore, LeafAccess, MissingDocuments, Provider, Providers, sender};
 use crate::config::Config;
 use crate::error::SyncError;
 use crate::node::Node;
+use crate::patience::allowance;
 use crate::sleep::SleepHandle;
 use crate::status::CheckName;
 use crate::transport::ProtocolDialer;
 
-/// How long peers have to get in sync before blobs are deleted.
+/// How long peers on a LAN have to get in sync before blobs are deleted.
 const IN_SYNC_WITHIN: Duration = Duration::from_secs(5);
 /// References to a blob that are read at a time.
 const PAGE_ROWS_COUNT: usize = 256;
@@ -101,6 +102,10 @@ impl Providers for Connected {
             .find_map(|doc| file_author(&*store, members, &doc, &hash.0))
     }
 
+    fn round_trip(&self, peer: EndpointId) -> Duration {
+        self.provider(peer).rtt
+    }
+
     fn leaves(&self) -> Vec<EndpointId> {
         self.opener.leaves().into_iter().map(|(peer, _)| peer).collect()
     }
@@ -160,7 +165,8 @@ async fn why_behind(node: Node) -> Option<String> {
     }
     let begun_ms = node.uptime().as_millis() as u64;
     let before = node.shared().peers.borrow().clone();
-    match node.wait_for_connected(Instant::now() + IN_SYNC_WITHIN).await {
+    let slowest = node.shared().blob_store.as_ref().map_or(Duration::ZERO, BlobStore::slowest_round_trip);
+    match node.wait_for_connected(Instant::now() + allowance(IN_SYNC_WITHIN, slowest)).await {
         Ok(_) => return None,
         Err(SyncError::Late(status)) if status.documents.is_some() => {}
         Err(error) => return Some(error.to_string()),

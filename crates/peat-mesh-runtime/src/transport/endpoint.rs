@@ -39,6 +39,10 @@ pub(super) const LEAF_RTT: Duration = Duration::from_millis(2_500);
 const FAR_FAILURES_COUNT_MAX: u32 = 64;
 /// A further ALPN that a dialer offers if it expects a far peer. It is never chosen, but the acceptor sees it in the first packet.
 pub(super) const FAR_HINT: &[u8] = b"peat/far";
+/// The same for a connection of another protocol, if the dialer has measured a round trip of at least [`SLOW_RTT`].
+pub(super) const SLOW_HINT: &[u8] = b"peat/slow";
+/// The round-trip time from which an acceptor without a hint repeats its handshake before the answer can arrive.
+pub(super) const SLOW_RTT: Duration = Duration::from_millis(3 * DIALER_RTT_MS);
 
 /// Why the endpoint could not be created.
 #[derive(Debug, thiserror::Error)]
@@ -115,6 +119,7 @@ pub(super) struct OfferedAlpns {
     pub(super) has_frames: bool,
     has_distance: bool,
     has_far_hint: bool,
+    has_slow_hint: bool,
 }
 
 impl OfferedAlpns {
@@ -127,6 +132,7 @@ impl OfferedAlpns {
             has_frames: handshake::ALPNS.into_iter().any(offers),
             has_distance: offers(handshake::ALPN_WITH_DISTANCE) || offers(super::question::ALPN),
             has_far_hint: offers(FAR_HINT),
+            has_slow_hint: offers(SLOW_HINT),
         }
     }
 }
@@ -155,7 +161,8 @@ impl Reception {
         if self.far_failures.0.elapsed() > 9 * FAR_RTT {
             self.far_failures = (Instant::now(), 0);
         }
-        let is_far = offer.has_far_hint && offer.has_distance && self.far_failures.1 < FAR_FAILURES_COUNT_MAX;
+        let expects_far = offer.has_far_hint && offer.has_distance || offer.has_slow_hint;
+        let is_far = expects_far && self.far_failures.1 < FAR_FAILURES_COUNT_MAX;
         // Parts of a blob that take turns end together. The link is then idle until the next requests arrive.
         let transport = transport(1, shaper).send_fairness(!offer.has_far_hint);
         let transport =

@@ -18,6 +18,7 @@ use super::congestion::{Payload, Shaper};
 use super::connections::{ConnectedLeaf, Connections};
 use super::handshake::HandshakeError;
 use super::{DIAL_MS_MAX, TransportState, endpoint, handshake, peer};
+use crate::patience::allowance;
 
 /// Most connections of other protocols from one peer. A further one replaces the oldest, which may be left over from a
 /// crash of the peer.
@@ -224,12 +225,18 @@ impl ProtocolDialer {
         let relays: &[_] =
             if shared.relays.is_on_demand && direct.is_some() { &[] } else { &shared.relays.urls };
         let address = super::ways_to(relays, peer, direct.into_iter().collect())?;
-        let time = Duration::from_millis(DIAL_MS_MAX);
+        let rtt = Duration::from_micros(self.measure(peer).rtt_us);
+        let time = allowance(Duration::from_millis(DIAL_MS_MAX), rtt);
         let shaper = Arc::new(Shaper::default());
-        let config = endpoint::transport(FULL_STREAMS_COUNT, &shaper).build();
+        let mut config = endpoint::transport(FULL_STREAMS_COUNT, &shaper);
         let link = self.live.far_link(peer);
-        let hint = link.iter().map(|_| endpoint::FAR_HINT.to_vec()).collect();
-        let options = ConnectOptions::new().with_transport_config(config).with_additional_alpns(hint);
+        let mut hints: Vec<_> = link.iter().map(|_| endpoint::FAR_HINT.to_vec()).collect();
+        if rtt >= endpoint::SLOW_RTT {
+            config = endpoint::far(config).initial_rtt(rtt.min(endpoint::FAR_RTT));
+            hints.push(endpoint::SLOW_HINT.to_vec());
+        }
+        let options =
+            ConnectOptions::new().with_transport_config(config.build()).with_additional_alpns(hints);
         let opening = async {
             let connecting = shared.endpoint.get().await.connect_with_opts(address, alpn, options).await;
             let connecting = connecting.map_err(|error| super::n0_chain(&error))?;

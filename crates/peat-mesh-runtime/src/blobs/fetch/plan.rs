@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use peat_mesh_core::EndpointId;
 
@@ -27,6 +27,10 @@ pub(super) type PartId = u64;
 /// The end of a part, in chunks. Shared with its request, because it moves when another provider takes over the rest.
 pub(super) type PartEnd = Arc<AtomicU64>;
 
+/// Whether a part must wait for its link: the provider is sending something, or has not had enough round trips to begin. On a thin
+/// link, a part can wait for minutes behind others.
+pub(super) type PartFlow = Arc<AtomicBool>;
+
 /// A part that has been requested and has not ended.
 #[derive(Debug)]
 struct PlannedPart {
@@ -35,11 +39,12 @@ struct PlannedPart {
     end: PartEnd,
     /// Whether the part waits for this node's own bandwidth limit.
     held: Throttled,
+    flow: PartFlow,
     /// All chunks before this one have arrived.
     at: u64,
     /// Ticks since the request.
     age: u32,
-    /// Ticks since the last data.
+    /// Ticks since the last data from the provider.
     idle: u32,
     /// Whether the rest has also been requested from another provider.
     is_doubled: bool,
@@ -62,6 +67,7 @@ pub(super) struct NextPart {
     pub(super) chunks: Range<u64>,
     pub(super) end: PartEnd,
     pub(super) held: Throttled,
+    pub(super) flow: PartFlow,
 }
 
 /// The plan for one blob of a certain size.
@@ -191,11 +197,14 @@ impl FetchPlan {
             chunks: chunks.clone(),
             end: Arc::new(AtomicU64::new(chunks.end)),
             held: Throttled::default(),
+            flow: PartFlow::default(),
         };
         let (start, at) = (chunks.start, chunks.start);
-        let (end, held) = (Arc::clone(&next.end), Arc::clone(&next.held));
-        self.parts
-            .insert(id, PlannedPart { provider, start, end, held, at, age: 0, idle: 0, is_doubled: false });
+        let (end, held, flow) = (Arc::clone(&next.end), Arc::clone(&next.held), Arc::clone(&next.flow));
+        self.parts.insert(
+            id,
+            PlannedPart { provider, start, end, held, flow, at, age: 0, idle: 0, is_doubled: false },
+        );
         next
     }
 
@@ -237,7 +246,7 @@ impl FetchPlan {
     pub(super) fn tick(&mut self, stalled_ticks: u32) -> Vec<(PartId, EndpointId)> {
         for part in self.parts.values_mut().filter(|part| !part.held.load(Ordering::Relaxed)) {
             part.age += 1;
-            part.idle += 1;
+            part.idle = if part.flow.swap(false, Ordering::Relaxed) { 0 } else { part.idle + 1 };
         }
         let stalled = self.parts.iter().filter(|(_, part)| part.idle >= stalled_ticks);
         stalled.map(|(id, part)| (*id, part.provider)).collect()

@@ -22,8 +22,9 @@ use crate::blobs::chunks::{self, GROUP_CHUNKS};
 use crate::blobs::files::{ALPN, Download};
 use crate::blobs::find::{Availability, HOPS_COUNT_MAX};
 use crate::blobs::throttle::Paced;
+use crate::patience::{LinkProgress, unless_stalled};
 
-/// Timeout for the next piece from a peer.
+/// How long a repair waits for a peer that sends nothing.
 const PIECE: Duration = Duration::from_secs(30);
 /// Pieces that wait to be stored. Holds at least one group.
 const PIECES_COUNT_MAX: usize = 64;
@@ -185,12 +186,14 @@ impl Fetcher {
         missing: &mut Range<u64>,
         to: &RepairedContent,
     ) -> Result<(), String> {
-        let (_connection, send, stream) = self.providers.stream(peer, ALPN).await?;
+        let (connection, send, stream) = self.providers.stream(peer, ALPN).await?;
         let recv = Paced { stream, pace: Arc::clone(&self.throttle), held: Arc::default() };
-        let timeout = |_| "it was too slow".to_owned();
+        let link = || LinkProgress::received(&connection);
         let asking = Download::start((send, recv), hash, chunks::of_bytes(missing.clone()));
-        let mut download = tokio::time::timeout(PIECE, asking).await.map_err(timeout)??;
-        while let Some(piece) = tokio::time::timeout(PIECE, download.next()).await.map_err(timeout)?? {
+        let mut download = unless_stalled(PIECE, link, asking).await.ok_or("it sent nothing")??;
+        while let Some(piece) =
+            unless_stalled(PIECE, link, download.next()).await.ok_or("it stopped sending")??
+        {
             let Some((offset, bytes)) = piece.data() else { continue };
             if offset != missing.start {
                 return Err("it left out a part".to_owned());

@@ -1,25 +1,30 @@
 //! Downloads one part of a blob from one provider. Each piece is verified against the hash and stored at once.
 
+use std::convert::Infallible;
 use std::ops::Range;
-use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use iroh::endpoint::Connection;
 use peat_mesh_core::EndpointId;
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 
 use super::Fetcher;
-use super::plan::{PartEnd, PartId};
+use super::plan::{PartEnd, PartFlow, PartId};
 use crate::blobs::api::{BlobError, BlobHash};
 use crate::blobs::files::{ALPN, Download};
 use crate::blobs::quota::LOOK_EVERY_BYTES;
 use crate::blobs::throttle::{Paced, Throttled};
+use crate::patience::{LinkProgress, StallTimer};
 
 /// Progress is reported after this many bytes, or after [`TELL_EVERY`], whichever comes first.
 const TELL_EVERY_BYTES: u64 = 256 * 1024;
 /// See [`TELL_EVERY_BYTES`].
 const TELL_EVERY: Duration = Duration::from_millis(500);
+/// How often a request looks whether its connection receives data. The plan reads the result once per second.
+const LOOK_EVERY: Duration = Duration::from_millis(500);
 
 /// How a request ended.
 #[derive(Debug)]
@@ -62,6 +67,7 @@ pub(super) struct PartRequest {
     pub(super) chunks: Range<u64>,
     pub(super) end: PartEnd,
     pub(super) held: Throttled,
+    pub(super) flow: PartFlow,
 }
 
 /// Counts received bytes and reports them to the fetch.
@@ -87,17 +93,48 @@ impl PartRequest {
             reported_at: start,
             looked_at: 0,
         };
-        let outcome = self.ask(&mut progress).await.unwrap_or_else(PartOutcome::Failed);
+        let opened = OnceLock::new();
+        let outcome = tokio::select! {
+            outcome = self.ask(&mut progress, &opened) => outcome.unwrap_or_else(PartOutcome::Failed),
+            never = self.watch_link(&fetcher, &opened) => match never {},
+        };
         progress.tell().await;
         let bytes = progress.bytes;
         let Self { part, provider, .. } = self;
         PartDone { part, provider, outcome, bytes, took: start.elapsed() }
     }
 
-    async fn ask(&self, progress: &mut PartMeter<'_>) -> Result<PartOutcome, BlobError> {
+    /// Keeps [`PartRequest::flow`] up to date.
+    async fn watch_link(&self, fetcher: &Fetcher, opened: &OnceLock<Connection>) -> Infallible {
+        // The plan has the limits for a LAN, so this timer only adds the round trips.
+        let mut timer = StallTimer::start(Duration::ZERO);
+        loop {
+            tokio::time::sleep(LOOK_EVERY).await;
+            let link = match opened.get() {
+                Some(connection) => LinkProgress::received(connection),
+                None => LinkProgress::unknown(fetcher.providers.round_trip(self.provider)),
+            };
+            if timer.time_left(link).is_some() {
+                self.flow.store(true, Ordering::Relaxed);
+            }
+        }
+    }
+
+    /// Downloads the part, and puts its connection into `opened`.
+    async fn ask(
+        &self,
+        progress: &mut PartMeter<'_>,
+        opened: &OnceLock<Connection>,
+    ) -> Result<PartOutcome, BlobError> {
         let fetcher = progress.fetcher;
         fetcher.stored.space.check(0)?;
-        let (connection, send, stream) = match fetcher.providers.stream(self.provider, ALPN).await {
+        let opening = async {
+            // The stream may have to wait until those of other parts have ended, so the connection is watched before that.
+            let connection = fetcher.providers.connection_to(self.provider).await?;
+            opened.get_or_init(|| connection);
+            fetcher.providers.stream(self.provider, ALPN).await
+        };
+        let (connection, send, stream) = match opening.await {
             Ok(opened) => opened,
             Err(reason) => return Ok(PartOutcome::Broken(reason)),
         };

@@ -373,8 +373,9 @@ impl<'a> FetchAttempt<'a> {
                     self.task.lacked_bytes = reserved.is_err().then_some(bytes);
                     self.reservation = Some(reserved.map_err(FetchEnd::of)?);
                 }
-                TransferOrder::Request(provider, NextPart { id: part, chunks, end, held }) => {
-                    let request = PartRequest { hash: self.task.job.hash, part, provider, chunks, end, held };
+                TransferOrder::Request(provider, NextPart { id: part, chunks, end, held, flow }) => {
+                    let request =
+                        PartRequest { hash: self.task.job.hash, part, provider, chunks, end, held, flow };
                     let running = request.run(Arc::clone(fetcher), self.progress.0.clone());
                     self.parts.insert(part, self.requests.spawn(running));
                 }

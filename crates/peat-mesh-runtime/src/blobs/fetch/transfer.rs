@@ -16,13 +16,14 @@ use super::plan::{FetchPlan, NextPart, PartId};
 use super::provider::{PART_CHUNKS_MIN, ProviderState};
 use super::request::PartProgress;
 use crate::blobs::api::BlobHash;
+use crate::blobs::chunks;
 use crate::blobs::files::{ChunkRanges, PresentChunks};
 use crate::blobs::find::ProviderReply;
 use crate::blobs::providers::Provider;
 
 /// Most providers that send parts at the same time.
 const PROVIDERS_COUNT_MAX: usize = 4;
-/// A part is canceled after this many seconds without data.
+/// A part is canceled after this many seconds without data from its provider. A slow link adds round trips to that.
 const STALL_TICKS: u32 = 20;
 /// Most boundaries between present and missing ranges that a provider can report, 8 bytes each. A provider with more is
 /// not used until it has the complete blob.
@@ -54,6 +55,8 @@ pub(super) struct BlobTransfer {
     hash: BlobHash,
     plan: Option<FetchPlan>,
     proof: SizeProof,
+    /// The chunks that the store had at the last look.
+    present: ChunkRanges,
     providers: BTreeMap<EndpointId, ProviderState>,
     /// Whether data has arrived.
     has_begun: bool,
@@ -65,7 +68,16 @@ pub(super) struct BlobTransfer {
 impl BlobTransfer {
     pub(super) fn new(hash: BlobHash) -> Self {
         let (plan, providers, has_begun, reason, orders) = Default::default();
-        Self { hash, plan, proof: SizeProof::Missing, providers, has_begun, reason, orders }
+        Self {
+            hash,
+            plan,
+            proof: SizeProof::Missing,
+            present: ChunkRanges::empty(),
+            providers,
+            has_begun,
+            reason,
+            orders,
+        }
     }
 
     pub(super) fn take_orders(&mut self) -> Vec<TransferOrder> {
@@ -128,6 +140,7 @@ impl BlobTransfer {
 
     /// Updates the plan with what the store has.
     pub(super) fn stored(&mut self, present: &PresentChunks) {
+        self.present = present.chunks.clone();
         if let Some(size) = present.size {
             if self.plan.as_ref().is_none_or(|plan| plan.size() != size) {
                 self.begin(size, present.chunks.clone());
@@ -155,7 +168,9 @@ impl BlobTransfer {
         if size <= READABLE_BYTES {
             self.orders.push(TransferOrder::Reserve(size));
         }
-        self.begin(size, ChunkRanges::empty());
+        // A broken transfer continues where it ended. The last group is requested in any case, because it must prove the size.
+        let last_group = chunks::of_bytes(size.saturating_sub(1)..size).start;
+        self.begin(size, &self.present & chunks::set(0..last_group));
     }
 
     /// Cancels all requests and starts a new plan.
@@ -294,7 +309,6 @@ impl BlobTransfer {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::blobs::chunks;
     use crate::blobs::find::Availability;
 
     const SIZE: u64 = 8 * 1024 * 1024;
@@ -332,6 +346,20 @@ mod tests {
             matches!(transfer.take_orders()[..], [TransferOrder::Reserve(bytes)] if bytes == SIZE - 16_384)
         );
         assert_eq!(requests(&mut transfer, now), [(0, 64), (64, 128)]);
+    }
+
+    #[test]
+    fn small_blob_continues_after_the_chunks_in_the_store() {
+        // The second size is wrong, and must not make the plan look complete.
+        for (size, rest) in [(200_000, (144, 208)), (20_000, (16, 32))] {
+            let mut transfer = BlobTransfer::new(BlobHash([7; 32]));
+            transfer.stored(&PresentChunks { chunks: chunks::set(0..144), bytes: 144 * 1024, size: None });
+            transfer.found(
+                Provider { peer: PEER, rtt: Duration::ZERO, is_relayed: false, is_far: false },
+                ProviderReply { has: Availability::Whole, size: Some(size), have_bytes: size, busy: 0 },
+            );
+            assert_eq!(requests(&mut transfer, Instant::now()), [rest]);
+        }
     }
 
     #[test]

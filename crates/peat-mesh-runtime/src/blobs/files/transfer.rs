@@ -23,8 +23,9 @@ use super::{BlobFiles, other, store_hash};
 use crate::blobs::api::{BlobError, BlobHash};
 use crate::blobs::chunks;
 use crate::blobs::throttle::Paced;
+use crate::patience::{LinkProgress, unless_stalled};
 
-/// Timeout for receiving a request.
+/// How long receiving a request waits without progress.
 const REQUEST: Duration = Duration::from_secs(5);
 /// Largest request, in bytes.
 const REQUEST_BYTES_MAX: usize = 4 * 1024;
@@ -55,15 +56,16 @@ impl BlobFiles {
     /// stream, and returns `None`. Returns an error only for a violation of the protocol.
     pub(in crate::blobs) async fn receive(
         &self,
-        id: u64,
+        connection: &Connection,
         send: SendStream,
         recv: RecvStream,
     ) -> Result<Option<ChunkRequest>, &'static str> {
         let mask =
             EventMask { get_many: RequestMode::Disabled, push: RequestMode::Disabled, ..EventMask::DEFAULT };
         let (events, _) = EventSender::channel(1, mask);
-        let mut pair = provider::StreamPair::new(id, Short(recv), send, events);
-        let Ok(Ok(request)) = tokio::time::timeout(REQUEST, pair.read_request()).await else {
+        let mut pair = provider::StreamPair::new(connection.stable_id() as u64, Short(recv), send, events);
+        let link = || LinkProgress::received(connection);
+        let Some(Ok(request)) = unless_stalled(REQUEST, link, pair.read_request()).await else {
             return Err("invalid blob request");
         };
         match request {

@@ -10,18 +10,17 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use iroh::endpoint::RecvStream;
+use iroh::endpoint::{RecvStream, SendStream};
 use peat_mesh_core::EndpointId;
-use tokio::time::timeout;
 
 use crate::blobs::api::BlobHash;
-use crate::blobs::find::{FIND_ALPN, ProviderQuery, QueryPurpose};
+use crate::blobs::find::{ProviderQuery, QueryPurpose};
 use crate::blobs::providers::ProviderConnections;
 
 /// Most blobs in one offer.
 pub(in crate::blobs) const OFFERED_COUNT_MAX: usize = 256;
-/// Timeout of an offer, which can share a thin link with transfers.
-const OFFER_WITHIN: Duration = Duration::from_secs(60);
+/// How long either end waits without progress during an offer, for which the hub reads and syncs its store.
+pub(in crate::blobs) const OFFER_WITHIN: Duration = Duration::from_secs(60);
 const ENTRY_BYTES: usize = 41;
 /// The first byte of a reply.
 const REPLY: u8 = 9;
@@ -81,9 +80,9 @@ impl OfferReply {
     }
 }
 
-/// Reads the list of an offer. Returns `None` if it is invalid or late.
+/// Reads the list of an offer. Returns `None` if it is invalid.
 pub(in crate::blobs) async fn read(recv: &mut RecvStream) -> Option<Vec<OfferedBlob>> {
-    let bytes = timeout(OFFER_WITHIN, recv.read_to_end(OFFERED_COUNT_MAX * ENTRY_BYTES)).await.ok()?.ok()?;
+    let bytes = recv.read_to_end(OFFERED_COUNT_MAX * ENTRY_BYTES).await.ok()?;
     let (entries, rest) = bytes.as_chunks::<ENTRY_BYTES>();
     let blobs = entries.iter().map(|[head @ .., flag]| {
         Some(OfferedBlob {
@@ -114,8 +113,7 @@ impl ProviderConnections {
             bytes.extend(blob.size.to_be_bytes());
             bytes.push(blob.is_delivered.into());
         }
-        let asking = async {
-            let (_connection, mut send, mut recv) = self.stream(hub, FIND_ALPN).await?;
+        let asking = |mut send: SendStream, mut recv: RecvStream| async move {
             // An older hub stops reading, and still replies. Other failures also end the read below.
             let _ = send.write_all(&bytes).await;
             let _ = send.finish();
@@ -126,9 +124,6 @@ impl ProviderConnections {
             }
             OfferReply::read(&reply, blobs.len()).map(Some).ok_or_else(|| "no valid reply".to_owned())
         };
-        timeout(OFFER_WITHIN, asking).await.unwrap_or_else(|_| {
-            self.forget(hub);
-            Err("no reply before the timeout".to_owned())
-        })
+        self.query(hub, OFFER_WITHIN, asking).await
     }
 }

@@ -14,10 +14,11 @@ use crate::blobs::api::UndeliveredBlobs;
 use crate::blobs::leaves::deliveries::{Deliveries, DeliveryLedger, NextOffer, OFFERED};
 use crate::blobs::leaves::offers::{HubAnswer, OfferReply, OfferedBlob};
 use crate::blobs::stored::tag;
+use crate::patience::allowance;
 
 /// Changes are gathered for this long. The document of an upload usually reaches the hub meanwhile.
 const GATHER: Duration = Duration::from_millis(200);
-/// How long the first offer on a connection waits for the documents, without which the hub wants no blob.
+/// How long the first offer on a LAN waits for the documents, without which the hub wants no blob.
 const SYNC_WITHIN: Duration = Duration::from_secs(10);
 /// Wait after an offer without a reply. It doubles each time.
 const RETRY_MIN: Duration = Duration::from_secs(1);
@@ -110,9 +111,10 @@ impl BlobSafety {
 
     /// Without a hub, this only keeps the tags up to date.
     async fn deliver_to(&self, hub: Option<(EndpointId, ConnId)>, deliveries: &Deliveries) -> Infallible {
-        if let Some((_, conn)) = hub {
+        if let Some((peer, conn)) = hub {
+            let time = allowance(SYNC_WITHIN, self.fetcher.providers.round_trip(peer));
             let mut views = self.views.clone();
-            let _ = timeout(SYNC_WITHIN, views.wait_for(|views| has_synced(views, conn))).await;
+            let _ = timeout(time, views.wait_for(|views| has_synced(views, conn))).await;
             let process =
                 self.views().iter().find(|view| view.conn == Some(conn)).and_then(|view| view.incarnation);
             deliveries

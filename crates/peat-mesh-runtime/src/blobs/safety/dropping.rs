@@ -20,6 +20,7 @@ use crate::blobs::find::Availability;
 use crate::blobs::quota::{SpaceNeed, WholeBlob, in_blocks};
 use crate::blobs::stored::room::{ARRIVED, BlobArrival, DROPPED};
 use crate::blobs::stored::{PINNED, tag};
+use crate::patience::allowance;
 use crate::sleep::HubNeed;
 
 /// A leaf with a link keeps this part of its space for blobs free.
@@ -30,7 +31,7 @@ const HEADROOM_EVERY: Duration = Duration::from_secs(10);
 const ASKED_COUNT_MAX: usize = 16;
 /// After this time, the hub is asked again about the blobs that it lacked.
 const DENIED_FOR: Duration = Duration::from_secs(3_600);
-/// How long a request for space waits until a leaf that has slept has a hub.
+/// How long a request for space waits until a leaf that has slept has a hub on a LAN.
 const CONNECT_WITHIN: Duration = Duration::from_secs(12);
 /// How long the views can then take to show that hub.
 const VIEWS_WITHIN: Duration = Duration::from_millis(200);
@@ -95,7 +96,8 @@ impl BlobSafety {
 
     /// Wakes a leaf that sleeps, and waits until the views have its hub.
     async fn connect_for_space(&self) -> Option<HubNeed> {
-        let need = self.fetcher.sleep.connect(CONNECT_WITHIN).await;
+        let rtt = self.fetcher.stored.room.get()?.hub_round_trip();
+        let need = self.fetcher.sleep.connect(allowance(CONNECT_WITHIN, rtt)).await;
         if self.fetcher.sleep.view().is_some() {
             let _ = timeout(VIEWS_WITHIN, self.views.clone().wait_for(|views| hub(views).is_some())).await;
         }
@@ -104,6 +106,9 @@ impl BlobSafety {
 
     /// Drops blobs until a need can be met. Returns whether it can.
     async fn free(&self, need: SpaceNeed, cause: DropCause, denied: &mut Option<DeniedBlobs>) -> bool {
+        if let Some((room, (hub, _))) = self.fetcher.stored.room.get().zip(hub(&self.views())) {
+            room.set_hub_round_trip(self.fetcher.providers.round_trip(hub));
+        }
         let space = &self.fetcher.stored.space;
         let lacking = space.lacking_bytes(need);
         let Some((hub, conn)) = hub(&self.views()).filter(|_| lacking > 0) else { return lacking == 0 };

@@ -13,13 +13,14 @@ use tokio::time::{Instant, timeout};
 use super::BlobSafety;
 use crate::blobs::api::{BlobError, BlobHash, BlobRisk, BlobRisks, FetchStep};
 use crate::blobs::gc::references::pages::ReferencedBlob;
+use crate::patience::allowance;
 
 /// Most blobs that each list of a report names.
 const LISTED_COUNT_MAX: usize = 100;
 /// A report of more blobs than this is used again, for [`KEPT_FACTOR`] times as long as it took.
 const FRESH_COUNT_MAX: usize = 1_000;
 const KEPT_FACTOR: u32 = 20;
-/// How long the report of a document waits for peers.
+/// How long the report of a document waits for peers on a LAN.
 const PEERS: Duration = Duration::from_secs(1);
 /// Open questions for the report of a document.
 const OPEN_COUNT_MAX: usize = 32;
@@ -76,11 +77,12 @@ impl BlobSafety {
             let asked = asked.iter().filter(|view| needs_holder || view.distance == Distance::Near);
             questions.extend(asked.map(|view| (view.peer, blob.hash)));
         }
+        let slowest = questions.iter().map(|(peer, _)| self.fetcher.providers.round_trip(*peer)).max();
         let asking = stream::iter(questions).for_each_concurrent(OPEN_COUNT_MAX, |(peer, hash)| async move {
             _ = self.ask(peer, hash, 0).await
         });
         // For the other blobs, the survey has earlier replies.
-        let _ = timeout(PEERS, asking).await;
+        let _ = timeout(allowance(PEERS, slowest.unwrap_or_default()), asking).await;
         let mut risks = BlobRisks::default();
         for blob in blobs {
             // The caller may not be allowed to read other documents with this blob.

@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures_util::StreamExt;
-use iroh::endpoint::{RecvStream, SendStream};
+use iroh::endpoint::{Connection, RecvStream, SendStream};
 use peat_mesh_core::EndpointId;
 use tokio::sync::OwnedSemaphorePermit;
 
@@ -16,10 +16,11 @@ use crate::blobs::find::{
     Availability, CopyOrder, CopyState, HOPS_COUNT_MAX, ProviderQuery, ProviderReply, QueryPurpose,
     TRIED_COUNT_MAX,
 };
-use crate::blobs::leaves::offers;
+use crate::blobs::leaves::offers::{self, OfferedBlob};
 use crate::blobs::providers::{LeafAccess, Provider};
+use crate::patience::{LinkProgress, unless_stalled};
 
-/// Timeout for receiving a query.
+/// How long receiving a query waits without progress.
 const QUESTION: Duration = Duration::from_secs(5);
 /// Queries that are forwarded at the same time. This node answers further ones alone.
 pub(super) const PASSED_ON_COUNT_MAX: usize = 8;
@@ -33,15 +34,21 @@ impl ServedBlobs {
     /// Answers a query. Returns an error only for a protocol violation of the peer.
     pub(super) async fn answer_query(
         self: Arc<Self>,
+        connection: Connection,
         mut send: SendStream,
         mut recv: RecvStream,
-        from: EndpointId,
     ) -> Result<(), &'static str> {
-        let question = tokio::time::timeout(QUESTION, ProviderQuery::read(&mut recv)).await;
-        let question = question.ok().flatten().ok_or("invalid blob query")?;
+        let from = EndpointId(*connection.remote_id().as_bytes());
+        let link = || LinkProgress::received(&connection);
+        let question = unless_stalled(QUESTION, link, ProviderQuery::read(&mut recv)).await;
+        let question = question.flatten().ok_or("invalid blob query")?;
         let access = self.access(from, question.hash).await;
         let (reply, promise) = match question.purpose {
-            QueryPurpose::Offer => return self.answer_offer(send, recv, from).await,
+            QueryPurpose::Offer => {
+                let offer = unless_stalled(offers::OFFER_WITHIN, link, offers::read(&mut recv)).await;
+                self.answer_offer(send, &offer.flatten().ok_or("invalid blob offer")?, from).await;
+                return Ok(());
+            }
             // The peer is probably replacing its connection. It asks again, whereas it would believe a denial.
             _ if access == Some(LeafAccess::Unknown) => return Ok(()),
             // A leaf can also read this as the state of a copy.
@@ -75,21 +82,14 @@ impl ServedBlobs {
         Ok(())
     }
 
-    async fn answer_offer(
-        &self,
-        mut send: SendStream,
-        mut recv: RecvStream,
-        from: EndpointId,
-    ) -> Result<(), &'static str> {
-        let offer = offers::read(&mut recv).await.ok_or("invalid blob offer")?;
+    async fn answer_offer(&self, mut send: SendStream, offer: &[OfferedBlob], from: EndpointId) {
         if let Some(safety) = self.safety.get()
-            && let Some(reply) = safety.answer_offer(from, &offer).await
+            && let Some(reply) = safety.answer_offer(from, offer).await
         {
             // A leaf that gets no reply repeats its offer.
             let _ = send.write_all(&reply.bytes()).await;
         }
         let _ = send.finish();
-        Ok(())
     }
 
     /// Carries out the order of a peer. A node that hands over its blobs confirms none: the sender may stop, too.
@@ -189,7 +189,7 @@ mod tests {
     use std::net::Ipv4Addr;
 
     use futures_util::future::BoxFuture;
-    use iroh::endpoint::{Connection, presets};
+    use iroh::endpoint::presets;
     use iroh::{Endpoint, EndpointAddr};
     use peat_mesh_core::store::MemoryStore;
     use tokio::sync::mpsc;

@@ -9,6 +9,7 @@ use tokio::sync::{Mutex, Notify, mpsc, oneshot};
 use super::{StoredBlobs, tag};
 use crate::blobs::api::{BlobError, BlobHash};
 use crate::blobs::quota::{Reservation, SpaceNeed};
+use crate::patience::{LinkProgress, unless_stalled};
 
 /// Prefix of the tags with a packed [`BlobArrival`].
 pub(in crate::blobs) const ARRIVED: &str = "arrived:";
@@ -16,7 +17,7 @@ pub(in crate::blobs) const ARRIVED: &str = "arrived:";
 pub(in crate::blobs) const DROPPED: &str = "dropped:";
 /// Most requests that wait for their turn.
 const REQUESTS_COUNT_MAX: usize = 64;
-/// Longest wait for space.
+/// Longest wait for space, apart from the round trips to the hub of a leaf.
 const ROOM_WITHIN: Duration = Duration::from_secs(20);
 
 /// The requests to a task that makes space, which answers with a `T`.
@@ -32,13 +33,13 @@ impl<T> RoomRequests<T> {
         Self { requests, requested: Mutex::new(requested) }
     }
 
-    async fn ask(&self, need: SpaceNeed) -> Option<T> {
+    async fn ask(&self, need: SpaceNeed, rtt: impl Fn() -> Duration) -> Option<T> {
         let (reply, answer) = oneshot::channel();
         let asking = async {
             self.requests.send((need, reply)).await.ok()?;
             answer.await.ok()
         };
-        tokio::time::timeout(ROOM_WITHIN, asking).await.ok()?
+        unless_stalled(ROOM_WITHIN, || LinkProgress::unknown(rtt()), asking).await?
     }
 }
 
@@ -82,6 +83,18 @@ pub(in crate::blobs) struct LeafRoom {
     pub(in crate::blobs) urgent_drops: RoomRequests<bool>,
     next_number: AtomicU64,
     pub(in crate::blobs) arrived: Notify,
+    /// The last measured round-trip time to a hub, in milliseconds. A leaf that sleeps needs it before it connects.
+    hub_rtt_ms: AtomicU64,
+}
+
+impl LeafRoom {
+    pub(in crate::blobs) fn hub_round_trip(&self) -> Duration {
+        Duration::from_millis(self.hub_rtt_ms.load(Ordering::Relaxed))
+    }
+
+    pub(in crate::blobs) fn set_hub_round_trip(&self, rtt: Duration) {
+        self.hub_rtt_ms.store(rtt.as_millis() as u64, Ordering::Relaxed);
+    }
 }
 
 impl StoredBlobs {
@@ -95,6 +108,7 @@ impl StoredBlobs {
             urgent_drops: RoomRequests::new(),
             next_number: AtomicU64::new(last + 1),
             arrived: Notify::new(),
+            hub_rtt_ms: AtomicU64::new(0),
         });
     }
 
@@ -114,11 +128,12 @@ impl StoredBlobs {
 
     /// Removes abandoned uploads. A leaf drops blobs for what these cannot free. Returns whether that was enough.
     pub(in crate::blobs) async fn make_room(&self, need: SpaceNeed, is_upload: bool) -> bool {
-        while let Some(eviction) = self.part_room.ask(need).await {
+        while let Some(eviction) = self.part_room.ask(need, || Duration::ZERO).await {
             let PartEviction::TooLittle { abandoned_bytes } = eviction else { return true };
             let Some(room) = self.room.get() else { break };
             let drops = if is_upload { &room.urgent_drops } else { &room.drops };
-            if drops.ask(need.less(abandoned_bytes)).await != Some(true) {
+            // The leaf may have to connect before it can ask its hub, and each of the two steps has its own allowance.
+            if drops.ask(need.less(abandoned_bytes), || 2 * room.hub_round_trip()).await != Some(true) {
                 break;
             }
         }
