@@ -8,6 +8,7 @@
 mod engine;
 pub mod gossip;
 pub mod io;
+mod patience;
 mod replication;
 mod session;
 mod topology;
@@ -15,6 +16,7 @@ mod view;
 mod violations;
 
 pub use engine::Engine;
+pub use patience::patience_ms;
 pub use replication::acks::ReplicaState;
 pub use replication::catch_up::{StartOptions, StartProgress, StartReport};
 pub use replication::write_coalescer::COALESCING_FRAMES_COUNT_MIN;

@@ -186,7 +186,7 @@ impl Node {
             return Ok(());
         }
         let what = WaitFor::Rule { collection: collection.to_owned() };
-        let until = Instant::now() + Duration::from_millis(PEER_RULES_MS_MAX);
+        let until = Instant::now() + self.patience(Duration::from_millis(PEER_RULES_MS_MAX));
         if !self.query(what, Some(0), until).await.is_some_and(|reply| reply.is_enough) {
             return Err(Denial::UnknownRule { collection: collection.to_owned() });
         }

@@ -279,9 +279,7 @@ impl Engine {
                 self.leaves.set_silent(conn, None);
                 self.report_soon(now_ms, conn);
             }
-            Input::Measured { conn, measure } => {
-                self.presence.measured(now_ms, conn, measure);
-            }
+            Input::Measured { conn, measure } => self.measured(now_ms, conn, measure),
             Input::Reports(reports) => self.share_reports(now_ms, None, reports),
             Input::Health(health) => self.health.set(health),
             Input::FilesMissing(leaves) => self.report_missing_files(now_ms, leaves),

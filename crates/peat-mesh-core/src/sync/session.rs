@@ -55,6 +55,7 @@ use crate::limits;
 use crate::membership::Capabilities;
 use crate::read::{ReadRequest, RuleCopy};
 use crate::scope::Collections;
+use crate::sync::patience::patience_ms;
 use crate::sync::view::{PeerView, WhyUnknown};
 use crate::sync::violations::Violation;
 use crate::wire::{ChangesFrame, Frame, Hello};
@@ -82,6 +83,8 @@ pub(crate) struct Session {
     pub(crate) far: Option<Box<FarLink>>,
     pub(crate) site: SiteReports,
     pub(crate) since_ms: u64,
+    /// The round trip that the transport has measured, in milliseconds. A hub gets no measurements for its leaves.
+    pub(crate) measured_round_trip_ms: Option<u64>,
     /// The collections that both ends allow.
     pub(crate) scope: AgreedScope,
     /// The collections that this node would receive if it took them.
@@ -144,6 +147,7 @@ impl Session {
             far: (distance == Distance::Far).then(|| Box::new(FarLink::new(now_ms))),
             site: SiteReports::default(),
             since_ms: now_ms,
+            measured_round_trip_ms: None,
             scope: AgreedScope::Open,
             returnable: Collections::All,
             gossip: GossipUse::default(),
@@ -184,13 +188,23 @@ impl Session {
         self.role == SessionRole::ToLeaf
     }
 
+    /// Returns the round trip to the peer in milliseconds, or 0 while it is unknown.
+    pub(crate) fn round_trip_ms(&self) -> u64 {
+        self.measured_round_trip_ms.or_else(|| Some(self.far.as_ref()?.round_trip_ms())).unwrap_or(0)
+    }
+
+    /// Returns how long to wait for this peer, if a peer on a link without delay gets `base_ms`.
+    pub(crate) fn patience_ms(&self, base_ms: u64) -> u64 {
+        patience_ms(base_ms, self.round_trip_ms())
+    }
+
     /// Returns the time of the next timer. `is_writing`: the next probe waits for a commit of this node.
     pub(crate) fn next_wakeup(&self, is_writing: bool) -> Option<u64> {
         let probe = self.reconciler.next_wakeup().filter(|_| self.scope.is_settled() && !is_writing);
         let far = self.far.as_ref().and_then(|far| far.next_wakeup()).filter(|_| !is_writing);
         let timeouts = [far, self.not_reading_at_ms(), self.credits.not_answering_at_ms()];
-        let rules =
-            self.rule_checks.next_wakeup().filter(|_| self.scope.is_settled() && !self.outbox.is_full());
+        let rules = self.rule_checks.next_wakeup(self.round_trip_ms());
+        let rules = rules.filter(|_| self.scope.is_settled() && !self.outbox.is_full());
         probe.into_iter().chain(timeouts.into_iter().flatten()).chain(rules).min()
     }
 

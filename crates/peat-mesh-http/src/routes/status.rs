@@ -21,6 +21,8 @@ use crate::state::AppState;
 
 /// How long a reconciliation with all peers can take if the client does not ask to wait, in milliseconds.
 const LOOK_MS: u64 = 1_000;
+/// On a slow link, that look lasts this many round trips instead. A probe that is already on its way must be answered first.
+const LOOK_ROUND_TRIPS: f64 = 2.5;
 /// Longest time that a client can wait until nodes are in sync, in milliseconds.
 const WAIT_MS_MAX: u64 = 300_000;
 
@@ -145,7 +147,7 @@ pub(crate) async fn topology(Caller(node): Caller) -> Response {
 )]
 pub(crate) async fn sync(app: AppState, params: Params) -> Result<Response, ApiError> {
     let [wait_ms] = params.only(["wait_ms"])?;
-    let wait = WaitParams::new(wait_ms)?;
+    let wait = WaitParams::new(&app.node, wait_ms)?;
     // Only a client that asks for it waits until a lost peer is back.
     let peers = app.node.peers();
     let is_cut_off = !peers.is_empty() && !peers.iter().any(PeerStatus::is_connected);
@@ -182,10 +184,10 @@ pub(crate) async fn replicas(
     params: Params,
 ) -> Result<Response, ApiError> {
     let [wait_ms, devices @ ..] = params.only(["wait_ms", "device", "state", "limit", "after"])?;
-    let wait = WaitParams::new(wait_ms)?;
+    let wait = WaitParams::new(&app.node, wait_ms)?;
     let devices = DeliveryParams::new(&app.node, devices)?;
     let awaited = devices.device.as_ref().filter(|_| wait.is_requested);
-    let for_peers = awaited.map_or(wait.timeout, |_| wait.timeout.min(Duration::from_millis(LOOK_MS)));
+    let for_peers = awaited.map_or(wait.timeout, |_| wait.timeout.min(look(&app.node)));
     let collection = app.node.collection::<serde_json::Value>(doc.collection())?;
     let Some(found) = app.wait(collection.find_replicas(doc.key(), for_peers, wait.is_requested)).await??
     else {
@@ -201,6 +203,11 @@ pub(crate) async fn replicas(
         body.set_undelivered(device.as_str());
     }
     Ok((wait_status(is_peer_late || late_device.is_some()), Json(body)).into_response())
+}
+
+/// Returns how long a request waits for the peers if its client has not asked to wait.
+fn look(node: &Node) -> Duration {
+    Duration::from_millis(LOOK_MS).max(node.round_trip().mul_f64(LOOK_ROUND_TRIPS))
 }
 
 fn wait_status(is_late: bool) -> StatusCode {
@@ -221,10 +228,10 @@ struct WaitParams {
 }
 
 impl WaitParams {
-    fn new(wait_ms: Option<String>) -> Result<Self, ApiError> {
+    fn new(node: &Node, wait_ms: Option<String>) -> Result<Self, ApiError> {
         let wait_ms = wait_ms.map(|text| number("wait_ms", &text, 0, WAIT_MS_MAX)).transpose()?;
         Ok(Self {
-            timeout: Duration::from_millis(wait_ms.unwrap_or(LOOK_MS)),
+            timeout: wait_ms.map_or_else(|| look(node), Duration::from_millis),
             is_requested: wait_ms.is_some(),
             started: Instant::now(),
         })

@@ -48,14 +48,16 @@ impl Node {
     /// Returns the documents by which this leaf is ahead, for [`Node::merge_backup`] at a hub.
     ///
     /// # Errors
-    /// When the caller is no admin, or this node is no leaf that gets in sync with a hub of version 0.4 within 10 seconds.
+    /// When the caller is no admin, or this node is no leaf that gets in sync with a hub of version 0.4 within 10 seconds
+    /// and a few round trips.
     pub async fn backup_ahead(&self) -> Result<Backup, AheadError> {
         self.check_admin().map_err(ReadError::from)?;
         if !self.shared().members.rights.is_leaf() {
             return Err(AheadError::NoLeaf);
         }
         let _need = self.shared().sleep.connect(COMPARE_WAIT_MAX).await;
-        let reply = self.query(WaitFor::Comparison, None, Instant::now() + COMPARE_WAIT_MAX).await;
+        let reply =
+            self.query(WaitFor::Comparison, None, Instant::now() + self.patience(COMPARE_WAIT_MAX)).await;
         let reply =
             reply.ok_or_else(|| AheadError::NotCompared("it is stopping, or a write hangs".to_owned()))?;
         let hubs = reply.peers.into_iter().filter(|(view, _)| view.state == PeerState::Connected);

@@ -119,7 +119,8 @@ impl Node {
             return Ok(EarlierRevocation { older_nodes: Vec::new(), is_blocked: settings.is_blocked(name) });
         };
         // A peer whose clock is behind needs the cutoff before it signs the replacement.
-        self.query(WaitFor::Document { doc, heads }, None, Instant::now() + PEERS_WAIT_MAX).await;
+        self.query(WaitFor::Document { doc, heads }, None, Instant::now() + self.patience(PEERS_WAIT_MAX))
+            .await;
         Ok(EarlierRevocation {
             older_nodes: self.nodes_without(CUTOFF_FEATURE, |_| true),
             is_blocked: settings.is_blocked(name),

@@ -32,7 +32,7 @@ impl Node {
         match self.shared.stopping.run_until_cancelled(delivered).await {
             Some(Ok(())) => Ok(status),
             // The hub may have gone during the wait.
-            Some(Err(_)) => Err(SyncError::Late(self.wait_in_sync(LAST_LOOK).await?)),
+            Some(Err(_)) => Err(SyncError::Late(self.wait_in_sync(self.patience(LAST_LOOK)).await?)),
             None => Err(SyncError::Stopped),
         }
     }

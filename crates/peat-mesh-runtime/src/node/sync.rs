@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use futures_util::stream::{self, BoxStream, StreamExt};
 use peat_mesh_core::index::{blob_refs, conflict_files};
 use peat_mesh_core::sync::io::WaitFor;
-use peat_mesh_core::sync::{PeerState, PeerView, ReplicaState};
+use peat_mesh_core::sync::{PeerState, PeerView, ReplicaState, patience_ms};
 use peat_mesh_core::{DocId, EndpointId, Heads, NodeName};
 use tokio::sync::oneshot;
 use tokio_util::sync::CancellationToken;
@@ -194,6 +194,21 @@ impl Node {
             // The next query finds out what has happened.
             let _ = tokio::time::timeout_at(next.into(), peers.changed()).await;
         }
+    }
+
+    /// Returns the longest round trip to a connected peer that is no leaf, or zero without such a peer.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn round_trip(&self) -> Duration {
+        let views = Arc::clone(&self.shared.peers.borrow());
+        let responsive = views.iter().filter(|view| view.silent_since_ms.is_none());
+        let paths = responsive.filter_map(|view| self.shared.diagnostics.path(view.conn?));
+        Duration::from_micros(paths.map(|path| path.measure.rtt_us).max().unwrap_or(0))
+    }
+
+    /// Returns how long to wait for the connected peers, if peers on links without delay get `base`.
+    pub(crate) fn patience(&self, base: Duration) -> Duration {
+        Duration::from_millis(patience_ms(base.as_millis() as u64, self.round_trip().as_millis() as u64))
     }
 
     /// Returns whether this node can have peers that discovery has not listed yet.

@@ -3,6 +3,7 @@
 use std::sync::PoisonError;
 use std::time::Duration;
 
+use peat_mesh_core::sync::SleepView;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::timeout;
 use tokio_util::sync::DropGuard;
@@ -71,7 +72,9 @@ impl NodeTasks {
 /// Lets a leaf that sleeps hand in its writes, which a connected leaf would have done by now.
 async fn last_sync(node: &Node) {
     let sleep = &node.shared().sleep;
-    if !sleep.view().is_some_and(|view| view.is_asleep && view.has_unsent) || !node.is_online() {
+    // On a slow link, a stop often finds the leaf awake, but still dialing.
+    let lacks_hub = |view: SleepView| view.has_unsent && (view.is_asleep || view.is_connecting);
+    if !sleep.view().is_some_and(lacks_hub) || !node.is_online() {
         return;
     }
     let time = Duration::from_millis(LEAVE_MS_MAX);

@@ -109,17 +109,7 @@ pub(super) async fn run(
                 close(&connection, GOODBYE, "goodbye");
                 Disconnect::Goodbye
             }
-            ConnectionEnd::Closed => {
-                let leaving = Duration::from_millis(LEAVING_MS_MAX);
-                match tokio::time::timeout(leaving, connection.closed()).await {
-                    Ok(error) => why(&error),
-                    Err(_) => {
-                        close(&connection, BROKEN_RULE, "the stream has ended");
-                        let reason = "the peer ended its stream but kept the connection open".to_owned();
-                        Disconnect::Violation { kind: Violation::HalfOpen, reason }
-                    }
-                }
-            }
+            ConnectionEnd::Closed => until_closed(&connection).await,
         };
         // Fails only when the node is shutting down.
         let _ = shared.events.send(Input::Closed { conn, why }.into()).await;
@@ -135,6 +125,25 @@ enum ConnectionEnd {
     Goodbye,
     /// The connection has ended, or the peer is about to close it.
     Closed,
+}
+
+/// Waits until a peer whose stream has ended closes the connection, and returns why it has left.
+async fn until_closed(connection: &Connection) -> Disconnect {
+    let heard_count = || connection.stats().udp_rx.datagrams;
+    let before = heard_count();
+    match tokio::time::timeout(Duration::from_millis(LEAVING_MS_MAX), connection.closed()).await {
+        Ok(error) => why(&error),
+        // The peer has exited, and the link has lost the packet that closed the connection.
+        Err(_) if heard_count() == before => {
+            close(connection, GOODBYE, "goodbye");
+            Disconnect::Goodbye
+        }
+        Err(_) => {
+            close(connection, BROKEN_RULE, "the stream has ended");
+            let reason = "the peer ended its stream but kept the connection open".to_owned();
+            Disconnect::Violation { kind: Violation::HalfOpen, reason }
+        }
+    }
 }
 
 fn why(error: &ConnectionError) -> Disconnect {

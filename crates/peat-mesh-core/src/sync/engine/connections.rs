@@ -3,6 +3,7 @@
 use super::Engine;
 use crate::id::{ConnId, Distance};
 use crate::membership::Capabilities;
+use crate::presence::PathStats;
 use crate::scope::{Collections, Scope};
 use crate::sync::io::{DialError, Disconnect, Effect, Event};
 use crate::sync::session::Session;
@@ -52,7 +53,7 @@ impl Engine {
             let preferred = session.dialed == (self.peers.me < peer);
             // If both nodes have dialed at the same time, the connection that the smaller id dialed stays. Later, a
             // second dial means that the peer has lost the first connection.
-            let raced = session.dialed != dialed && now_ms < session.since_ms + RACE_MS;
+            let raced = session.dialed != dialed && now_ms < session.since_ms + session.patience_ms(RACE_MS);
             if !restarted && raced && preferred {
                 self.close(conn, Disconnect::Duplicate);
                 return;
@@ -98,6 +99,14 @@ impl Engine {
         session
     }
 
+    /// Records what the transport has measured on a connection.
+    pub(super) fn measured(&mut self, now_ms: u64, conn: ConnId, measure: PathStats) {
+        if let Some(session) = self.sessions.get_mut(&conn) {
+            session.measured_round_trip_ms = (measure.rtt_us > 0).then_some(measure.rtt_us / 1_000);
+        }
+        self.presence.measured(now_ms, conn, measure);
+    }
+
     pub(super) fn closed(&mut self, now_ms: u64, conn: ConnId, why: Disconnect) {
         let Some(session) = self.take_session(conn, &why) else { return };
         self.forget_pending(&session.hello.name);
@@ -130,7 +139,8 @@ impl Engine {
         } else if self.peers.conn(session.peer) == Some(conn) {
             self.peers.disconnected(now_ms, session.peer, &why, reason.clone(), &mut self.rng);
             if why == Disconnect::Duplicate {
-                self.peers.expect_other(now_ms, session.peer, session.hello.name);
+                let round_trip_ms = session.round_trip_ms();
+                self.peers.expect_other(now_ms, session.peer, session.hello.name, round_trip_ms);
             } else {
                 self.notify(Event::PeerDisconnected { peer: session.peer, name: session.hello.name, reason });
             }

@@ -162,7 +162,7 @@ impl Engine {
                 // This node takes no rule from such a peer.
                 || self.roster.as_ref().is_some_and(|roster| roster.is_limited(*conn))
                 || self.presence.silent_since_ms(*conn).is_some()
-                || now_ms >= session.since_ms + limits::RULE_ANSWER_MS_MAX
+                || now_ms >= session.since_ms + session.patience_ms(limits::RULE_ANSWER_MS_MAX)
         })
     }
 

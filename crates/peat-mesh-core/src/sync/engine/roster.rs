@@ -151,7 +151,7 @@ impl Engine {
                 let ListExchange { arrival, measure, .. } = roster.waiting.remove(&conn)?;
                 self.admitted(now_ms, arrival);
                 if let Some(measure) = measure {
-                    self.presence.measured(now_ms, conn, measure);
+                    self.measured(now_ms, conn, measure);
                 }
             }
             (Frame::Members(records), exchange) => {

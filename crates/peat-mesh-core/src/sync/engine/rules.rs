@@ -115,7 +115,8 @@ impl Engine {
                 }
             }
             if !session.outbox.is_full() {
-                questions.extend(session.rule_checks.question(now_ms).map(|question| (*conn, question)));
+                let question = session.rule_checks.question(now_ms, session.round_trip_ms());
+                questions.extend(question.map(|question| (*conn, question)));
             }
         }
         for (conn, question) in questions {

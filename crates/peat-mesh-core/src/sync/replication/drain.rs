@@ -28,7 +28,7 @@ impl Drain {
     ///
     /// A peer that is in sync needs no further reconciliation, so a connection that is dead but still open does not delay the
     /// shutdown. Any other peer has everything when a reconciliation after [`Drain::begin`] found both sides equal. Under load
-    /// that is rare, so it is also enough if the peer has requested nothing for [`limits::LEAVE_QUIET_MS`].
+    /// that is rare, so it is also enough if the peer has requested nothing for [`limits::LEAVE_QUIET_MS`] and a few round trips.
     pub(crate) fn is_done(&self, now_ms: u64, sessions: Sessions<'_>) -> bool {
         sessions.behind().all(|(_, session)| {
             self.quiet_at(session).is_some_and(|at| session.reconciler.is_equal() || at <= now_ms)
@@ -45,6 +45,6 @@ impl Drain {
 
     fn quiet_at(&self, session: &Session) -> Option<u64> {
         let since = self.since_ms?.max(session.since_ms);
-        session.owed_until_ms().map(|until| until.max(since) + limits::LEAVE_QUIET_MS)
+        session.owed_until_ms().map(|until| until.max(since) + session.patience_ms(limits::LEAVE_QUIET_MS))
     }
 }

@@ -295,7 +295,7 @@ impl FarLink {
 
     /// Returns the large documents whose version the peer gets now, so that it requests them.
     pub(crate) fn take_postponed(&mut self, now_ms: u64) -> Vec<DocId> {
-        self.large.take_postponed(now_ms)
+        self.large.take_postponed(now_ms, self.window.rtt_ms())
     }
 
     pub(crate) fn take_replies(&mut self) -> Vec<FarFrame> {
@@ -341,6 +341,11 @@ impl FarLink {
     /// Returns about their size together with that of all pieces without a receipt, before the compression.
     pub(crate) fn unreceived_bytes(&self) -> usize {
         self.bulk_bytes() + self.lanes.plain_bytes(self.window.flight_bytes())
+    }
+
+    /// Returns how long the last receipt took, in milliseconds, or 0 before the first one.
+    pub(crate) fn round_trip_ms(&self) -> u64 {
+        self.window.rtt_ms()
     }
 
     pub(crate) fn large_count(&self) -> usize {

@@ -151,7 +151,8 @@ impl Session {
             return true;
         }
         if self.may_not_compare(now_ms) {
-            self.parting.wakeup_ms = Some(since_ms + UNANSWERED_MS).filter(|at_ms| now_ms < *at_ms);
+            self.parting.wakeup_ms =
+                Some(since_ms + self.patience_ms(UNANSWERED_MS)).filter(|at_ms| now_ms < *at_ms);
             return self.parting.wakeup_ms.is_none();
         }
         self.hurry(now_ms, pending);
@@ -179,14 +180,17 @@ impl Session {
             answered: self.reconciler.answered_count(),
         };
         let is_excused = self.may_not_compare(now_ms);
+        let period_ms = self.patience_ms(STALL_MS);
         let (since_ms, before) = self.parting.period.get_or_insert((now_ms, counts));
-        if now_ms >= *since_ms + STALL_MS {
+        if now_ms >= *since_ms + period_ms {
             if counts.repaired - before.repaired <= counts.written.saturating_sub(before.written) {
-                return is_excused || counts.answered > before.answered;
+                // On a slow link, the first reconciliation can compare for longer than a period before it moves anything.
+                // It has ended once the hub has answered a second probe.
+                return is_excused || counts.answered > before.answered.max(1);
             }
             (*since_ms, *before) = (now_ms, counts);
         }
-        self.parting.wakeup_ms = Some(*since_ms + STALL_MS);
+        self.parting.wakeup_ms = Some(*since_ms + period_ms);
         false
     }
 }

@@ -74,7 +74,8 @@ impl Session {
                 return true;
             }
             // The peer can also have an older version.
-            now_ms >= self.repairs.repaired_ms.max(*self.rows.dormant_ms.get_or_insert(now_ms)) + DORMANT_MS
+            let since_ms = self.repairs.repaired_ms.max(*self.rows.dormant_ms.get_or_insert(now_ms));
+            now_ms >= since_ms + self.patience_ms(DORMANT_MS)
         });
     }
 }

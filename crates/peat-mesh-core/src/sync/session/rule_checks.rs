@@ -13,6 +13,7 @@ use crate::heads::Heads;
 use crate::id::DocId;
 use crate::index::fingerprints::{IdHash, Prefix};
 use crate::limits;
+use crate::sync::patience::patience_ms;
 use crate::wire::{ChangesFrame, Digest, Frame, RangeItems};
 
 /// Time after which a question without an answer is repeated, in milliseconds.
@@ -73,8 +74,8 @@ impl RuleCheck {
     }
 
     /// Returns when the next question is due; `None` if there is none.
-    fn due_ms(&self) -> Option<u64> {
-        let wait = if self.asked.is_some() { ASK_AGAIN_MS } else { ASK_EVERY_MS };
+    fn due_ms(&self, round_trip_ms: u64) -> Option<u64> {
+        let wait = if self.asked.is_some() { patience_ms(ASK_AGAIN_MS, round_trip_ms) } else { ASK_EVERY_MS };
         (!self.is_known_after(self.needed_after)).then(|| self.asked_ms.map_or(0, |at_ms| at_ms + wait))
     }
 }
@@ -130,9 +131,10 @@ impl RuleChecks {
     }
 
     /// Returns the question about all rules for which one is due.
-    pub(crate) fn question(&mut self, now_ms: u64) -> Option<Frame> {
+    pub(crate) fn question(&mut self, now_ms: u64, round_trip_ms: u64) -> Option<Frame> {
         let after = self.arrived;
-        let is_due = |check: &&mut RuleCheck| check.due_ms().is_some_and(|at_ms| at_ms <= now_ms);
+        let is_due =
+            |check: &&mut RuleCheck| check.due_ms(round_trip_ms).is_some_and(|at_ms| at_ms <= now_ms);
         let due = self.checks.values_mut().filter(is_due).take(limits::RANGES_PER_FRAME_MAX);
         let mut rules: Vec<IdHash> = due
             .map(|check| {
@@ -147,8 +149,8 @@ impl RuleChecks {
     }
 
     /// Returns when the next question is due.
-    pub(crate) fn next_wakeup(&self) -> Option<u64> {
-        self.checks.values().filter_map(RuleCheck::due_ms).min()
+    pub(crate) fn next_wakeup(&self, round_trip_ms: u64) -> Option<u64> {
+        self.checks.values().filter_map(|check| check.due_ms(round_trip_ms)).min()
     }
 
     /// Records that the peer has requested these documents completely. So the peer has no rule where this node has asked for one.

@@ -107,8 +107,10 @@ impl Uplink {
         if is_content && is_due {
             let first = hubs(peers).into_iter().next().filter(|hub| peers.conn(*hub).is_none());
             self.dialed = first.filter(|_| self.dialed.is_empty()).into_iter().collect();
-            self.step_ms =
-                Some(if self.dialed.is_empty() { return_ms(now_ms, rng) } else { now_ms + RETURN_MS_MAX });
+            // The first hub is behind the same link as the present one.
+            let attempt_ms = sessions.values().map(|session| session.patience_ms(RETURN_MS_MAX)).max();
+            let end_ms = now_ms + attempt_ms.unwrap_or(RETURN_MS_MAX);
+            self.step_ms = Some(if self.dialed.is_empty() { return_ms(now_ms, rng) } else { end_ms });
         } else if !is_content && self.step_ms.is_none() {
             let mut hubs = hubs(peers);
             hubs.retain(|hub| !self.dialed.contains(hub));

@@ -147,6 +147,19 @@ fn long_transfer_is_finished() {
 }
 
 #[test]
+fn leaf_stays_for_a_comparison_that_takes_long_on_a_slow_link() {
+    let (mut fleet, hub, leaf) = sleeper(1);
+    (0..2_000).for_each(|number| _ = fleet.world.put(hub, &format!("maps/{number}"), json!({})));
+    next_sync(&mut fleet, leaf, ROUND_MS + MINUTE_MS);
+    fleet.world.set_thin_links(1, 750);
+    let changed: Vec<String> = (0..2_000).step_by(10).map(|number| format!("maps/{number}")).collect();
+    changed.iter().for_each(|doc| _ = fleet.world.put(hub, doc, json!({"is_new": true})));
+    next_sync(&mut fleet, leaf, 2 * INTERVAL_MS);
+    let missing = changed.iter().filter(|doc| fleet.world.heads(leaf, doc) != fleet.world.heads(hub, doc));
+    assert_eq!(missing.count(), 0);
+}
+
+#[test]
 fn leaf_beyond_its_share_hangs_up_and_delivers_later() {
     let mut fleet = hubs(1, 1);
     let (hub, leaf) =

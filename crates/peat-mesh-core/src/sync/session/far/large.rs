@@ -11,6 +11,7 @@ use crate::id::DocId;
 use crate::limits;
 use crate::parts::PartJob;
 use crate::read::{ReadRequest, RuleCopy};
+use crate::sync::patience::patience_ms;
 use crate::wire::{ChangesFrame, Decoder, FarFrame, Frame, HEADER_BYTES, Lane, PartHash};
 
 /// A lane takes no further document while its changes have this many bytes.
@@ -115,7 +116,7 @@ impl LargeSender {
     }
 
     /// Returns the postponed documents for which there is room now.
-    pub(super) fn take_postponed(&mut self, now_ms: u64) -> Vec<DocId> {
+    pub(super) fn take_postponed(&mut self, now_ms: u64, round_trip_ms: u64) -> Vec<DocId> {
         if now_ms >= self.reserved_until_ms {
             self.reserved.clear();
         }
@@ -131,7 +132,7 @@ impl LargeSender {
                 self.postponed_bytes -= bytes;
                 room_bytes = room_bytes.saturating_sub(bytes);
                 self.reserved.insert(doc.clone(), bytes);
-                self.reserved_until_ms = now_ms + RESERVED_MS;
+                self.reserved_until_ms = now_ms + patience_ms(RESERVED_MS, round_trip_ms);
                 docs.push(doc);
             }
         }

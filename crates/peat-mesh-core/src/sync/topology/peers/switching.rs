@@ -3,14 +3,15 @@
 
 use super::Peers;
 use crate::id::{EndpointId, NodeName};
+use crate::sync::patience::patience_ms;
 
-/// How long this node waits for the other connection, in milliseconds. Several round trips on a slow link with packet loss.
+/// How long this node waits for the other connection, in milliseconds. A few round trips are added.
 const SWITCH_MS_MAX: u64 = 5_000;
 
 impl Peers {
     /// Waits for the other connection to a peer that has closed this one as a duplicate.
-    pub(crate) fn expect_other(&mut self, now_ms: u64, peer: EndpointId, name: NodeName) {
-        self.switching.insert(peer, (now_ms + SWITCH_MS_MAX, name));
+    pub(crate) fn expect_other(&mut self, now_ms: u64, peer: EndpointId, name: NodeName, round_trip_ms: u64) {
+        self.switching.insert(peer, (now_ms + patience_ms(SWITCH_MS_MAX, round_trip_ms), name));
     }
 
     /// Ends the wait for a peer that has connected. Returns whether there was one.
