@@ -1,5 +1,6 @@
 //! All scenarios. The longest ones come first, so that `cargo test` runs the others at the same time.
 
+mod bad_links;
 mod behind_nats;
 mod flapping;
 mod gateway;
@@ -22,6 +23,7 @@ use std::sync::Arc;
 use libtest_mimic::Trial;
 use peat_mesh_testing::TestRun;
 
+use self::bad_links::{MOBILE, SATELLITE, Schedule};
 use crate::net::{Lan, Space};
 use crate::timeline::Timeline;
 
@@ -29,6 +31,12 @@ use crate::timeline::Timeline;
 type Scenario = (&'static str, fn(&Lab));
 
 const SCENARIOS: &[Scenario] = &[
+    ("mobile-sleeping", |lab| bad_links::leaf_does_everything(lab, MOBILE, Schedule::Sleeping)),
+    ("mobile-connected", |lab| bad_links::leaf_does_everything(lab, MOBILE, Schedule::Connected)),
+    ("satellite-sleeping", |lab| bad_links::leaf_does_everything(lab, SATELLITE, Schedule::Sleeping)),
+    ("satellite-connected", |lab| bad_links::leaf_does_everything(lab, SATELLITE, Schedule::Connected)),
+    ("mobile-short", |lab| bad_links::leaf_delivers_a_small_photo(lab, MOBILE, Schedule::Connected)),
+    ("satellite-short", |lab| bad_links::leaf_delivers_a_small_photo(lab, SATELLITE, Schedule::Sleeping)),
     ("night", partition::nodes_reconnect_after_all_mdns_records_have_expired),
     ("relay-fallback", relay_fallback::leaf_uses_the_relay_only_without_a_direct_path),
     ("flapping", flapping::a_flapping_link_loses_no_write),

@@ -75,7 +75,7 @@ impl Wire {
         Self { state, threads }
     }
 
-    /// Returns the bytes that the link has taken in both directions.
+    /// Returns the bytes that the link has taken in both directions, including packets that it has lost.
     pub fn bytes(&self) -> u64 {
         self.state.bytes.load(Ordering::Relaxed)
     }
@@ -100,12 +100,14 @@ impl WireState {
         while !self.is_dropped.load(Ordering::Relaxed) {
             let Ok((length, sender)) = alias.recv_from(&mut buffer) else { continue };
             let Some(from) = self.sides[side].iter().position(|(_, own)| *own == sender) else { continue };
-            if self.is_cut.load(Ordering::Relaxed) || random.random_range(0..100) < self.manners.lost_percent
-            {
+            if self.is_cut.load(Ordering::Relaxed) {
                 continue;
             }
             let bytes = length as u64 + HEADER_BYTES;
             self.bytes.fetch_add(bytes, Ordering::Relaxed);
+            if random.random_range(0..100) < self.manners.lost_percent {
+                continue;
+            }
             let mut free_at = self.free_at.lock().unwrap();
             let time = Duration::from_micros(bytes * 1_000_000 / self.manners.bytes_per_second);
             free_at[side] = free_at[side].max(Instant::now()) + time;

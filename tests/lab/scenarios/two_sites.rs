@@ -12,6 +12,16 @@ use crate::node::{LabNode, Machine, QUIC_PORT};
 
 const NAMES: [[&str; 3]; 2] = [["a0", "a1", "a2"], ["b0", "b1", "b2"]];
 
+/// Returns the address of a machine in its own network.
+fn own(side: usize, index: usize) -> SocketAddr {
+    SocketAddr::from(([10, 3, side as u8, 1 + index as u8], QUIC_PORT))
+}
+
+/// Returns the address under which the other side sees a machine.
+fn alias(side: usize, index: usize) -> SocketAddr {
+    SocketAddr::from(([10, 4, side as u8, 1 + index as u8], QUIC_PORT))
+}
+
 pub struct TwoSites {
     pub wire: Wire,
     /// The machines of the first side, and then those of the second.
@@ -22,10 +32,6 @@ pub struct TwoSites {
 impl TwoSites {
     /// Creates `each` machines on each side.
     pub fn new(lab: &Lab, each: usize, manners: Manners) -> Self {
-        let at = |net: u8, side: usize, index: usize| {
-            SocketAddr::from(([10, net, side as u8, 1 + index as u8], QUIC_PORT))
-        };
-        let (own, alias) = (|side, index| at(3, side, index), |side, index| at(4, side, index));
         let (router, mut machines) = (Arc::new(Space::new("wire")), Vec::new());
         for side in [0, 1] {
             let lan = lab.lan();
@@ -50,6 +56,11 @@ impl TwoSites {
     /// Changes the setup of one node.
     pub fn change(&mut self, index: usize, change: impl FnOnce(Setup) -> Setup) {
         self.machines[index].1 = change(self.machines[index].1.clone());
+    }
+
+    /// Returns a node as a static peer of the other side.
+    pub fn entry(side: usize, index: usize) -> String {
+        format!("{}@{}", NAMES[side][index], alias(side, index))
     }
 
     pub fn serve(&self, index: usize) -> LabNode {
