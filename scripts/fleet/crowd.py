@@ -18,7 +18,7 @@ from fleet import position
 from machine import until
 from measure import BUILT_PROGRAM, counts, work_folder
 from mqtt import find
-from network import Network
+from network import Link, Network
 
 PHASES = ("join", "idle", "write", "publish", "crash")
 NICENESS = -15
@@ -128,7 +128,7 @@ def program(path: str) -> str:
 def measure(given: argparse.Namespace, count: int) -> Measurement:
     with ExitStack() as stack:
         folder = stack.enter_context(work_folder(given.keep, count))
-        network = stack.enter_context(closing(Network(given.delay_ms)))
+        network = stack.enter_context(closing(Network(Link(given.delay_ms))))
         # A real network and a real hub do not share their cores with the devices.
         os.setpriority(os.PRIO_PROCESS, network.forwarder, NICENESS)
         launcher = [] if given.starved else [find("nice"), "-n", str(NICENESS)]

@@ -12,7 +12,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 from machine import Json, Machine, compact
-from network import Network
+from network import Link, Network
 
 DAY_SECS = 86_400
 COUNTERS = ("up", "down", "futile")
@@ -31,7 +31,7 @@ class Options:
     outage_secs: float
     refusal: str
     settle_secs: float
-    delay_ms: float
+    link: Link
     absent: int
     relay: str | None
     variables: dict[str, str]
@@ -64,7 +64,7 @@ class Fleet:
 
     def __init__(self, options: Options, device_count: int, folder: Path) -> None:
         self.options = options
-        self.network = Network(options.delay_ms)
+        self.network = Network(options.link)
         self.hubs = [Machine(f"hub-{n}", self.network.add_hub(n), folder) for n in range(options.hubs)]
         self.devices = [Machine(f"truck-{n:04}", self.network.add_device(n), folder) for n in range(device_count)]
         self.relays = [Machine("relay", self.network.add_hub(options.hubs), folder)] if options.relay else []

@@ -12,11 +12,13 @@ from pathlib import Path
 
 from fleet import Fleet, Options
 from mqtt import MQTT_PHASES, measure_mqtt
+from network import Link
 from nodes import RIGHTS
 from phases import AFTER_IDLE, ON_REQUEST, PHASES, REFUSALS, measure_nodes
 from sleep import measure_sleep
 
 BUILT_PROGRAM = Path(__file__).resolve().parents[2] / "target/release/peat-mesh-node"
+BAD_LINKS = {"satellite": Link(750, kbits=1000, loss_percent=1), "mobile": Link(350, kbits=64, loss_percent=5)}
 
 
 def counts(text: str) -> list[int]:
@@ -48,6 +50,7 @@ def command_line() -> argparse.ArgumentParser:
     add("--refusal", choices=REFUSALS, default="secret", help="why the hubs refuse all devices; default: secret")
     add("--settle-secs", type=float, default=40, help="pause after nodes have connected; default: 40")
     add("--delay-ms", type=float, default=25, help="delay in each direction; default: 25")
+    add("--link", choices=BAD_LINKS, help="a slow link that loses packets, instead of --delay-ms")
     add("--absent", type=int, default=0, help="positions of further devices, which nobody changes; default: 0")
     add("--relay", choices=["unused", "needed", "earlier"], help="gives all nodes a relay; default: none")
     add("--env", type=variable, action="append", default=[], metavar="NAME=VALUE", help="a variable for all nodes")
@@ -87,7 +90,7 @@ def read_options(given: argparse.Namespace) -> Options:
         outage_secs=given.outage_secs,
         refusal=given.refusal,
         settle_secs=given.settle_secs,
-        delay_ms=given.delay_ms,
+        link=BAD_LINKS[given.link] if given.link else Link(given.delay_ms),
         absent=given.absent,
         relay=given.relay,
         variables=dict(given.env),

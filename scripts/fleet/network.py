@@ -1,19 +1,23 @@
 """The network of a fleet. No namespace has a route out, and all end with this process.
 
-device ──veth── carrier (counters, NAT) ──delay── data center ──bridge── hubs
+device ──veth── carrier (counters, NAT) ──link── data center ──bridge── hubs
 """
 
 import ctypes
 import fcntl
+import heapq
+import itertools
 import json
+import math
 import os
+import random
 import select
 import signal
 import struct
 import subprocess
 import sys
 import time
-from collections import Counter, deque
+from collections import Counter
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass
@@ -106,19 +110,35 @@ def open_tunnel(namespace: Namespace) -> int:
     return end
 
 
-def forward_with_delay(ends: tuple[int, int], delay_secs: float) -> None:
+@dataclass(frozen=True)
+class Link:
+    """The link of each device, in each direction."""
+
+    delay_ms: float
+    kbits: float = math.inf
+    loss_percent: float = 0
+
+
+def forward(ends: tuple[int, int], link: Link) -> None:
     """Copies packets between two tunnels until the parent process ends. Not every kernel has netem."""
     parent = os.getppid()
-    waiting: deque[tuple[float, int, bytes]] = deque()
+    waiting: list[tuple[float, int, int, bytes]] = []
+    numbers = itertools.count()
+    # When each flow has sent its queue. The ports tell the devices and the directions apart, because all share one address.
+    free_at: dict[bytes, float] = {}
     while os.getppid() == parent:
         timeout = max(0.0, waiting[0][0] - time.monotonic()) if waiting else 1.0
         for end in select.select(ends, [], [], timeout)[0]:
             other = ends[1] if end == ends[0] else ends[0]
             with suppress(BlockingIOError):
                 for _ in range(500):
-                    waiting.append((time.monotonic() + delay_secs, other, os.read(end, 2048)))
+                    packet = os.read(end, 2048)
+                    ports = packet[20:24]
+                    free_at[ports] = max(free_at.get(ports, 0), time.monotonic()) + len(packet) / (125 * link.kbits)
+                    if random.uniform(0, 100) >= link.loss_percent:
+                        heapq.heappush(waiting, (free_at[ports] + link.delay_ms / 1000, next(numbers), other, packet))
         while waiting and waiting[0][0] <= time.monotonic():
-            _, end, packet = waiting.popleft()
+            _, _, end, packet = heapq.heappop(waiting)
             with suppress(OSError):
                 os.write(end, packet)
 
@@ -126,7 +146,7 @@ def forward_with_delay(ends: tuple[int, int], delay_secs: float) -> None:
 class Network:
     """A carrier and a data center. Create it before any thread, because it forks."""
 
-    def __init__(self, delay_ms: float) -> None:
+    def __init__(self, link: Link) -> None:
         self.carrier = Namespace()
         self.center = Namespace()
         self.namespaces = [self.carrier, self.center]
@@ -142,7 +162,7 @@ class Network:
         self.forwarder = os.fork()
         if self.forwarder == 0:
             try:
-                forward_with_delay(ends, delay_ms / 1000)
+                forward(ends, link)
             finally:
                 os._exit(0)
         for end in ends:
