@@ -69,7 +69,13 @@ def fleet(browser):
             expect(page.get_by_role("heading", name="truck-7")).to_be_visible()
             expect(page.get_by_role("region", name="Last connections")).to_contain_text("✓ connected")
             sees(page, "maps, orders/truck-7")
+            expect(page.locator("section", has_text="Data usage")).to_contain_text("received")
             browser.check(page, "device")
+            for doc in ["truck-7:1", "truck-8:1"]:
+                hub.call("PUT", f"/documents/orders/{doc}", {})
+            link(page, "orders/truck-7").first.click()
+            expect(page.get_by_role("region", name="Documents of orders").locator("tbody tr")).to_have_text(["truck-7:1"])
+            page.go_back()
             link(page, spare[:10]).click()
             sees(page, "Another key of this name has connected later")
 

@@ -46,6 +46,12 @@ def groups(browser: Browser) -> None:
         expect(field(page, "Own collections")).to_have_value("orders")
         assert hub.call("GET", "/groups/trucks")["read"] == ["depots"]
 
+        fill(page, {"Monthly data budget": "100 mb"})
+        button(page, "Preview the change").click()
+        expect(row(page, "Difference", "Monthly data budget")).to_contain_text("off100MB")
+        button(page, "Change group").click()
+        expect(field(page, "Monthly data budget")).to_have_value("100MB")
+
         fill(page, {"Refuse former rights": "sensors"})
         button(page, "Preview the change").click()
         sees(page, "can strand their writes: truck-7")

@@ -2,6 +2,7 @@
 
 mod bad_links;
 mod behind_nats;
+mod data_usage;
 mod flapping;
 mod gateway;
 mod history;
@@ -39,6 +40,7 @@ const SCENARIOS: &[Scenario] = &[
     ("satellite-short", |lab| bad_links::leaf_delivers_a_small_photo(lab, SATELLITE, Schedule::Sleeping)),
     ("night", partition::nodes_reconnect_after_all_mdns_records_have_expired),
     ("relay-fallback", relay_fallback::leaf_uses_the_relay_only_without_a_direct_path),
+    ("data-usage", data_usage::count_of_a_leaf_matches_its_interface),
     ("flapping", flapping::a_flapping_link_loses_no_write),
     ("partition", partition::edits_on_both_sides_of_a_partition_are_merged),
     ("one-way", one_way::one_way_loss_loses_no_write),

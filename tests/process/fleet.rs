@@ -21,6 +21,7 @@ mod slips;
 mod space;
 mod tokens;
 mod unsent;
+mod usage;
 
 use peat_mesh_testing::{Process, Setup, reserve_port};
 use serde_json::{Value, json};

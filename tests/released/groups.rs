@@ -1,5 +1,5 @@
 //! A fleet from one image changes its rights, its hub and its secret, beside a leaf and a hub of the fourth release. Nodes of the
-//! fifth release share groups with those of today.
+//! fifth and sixth releases share groups with those of today.
 
 use std::path::Path;
 use std::time::Duration;
@@ -8,7 +8,7 @@ use peat_mesh_testing::{Process, Setup, released_program, reserve_port, secret_t
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use crate::files::{FIFTH, FOURTH};
+use crate::files::{FIFTH, FOURTH, SIXTH};
 
 const SECRET: &str = "PEAT_FORMATION_SECRET";
 const PORT: &str = "PEAT_IROH_BIND_PORT";
@@ -323,4 +323,52 @@ fn leaf_sleeps_at_a_hub_of_the_fifth_release_whose_leaves_stay_connected() {
     assert!(
         ![back, van].iter().any(|node| format!("{}{}", node.out.text(), node.err.text()).contains("damaged"))
     );
+}
+
+#[test]
+#[ignore = "extended: needs released programs"]
+fn sixth_release_works_in_a_group_with_a_budget_and_reads_all_files() {
+    let Some(released) = released_program(SIXTH) else { return };
+    let site = Site(tempfile::tempdir().unwrap());
+    let (setup, backup) = (site.hub("new"), site.0.path().join("backup.tar").display().to_string());
+    let old_setup = site.hub("old").program(&released).peers(&[entry(&setup)]);
+    let (hub, old) = (setup.serve(), old_setup.serve());
+    let settings = "--own orders --sync-interval 10s --data-budget 1kB";
+    command(&hub, &format!("group set vans {settings} --peer {}", entry(&setup)));
+    let [old_van, van] = ["old-van", "van"]
+        .map(|name| site.device(name, &command(&hub, &format!("invite {name} --group vans"))));
+    let (old_van, running) = (old_van.program(&released).listen(), van.listen());
+    let is_over_budget = |page: &Value| page["attention"].to_string().contains("over_budget");
+    hub.until_answer("/api/v1/fleet/devices/van", is_over_budget);
+    let page = hub.until_answer("/api/v1/fleet/devices/old-van", |page| page["state"] == "asleep");
+    assert_eq!(
+        json!([page["usage_month"], is_over_budget(&page), page["sync_interval"]]),
+        json!([null, false, "10s"])
+    );
+    old.until_answer("/api/v1/fleet/devices/van", |page| page["store"].is_object());
+
+    // The older hub edits the group, and becomes the hub of both leaves.
+    command(&old, &format!("group set vans --read depots --peer {} --yes", entry(&old_setup)));
+    write(&old, "depots/1");
+    [&old_van, &running].into_iter().for_each(|leaf| until_has(leaf, "depots/1"));
+    let group = hub.until_answer("/api/v1/groups/vans", |it| it["read"] == json!(["depots"]));
+    assert_eq!([&group["data_budget"], &group["sync_interval"]], ["1kB", "10s"]);
+    old.stop();
+    let old = old_setup.serve();
+    write(&hub, "depots/2");
+    until_has(&old, "depots/2");
+
+    command(&hub, &format!("backup {backup}"));
+    let empty = site.hub("empty").program(&released).serve();
+    command(&empty, &format!("restore {backup} --with-history"));
+    assert_eq!(empty.get("/api/v1/groups/vans").1["sync_interval"], "10s");
+
+    [running, hub].into_iter().for_each(|node| _ = node.stop());
+    let (back, running) = (setup.clone().program(&released).listen(), van.program(&released).listen());
+    back.until_answer("/api/v1/fleet/devices/van", |page| page["store"].is_object());
+    until_has(&running, "depots/2");
+    command(&running, "compact");
+    assert!(!format!("{}{}", back.out.text(), back.err.text()).contains("damaged"));
+    back.stop();
+    setup.listen().until_answer("/api/v1/groups/vans", |it| it["data_budget"] == "1kB");
 }

@@ -74,6 +74,7 @@ pub mod scope;
 pub mod settings;
 mod shards;
 pub mod shares;
+pub mod size;
 pub mod store;
 pub mod sync;
 pub mod take;

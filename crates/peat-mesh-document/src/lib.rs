@@ -89,7 +89,7 @@ pub use self::json::parse::{
 };
 pub use self::json::patch::{Patch, PatchError};
 pub use self::json::registers::{oversized_row_json, row_json};
-pub use self::json::time::{parse as parse_moment, print as print_moment};
+pub use self::json::time::{days_of_month, parse as parse_moment, print as print_moment};
 pub use self::json::value::ValueError;
 pub use self::kept::{BlindWriter, is_kept_actor};
 pub use self::marker::{MarkerId, MarkerKind, Marks, UnverifiedMarkers};

@@ -11,6 +11,7 @@ mod sleep;
 mod sync;
 mod tables;
 mod topology;
+mod usage;
 
 use std::net::SocketAddr;
 use std::time::SystemTime;
@@ -36,6 +37,7 @@ pub(super) use self::queries::{
 pub(super) use self::sync::{Acknowledged, Replicas, Sync};
 pub(super) use self::tables::ImportPreview;
 pub(super) use self::topology::{FormationEvent, Topology};
+pub(super) use self::usage::UsedData;
 
 #[derive(Debug, Serialize, ToSchema)]
 pub(super) struct Health<'a> {

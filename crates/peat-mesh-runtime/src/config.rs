@@ -98,6 +98,11 @@ pub(crate) struct ReplicaSettings {
 }
 
 impl Config {
+    /// Returns the sync interval of this device, in milliseconds. With 0 it stays connected, and with `None` its group decides.
+    pub(crate) fn own_interval_ms(&self) -> Option<u64> {
+        self.sync_interval.map(|interval| interval.unwrap_or_default().as_millis() as u64)
+    }
+
     /// Returns `None` for a node that has no replicas, whatever its name is.
     pub(crate) fn replicas(&self) -> Option<ReplicaSettings> {
         let has_replicas =

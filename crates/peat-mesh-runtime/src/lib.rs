@@ -55,6 +55,7 @@ pub use peat_mesh_core::store::{Action, DocumentChange, Origin, SavedDocument, S
 pub use peat_mesh_core::sync::io::{Distance, Event, PeerRef};
 pub use peat_mesh_core::sync::{LinkLoad, PeerState, Quarantined, ReplicaState, Violation};
 pub use peat_mesh_core::take::{Eviction, Take, TakeError};
+pub use peat_mesh_core::usage::{ByteCount, DataUsage};
 pub use peat_mesh_core::wire::{DeviceProblem, LeafWarning, SpaceUse, StrandedWrites};
 pub use peat_mesh_core::{DocId, EndpointId, NodeName, Version, VersionError};
 pub use peat_mesh_schema::SchemaError;
@@ -134,6 +135,8 @@ pub mod checks {
     pub use peat_mesh_core::limits::INDEXES_COUNT_MAX;
     pub use peat_mesh_core::query::definition::Definition;
     pub use peat_mesh_core::settings::SettingKind;
+    pub use peat_mesh_core::size::{parse as parse_size, print as print_size};
+    pub use peat_mesh_core::usage::budget::parse as parse_budget;
     pub use peat_mesh_schema::{CompiledSchema, SchemaField, SchemaReview, repeated_key};
 }
 

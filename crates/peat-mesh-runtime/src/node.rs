@@ -36,6 +36,7 @@ mod stored_identity;
 mod sync;
 pub(crate) mod take;
 mod tokens;
+pub(crate) mod usage;
 
 use std::fmt;
 use std::net::SocketAddr;
@@ -174,6 +175,8 @@ pub(crate) struct Shared {
     pub(crate) sleep: crate::sleep::SleepHandle,
     /// `None` unless this node is a leaf that has measured itself.
     pub(crate) health: watch::Receiver<Option<Arc<LeafHealth>>>,
+    /// `None` unless this node is a leaf.
+    pub(crate) usage: Option<usage::UsageCounter>,
     pub(crate) topology: watch::Receiver<Arc<Topology>>,
     pub(crate) faults: watch::Receiver<Arc<Violations>>,
     pub(crate) diagnostics: Arc<dyn Diagnostics>,

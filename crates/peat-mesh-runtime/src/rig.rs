@@ -213,6 +213,7 @@ impl Rig {
         );
         let shared = Shared {
             health: watch::channel(None).1,
+            usage: None,
             name: NodeName::new("peat-mesh-0").unwrap(),
             endpoint: EndpointId([1; 32]),
             device_id: "00112233445566778899aabbccddeeff".to_owned(),

@@ -256,6 +256,12 @@ impl Transport {
         self.shared.live.clone()
     }
 
+    /// Returns what counts the traffic of all sockets.
+    #[must_use]
+    pub fn meter(&self) -> TrafficMeter {
+        self.shared.meter.clone()
+    }
+
     /// Returns the status of the relays; `None` if none is configured.
     #[must_use]
     pub fn relays(&self) -> Option<watch::Receiver<RelayStatus>> {

@@ -81,6 +81,9 @@ pub(crate) struct BackupSummary {
     /// Those of `GET /members/notes`, which version 0.5 would refuse.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) member_notes: Vec<String>,
+    /// The data budgets of groups from the same route, which version 0.6 would reject.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) member_budgets: Vec<String>,
     /// `None` in backups of nodes before version 0.5.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) marker_keys: Option<BackupKeys>,
@@ -180,7 +183,7 @@ struct Archive {
 
 impl Archive {
     async fn save(&mut self, client: &Client) -> Result<BackupSummary, ClientError> {
-        let BackupSource { name: node, revoked, members, member_notes, gaps } =
+        let BackupSource { name: node, revoked, members, member_notes, member_budgets, gaps } =
             BackupSource::read(client).await?;
         let marker_keys = NodeSecrets::read(client).await?.map(BackupKeys::of);
         let documents = self.documents(client).await?;
@@ -196,6 +199,7 @@ impl Archive {
             revoked,
             members,
             member_notes,
+            member_budgets,
             marker_keys,
             only_ahead: self.only_ahead,
         };

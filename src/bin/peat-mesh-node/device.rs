@@ -10,7 +10,7 @@ use crate::client::{
     self, AFTER_HELP, Client, ClientError, Format, Options, or_stopped, percent_encoded, print,
 };
 use crate::env::Strings;
-use crate::fleet::{ago, span, with_missing_files};
+use crate::fleet::{ago, span, used_data, with_missing_files};
 
 #[derive(Debug, Args)]
 #[command(after_help = AFTER_HELP)]
@@ -52,6 +52,16 @@ fn space(space: &Value) -> Value {
     }))
 }
 
+fn size(bytes: &Value) -> Value {
+    json!(bytes.as_u64().map(|bytes| DecimalBytes(bytes).to_string()))
+}
+
+fn usage(usage: &Value) -> Value {
+    let [sent, received] = ["sent_bytes", "received_bytes"].map(|field| text(&size(&usage[field])));
+    let directions = usage.is_object().then(|| format!(" ({sent} sent, {received} received)"));
+    json!(used_data(usage) + &directions.unwrap_or_default())
+}
+
 fn page(device: &Value) -> String {
     let names = |field: &str| {
         let names = Vec::from_iter(list(&device[field]).map(text));
@@ -67,6 +77,9 @@ fn page(device: &Value) -> String {
         ("last contact", json!(contact(device))),
         ("version", device["version"].clone()),
         ("uptime", json!(device["uptime_secs"].as_u64().map(span))),
+        ("sync interval", device.get("sync_interval").map(|it| it.as_str().unwrap_or("off")).into()),
+        ("data today", usage(&device["usage_today"])),
+        ("data in month", usage(&device["usage_month"])),
         ("reads", names("read")),
         ("writes", names("write")),
         ("disk", space(&device["disk"])),
@@ -77,6 +90,8 @@ fn page(device: &Value) -> String {
     ];
     let rarer_facts = [
         ("due", device["due_at"].clone()),
+        ("data forecast", size(&device["usage_forecast_bytes"])),
+        ("data budget", size(&device["data_budget_bytes"])),
         ("claimed host", device["host"].clone()),
         ("address", device["address"].clone()),
         ("pending for", json!(device["pending_secs"].as_u64().map(span))),

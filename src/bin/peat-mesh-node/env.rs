@@ -238,7 +238,10 @@ impl EnvReader<'_> {
     fn distances(&mut self, mut node: NodeBuilder) -> NodeBuilder {
         let (variable, example) = variable(Setting::PeerBandwidth);
         for entry in self.list(variable).unwrap_or_default() {
-            match entry.split_once('=').and_then(|(peers, rate)| Some((peers, blobs::bytes(rate.trim())?))) {
+            match entry
+                .split_once('=')
+                .and_then(|(peers, rate)| Some((peers, peat_mesh::checks::parse_size(rate.trim())?)))
+            {
                 Some((peers, rate)) => node = node.peer_bandwidth(peers.trim(), rate),
                 None => self.wrong(variable, format!("{entry:?} is not <peers>=<bytes>"), example),
             }

@@ -25,7 +25,7 @@ pub(crate) struct FleetArguments {
     /// Show and search the host name that each device claims, and its last address
     #[arg(long)]
     hosts: bool,
-    /// Field of the JSON output to sort by; a minus sign reverses the order: -last_contact_secs
+    /// Field of the JSON output to sort by; a minus sign reverses the order: -last_contact_secs, -usage_month
     #[arg(long, value_name = "FIELD", default_value = "name", allow_hyphen_values = true)]
     order: String,
     #[command(flatten)]
@@ -83,6 +83,8 @@ async fn list(
         "waiting",
         "sent",
         "received",
+        "data today",
+        "data this month",
         "version",
         "clock",
         "ahead",
@@ -123,6 +125,8 @@ async fn list(
             device["waiting"].clone(),
             bytes("bytes_sent"),
             bytes("bytes_received"),
+            used_data(&device["usage_today"]).into(),
+            used_data(&device["usage_month"]).into(),
             device["version"].clone(),
             json!(device["clock_ahead_secs"].as_i64().map(|secs| format!("{secs:+} s"))),
             device["ahead"].clone(),
@@ -177,6 +181,13 @@ pub(crate) fn with_missing_files(state: &str, device: &Value) -> String {
         ("in sync", true) => "files missing".to_owned(),
         (_, true) => format!("{state}, files missing"),
     }
+}
+
+/// Returns the bytes of a data usage, which an older device doesn't report.
+pub(crate) fn used_data(usage: &Value) -> String {
+    usage["bytes"]
+        .as_u64()
+        .map_or_else(|| "unknown".to_owned(), |bytes| indicatif::DecimalBytes(bytes).to_string())
 }
 
 pub(crate) fn ago(secs: u64) -> String {

@@ -4,7 +4,7 @@ use std::process::ExitCode;
 
 use clap::{Args, Subcommand};
 use peat_mesh::NodeName;
-use peat_mesh::checks::{parse_interval, print_duration};
+use peat_mesh::checks::{parse_budget, parse_interval, print_duration, print_size};
 use reqwest::Method;
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
@@ -14,8 +14,20 @@ use crate::env::Strings;
 use crate::terminal::counted;
 
 /// The settings of a group, in the order in which they are shown.
-const SETTINGS: [&str; 8] =
-    ["own", "read", "write", "peers", "sync_interval", "former_own", "former_write", "refused"];
+const SETTINGS: [&str; 9] = [
+    "own",
+    "read",
+    "write",
+    "peers",
+    "sync_interval",
+    "data_budget",
+    "former_own",
+    "former_write",
+    "refused",
+];
+
+/// The settings that are not lists, and can be `off`.
+const OPTIONAL_SETTINGS: [&str; 2] = ["sync_interval", "data_budget"];
 
 /// The arguments of `group`.
 #[derive(Debug, Args)]
@@ -82,6 +94,9 @@ struct GroupSetArguments {
     /// Let the leaves sync this often and sleep in between, from 10s to 12h; with `off`, they stay connected
     #[arg(long, value_name = "TIME", value_parser = sync_interval)]
     sync_interval: Option<String>,
+    /// Warn about a leaf that uses more data than this in a calendar month, such as 100MB; `off` removes the budget
+    #[arg(long, value_name = "SIZE", value_parser = data_budget)]
+    data_budget: Option<String>,
     /// Former write rights under which hubs take nothing any more, also no earlier write; '*' is all
     #[arg(long, value_name = "COLLECTIONS")]
     refuse: Vec<String>,
@@ -151,7 +166,7 @@ impl GroupDifference {
     pub(crate) fn describe(&self, group: &str) -> String {
         let change = |list: &str| {
             let (old, new) = (self.before.as_ref().map(|it| joined(&it[list])), joined(&self.after[list]));
-            let none = if list == "sync_interval" { "off" } else { "none" };
+            let none = if OPTIONAL_SETTINGS.contains(&list) { "off" } else { "none" };
             let shown = |names: &str| if names.is_empty() { none } else { names }.to_owned();
             match old {
                 None => (!new.is_empty()).then(|| format!("{list} {new}")),
@@ -192,6 +207,11 @@ pub(crate) fn group_name(text: &str) -> Result<String, String> {
 pub(crate) fn sync_interval(text: &str) -> Result<String, String> {
     let interval = parse_interval(text)?;
     Ok(interval.map_or_else(|| "off".to_owned(), |interval| print_duration(interval.as_millis() as u64)))
+}
+
+/// Checks a data budget, and returns it as a node prints it.
+pub(crate) fn data_budget(text: &str) -> Result<String, String> {
+    Ok(parse_budget(text)?.map_or_else(|| "off".to_owned(), print_size))
 }
 
 /// Returns all groups. An older node answers 404, which would read as an unknown group.
@@ -249,6 +269,7 @@ async fn set(client: &Client, arguments: GroupSetArguments) -> Result<(), Client
         write,
         peers,
         sync_interval,
+        data_budget,
         refuse,
         remove_data,
         dry_run,
@@ -260,6 +281,7 @@ async fn set(client: &Client, arguments: GroupSetArguments) -> Result<(), Client
     let given = given
         .map(|(name, list)| (name, list.into()))
         .chain(sync_interval.map(|interval| ("sync_interval", interval.into())))
+        .chain(data_budget.map(|budget| ("data_budget", budget.into())))
         .chain(remove_data.then_some(("remove_data", true.into())));
     let body = Value::Object(Map::from_iter(given.map(|(name, value)| (name.to_owned(), value))));
     let send = async |option: String| -> Result<GroupDifference, ClientError> {
@@ -350,10 +372,13 @@ fn list(groups: &[Value], format: Format) -> Result<(), ClientError> {
         "refused",
         "peers",
         "sync_interval",
+        "data_budget",
     ];
     let mut table = PrintedTable::new(heads, format);
-    if groups.iter().all(|group| group["sync_interval"].is_null()) {
-        table.hide("sync_interval");
+    for setting in OPTIONAL_SETTINGS {
+        if groups.iter().all(|group| group[setting].is_null()) {
+            table.hide(setting);
+        }
     }
     for group in groups {
         table.row(heads.map(|head| match &group[if head == "devices" { "count" } else { head }] {

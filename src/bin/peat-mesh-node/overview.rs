@@ -107,6 +107,11 @@ async fn status(client: &Client, output: Format) -> Result<(), ClientError> {
         screen.push_str(&format!("syncs every {interval}; last sync: {last}, next sync: {next}\n"));
         screen.extend(schedule["warning"].as_str().map(|warning| format!("warning: {warning}\n")));
     }
+    if sync["usage_month"].is_object() {
+        let [today, month] =
+            ["usage_today", "usage_month"].map(|period| crate::fleet::used_data(&sync[period]));
+        screen.push_str(&format!("data usage: {today} today, {month} this month\n"));
+    }
     let documents = sync["documents"].as_u64().map_or("?".to_owned(), |documents| documents.to_string());
     let (reachable, unreachable) = (count("reachable"), count("unreachable"));
     screen.push_str(&format!(

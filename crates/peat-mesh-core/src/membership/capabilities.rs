@@ -42,6 +42,10 @@ impl Capabilities {
     pub const SLEEP: Self = Self(1 << 19);
     /// Sends or reads the host name in the health of a leaf, and its address in a report.
     pub const HOSTS: Self = Self(1 << 20);
+    /// Sends or reads the data usage and the sync interval in the health of a leaf.
+    pub const USAGE: Self = Self(1 << 25);
+    /// Reads the note with the data budget of a group.
+    pub const BUDGETS: Self = Self(1 << 26);
     /// The set of version 0.3.
     pub const VERSION_0_3: Self = Self(Self::LEAVES.0 | Self::MIRRORS.0 | Self::DICTIONARIES.0);
     /// The set of version 0.4.
@@ -66,7 +70,7 @@ impl Capabilities {
             | Self::HOSTS.0,
     );
     /// All that this version has.
-    pub const ALL: Self = Self(Self::VERSION_0_6.0);
+    pub const ALL: Self = Self(Self::VERSION_0_6.0 | Self::USAGE.0 | Self::BUDGETS.0);
 
     /// Returns whether this set has all of another one.
     #[must_use]

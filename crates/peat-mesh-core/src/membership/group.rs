@@ -81,6 +81,8 @@ pub struct GroupEdit {
     pub removes_data: bool,
     /// The sync interval of the leaves. With `Some(None)`, they stay connected.
     pub sync_interval: Option<Option<Duration>>,
+    /// The monthly data budget of each leaf, in bytes. `Some(None)` removes it.
+    pub data_budget: Option<Option<u64>>,
 }
 
 impl GroupEdit {
@@ -126,6 +128,9 @@ pub enum GroupError {
     /// The sync interval is not valid.
     #[error("invalid sync interval: {0}")]
     Interval(String),
+    /// The data budget is not valid.
+    #[error("invalid data budget: {0}")]
+    Budget(String),
 }
 
 impl Group {

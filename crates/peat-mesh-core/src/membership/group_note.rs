@@ -13,8 +13,9 @@ pub(super) const LINE_NOTE: u8 = 11;
 pub(super) const TRIAL_NOTE: u8 = 12;
 pub(super) const COPIES_NOTE: u8 = 13;
 pub(super) const INTERVAL_NOTE: u8 = 14;
-pub(super) const NOTE_KINDS: [u8; 6] =
-    [RIGHTS_NOTE, HUBS_NOTE, LINE_NOTE, TRIAL_NOTE, COPIES_NOTE, INTERVAL_NOTE];
+pub(super) const BUDGET_NOTE: u8 = 15;
+pub(super) const NOTE_KINDS: [u8; 7] =
+    [RIGHTS_NOTE, HUBS_NOTE, LINE_NOTE, TRIAL_NOTE, COPIES_NOTE, INTERVAL_NOTE, BUDGET_NOTE];
 
 /// What a note states.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -31,6 +32,8 @@ pub enum GroupNote {
     Copies(EndpointId, Collections),
     /// The sync interval of the group with this name, in milliseconds. With 0, its leaves stay connected.
     Interval(NodeName, u64),
+    /// The monthly data budget of each leaf in the group with this name, in bytes; 0 for none. Version 0.6 cannot read it.
+    Budget(NodeName, u64),
 }
 
 /// The edit of one part of a group.
@@ -140,6 +143,7 @@ impl GroupNote {
             Self::Trial(key, _) => (TRIAL_NOTE, key.0),
             Self::Copies(key, _) => (COPIES_NOTE, key.0),
             Self::Interval(group, _) => note_subject(INTERVAL_NOTE, group),
+            Self::Budget(group, _) => note_subject(BUDGET_NOTE, group),
         }
     }
 
@@ -168,9 +172,9 @@ impl GroupNote {
             }
             Self::Trial(_, result) => out.extend(result.encode()),
             Self::Copies(_, copies) => put_sized(out, copies.to_string().as_bytes()),
-            Self::Interval(group, interval_ms) => {
+            Self::Interval(group, number) | Self::Budget(group, number) => {
                 put_sized(out, group.as_str().as_bytes());
-                out.extend(interval_ms.to_be_bytes());
+                out.extend(number.to_be_bytes());
             }
         }
     }
@@ -197,6 +201,7 @@ impl GroupNote {
             TRIAL_NOTE => Self::Trial(key, TrialResult::decode(std::mem::take(&mut fields.0))?),
             COPIES_NOTE => Self::Copies(key, fields.collections()?),
             INTERVAL_NOTE => Self::Interval(fields.name()?, fields.number()?),
+            BUDGET_NOTE => Self::Budget(fields.name()?, fields.number()?),
             _ => return None,
         })
     }

@@ -293,8 +293,13 @@ impl GroupRecord {
     }
 
     /// Returns what a node must be able to do to read the record.
-    pub(super) fn needs(&self) -> Capabilities {
-        if self.is_note() { Capabilities::GROUP_NOTES } else { Capabilities::GROUPS }
+    #[must_use]
+    pub fn needs(&self) -> Capabilities {
+        match self.fact {
+            GroupFact::Note(GroupNote::Budget(..)) => Capabilities::BUDGETS,
+            GroupFact::Note(_) => Capabilities::GROUP_NOTES,
+            _ => Capabilities::GROUPS,
+        }
     }
 
     /// Returns the secret that has signed the record.

@@ -308,6 +308,7 @@ impl Engine {
         self.run_health(now_ms);
         self.run_gossip(now_ms);
         self.run_sleep(now_ms);
+        self.send_usage_along(now_ms);
         self.cross(now_ms);
         self.touch_leaves(now_ms);
         self.leaves.park(now_ms, self.intake.is_writing(), &mut self.sessions);
@@ -359,6 +360,7 @@ impl Engine {
     fn say(&mut self, now_ms: u64, conn: ConnId, frame: &Frame) {
         if let Some(session) = self.sessions.get_mut(&conn) {
             session.credits.sent(now_ms, frame);
+            self.health.note_frame(conn);
             self.send(now_ms, conn, frame.into());
         }
     }

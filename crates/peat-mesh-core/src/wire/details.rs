@@ -124,6 +124,11 @@ impl LeafDetails {
         Self { health, address: None, ..self.clone() }
     }
 
+    /// Returns the details as version 0.6 can read them.
+    pub(super) fn for_version_0_6(&self) -> Self {
+        Self { health: self.health.as_ref().map(|health| Arc::new(health.for_version_0_6())), ..self.clone() }
+    }
+
     pub(super) fn put(&self, out: &mut BytesMut) {
         put_number(out, self.uptime_ms.unwrap_or(0));
         put_var(out, self.sessions.len() as u64);

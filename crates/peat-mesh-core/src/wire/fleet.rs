@@ -93,6 +93,11 @@ impl LeafReport {
         self.address().is_some() || self.health().is_some_and(|health| health.host.is_some())
     }
 
+    /// Returns whether the report has something that version 0.6 cannot read.
+    pub(crate) fn needs_version_0_7(&self) -> bool {
+        self.health().is_some_and(|health| health.usage.is_some() || health.own_interval_ms.is_some())
+    }
+
     fn newer_fields(&self) -> [bool; 5] {
         [
             self.ahead.is_some(),
@@ -141,6 +146,15 @@ impl LeafReport {
     #[must_use]
     pub fn address(&self) -> Option<IpAddr> {
         self.details.as_ref()?.address
+    }
+
+    /// Returns the report as version 0.6 can read it.
+    #[must_use]
+    pub fn for_version_0_6(&self) -> Self {
+        Self {
+            details: self.details.as_ref().map(|details| Arc::new(details.for_version_0_6())),
+            ..self.clone()
+        }
     }
 
     /// Returns the report as version 0.5 can read it.

@@ -2,11 +2,13 @@
 //!
 //! ```text
 //! store, files, disk: { used: var, limit: var }, flags: u8, n: var, n × { kind: text, detail: text },
-//! m: var, m × { collection: text, documents: var }, policies: setting, take: setting, host: text
+//! m: var, m × { collection: text, documents: var }, policies: setting, take: setting, host: text,
+//! usage: { day: var, today, month: { sent: var, received: var }, daily bytes + 1: var }, own sync interval in ms: var
 //! ```
 //!
-//! A limit of 0 stands for none. A setting is `is known: u8, text`. The flags, from the lowest bit: refuses writes, has a host.
-//! Only a node with [`Capabilities::HOSTS`](crate::membership::Capabilities::HOSTS) can read a host.
+//! A limit of 0 stands for none. A setting is `is known: u8, text`. The flags, from the lowest bit: refuses writes, has a host,
+//! has a usage, has an interval. Only a node with [`Capabilities::HOSTS`](crate::membership::Capabilities::HOSTS) can read a host, and
+//! only one with [`Capabilities::USAGE`](crate::membership::Capabilities::USAGE) can read the fields after it.
 
 use std::fmt;
 
@@ -19,6 +21,7 @@ use crate::id::check_collection;
 use crate::index::blob_refs::Policies;
 use crate::limits;
 use crate::take::Take;
+use crate::usage::{ByteCount, UsageReport};
 
 /// Longest text about a problem or the end of a connection, in bytes.
 pub(super) const DETAIL_BYTES_MAX: usize = 300;
@@ -50,6 +53,10 @@ pub struct LeafHealth {
     pub take: Option<Take>,
     /// What it calls its machine. `None` for a leaf of version 0.5.
     pub host: Option<HostName>,
+    /// What it has sent and received. `None` for a leaf of version 0.6.
+    pub usage: Option<UsageReport>,
+    /// The sync interval that is set on the device, in milliseconds. With 0 it stays connected, and with `None` its group decides.
+    pub own_interval_ms: Option<u64>,
 }
 
 /// What a device calls its machine. Nothing proves it, so it is only for people.
@@ -148,7 +155,19 @@ pub(super) fn put_number(out: &mut BytesMut, number: u64) {
 impl LeafHealth {
     /// Returns the health as version 0.5 can read it.
     pub(crate) fn for_version_0_5(&self) -> Self {
-        Self { host: None, ..self.clone() }
+        Self { host: None, ..self.for_version_0_6() }
+    }
+
+    /// Returns the health as version 0.6 can read it.
+    pub(crate) fn for_version_0_6(&self) -> Self {
+        Self { usage: None, own_interval_ms: None, ..self.clone() }
+    }
+
+    /// Returns whether two healths differ in more than the numbers of their usage, which change all the time.
+    pub(crate) fn differs_from(&self, other: &Self) -> bool {
+        let without_numbers =
+            |it: &Self| Self { usage: it.usage.map(|_| UsageReport::default()), ..it.clone() };
+        self != other && without_numbers(self) != without_numbers(other)
     }
 
     pub(super) fn put(&self, out: &mut BytesMut) {
@@ -156,7 +175,9 @@ impl LeafHealth {
             put_number(out, space.bytes);
             put_number(out, space.bytes_max.unwrap_or(0));
         }
-        out.put_u8(u8::from(self.refuses_writes) | u8::from(self.host.is_some()) << 1);
+        let flags =
+            [self.refuses_writes, self.host.is_some(), self.usage.is_some(), self.own_interval_ms.is_some()];
+        out.put_u8(flags.into_iter().rfold(0, |higher, flag| higher << 1 | u8::from(flag)));
         put_var(out, self.problems.len().min(LISTED_COUNT_MAX) as u64);
         for problem in self.problems.iter().take(LISTED_COUNT_MAX) {
             put_text(out, &problem.kind);
@@ -177,13 +198,26 @@ impl LeafHealth {
         if let Some(host) = &self.host {
             put_text(out, host.as_str());
         }
+        if let Some(UsageReport { day, today, month, daily_bytes }) = self.usage {
+            let daily = daily_bytes.map_or(0, |bytes| bytes.saturating_add(1));
+            for number in [day.into(), today.sent, today.received, month.sent, month.received, daily] {
+                put_number(out, number);
+            }
+        }
+        if let Some(interval_ms) = self.own_interval_ms {
+            put_number(out, interval_ms);
+        }
     }
 }
 
 impl FrameBody {
     pub(super) fn leaf_health(&mut self) -> Result<LeafHealth, WireError> {
         let (store, files, disk) = (self.space_use()?, self.space_use()?, self.space_use()?);
-        let [refuses_writes, has_host] = self.two_flags()?;
+        let flags = self.u8()?;
+        if flags >> 4 != 0 {
+            return Err(self.bad("flags", flags));
+        }
+        let [refuses_writes, has_host, has_usage, has_interval] = [1, 2, 4, 8].map(|bit| flags & bit != 0);
         Ok(LeafHealth {
             store,
             files,
@@ -202,6 +236,18 @@ impl FrameBody {
             policies: self.setting()?.and_then(|text| Policies::parse(&text).ok()),
             take: self.setting()?.and_then(|text| text.parse().ok()),
             host: if has_host { HostName::new(&self.text("host", HostName::BYTES_MAX)?) } else { None },
+            usage: has_usage.then(|| self.usage_report()).transpose()?,
+            own_interval_ms: has_interval.then(|| self.var()).transpose()?,
+        })
+    }
+
+    fn usage_report(&mut self) -> Result<UsageReport, WireError> {
+        let day = self.var()?;
+        Ok(UsageReport {
+            day: u32::try_from(day).map_err(|_| self.bad("day", day))?,
+            today: ByteCount { sent: self.var()?, received: self.var()? },
+            month: ByteCount { sent: self.var()?, received: self.var()? },
+            daily_bytes: self.var()?.checked_sub(1),
         })
     }
 

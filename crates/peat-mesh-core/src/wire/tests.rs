@@ -234,7 +234,7 @@ fn health() -> Arc<LeafHealth> {
         stranded: vec![StrandedWrites { collection: "c".to_owned(), documents: 6 }],
         policies: crate::index::blob_refs::Policies::parse("*=lazy").ok(),
         take: None,
-        host: None,
+        ..LeafHealth::default()
     })
 }
 

@@ -232,6 +232,14 @@ fn days_before(year: i64, month: i64, day: i64) -> i64 {
     days_before_year(year) + months + day - 1
 }
 
+/// Returns all days of the month that contains a day. Days are counted from 1970-01-01.
+#[must_use]
+pub fn days_of_month(day: i64) -> std::ops::Range<i64> {
+    let (year, month, day_of_month) = date_of(day);
+    let first = day - (day_of_month - 1);
+    first..first + days_in_month(year, month)
+}
+
 fn date_of(days: i64) -> (i64, i64, i64) {
     // This estimate from the mean length of a year is off by at most 1.
     let mut year = 1970 + (days * 400).div_euclid(146_097);

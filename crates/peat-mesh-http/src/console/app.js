@@ -44,8 +44,8 @@ function useListener(name, listen) {
 
 function readRoute() {
   try {
-    // The list of a fleet reads its own filters.
-    return location.hash.replace(/^#\/?/, "").replace(/^fleet\?.*/, "fleet").split("/").filter(Boolean).map(decodeURIComponent);
+    // The list of a fleet and the page of a collection read their own filters.
+    return location.hash.replace(/^#\/?/, "").replace(/^(fleet|documents\/[^/?]+)\?.*/, "$1").split("/").filter(Boolean).map(decodeURIComponent);
   } catch {
     return [];
   }

@@ -1,7 +1,7 @@
-// One device of a fleet: its rights, its space, its problems and its last connections.
+// One device of a fleet: its rights, its space, its data usage, its problems and its last connections.
 // @ts-check
 import { html, useState } from "./preact.js";
-import { call } from "./api.js";
+import { call, documentLink, query } from "./api.js";
 import { PendingNotice } from "./enrollment.js";
 import { usePoll } from "./hooks.js";
 import { Action, Command, Meter, Problem, Table, count, size, span } from "./parts.js";
@@ -31,6 +31,8 @@ const CAUSES = {
   refused: "see the refusal above",
   wrong_clock: "its system clock differs from that of its hub; set it, because programs on the device may use it",
   low_space: "its applications cannot write once its disk is full, or its store has reached the reserve below its limit; free space on the device, or raise the limit there",
+  over_budget: "it keeps syncing, because a budget only warns; choose a longer sync interval, send less, or raise the budget of its group",
+  will_exceed_budget: "this is where the rate of its last days leads by the end of the month; choose a longer sync interval, send less, or raise the budget of its group",
 };
 
 /** @param {{ name?: string }} properties Only admins have the page of a group. */
@@ -39,8 +41,29 @@ export const GroupName = ({ name }) => useSession().isAdmin && name ? html`<a hr
 /** @param {string} title @param {Space} space */
 const used = (title, space) => [title, space && (space.bytes_max === null ? size(space.bytes) : html`<${Meter} label=${title} used=${space} /> ${size(space.bytes)} of ${size(space.bytes_max)}`)];
 
+/**
+ * Links to the documents that a right covers.
+ * @param {{ right: string }} properties A collection, or `collection/prefix`.
+ */
+function DocumentsLink({ right }) {
+  const [collection, prefix] = right.split(/\/(.*)/);
+  return useSession().canRead(collection) ? html`<a href=${documentLink(collection) + query({ prefix })}>${right}</a>` : right;
+}
+
 /** @param {string[] | null} names */
-const collections = names => names && (names.includes("*") ? "all" : names.join(", ") || "nothing");
+function collections(names) {
+  if (!names?.length) return names && "nothing";
+  return names.includes("*") ? html`<a href="#/documents">all</a>` : names.map((right, index) => html`${index > 0 && ", "}<${DocumentsLink} right=${right} />`);
+}
+
+/** @param {import("./states.js").Usage} usage */
+const data = usage => usage && html`${size(usage.bytes)} <span class="faint">(${size(usage.sent_bytes)} sent, ${size(usage.received_bytes)} received)</span>`;
+
+/** @param {Leaf} device */
+function budget({ data_budget_bytes: bytes_max, usage_month: month }) {
+  if (bytes_max === undefined) return "none";
+  return html`${month && html`<${Meter} label="Monthly budget" used=${{ bytes: month.bytes, bytes_max }} /> `}${size(bytes_max)}`;
+}
 
 /** @param {Connection} connection */
 const connectionRow = ({ hub, began_secs, duration_secs, reason }) => html`<tr><td>${ago(began_secs)}</td><td>${hub}</td><td>${span(duration_secs)}</td>
@@ -77,6 +100,13 @@ const facts = device => ({
     used("Files", device.files),
     used("Store at hub", device.store_share),
     used("Files at hub", device.files_share),
+  ],
+  "Data usage": [
+    ["Today (UTC)", data(device.usage_today)],
+    ["This month", data(device.usage_month)],
+    ["Forecast", device.usage_forecast_bytes === undefined ? null : `${size(device.usage_forecast_bytes)} by the end of the month`],
+    ["Monthly budget", budget(device)],
+    ["Sync interval", device.sync_interval ?? "off: always connected"],
   ],
 });
 

@@ -11,10 +11,16 @@ import { CollectionSettings } from "./settings.js";
 /** A longer list of collections gets a search field. */
 const SHORT_LIST_COUNT_MAX = 12;
 
+/** Returns the search that a link such as `#/documents/orders?prefix=truck-7` asks for. */
+function linkedSearch() {
+  const prefix = new URLSearchParams(location.hash.split("?")[1]).get("prefix");
+  return prefix ? `prefix == ${JSON.stringify(prefix)}` : "";
+}
+
 /** Keeps the search while one of its documents is open. */
 function Opened({ collection, id }) {
   const { canRead } = useSession();
-  const [text, search] = useState("");
+  const [text, search] = useState(linkedSearch());
   const [settings, , again] = useLoaded(() => canRead(collection) ? call("GET", `/collections/${encodeURIComponent(collection)}`) : undefined, []);
   return id === undefined ? html`<${Collection} collection=${collection} settings=${settings} configured=${again} text=${text} search=${search} />`
     : html`<${Document} key=${id} collection=${collection} id=${id} settings=${settings} />`;

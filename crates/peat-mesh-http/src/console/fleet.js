@@ -20,6 +20,9 @@ import { DeviceName, DeviceState, STATES, Warnings, ago, clock, stateCount, stat
 const PAGE_COUNT = 100;
 const POLL_MS = 3000;
 
+/** @param {import("./states.js").Usage} usage */
+const used = usage => usage ? size(usage.bytes) : html`<span class="faint">unknown</span>`;
+
 /** @type {Column[]} */
 const COLUMNS = [
   ["device", "name", device => html`<${DeviceName} device=${device} />`],
@@ -28,6 +31,7 @@ const COLUMNS = [
   ["last contact", "last_contact_secs", device => device.state !== "pending" && ago(device.last_contact_secs)],
   ["waiting", "waiting", device => device.waiting > 0 && count(device.waiting, "document")],
   ["space used", "used_percent", device => device.used_percent !== undefined && `${device.used_percent} %`],
+  ["data this month", "usage_month", device => device.hub && used(device.usage_month)],
   ["version", "version", device => device.version],
   ["warnings", "attention", device => html`<${Warnings} device=${device} />`],
 ];
@@ -36,6 +40,7 @@ const COLUMNS = [
 const FURTHER_COLUMNS = [
   ["hub", "hub", device => device.hub],
   ["last in sync", "last_in_sync_secs", device => ago(device.last_in_sync_secs)],
+  ["data today", "usage_today", device => device.hub && used(device.usage_today)],
   ["to device", "bytes_sent", device => size(device.bytes_sent)],
   ["from device", "bytes_received", device => size(device.bytes_received)],
   ["clock", "clock_ahead_secs", clock],
@@ -119,7 +124,7 @@ function Devices({ view }) {
         ${columns.map(([title, field]) => html`<${SortHead} title=${title} field=${field} order=${view.order ?? "name"} sort=${sort} />`)}</tr></thead>
       <tbody>${devices.map(row)}</tbody></table></div>`}
     ${fleet && html`<${Pager} view=${view} page=${page} matches=${fleet.matches} />`}
-    ${devices.length > 0 && html`<p class="faint">The row of a connected device can be a minute old.${view.columns && " Bytes are those of its current or last connection."}</p>`}
+    ${devices.length > 0 && html`<p class="faint">The row of a connected device can be a minute old.${view.columns && " The bytes to and from a device are those of its current or last connection."}</p>`}
     <${Command} path=${path} />
     ${isAdmin && html`<${BulkActions} selected=${[...selected].map(([key, device]) => shown.get(key) ?? device)} finish=${finish} />`}`;
 }

@@ -5,7 +5,7 @@ import { Command, Input, Table, count, list, useDraft } from "./parts.js";
 import { PreviewForm } from "./preview.js";
 
 /**
- * @typedef {Record<keyof typeof TITLES, string[]> & { sync_interval?: string }} Rights
+ * @typedef {Record<keyof typeof TITLES, string[]> & { sync_interval?: string, data_budget?: string }} Rights
  * @typedef {{ changed: boolean, before: Rights | null, after: Rights, count: number, wider: string[], warnings?: string[] }} Change
  * @typedef {Record<string, string>} Draft The text of each field that the admin has edited.
  * @typedef {(name: string) => object} Field
@@ -20,7 +20,11 @@ const TITLES = {
   former_write: "Former writes",
   refused: "Refused",
 };
-const INTERVAL_TITLE = "Sync interval";
+/**
+ * The settings that can be `off`, each with its title and placeholder.
+ * @type {["sync_interval" | "data_budget", string, string][]}
+ */
+const OPTIONS = [["sync_interval", "Sync interval", "off: always connected"], ["data_budget", "Monthly data budget", "off, or such as 100MB per device"]];
 const LISTS = /** @type {(keyof typeof TITLES)[]} */ (Object.keys(TITLES));
 /** @type {[keyof typeof TITLES, string][]} */
 const PLACEHOLDERS = [["own", "orders, positions"], ["read", "nothing else"], ["write", "nothing else"], ["peers", "hub-0@hub-0.example.org:11204"]];
@@ -38,19 +42,20 @@ export const joined = names => names.join(", ") || "none";
  * Leaves out the fields that were not edited, so that the request undoes no edit of another admin.
  * @param {Draft} draft
  */
-const bodyOf = draft => Object.fromEntries(Object.entries(draft).map(([name, text]) => [name, name === "sync_interval" ? text.trim() || "off" : list(text)]));
+const bodyOf = draft => Object.fromEntries(Object.entries(draft).map(([name, text]) => [name, OPTIONS.some(([option]) => option === name) ? text.trim() || "off" : list(text)]));
 
 /** @param {{ field: Field, draft: Draft, group?: Rights }} properties */
 const Lists = ({ field, draft, group }) => html`${PLACEHOLDERS.map(([name, placeholder]) => html`<${Input} label=${TITLES[name]} placeholder=${placeholder}
   ...${field(name)} value=${draft[name] ?? group?.[name].join(", ") ?? ""} />`)}
-  <${Input} label=${INTERVAL_TITLE} placeholder="off: always connected" ...${field("sync_interval")} value=${draft.sync_interval ?? group?.sync_interval ?? ""} />`;
+  ${OPTIONS.map(([name, title, placeholder]) => html`<${Input} label=${title} placeholder=${placeholder} ...${field(name)} value=${draft[name] ?? group?.[name] ?? ""} />`)}`;
 
 /** @param {Change} change */
 function difference({ before, after }) {
   const changed = LISTS.filter(name => joined(before?.[name] ?? []) !== joined(after[name]));
   const row = (/** @type {keyof typeof TITLES} */ name) => html`<tr><td>${TITLES[name]}</td>${[before, after].map(rights => rights && html`<td class="wrap">${joined(rights[name])}</td>`)}</tr>`;
-  const interval = html`<tr><td>${INTERVAL_TITLE}</td>${[before, after].map(rights => rights && html`<td>${rights.sync_interval ?? "off"}</td>`)}</tr>`;
-  const rows = changed.map(row).concat(before?.sync_interval === after.sync_interval ? [] : [interval]);
+  const options = OPTIONS.filter(([name]) => before?.[name] !== after[name])
+    .map(([name, title]) => html`<tr><td>${title}</td>${[before, after].map(rights => rights && html`<td>${rights[name] ?? "off"}</td>`)}</tr>`);
+  const rows = [...changed.map(row), ...options];
   return html`<${Table} label="Difference" heads=${before ? ["setting", "before", "after"] : ["setting", "value"]} rows=${rows} />`;
 }
 

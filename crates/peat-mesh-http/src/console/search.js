@@ -2,7 +2,7 @@
 import { html, useRef, useState } from "./preact.js";
 import { kindOf, pathOf } from "./values.js";
 
-const isFilter = text => /(^|[\s(!])(doc(\.\w|\[)|id\s*([=!]=|[<>]|in\s*\[|\.\w+\()|(search|within|distance)\()/.test(text) && /[=<>(!]|\sin\s|^doc\S+$/.test(text);
+const isFilter = text => /(^|[\s(!])(doc(\.\w|\[)|prefix\s*[=!]=|id\s*([=!]=|[<>]|in\s*\[|\.\w+\()|(search|within|distance)\()/.test(text) && /[=<>(!]|\sin\s|^doc\S+$/.test(text);
 
 /** Returns the filter for what a person has typed. Words become one quoted text. */
 export function filterOf(text) {

@@ -1,7 +1,9 @@
 // How a device is named, and what its state and its warnings are called. All views of a fleet use these words.
 // @ts-check
 import { html } from "./preact.js";
-import { moment, span } from "./parts.js";
+import { moment, size, span } from "./parts.js";
+
+/** @typedef {{ bytes: number, sent_bytes: number, received_bytes: number } | null} Usage Null if the hubs do not know it. */
 
 /**
  * A row of `/fleet`.
@@ -21,6 +23,10 @@ import { moment, span } from "./parts.js";
  * @property {number} waiting
  * @property {number} bytes_sent
  * @property {number} bytes_received
+ * @property {Usage} usage_today
+ * @property {Usage} usage_month
+ * @property {number} [usage_forecast_bytes]
+ * @property {number} [data_budget_bytes]
  * @property {string | null} version
  * @property {number | null} clock_ahead_secs
  * @property {number | null} ahead
@@ -86,6 +92,8 @@ const WARNINGS = {
   refused: "refused by this hub",
   wrong_clock: "wrong clock",
   low_space: "low on space",
+  over_budget: "over its data budget",
+  will_exceed_budget: "will exceed its data budget",
 };
 
 /** @param {string} nameOrKey */
@@ -109,6 +117,9 @@ export function clock({ clock_ahead_secs: ahead }) {
   return Math.abs(ahead) < CLOCK_SECS_MIN ? "right" : `${span(Math.abs(ahead))} ${ahead > 0 ? "ahead" : "behind"}`;
 }
 
+/** @param {Leaf} device @param {number | undefined} bytes */
+const ofBudget = ({ data_budget_bytes: budget }, bytes) => bytes === undefined || budget === undefined ? null : `${size(bytes)} of ${size(budget)}`;
+
 /**
  * Returns a warning with its details.
  * @param {Leaf} device @param {string} name
@@ -120,6 +131,8 @@ export function warning(device, name) {
     paused: device.paused?.join(" and "),
     wrong_clock: clock(device),
     low_space: `${device.used_percent} % used`,
+    over_budget: ofBudget(device, device.usage_month?.bytes),
+    will_exceed_budget: ofBudget(device, device.usage_forecast_bytes),
   };
   return warningName(name) + (details[name] ? ` (${details[name]})` : "");
 }

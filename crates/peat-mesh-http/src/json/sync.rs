@@ -15,6 +15,7 @@ use super::delivery::StrandedCollection;
 use super::dropped::DroppedWrites;
 use super::peers::{FarLoad, distance};
 use super::sleep::SyncSchedule;
+use super::usage::UsedData;
 
 #[derive(Debug, Serialize, ToSchema)]
 pub(crate) struct Sync {
@@ -32,6 +33,12 @@ pub(crate) struct Sync {
     /// Only present at a leaf with a sync interval.
     #[serde(skip_serializing_if = "Option::is_none")]
     schedule: Option<SyncSchedule>,
+    /// The data usage of the current day (UTC). Only present on a leaf.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    usage_today: Option<UsedData>,
+    /// The data usage of the current calendar month (UTC). Only present on a leaf.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    usage_month: Option<UsedData>,
     /// Documents of which this leaf has more than its hub, and which it cannot send. Only present after a comparison with the
     /// connected hub. Does not affect `in_sync`.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -309,6 +316,7 @@ impl Sync {
         let failure = if status.is_in_sync { "blobs not delivered" } else { "not in sync" };
         let late = || Timeout::new(format!("{failure} after {waited_ms} ms: {summary}"));
         let quarantined = node.quarantined();
+        let usage = node.data_usage();
         Self {
             error: is_late.then(late),
             in_sync: status.is_in_sync,
@@ -317,6 +325,8 @@ impl Sync {
             documents: status.documents,
             ahead,
             schedule,
+            usage_today: usage.and_then(|it| it.today).map(Into::into),
+            usage_month: usage.and_then(|it| it.month).map(Into::into),
             connected: status.peers.iter().filter(|peer| peer.is_connected()).count(),
             peers: status.peers.iter().map(|peer| PeerSync::new(node, peer)).collect(),
             dropped_writes: DroppedWrites::of(node),

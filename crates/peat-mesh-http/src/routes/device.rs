@@ -11,6 +11,7 @@ use utoipa::ToSchema;
 use super::fleet::FleetDevice;
 use crate::auth::Caller;
 use crate::error::ApiError;
+use crate::request::deadlines::print_ttl;
 use crate::request::{NodeKey, Params};
 use crate::response::annotations::Fails;
 
@@ -26,6 +27,8 @@ pub(crate) struct DevicePage {
     /// Where it can still have documents that it may neither read nor write. Missing if there is no such place.
     #[serde(skip_serializing_if = "Option::is_none")]
     withdrawn: Option<WithdrawnData>,
+    /// How often it syncs, such as `15m`: its own setting, or else that of its group. Null if it stays connected.
+    sync_interval: Option<String>,
     /// How long its node had run at the last contact. A renewal restarts the node.
     uptime_secs: Option<u64>,
     /// The file system of its data folder. This field and the next two are null unless the device and its hub run version 0.5.
@@ -151,6 +154,7 @@ impl From<DeviceStatus> for DevicePage {
             row: device.leaf.into(),
             read: device.rights.as_ref().map(|rights| names(rights.read())),
             write: device.rights.as_ref().map(|rights| names(rights.write())),
+            sync_interval: device.sync_interval.map(print_ttl),
             uptime_secs: device.uptime.map(|uptime| uptime.as_secs()),
             disk: device.disk.map(Into::into),
             store: device.store.map(Into::into),

@@ -1,6 +1,6 @@
 //! Routes for the devices of a fleet.
 
-mod attention;
+pub(super) mod attention;
 mod choice;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -17,7 +17,7 @@ use utoipa::ToSchema;
 use self::choice::FleetChoice;
 use crate::auth::Caller;
 use crate::error::ApiError;
-use crate::json::{self, StrandedCollection};
+use crate::json::{self, StrandedCollection, UsedData};
 use crate::request::{Params, number, read_json};
 use crate::response::annotations::Fails;
 use crate::state::AppState;
@@ -138,6 +138,19 @@ pub(super) struct FleetDevice {
     bytes_sent: u64,
     /// UDP bytes that the hub has received over the last connection.
     bytes_received: u64,
+    /// Its own count of the current day (UTC), as of its last report. Null if it hasn't reported today, or if it or its hub
+    /// runs version 0.6 or older.
+    usage_today: Option<UsedData>,
+    /// The same for the current calendar month.
+    usage_month: Option<UsedData>,
+    /// What it will have used by the end of the month at its usual rate. Only present once it has counted for three days.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(required = false, nullable = false)]
+    usage_forecast_bytes: Option<u64>,
+    /// The monthly data budget of its group. Only present if the group has one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(required = false, nullable = false)]
+    data_budget_bytes: Option<u64>,
     version: Option<String>,
     /// Its system clock minus that of the hub.
     clock_ahead_secs: Option<i64>,
@@ -153,7 +166,8 @@ pub(super) struct FleetDevice {
     #[schema(required = false)]
     warnings: Vec<&'static str>,
     /// Why someone should look at it: its warnings, `paused`, `ahead`, `overdue`, `silent` after 4 days, `refused`, `wrong_clock`,
-    /// `low_space` from 75 in `used_percent`, and `reports:` with the kind of each problem that it reports itself.
+    /// `low_space` from 75 in `used_percent`, `over_budget`, `will_exceed_budget`,
+    /// and `reports:` with the kind of each problem that it reports itself.
     /// `outdated` and `not_renewed` count only while it is connected. Only present if there are any.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[schema(required = false)]
@@ -195,6 +209,10 @@ impl From<LeafStatus> for FleetDevice {
             waiting: leaf.documents_waiting,
             bytes_sent: leaf.bytes_sent,
             bytes_received: leaf.bytes_received,
+            usage_today: leaf.data_usage.and_then(|it| it.today).map(Into::into),
+            usage_month: leaf.data_usage.and_then(|it| it.month).map(Into::into),
+            usage_forecast_bytes: leaf.data_usage.and_then(|it| it.forecast_bytes),
+            data_budget_bytes: leaf.data_budget,
             version: leaf.version,
             clock_ahead_secs: leaf.clock_ahead_secs,
             ahead: leaf.ahead,

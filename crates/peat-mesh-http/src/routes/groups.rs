@@ -7,6 +7,7 @@ use axum::Json;
 use axum::body::Body;
 use axum::http::{HeaderMap, StatusCode};
 use peat_mesh_core::duration;
+use peat_mesh_runtime::checks::{parse_budget, print_size};
 use peat_mesh_runtime::{
     ChosenDevice, DeviceChoice, GroupChange, GroupDevice, GroupError, GroupInfo, GroupSettings, MemberError,
     Placement, print_moment,
@@ -40,15 +41,28 @@ struct GroupRights {
     /// How often the leaves sync, such as `15m`. Missing if they stay connected.
     #[serde(skip_serializing_if = "Option::is_none")]
     sync_interval: Option<String>,
+    /// How much data each leaf may use in a calendar month before it needs attention, such as `100MB`. Missing without a budget.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    data_budget: Option<String>,
 }
 
 impl From<GroupSettings> for GroupRights {
     fn from(settings: GroupSettings) -> Self {
         let GroupSettings {
-            own, read, write, former_own, former_write, refused, peers, sync_interval, ..
+            own,
+            read,
+            write,
+            former_own,
+            former_write,
+            refused,
+            peers,
+            sync_interval,
+            data_budget,
+            ..
         } = settings;
         let sync_interval = sync_interval.map(print_ttl);
-        Self { own, read, write, former_own, former_write, refused, peers, sync_interval }
+        let data_budget = data_budget.map(print_size);
+        Self { own, read, write, former_own, former_write, refused, peers, sync_interval, data_budget }
     }
 }
 
@@ -156,6 +170,9 @@ struct WantedGroup {
     /// Makes the leaves connect, sync and hang up about this often, from `10s` to `12h`. With `off`, they stay connected. Needs
     /// version 0.6 on the leaf and on its hub.
     sync_interval: Option<String>,
+    /// How much data each leaf may use in a calendar month before it needs attention, such as `100MB`. `off` removes the budget.
+    /// A budget only warns, and never cuts a device off.
+    data_budget: Option<String>,
     /// Whether the leaves remove what they may no longer read, with its files, as far as a hub has it. Needs `confirm`.
     remove_data: Option<bool>,
 }
@@ -275,12 +292,16 @@ pub(crate) async fn write(
     let [confirm, force, dry_run] = params.only(["confirm", "force", "dry_run"])?;
     let mut change = GroupChange::default().confirm(flag("confirm", confirm)?).force(flag("force", force)?);
     let is_dry_run = flag("dry_run", dry_run)?;
-    let WantedGroup { own, read, write, refuse, peers, sync_interval, remove_data } =
+    let WantedGroup { own, read, write, refuse, peers, sync_interval, data_budget, remove_data } =
         read_json(&app, &headers, body, "a group").await?;
     change = change.remove_data(remove_data.unwrap_or_default());
     if let Some(text) = sync_interval {
         let invalid = |reason| MemberError::Group(GroupError::Interval(reason));
         change = change.sync_interval(duration::parse_interval(&text).map_err(invalid)?);
+    }
+    if let Some(text) = data_budget {
+        let invalid = |reason| MemberError::Group(GroupError::Budget(reason));
+        change = change.data_budget(parse_budget(&text).map_err(invalid)?);
     }
     let setters: [fn(GroupChange, String) -> GroupChange; 5] =
         [GroupChange::own, GroupChange::read, GroupChange::write, GroupChange::refuse, GroupChange::peers];

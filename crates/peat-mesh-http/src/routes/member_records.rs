@@ -21,6 +21,17 @@ pub(crate) struct SavedRecords {
     records: Vec<String>,
 }
 
+/// The records of the member list that older versions cannot restore.
+#[derive(Serialize, ToSchema)]
+pub(crate) struct SavedNotes {
+    /// The lines that version 0.6 and later restore.
+    records: Vec<String>,
+    /// The lines with the data budgets of groups, which version 0.7 and later restore. Only present if there are any.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    #[schema(required = false)]
+    budgets: Vec<String>,
+}
+
 #[derive(Serialize, ToSchema)]
 pub(crate) struct RestoredRecords {
     /// Number of records that the node did not have.
@@ -56,11 +67,14 @@ pub(crate) async fn list(app: AppState, params: Params) -> Result<Json<SavedReco
 /// Returns the further records of the member list that only version 0.6 and later restore.
 #[utoipa::path(
     get, path = "/api/v1/members/notes", tag = "Access", operation_id = "save_member_notes",
-    responses((status = 200, description = "The records", body = SavedRecords)),
+    responses((status = 200, description = "The records", body = SavedNotes)),
 )]
-pub(crate) async fn notes(app: AppState, params: Params) -> Result<Json<SavedRecords>, ApiError> {
+pub(crate) async fn notes(app: AppState, params: Params) -> Result<Json<SavedNotes>, ApiError> {
     let [] = params.only([])?;
-    Ok(Json(SavedRecords { records: app.node.member_notes().await? }))
+    Ok(Json(SavedNotes {
+        records: app.node.member_notes().await?,
+        budgets: app.node.member_budgets().await?,
+    }))
 }
 
 /// Merges the member list of a backup. Later changes and revocations stay.

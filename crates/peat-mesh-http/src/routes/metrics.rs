@@ -1,5 +1,7 @@
 //! Metrics in the text formats of Prometheus and OpenMetrics. All values are read when they are scraped.
 
+mod usage;
+
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
@@ -194,6 +196,10 @@ fn fleet(node: &Node, status: &Status, registry: &mut Registry) {
         over_share.get_or_create(&DeviceLabel { device: leaf.name.to_string() }).set(1);
     }
     registry.register("fleet_over_share", "At a hub: 1 for each device that is over its share", over_share);
+    if let Some(own) = node.data_usage() {
+        usage::own(own, registry);
+    }
+    usage::fleet(&fleet, registry);
     devices(fleet, registry);
 }
 

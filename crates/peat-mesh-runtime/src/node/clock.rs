@@ -90,10 +90,14 @@ impl NodeClock {
         }
     }
 
+    pub(crate) fn time(&self) -> NodeTime {
+        let (state, reading) = self.read();
+        state.at(reading)
+    }
+
     /// Returns the time of the node, in milliseconds since 1970.
     pub(crate) fn now_ms(&self) -> i64 {
-        let (state, reading) = self.read();
-        state.at(reading).now_ms as i64
+        self.time().now_ms as i64
     }
 }
 

@@ -2,12 +2,13 @@
 
 use std::time::Duration;
 
-use peat_mesh_core::membership::MemberRights;
-use peat_mesh_core::wire::{DeviceProblem, LeafSession, SessionEnd, SpaceUse, StrandedWrites};
+use peat_mesh_core::membership::{MemberList, MemberRights};
+use peat_mesh_core::wire::{DeviceProblem, LeafReport, LeafSession, SessionEnd, SpaceUse, StrandedWrites};
 use peat_mesh_core::{DocId, NodeName};
 use tokio::sync::oneshot;
 use tokio::time::{sleep, timeout};
 
+use super::older_nodes::is_before;
 use super::{LeafStatus, Node, WriterCommand};
 use crate::error::ReadError;
 use crate::tasks::spawn_blocking;
@@ -27,6 +28,8 @@ pub struct DeviceStatus {
     pub other_keys: Vec<LeafStatus>,
     /// The rights of its group, or else those in its invitation; `None` if the hubs no longer have the secret that has signed it.
     pub rights: Option<MemberRights>,
+    /// Its sync interval: the one that is set on the device, or else that of its group. `None` if it stays connected.
+    pub sync_interval: Option<Duration>,
     /// How long its process had run at the last contact.
     pub uptime: Option<Duration>,
     /// The file system of its data folder. This field and the next two are `None` until a device and a hub of version 0.5 have met.
@@ -82,6 +85,19 @@ impl DeviceConnection {
     }
 }
 
+/// A leaf of version 0.6 doesn't report its own setting, so without one of its group, the length of its last sleep stands in.
+fn sync_interval(list: &MemberList, leaf: &LeafStatus, report: Option<&LeafReport>) -> Option<Duration> {
+    if leaf.version.as_deref().is_some_and(|version| is_before(version, [0, 6])) {
+        return None;
+    }
+    let health = report.and_then(LeafReport::health);
+    if let Some(own_ms) = health.and_then(|health| health.own_interval_ms) {
+        return (own_ms > 0).then(|| Duration::from_millis(own_ms));
+    }
+    let last_sleep = report.filter(|_| leaf.data_usage.is_none()).and_then(LeafReport::sleep_ms);
+    leaf.group.as_ref().and_then(|group| list.sync_interval(group)).or(last_sleep.map(Duration::from_millis))
+}
+
 impl Node {
     /// Returns the leaf with this name or key; `None` if the [fleet](Node::fleet) has none. Of several keys with one name, this is the
     /// one that has connected last.
@@ -113,6 +129,7 @@ impl Node {
         let sessions = details.iter().flat_map(|details| &details.sessions);
         Ok(Some(DeviceStatus {
             other_keys: fleet,
+            sync_interval: sync_interval(&list, &leaf, known.report(leaf.key)),
             withdrawn: known.withdrawn(&list, leaf.key),
             rights: of_group.or_else(|| list.invitation(leaf.key).map(|record| record.rights().clone())),
             uptime: details.and_then(|details| details.uptime_ms).map(Duration::from_millis),

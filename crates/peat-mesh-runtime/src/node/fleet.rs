@@ -11,6 +11,7 @@ use peat_mesh_core::membership::{MemberKind, MemberList, MemberRecord, PendingRe
 use peat_mesh_core::presence::NodeState;
 use peat_mesh_core::required::RequiredSetting;
 use peat_mesh_core::sync::{PeerView, REPORT_EVERY_MS, sleep_grace_ms};
+use peat_mesh_core::usage::DataUsage;
 use peat_mesh_core::wire::{LeafReport, LeafWarning, SpaceUse, StrandedWrites};
 use peat_mesh_core::{EndpointId, NodeName};
 
@@ -167,6 +168,10 @@ pub struct LeafStatus {
     pub bytes_sent: u64,
     /// Bytes that the hub has received over the last connection, in UDP datagrams.
     pub bytes_received: u64,
+    /// What it has sent and received, by its own count and as of its last report. `None` unless it and its hub run version 0.7.
+    pub data_usage: Option<DataUsage>,
+    /// The monthly data budget of its group, in bytes.
+    pub data_budget: Option<u64>,
     /// The version of its program.
     pub version: Option<String>,
     /// What it says that it can do, in words that follow its version. Empty for older programs.
@@ -391,6 +396,7 @@ impl Node {
             Some(_) if report.hub == self.shared.name => false,
             _ => report.warnings.are_files_missing(),
         };
+        let budgets = BTreeMap::from_iter(list.groups().map(|it| (&it.name, list.data_budget(&it.name))));
         let row = |name: &NodeName, key| {
             let leaf = known.leaf(key);
             let report = leaf.map(|leaf| &leaf.report);
@@ -423,6 +429,8 @@ impl Node {
                 lost_settings: reported.filter(|setting| lost.contains(setting)).cloned().collect(),
                 bytes_sent: report.map_or(0, |report| report.sent_bytes),
                 bytes_received: report.map_or(0, |report| report.received_bytes),
+                data_usage: health.and_then(|it| it.usage).map(|usage| usage.at(moment.now_ms)),
+                data_budget: list.place(key).and_then(|place| *budgets.get(&place.group)?),
                 version: version.next().filter(|version| !version.is_empty()).map(str::to_owned),
                 features: version.map(str::to_owned).collect(),
                 clock_ahead_secs: report.and_then(|report| report.clock_ahead_secs),

@@ -50,6 +50,8 @@ pub struct GroupSettings {
     pub peers: Vec<String>,
     /// How often the leaves sync, unless a device has its own setting. With `None`, they stay connected.
     pub sync_interval: Option<Duration>,
+    /// How many bytes each leaf may use in a calendar month before it needs attention.
+    pub data_budget: Option<u64>,
 }
 
 impl GroupSettings {
@@ -64,6 +66,7 @@ impl GroupSettings {
             refused: names(&group.refused),
             peers: group.hubs.iter().map(printed).collect(),
             sync_interval: list.sync_interval(&group.name),
+            data_budget: list.data_budget(&group.name),
         }
     }
 }

@@ -149,6 +149,7 @@ impl FleetWriter {
                 LeafReport::for_version_0_3,
                 LeafReport::for_version_0_4,
                 LeafReport::for_version_0_5,
+                LeafReport::for_version_0_6,
                 LeafReport::clone,
             ] {
                 for frame in pack_reports(&all, copy) {

@@ -37,6 +37,7 @@ pub(super) struct HealthMeter {
     pub(super) folder: PathBuf,
     pub(super) policies: Policies,
     pub(super) host: Option<HostName>,
+    pub(super) own_interval_ms: Option<u64>,
     pub(super) writer: Arc<WriterProgress>,
     pub(super) confirmations: watch::Receiver<Option<Arc<HubConfirmation>>>,
     pub(super) health: watch::Sender<Option<Arc<LeafHealth>>>,
@@ -86,6 +87,10 @@ impl HealthMeter {
         self.log_expired(state);
         let health = Some(Arc::new(self.measure(state)));
         self.health.send_if_modified(|old| std::mem::replace(old, health.clone()) != health);
+        let shared = self.node.shared();
+        if let Some(usage) = &shared.usage {
+            usage.save(&shared.clock, false);
+        }
     }
 
     fn note_confirmation(&self, state: &mut MeterState) {
@@ -173,7 +178,7 @@ impl HealthMeter {
         }
         problems.extend(unfinished.iter().map(|cause| DeviceProblem::new("unfinished_sync", cause)));
         state.unfinished = unfinished;
-        let blobs = self.node.blobs().counts();
+        let (blobs, shared) = (self.node.blobs().counts(), self.node.shared());
         LeafHealth {
             store: self.database.space_use(),
             files: SpaceUse::new(blobs.bytes, blobs.bytes_max),
@@ -185,6 +190,8 @@ impl HealthMeter {
             policies: Some(self.policies.clone()),
             take: Some(self.node.shared().changes.taken().clone()),
             host: self.host.clone(),
+            usage: shared.usage.as_ref().map(|usage| usage.report(&shared.clock)),
+            own_interval_ms: self.own_interval_ms,
         }
     }
 

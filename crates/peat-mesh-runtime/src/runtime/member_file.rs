@@ -1,5 +1,5 @@
-//! The files `members`, `groups` and `group-notes` in the data folder: one record of the member list on each line. Groups and notes have
-//! their own files, because older versions would report their lines as damaged.
+//! The files `members`, `groups`, `group-notes` and `group-budgets` in the data folder: one record of the member list on each line.
+//! The newer kinds have their own files, because older versions would report their lines as damaged.
 //!
 //! Lines are only appended, so a crash or a full disk cannot lose earlier ones. The lines of a secret that this node no longer
 //! trusts stay, and count again if the secret comes back.
@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use peat_mesh_core::membership::{GroupFact, Keyring, ListRecord, MemberList};
+use peat_mesh_core::membership::{Capabilities, GroupFact, Keyring, ListRecord, MemberList};
 use tokio::sync::{mpsc, watch};
 use tracing::warn;
 
@@ -22,6 +22,7 @@ use crate::tasks::spawn_blocking;
 const MEMBERS: &str = "members";
 const GROUPS: &str = "groups";
 const NOTES: &str = "group-notes";
+const BUDGETS: &str = "group-budgets";
 /// A start rewrites the file of groups if it has this many replaced records, and they are most of it.
 const REPLACED_COUNT_MIN: usize = 1_000;
 /// Wait after a failed write.
@@ -33,7 +34,7 @@ pub(super) fn load(folder: &Path, keyring: &Arc<Keyring>) -> io::Result<Arc<Memb
     let of_keyring = list.clone();
     let mut stored = read(&folder.join(MEMBERS), &mut list)?;
     let mut groups = Vec::new();
-    for path in [GROUPS, NOTES].map(|name| folder.join(name)) {
+    for path in [GROUPS, NOTES, BUDGETS].map(|name| folder.join(name)) {
         let records = read(&path, &mut list)?;
         if let Err(cause) = drop_replaced(&path, &records) {
             warn!(%cause, "Cannot rewrite the file of groups");
@@ -95,10 +96,16 @@ fn drop_replaced(path: &Path, stored: &[ListRecord]) -> io::Result<()> {
 
 fn append_new(folder: &Path, old: &MemberList, new: &MemberList) -> io::Result<()> {
     append(folder, MEMBERS, new.records_since(old))?;
-    let (notes, groups): (Vec<_>, Vec<_>) = new.group_records_since(old).partition(|record| record.is_note());
+    let records = Vec::from_iter(new.group_records_since(old));
     // Notes come first, because a holding without the result of its trial would hide a warning.
-    append(folder, NOTES, notes.iter())?;
-    append(folder, GROUPS, groups.iter())
+    let files = [
+        (NOTES, Capabilities::GROUP_NOTES),
+        (BUDGETS, Capabilities::BUDGETS),
+        (GROUPS, Capabilities::GROUPS),
+    ];
+    files
+        .into_iter()
+        .try_for_each(|(name, needs)| append(folder, name, records.iter().filter(|it| it.needs() == needs)))
 }
 
 fn append(folder: &Path, name: &str, records: impl Iterator<Item = impl ToString>) -> io::Result<()> {

@@ -100,9 +100,7 @@ pub(super) fn open(
         link_scopes: config.link_scopes.clone(),
         kept: sources::kept(config, identity),
         leaves_count_max: config.max_leaves,
-        sync_interval_ms: config
-            .sync_interval
-            .map(|interval| interval.unwrap_or_default().as_millis() as u64),
+        sync_interval_ms: config.own_interval_ms(),
         take: config.take.clone(),
         catch_up: Some((0, StartOptions { start_alone: config.start_alone, is_pod: config.is_pod() })),
         cache_bytes: config.cache_bytes,

@@ -28,6 +28,7 @@ use crate::identity::Identity;
 use crate::node::compaction::CompactionHandle;
 use crate::node::names::KnownNames;
 use crate::node::publisher::Publisher;
+use crate::node::usage::UsageCounter;
 use crate::node::{ApplyGate, KnownRules, MemberHandle, Node, Running, Shared, StoredMembers};
 use crate::store::StartupProgress;
 use crate::transport::tls;
@@ -151,6 +152,7 @@ pub(super) async fn start(
         fleet: fleet_seen.clone(),
         sleep: sleep.clone(),
         health: health_seen.clone(),
+        usage: identity.keys.rights().is_leaf().then(|| UsageCounter::open(&folder, network.meter())),
         topology: topology_seen,
         faults: faults_seen,
         diagnostics: Arc::clone(&probes) as Arc<_>,
@@ -181,6 +183,7 @@ pub(super) async fn start(
         policies: config.attachments.policies.clone(),
         writer: probes.writer(),
         host: config.host_name.clone(),
+        own_interval_ms: config.own_interval_ms(),
         confirmations,
         health,
     });

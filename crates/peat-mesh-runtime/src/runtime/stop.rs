@@ -61,12 +61,23 @@ impl NodeTasks {
         let _ = parted.recv().await;
         // No peer can request blobs any more.
         self.blobs.shutdown().await;
+        save_usage(node.clone()).await;
         if let Some(store) = node.shared().take_store() {
             // Fails if closing panics, which the log reports.
             let _ = spawn_blocking(move || store.close()).await;
         }
         info!("Mesh stopped node_id={}", node.name());
     }
+}
+
+async fn save_usage(node: Node) {
+    let save = move || {
+        if let Some(usage) = &node.shared().usage {
+            usage.save(&node.shared().clock, true);
+        }
+    };
+    // Fails if saving panics, which the log reports.
+    let _ = spawn_blocking(save).await;
 }
 
 /// Lets a leaf that sleeps hand in its writes, which a connected leaf would have done by now.

@@ -29,10 +29,10 @@ const V6_EXTRA_BYTES: u64 = 20;
 
 /// The traffic of one transport since its start. Clones share the count. The default counts nothing, which suits a hub.
 #[derive(Clone, Default)]
-pub struct TrafficMeter(Option<Arc<Mutex<MeterState>>>);
+pub struct TrafficMeter(Option<Arc<Mutex<TrafficCounts>>>);
 
 #[derive(Default)]
-struct MeterState {
+struct TrafficCounts {
     total: ByteCount,
     endpoints: EndpointCounters,
     bounces: Bounces,
@@ -48,7 +48,7 @@ impl TrafficMeter {
         Self(Some(Arc::default()))
     }
 
-    fn with<T: Default>(&self, change: impl FnOnce(&mut MeterState) -> T) -> T {
+    fn with<T: Default>(&self, change: impl FnOnce(&mut TrafficCounts) -> T) -> T {
         let state = self.0.as_ref().map(|state| state.lock().unwrap_or_else(PoisonError::into_inner));
         state.map(|mut state| change(&mut state)).unwrap_or_default()
     }

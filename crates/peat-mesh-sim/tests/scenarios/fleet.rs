@@ -16,6 +16,7 @@ mod shares;
 mod sleep;
 mod star;
 mod unsent;
+mod usage;
 mod verdict;
 
 use peat_mesh_core::NodeName;

@@ -2,20 +2,23 @@
 
 use std::collections::BTreeMap;
 
-use peat_mesh::checks::{parse_interval, print_duration};
+use peat_mesh::checks::{parse_budget, parse_interval, print_duration, print_size};
 use peat_mesh::{GroupChange, GroupPreview, GroupSettings};
 use serde::de::Error as _;
 use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::{Value, json};
 
-use crate::group::{GroupDifference, joined, sync_interval};
+use crate::group::{GroupDifference, data_budget, joined, sync_interval};
 
 /// The bodies for `PUT /groups/{group}`, by name, each with its [lists without items](WrittenGroup::blank_lists).
 pub(super) type DeclaredGroups = BTreeMap<String, (Vec<&'static str>, Value)>;
 
 /// A list that is missing keeps its value. `refuse` is an order and no state, so it is not here.
 #[derive(Default, Deserialize, Serialize)]
-#[serde(deny_unknown_fields, expecting = "an object with `own`, `read`, `write`, `peers` or `sync_interval`")]
+#[serde(
+    deny_unknown_fields,
+    expecting = "an object with `own`, `read`, `write`, `peers`, `sync_interval` or `data_budget`"
+)]
 pub(super) struct WrittenGroup {
     #[serde(default, deserialize_with = "named")]
     own: WrittenList,
@@ -28,6 +31,9 @@ pub(super) struct WrittenGroup {
     /// Left out if the file does not name it, because a node of version 0.5 refuses the field.
     #[serde(default, deserialize_with = "interval", skip_serializing_if = "Option::is_none")]
     sync_interval: Option<String>,
+    /// Left out in the same way, because a node of version 0.6 rejects the field.
+    #[serde(default, deserialize_with = "budget", skip_serializing_if = "Option::is_none")]
+    data_budget: Option<String>,
 }
 
 /// `Some(None)`: the file names the list, but has no items below it. That keeps its value, too.
@@ -38,12 +44,21 @@ fn named<'de, D: Deserializer<'de>>(deserializer: D) -> Result<WrittenList, D::E
 }
 
 /// In YAML 1.1, an unquoted `off` is the same as `false`.
-fn interval<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<String>, D::Error> {
-    let text = match Value::deserialize(deserializer)? {
+fn text_or_off<'de, D: Deserializer<'de>>(deserializer: D) -> Result<String, D::Error> {
+    Ok(match Value::deserialize(deserializer)? {
         Value::Bool(false) => "off".to_owned(),
         Value::String(text) => text,
         other => other.to_string(),
-    };
+    })
+}
+
+fn budget<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<String>, D::Error> {
+    let text = text_or_off(deserializer)?;
+    data_budget(&text).map(Some).map_err(|reason| D::Error::custom(format!("data_budget: {reason}")))
+}
+
+fn interval<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<String>, D::Error> {
+    let text = text_or_off(deserializer)?;
     sync_interval(&text).map(Some).map_err(|reason| D::Error::custom(format!("sync_interval: {reason}")))
 }
 
@@ -70,7 +85,7 @@ pub(super) fn fill_in_defaults(body: &mut Value) {
     for (key, default) in ["own", "read", "write", "peers"]
         .map(|list| (list, json!([])))
         .into_iter()
-        .chain([("sync_interval", json!("off"))])
+        .chain([("sync_interval", json!("off")), ("data_budget", json!("off"))])
     {
         if body[key].is_null() {
             body[key] = default;
@@ -94,7 +109,7 @@ pub(super) fn warnings(group: &str, blank_lists: &[&str], difference: &GroupDiff
 
 /// Returns a body as a change for the node in this process. Nobody is there to ask, so the file is the confirmation.
 pub(super) fn change(body: &Value) -> GroupChange {
-    let WrittenGroup { own, read, write, peers, sync_interval } =
+    let WrittenGroup { own, read, write, peers, sync_interval, data_budget } =
         WrittenGroup::deserialize(body).unwrap_or_default();
     let setters: [fn(GroupChange, String) -> GroupChange; 4] =
         [GroupChange::own, GroupChange::read, GroupChange::write, GroupChange::peers];
@@ -102,6 +117,10 @@ pub(super) fn change(body: &Value) -> GroupChange {
         setters.into_iter().zip([own, read, write, peers]).filter_map(|(set, list)| Some((set, list??)));
     let change =
         given.fold(GroupChange::default().confirm(true), |change, (set, list)| set(change, list.join(",")));
+    let change = data_budget
+        .and_then(|text| parse_budget(&text).ok())
+        .into_iter()
+        .fold(change, GroupChange::data_budget);
     sync_interval
         .and_then(|text| parse_interval(&text).ok())
         .into_iter()
@@ -112,7 +131,7 @@ pub(super) fn change(body: &Value) -> GroupChange {
 pub(super) fn difference(preview: GroupPreview) -> GroupDifference {
     let lists = |it: &GroupSettings| {
         json!({"own": it.own, "read": it.read, "write": it.write, "peers": it.peers, "former_own": it.former_own,
-            "former_write": it.former_write, "refused": it.refused,
+            "former_write": it.former_write, "refused": it.refused, "data_budget": it.data_budget.map(print_size),
             "sync_interval": it.sync_interval.map(|interval| print_duration(interval.as_millis() as u64))})
     };
     GroupDifference {

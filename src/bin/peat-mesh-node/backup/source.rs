@@ -37,6 +37,7 @@ pub(super) struct BackupSource {
     pub(super) revoked: Option<Vec<RevokedDevice>>,
     pub(super) members: Vec<String>,
     pub(super) member_notes: Vec<String>,
+    pub(super) member_budgets: Vec<String>,
     /// Why the node may lack documents, for people.
     pub(super) gaps: Vec<String>,
 }
@@ -66,6 +67,8 @@ struct SourceMember {
 #[derive(Default, Deserialize)]
 struct SourceRecords {
     records: Vec<String>,
+    #[serde(default)]
+    budgets: Vec<String>,
 }
 
 impl SourceMembers {
@@ -173,12 +176,13 @@ impl BackupSource {
         let notes = or_default::<SourceRecords>(client, "/members/notes").await;
         let unsaved = saved.as_ref().and(notes.as_ref()).err().filter(|_| is_listed);
         gaps.extend(unsaved.map(|error| format!("it has not sent its member list: {error}")));
-        let [members, member_notes] = [saved, notes].map(|it| it.unwrap_or_default().records);
+        let [saved, notes] = [saved, notes].map(Result::unwrap_or_default);
         Ok(Self {
             name: node.node_id,
             revoked: is_listed.then(|| revoked.collect()),
-            members,
-            member_notes,
+            members: saved.records,
+            member_notes: notes.records,
+            member_budgets: notes.budgets,
             gaps,
         })
     }

@@ -49,56 +49,11 @@ impl EnvReader<'_> {
 
     pub(super) fn bytes(&mut self, variable: &'static str, example: &'static str) -> Option<u64> {
         let text = self.text(variable)?;
-        let bytes = bytes(&text);
+        let bytes = peat_mesh::checks::parse_size(&text);
         if bytes.is_none() {
             let expected = "a number of bytes, with KB, MB, GB, TB, KiB, MiB, GiB or TiB";
             self.wrong(variable, format!("{text:?} is not {expected}"), example);
         }
         bytes
-    }
-}
-
-/// Parses a size such as `20GB`, `512MiB` or `1000000`.
-pub(super) fn bytes(text: &str) -> Option<u64> {
-    let end = text.find(|letter: char| !letter.is_ascii_digit()).unwrap_or(text.len());
-    let (number, unit) = text.split_at(end);
-    let unit: u64 = match unit.trim().to_ascii_lowercase().as_str() {
-        "" | "b" => 1,
-        "k" | "kb" => 1_000,
-        "m" | "mb" => 1_000_000,
-        "g" | "gb" => 1_000_000_000,
-        "t" | "tb" => 1_000_000_000_000,
-        "ki" | "kib" => 1 << 10,
-        "mi" | "mib" => 1 << 20,
-        "gi" | "gib" => 1 << 30,
-        "ti" | "tib" => 1 << 40,
-        _ => return None,
-    };
-    number.parse::<u64>().ok()?.checked_mul(unit)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn bytes_have_units_or_none() {
-        for (text, expected) in [
-            ("0", Some(0)),
-            ("1000", Some(1_000)),
-            ("5MB", Some(5_000_000)),
-            ("5 mib", Some(5 << 20)),
-            ("5Gi", Some(5 << 30)),
-            ("20GB", Some(20_000_000_000)),
-            ("16000000TiB", Some(16_000_000 << 40)),
-            ("99999999TiB", None),
-            ("", None),
-            ("MB", None),
-            ("-5", None),
-            ("1.5GB", None),
-            ("5 parsecs", None),
-        ] {
-            assert_eq!(bytes(text), expected, "{text:?}");
-        }
     }
 }

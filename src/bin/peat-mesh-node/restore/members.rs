@@ -47,6 +47,7 @@ pub(super) async fn restore(
             Err(error) => return Err(error),
         }
     }
+    added += restore_budgets(client, &backup.member_budgets).await?;
     if lost_groups > 0 {
         say!(
             "warning: the groups in the backup are of a secret that this node does not know. After a planned change of the \
@@ -57,6 +58,24 @@ pub(super) async fn restore(
         print(format!("Restored {} of the member list.\n", counted(added, "record")).as_bytes())?;
     }
     Ok(())
+}
+
+/// Returns how many records were new. Budgets have their own requests, because a node of version 0.6 rejects them.
+async fn restore_budgets(client: &Client, lines: &[String]) -> Result<u64, ClientError> {
+    let mut added = 0;
+    for records in lines.chunks(REQUEST_RECORDS_COUNT_MAX) {
+        match client.send_json(Method::POST, "/members/records", &json!({ "records": records })).await {
+            Ok(answer) => added += answer.json::<MergedRecords>().await?.added,
+            Err(ClientError::Refused { .. }) => {
+                say!(
+                    "warning: the data budgets of groups were not restored, because they need a hub with version 0.7 or newer"
+                );
+                break;
+            }
+            Err(error) => return Err(error),
+        }
+    }
+    Ok(added)
 }
 
 /// A node of version 0.5 would refuse a whole request for one note.

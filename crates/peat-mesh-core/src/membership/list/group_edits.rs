@@ -9,14 +9,15 @@ use crate::duration::check_interval;
 use crate::id::{EndpointId, NodeName, check_prefix};
 use crate::membership::group::{GroupPart, partitions};
 use crate::membership::group_note::{
-    AddressHash, HUBS_NOTE, HubsNote, INTERVAL_NOTE, NotedEdit, RIGHTS_NOTE, RemovalOrder, RightsNote,
-    note_subject,
+    AddressHash, BUDGET_NOTE, HUBS_NOTE, HubsNote, INTERVAL_NOTE, NotedEdit, RIGHTS_NOTE, RemovalOrder,
+    RightsNote, note_subject,
 };
 use crate::membership::group_record::{PLACE, group_subject};
 use crate::membership::{
     GROUP_HUBS_COUNT_MAX, Group, GroupEdit, GroupError, GroupFact, GroupNote, GroupRecord, derived_name,
 };
 use crate::scope::Collections;
+use crate::usage::budget;
 
 /// What an edit orders beside the new content of its group.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -65,6 +66,9 @@ impl MemberList {
         if let Some(interval) = edit.sync_interval {
             records.push(self.sign_interval(&group.name, interval, now_ms)?);
         }
+        if let Some(bytes) = edit.data_budget {
+            records.push(self.sign_budget(&group.name, bytes, now_ms)?);
+        }
         Ok(records)
     }
 
@@ -81,6 +85,9 @@ impl MemberList {
         let mut records = self.sign_group(&empty, &[], FurtherOrder::RemoveGroup, now_ms)?;
         if self.sync_interval(&old.name).is_some() {
             records.push(self.sign_interval(&old.name, None, now_ms)?);
+        }
+        if self.data_budget(&old.name).is_some() {
+            records.push(self.sign_budget(&old.name, None, now_ms)?);
         }
         Ok(records)
     }
@@ -104,6 +111,23 @@ impl MemberList {
     #[must_use]
     pub fn sync_interval(&self, group: &NodeName) -> Option<Duration> {
         self.interval_note(group)?.interval_ms().filter(|ms| *ms > 0).map(Duration::from_millis)
+    }
+
+    fn sign_budget(
+        &self,
+        group: &NodeName,
+        bytes: Option<u64>,
+        now_ms: u64,
+    ) -> Result<GroupRecord, GroupError> {
+        let bytes = bytes.map_or(Ok(0), budget::check).map_err(GroupError::Budget)?;
+        self.sign_edit(GroupFact::Note(GroupNote::Budget(group.clone(), bytes)), now_ms)
+    }
+
+    /// Returns the monthly data budget of each leaf in a group, in bytes.
+    #[must_use]
+    pub fn data_budget(&self, group: &NodeName) -> Option<u64> {
+        let GroupNote::Budget(_, bytes) = self.note(note_subject(BUDGET_NOTE, group))? else { return None };
+        Some(*bytes).filter(|bytes| *bytes > 0)
     }
 
     fn sign_group(

@@ -31,11 +31,31 @@ impl Engine {
         }
         self.note_confirmation();
         self.note_reach(now_ms);
+        self.send_health(now_ms);
+    }
+
+    /// Lets a new count of the data usage share a packet with the frames that this input has sent to the hub.
+    pub(super) fn send_usage_along(&mut self, now_ms: u64) {
+        if let Some(conn) = self.health.take_ride()
+            && self.sessions.get(&conn).is_some_and(|it| it.capabilities.has(Capabilities::USAGE))
+        {
+            self.health.offer_ride(now_ms);
+            self.send_health(now_ms);
+        }
+    }
+
+    fn send_health(&mut self, now_ms: u64) {
         if let Some((conn, health)) = self.health.take_due(now_ms) {
-            let reads_hosts =
-                self.sessions.get(&conn).is_some_and(|it| it.capabilities.has(Capabilities::HOSTS));
-            let health = if reads_hosts { health } else { Arc::new(health.for_version_0_5()) };
+            let capabilities = self.sessions.get(&conn).map(|it| it.capabilities).unwrap_or_default();
+            let health = if capabilities.has(Capabilities::USAGE) {
+                health
+            } else if capabilities.has(Capabilities::HOSTS) {
+                Arc::new(health.for_version_0_6())
+            } else {
+                Arc::new(health.for_version_0_5())
+            };
             self.say(now_ms, conn, &Frame::Hubs(HubFrame::Health(health)));
+            self.health.take_ride();
         }
     }
 

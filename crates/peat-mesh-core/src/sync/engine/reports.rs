@@ -247,8 +247,10 @@ impl Engine {
             if queued_bytes >= limits::SEND_WINDOW_BYTES / 4 {
                 return None;
             }
-            let copy = if session.capabilities.has(Capabilities::HOSTS) {
+            let copy = if session.capabilities.has(Capabilities::USAGE) {
                 LeafReport::clone
+            } else if session.capabilities.has(Capabilities::HOSTS) {
+                LeafReport::for_version_0_6
             } else if session.capabilities.has(Capabilities::HEALTH) {
                 LeafReport::for_version_0_5
             } else if session.capabilities.has(Capabilities::RECEIPTS) {

@@ -1,8 +1,11 @@
 //! When a leaf tells its hub how it is: at the start of a session, and after a change that an operator would notice.
+//!
+//! The data usage never causes a packet of its own. When it has grown noticeably, the health goes along with another frame.
 
 use std::sync::Arc;
 
 use crate::id::ConnId;
+use crate::usage::UsageReport;
 use crate::wire::{DeviceProblem, LeafHealth, SpaceUse};
 
 /// Shortest time between a frame and one with a new warning, or without an old one, in milliseconds.
@@ -13,6 +16,9 @@ const NEWS_EVERY_MS: u64 = 300_000;
 const STEP_PARTS: u64 = 16;
 /// Smaller changes of a size are never news, in bytes.
 const STEP_BYTES_MIN: u64 = 256 * 1024;
+/// The data usage has grown noticeably when it has grown by this part of the day's bytes, and by [`USAGE_STEP_BYTES_MIN`].
+const USAGE_STEP_PARTS: u64 = 32;
+const USAGE_STEP_BYTES_MIN: u64 = 4_096;
 
 #[derive(Debug, Default)]
 pub(crate) struct HealthSender {
@@ -21,6 +27,13 @@ pub(crate) struct HealthSender {
     /// What the hub has got over this connection, and when.
     sent: Option<(Arc<LeafHealth>, u64)>,
     due_ms: Option<u64>,
+    /// Whether the current input has sent another frame to the hub.
+    has_ride: bool,
+}
+
+fn has_grown(old: UsageReport, new: UsageReport) -> bool {
+    let step_bytes = (old.today.total() / USAGE_STEP_PARTS).max(USAGE_STEP_BYTES_MIN);
+    old.day != new.day || old.today.total().abs_diff(new.today.total()) >= step_bytes
 }
 
 fn has_moved(old: SpaceUse, new: SpaceUse) -> bool {
@@ -68,6 +81,25 @@ impl HealthSender {
             Some((sent, at_ms)) => pause_ms(sent, current).map(|pause_ms| at_ms + pause_ms),
             None => Some(0),
         });
+    }
+
+    pub(crate) fn note_frame(&mut self, conn: ConnId) {
+        self.has_ride |= self.hub == Some(conn);
+    }
+
+    /// Returns the connection to the hub if a frame was sent over it since the last call.
+    pub(crate) fn take_ride(&mut self) -> Option<ConnId> {
+        let has_ride = std::mem::take(&mut self.has_ride);
+        self.hub.filter(|_| has_ride)
+    }
+
+    /// Makes the health due now if the hub's count of the data usage is out of date.
+    pub(crate) fn offer_ride(&mut self, now_ms: u64) {
+        let Some(((sent, at_ms), current)) = self.sent.as_ref().zip(self.current.as_ref()) else { return };
+        let is_outdated = sent.usage.zip(current.usage).is_some_and(|(old, new)| has_grown(old, new));
+        if is_outdated && now_ms >= at_ms + WARNING_EVERY_MS {
+            self.due_ms = Some(now_ms);
+        }
     }
 
     pub(crate) fn next_wakeup(&self) -> Option<u64> {

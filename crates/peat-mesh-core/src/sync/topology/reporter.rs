@@ -310,11 +310,16 @@ impl LeafWatch {
     fn is_outdated(&self, now_ms: u64, reported: &LeafReport, seen: &LeafReport) -> bool {
         let Some(reported_ms) = self.reported_ms else { return true };
         let is_behind = seen.heard_ms() >= seen.in_sync_ms + BEHIND_MS_MIN;
+        let has_other_health = match (seen.health(), reported.health()) {
+            (Some(seen), Some(reported)) => seen.differs_from(reported),
+            (seen, reported) => seen != reported,
+        };
         seen.is_connected && now_ms >= next_turn(reported_ms, REPORT_EVERY_MS)
             || (seen.is_connected, &seen.version) != (reported.is_connected, &reported.version)
             || (seen.ahead, seen.warnings) != (reported.ahead, reported.warnings)
             || (&seen.lost_settings, &seen.receipt) != (&reported.lost_settings, &reported.receipt)
-            || (seen.health(), last_end(seen)) != (reported.health(), last_end(reported))
+            || has_other_health
+            || last_end(seen) != last_end(reported)
             || seen.address().is_some() != reported.address().is_some()
             || seen.clock_ahead_secs.is_some() != reported.clock_ahead_secs.is_some()
             || seen.is_in_sync != reported.is_in_sync && (seen.is_in_sync || is_behind)

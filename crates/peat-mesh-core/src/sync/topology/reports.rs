@@ -60,7 +60,12 @@ impl FleetReports {
     ) -> bool {
         // The hub that a leaf has left reports that later than the new one, but with an earlier contact.
         let rank = |it: &LeafReport| {
-            let newer_fields = [it.needs_version_0_4(), it.details.is_some(), it.needs_version_0_6()];
+            let newer_fields = [
+                it.needs_version_0_4(),
+                it.details.is_some(),
+                it.needs_version_0_6(),
+                it.needs_version_0_7(),
+            ];
             (it.contact_ms, !it.is_connected, it.hub.clone(), newer_fields)
         };
         let is_new = match self.known.report(report.key) {

@@ -21,6 +21,15 @@ fn ends_by_itself(warning: LeafWarning, leaf: &LeafStatus) -> bool {
     !leaf.is_connected && matches!(warning, LeafWarning::Outdated | LeafWarning::NotRenewed)
 }
 
+/// Returns whether a device has exceeded its data budget, or will at its usual rate. An inactive key has an outdated count.
+pub(crate) fn budget_reason(leaf: &LeafStatus) -> Option<&'static str> {
+    let (budget, usage) = leaf.data_budget.zip(leaf.data_usage).filter(|_| !leaf.is_inactive_key)?;
+    if usage.month?.total() > budget {
+        return Some("over_budget");
+    }
+    (usage.forecast_bytes? > budget).then_some("will_exceed_budget")
+}
+
 /// Returns each reason once. Being off is none, because many fleets are off at night.
 pub(super) fn reasons(leaf: &LeafStatus) -> impl Iterator<Item = String> {
     let found = [
@@ -32,7 +41,8 @@ pub(super) fn reasons(leaf: &LeafStatus) -> impl Iterator<Item = String> {
         ("wrong_clock", leaf.clock_ahead_secs.is_some_and(ClockStatus::is_wrong)),
         ("low_space", leaf.used_percent.is_some_and(|percent| percent >= LOW_SPACE_PERCENT)),
     ];
-    let found = found.into_iter().filter_map(|(name, applies)| applies.then_some(name));
+    let found =
+        found.into_iter().filter_map(|(name, applies)| applies.then_some(name)).chain(budget_reason(leaf));
     let reported =
         BTreeSet::from_iter(&leaf.problem_kinds).into_iter().map(|kind| format!("{OWN_REPORT}{kind}"));
     let warnings = leaf.warnings.iter().filter(|it| !ends_by_itself(**it, leaf)).map(|it| it.as_str());

@@ -3,7 +3,7 @@
 use std::cmp::Ordering;
 use std::time::Duration;
 
-use peat_mesh_runtime::{LeafState, LeafStatus, NodeName};
+use peat_mesh_runtime::{DataUsage, LeafState, LeafStatus, NodeName};
 
 use super::{attention, warning_names};
 use crate::error::ApiError;
@@ -20,7 +20,7 @@ enum FieldOrder {
 }
 
 /// The fields to sort by. "Never" is the longest time ago.
-const ORDERS: [(&str, FieldOrder); 20] = {
+const ORDERS: [(&str, FieldOrder); 23] = {
     use FieldOrder::{Other, Text};
     [
         ("name", Text(|leaf| Some(leaf.name.as_str()))),
@@ -34,6 +34,9 @@ const ORDERS: [(&str, FieldOrder); 20] = {
         ("waiting", Other(|a, b| a.documents_waiting.cmp(&b.documents_waiting))),
         ("bytes_sent", Other(|a, b| a.bytes_sent.cmp(&b.bytes_sent))),
         ("bytes_received", Other(|a, b| a.bytes_received.cmp(&b.bytes_received))),
+        ("usage_today", Other(|a, b| by_usage(a, b, |usage| Some(usage.today?.total())))),
+        ("usage_month", Other(|a, b| by_usage(a, b, |usage| Some(usage.month?.total())))),
+        ("usage_forecast_bytes", Other(|a, b| by_usage(a, b, |usage| usage.forecast_bytes))),
         ("version", Text(|leaf| leaf.version.as_deref())),
         ("clock_ahead_secs", Other(|a, b| a.clock_ahead_secs.cmp(&b.clock_ahead_secs))),
         ("ahead", Other(|a, b| a.ahead.cmp(&b.ahead))),
@@ -45,6 +48,11 @@ const ORDERS: [(&str, FieldOrder); 20] = {
         ("attention", Other(|a, b| attention::reasons(a).count().cmp(&attention::reasons(b).count()))),
     ]
 };
+
+/// An unknown usage is less than any other, so the reverse order begins with the devices that use the most.
+fn by_usage(a: &LeafStatus, b: &LeafStatus, bytes: fn(DataUsage) -> Option<u64>) -> Ordering {
+    a.data_usage.and_then(bytes).cmp(&b.data_usage.and_then(bytes))
+}
 
 fn by_age(a: Option<Duration>, b: Option<Duration>) -> Ordering {
     let secs = |age: Option<Duration>| age.map_or(u64::MAX, |age| age.as_secs());

@@ -60,6 +60,13 @@ impl GroupChange {
         self
     }
 
+    /// Sets how many bytes each leaf may [use](Node::data_usage) in a calendar month. `None` removes the budget. A budget only
+    /// makes hubs warn, and never cuts a device off.
+    pub fn data_budget(mut self, bytes: Option<u64>) -> Self {
+        self.edit.data_budget = Some(bytes);
+        self
+    }
+
     /// Sets whether the leaves remove what they may no longer read, with its files, as far as a hub proves to have it. That also covers
     /// rights that earlier changes have taken away, and needs [a confirmation](Self::confirm). Leaves before version 0.6 remove nothing.
     pub fn remove_data(mut self, removes_data: bool) -> Self {
@@ -260,6 +267,7 @@ impl Node {
         let before = list.listed_group(name).map(|group| GroupSettings::of(list, group));
         let mut after = GroupSettings::of(list, &group);
         after.sync_interval = edit.sync_interval.unwrap_or(after.sync_interval);
+        after.data_budget = edit.data_budget.unwrap_or(after.data_budget);
         let devices_count = places_in(list, name).count();
         let old = before.clone().unwrap_or_default();
         let wider = if list.is_in_use(&group.name) { gained(&old, &after) } else { Vec::new() };
@@ -269,6 +277,11 @@ impl Node {
         preview.warnings.extend(self.new_write_only(&old, &preview.after));
         if old.sync_interval != preview.after.sync_interval {
             preview.warnings.extend(self.sleep_warnings(list, name, &preview.after));
+        }
+        if preview.after.data_budget.is_some() && old.data_budget != preview.after.data_budget {
+            preview.warnings.extend(self.older_leaves(list, name, [0, 7]).map(|names| {
+                format!("these devices don't report their data usage until they have version 0.7: {names}")
+            }));
         }
         let mut refused = edit.refuse.iter().flat_map(|list| list.split(',')).map(str::trim);
         let is_present = |right: &&str| {
@@ -312,23 +325,23 @@ impl Node {
         let is_used = |name: &str| rights.clone().any(|right| ["*", name].contains(&collection_in(right)));
         let short = self.short_ttls(interval_ms, is_used).into_iter();
         let older = self
-            .older_leaves(list, group)
+            .older_leaves(list, group, [0, 6])
             .map(|names| format!("these devices stay connected until they have version 0.6: {names}"));
         short.map(|it| ttl_warning(it, interval_ms)).chain(older).collect()
     }
 
     /// Returns a warning about the leaves of a group that are too old to remove data.
     fn unable_to_remove(&self, list: &MemberList, group: &str) -> Option<String> {
-        self.older_leaves(list, group)
+        self.older_leaves(list, group, [0, 6])
             .map(|names| format!("these devices remove nothing until they have version 0.6: {names}"))
     }
 
-    /// Returns the first names of the leaves of a group that are older than version 0.6.
-    fn older_leaves(&self, list: &MemberList, group: &str) -> Option<String> {
+    /// Returns the first names of the leaves of a group that are older than a version.
+    fn older_leaves(&self, list: &MemberList, group: &str, version: [u32; 2]) -> Option<String> {
         let known = self.shared.fleet.borrow().known.clone();
         let reports = places_in(list, group).filter_map(|place| known.report(place.key));
         let older = BTreeSet::from_iter(
-            reports.filter(|it| is_before(it.version.as_str(), [0, 6])).map(|it| &it.name),
+            reports.filter(|it| is_before(it.version.as_str(), version)).map(|it| &it.name),
         );
         (!older.is_empty()).then(|| first_names(older))
     }

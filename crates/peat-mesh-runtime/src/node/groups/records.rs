@@ -1,6 +1,6 @@
 //! The whole member list as lines of text, for a backup and its restore.
 
-use peat_mesh_core::membership::{GroupFact, ListRecord, MemberKind, MemberList, RecordSource};
+use peat_mesh_core::membership::{Capabilities, GroupFact, ListRecord, MemberKind, MemberList, RecordSource};
 
 use crate::node::{MemberError, Node};
 
@@ -48,8 +48,20 @@ impl Node {
     /// # Errors
     /// When the caller is no admin.
     pub async fn member_notes(&self) -> Result<Vec<String>, MemberError> {
-        self.with_list(|_, list| {
-            Ok(list.group_records().filter(|it| it.is_note()).map(ToString::to_string).collect())
+        self.lines_that_need(Capabilities::GROUP_NOTES).await
+    }
+
+    /// Returns the lines of the member list with the data budgets of groups, which only version 0.7 and later restore.
+    ///
+    /// # Errors
+    /// When the caller is no admin.
+    pub async fn member_budgets(&self) -> Result<Vec<String>, MemberError> {
+        self.lines_that_need(Capabilities::BUDGETS).await
+    }
+
+    async fn lines_that_need(&self, capability: Capabilities) -> Result<Vec<String>, MemberError> {
+        self.with_list(move |_, list| {
+            Ok(list.group_records().filter(|it| it.needs() == capability).map(ToString::to_string).collect())
         })
         .await
     }

@@ -20,13 +20,13 @@ const HANDSHAKE_DATAGRAM_BYTES: u64 = 1_200;
 
 /// The payload in one direction, in bytes.
 #[derive(Debug, Clone, Copy)]
-struct Payload {
+struct PayloadBytes {
     v4: u64,
     v6: u64,
     relayed: u64,
 }
 
-impl Payload {
+impl PayloadBytes {
     fn total(self) -> u64 {
         self.v4 + self.v6 + self.relayed
     }
@@ -125,8 +125,8 @@ impl EndpointCounters {
             [out_v4, out_v6, out_relayed, in_v4, in_v6, in_relayed, in_count, logins, failures, _],
             relays_count,
         ) = self.take_counters();
-        let sent = Payload { v4: out_v4, v6: out_v6, relayed: out_relayed };
-        let received = Payload { v4: in_v4, v6: in_v6, relayed: in_relayed };
+        let sent = PayloadBytes { v4: out_v4, v6: out_v6, relayed: out_relayed };
+        let received = PayloadBytes { v4: in_v4, v6: in_v6, relayed: in_relayed };
         if in_v4 + in_v6 > 0 {
             self.uses_ipv6 = in_v6 > 0;
         }

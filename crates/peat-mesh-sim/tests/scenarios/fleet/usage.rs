@@ -1,0 +1,55 @@
+//! How the data usage of a leaf reaches the hubs.
+
+use peat_mesh_core::membership::Capabilities;
+use peat_mesh_core::usage::{ByteCount, UsageReport};
+use peat_mesh_core::wire::LeafHealth;
+use peat_mesh_sim::{FleetWorld, Site};
+
+use super::hubs::one_leaf;
+use super::settle;
+
+fn used(bytes: u64) -> LeafHealth {
+    let count = ByteCount { sent: bytes, received: 0 };
+    let usage = UsageReport { day: 20_000, today: count, month: count, daily_bytes: Some(0) };
+    LeafHealth { usage: Some(usage), own_interval_ms: Some(0), ..LeafHealth::default() }
+}
+
+fn known_bytes(fleet: &FleetWorld, hub: Site) -> Option<u64> {
+    Some(fleet.world.leaf_reports(hub)[0].health().unwrap().usage?.today.total())
+}
+
+#[test]
+fn usage_of_an_idle_leaf_reaches_all_hubs_only_along_with_other_frames() {
+    let (mut fleet, [leaf, own, other]) = one_leaf(1);
+    fleet.world.set_health(leaf, used(0));
+    fleet.world.run_for(1_000);
+    let mut reports_count = 0;
+    for step in 1..=360 {
+        fleet.world.reset_traffic();
+        fleet.world.set_health(leaf, used(step * 10_000));
+        fleet.world.run_for(5_000);
+        let traffic = fleet.world.traffic();
+        let [all, health] = [traffic.of(leaf)[0].frames, traffic.kind("health").frames];
+        assert!(health == 0 || all > health, "the health was sent alone in step {step}");
+        reports_count += traffic.kind("fleet").frames;
+    }
+    assert!(reports_count <= 31, "hubs report once a minute, but there were {reports_count} reports");
+    for hub in [own, other] {
+        // An idle leaf compares its documents every five minutes.
+        assert!(known_bytes(&fleet, hub) >= Some((360 - 7 * 12) * 10_000));
+    }
+}
+
+#[test]
+fn hub_of_version_0_6_gets_the_health_without_the_usage() {
+    let (mut fleet, [leaf, own, other]) = one_leaf(1);
+    fleet.world.set_capabilities(other, Capabilities::VERSION_0_6);
+    fleet.world.set_health(leaf, used(7));
+    settle(&mut fleet);
+    assert_eq!([own, other].map(|hub| known_bytes(&fleet, hub)), [Some(7), None]);
+    assert_eq!(fleet.world.leaf_reports(own)[0].health(), Some(&used(7)));
+    fleet.world.crash(own);
+    fleet.world.run_for(super::SETTLE_MS);
+    assert_eq!(fleet.world.leaf_reports(other)[0].hub.as_str(), fleet.world.name(other));
+    assert_eq!(known_bytes(&fleet, other), None);
+}
