@@ -101,7 +101,11 @@ impl LabNode {
 
     /// Connects to the node in a namespace, also after it was restarted.
     pub fn reach(space: &Space) -> std::io::Result<Http> {
-        Http::over(space.connect(BROKER)?)
+        let stream = space.connect(BROKER)?;
+        let http = Http::over(stream.try_clone()?)?;
+        // A response can wait for a file that crosses a slow link.
+        stream.set_read_timeout(Some(PATIENCE))?;
+        Ok(http)
     }
 
     pub fn get(&self, path: &str) -> Value {
