@@ -51,7 +51,8 @@ pub fn count_of_a_leaf_matches_its_interface(lab: &Lab) {
     let invite = invite.wrapper(&["ip", "netns", "exec", &depot.space.name]);
     let cases = [("direct", &direct, entry, ""), ("relayed", &relayed, "hub@relay".to_owned(), RELAY)];
     let leaves = cases.map(|(name, machine, entry, relays)| {
-        let invitation = invite.clone().arguments(&["invite", name, "--own", "notes"]).run().out;
+        let invitation =
+            invite.clone().arguments(&["invite", name, "--own", "notes", "--peer", &entry]).run().out;
         let setup = machine.knowing(&[entry]).set("PEAT_FORMATION_SECRET", &invitation);
         (
             name,

@@ -277,6 +277,17 @@ fn report() -> LeafReport {
 }
 
 #[test]
+fn usage_adds_few_bytes_to_the_health_of_a_leaf() {
+    let count = |bytes| crate::usage::ByteCount { sent: bytes, received: bytes + 1 };
+    let (today, month) = (count(3_000_000), count(90_000_000));
+    let usage = Some(crate::usage::UsageReport { day: 20_819, today, month, daily_bytes: Some(0) });
+    let new = LeafHealth { usage, own_interval_ms: Some(900_000), ..LeafHealth::default() };
+    let [old, new] = [new.for_version_0_6(), new].map(|it| Frame::Hubs(HubFrame::Health(it.into())));
+    assert!(new.encode().len() <= old.encode().len() + 24);
+    assert_eq!(decode(&new.encode()), Ok(Some(new)));
+}
+
+#[test]
 fn scope_names_a_prefix_as_its_collection() {
     let scope = |text| {
         let send = Collections::parse_with_partitions(text).unwrap();

@@ -57,7 +57,7 @@ function collections(names) {
 }
 
 /** @param {import("./states.js").Usage} usage */
-const data = usage => usage && html`${size(usage.bytes)} <span class="faint">(${size(usage.sent_bytes)} sent, ${size(usage.received_bytes)} received)</span>`;
+const data = usage => usage && html`${size(usage.bytes)}<div class="faint">${size(usage.sent_bytes)} sent, ${size(usage.received_bytes)} received</div>`;
 
 /** @param {Leaf} device */
 function budget({ data_budget_bytes: bytes_max, usage_month: month }) {

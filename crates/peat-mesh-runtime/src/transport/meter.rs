@@ -4,11 +4,13 @@
 //! - `socket` counts the sockets that this node opens besides those. **Every new socket must be counted.**
 //! - `relay` estimates what TCP and TLS add on the way to a relay, because iroh doesn't expose that connection.
 //! - `icmp` adds the error messages that come back when a hub is down.
+//! - `system` reads the counters of the operating system that correct these numbers.
 
 mod endpoints;
 mod icmp;
 mod relay;
 mod socket;
+mod system;
 
 use std::fmt;
 use std::net::SocketAddr;
@@ -21,6 +23,7 @@ use peat_mesh_core::usage::ByteCount;
 use self::endpoints::EndpointCounters;
 use self::icmp::Bounces;
 pub(super) use self::relay::RelayEvent;
+use self::system::SystemCounters;
 
 /// Size of the IPv4 and UDP headers, in bytes.
 const UDP_V4_HEADER_BYTES: u64 = 28;
@@ -36,6 +39,7 @@ struct TrafficCounts {
     total: ByteCount,
     endpoints: EndpointCounters,
     bounces: Bounces,
+    system: SystemCounters,
 }
 
 fn udp_header_bytes(peer: SocketAddr) -> u64 {
@@ -45,7 +49,8 @@ fn udp_header_bytes(peer: SocketAddr) -> u64 {
 impl TrafficMeter {
     /// Returns a meter that counts.
     pub(crate) fn new() -> Self {
-        Self(Some(Arc::default()))
+        let counts = TrafficCounts { system: SystemCounters::read(), ..TrafficCounts::default() };
+        Self(Some(Arc::new(Mutex::new(counts))))
     }
 
     fn with<T: Default>(&self, change: impl FnOnce(&mut TrafficCounts) -> T) -> T {
@@ -85,8 +90,9 @@ impl TrafficMeter {
     #[must_use]
     pub fn total(&self) -> ByteCount {
         self.with(|state| {
-            state.total += state.endpoints.take_new(&mut state.bounces);
-            state.total.received += state.bounces.take_new();
+            let system = state.system.take_new();
+            state.total += state.endpoints.take_new(system.unrouted_counts, &mut state.bounces);
+            state.total.received += state.bounces.attribute(system.bounced_count);
             state.total
         })
     }

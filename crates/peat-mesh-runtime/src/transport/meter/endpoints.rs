@@ -17,6 +17,8 @@ use crate::transport::traffic::{Datagrams, LeafTraffic};
 
 /// Size of the datagrams of a handshake, in bytes.
 const HANDSHAKE_DATAGRAM_BYTES: u64 = 1_200;
+/// Largest datagram that QUIC sends, in bytes.
+const DATAGRAM_BYTES_MAX: u64 = 1_452;
 
 /// The payload in one direction, in bytes.
 #[derive(Debug, Clone, Copy)]
@@ -39,6 +41,19 @@ impl PayloadBytes {
             count: count + (self.relayed - bytes).div_ceil(HANDSHAKE_DATAGRAM_BYTES),
             bytes: self.relayed,
         }
+    }
+
+    /// Leaves out what has never left the machine: iroh counts a datagram even if there is no route for it, as in a dead zone.
+    /// Returns how many of `count` direct datagrams remain.
+    fn drop_unrouted(&mut self, mut count: u64, unrouted_counts: [u64; 2], received: Self) -> u64 {
+        let families = [(&mut self.v4, received.v4), (&mut self.v6, received.v6)];
+        for ((sent_bytes, received_bytes), unrouted_count) in families.into_iter().zip(unrouted_counts) {
+            if *sent_bytes > 0 && received_bytes == 0 && unrouted_count > 0 {
+                (*sent_bytes, count) = (0, count.saturating_sub(unrouted_count));
+            }
+        }
+        let bytes = self.v4 + self.v6;
+        count.min(bytes).max(bytes.div_ceil(DATAGRAM_BYTES_MAX))
     }
 
     /// Returns the size of the direct payload with the headers of this many datagrams, in bytes.
@@ -116,8 +131,8 @@ impl EndpointCounters {
         (new, relays_count)
     }
 
-    /// Returns the IP bytes since the last call.
-    pub(super) fn take_new(&mut self, bounces: &mut Bounces) -> ByteCount {
+    /// Returns the IP bytes since the last call. `unrouted_counts` are the datagrams for which the system had no route meanwhile.
+    pub(super) fn take_new(&mut self, unrouted_counts: [u64; 2], bounces: &mut Bounces) -> ByteCount {
         let now = self.connections.datagrams();
         let [connections_out, connections_in] = [0, 1].map(|way| now[way].since(self.counted[way]));
         self.counted = [0, 1].map(|way| self.counted[way].max(now[way]));
@@ -125,7 +140,7 @@ impl EndpointCounters {
             [out_v4, out_v6, out_relayed, in_v4, in_v6, in_relayed, in_count, logins, failures, _],
             relays_count,
         ) = self.take_counters();
-        let sent = PayloadBytes { v4: out_v4, v6: out_v6, relayed: out_relayed };
+        let mut sent = PayloadBytes { v4: out_v4, v6: out_v6, relayed: out_relayed };
         let received = PayloadBytes { v4: in_v4, v6: in_v6, relayed: in_relayed };
         if in_v4 + in_v6 > 0 {
             self.uses_ipv6 = in_v6 > 0;
@@ -138,13 +153,14 @@ impl EndpointCounters {
             connections_out.count + other_bytes.div_ceil(HANDSHAKE_DATAGRAM_BYTES).max(answers_count);
         let (relayed_out, relayed_in) =
             (sent.relayed_datagrams(connections_out), received.relayed_datagrams(connections_in));
-        let direct_out_count = out_count.saturating_sub(relayed_out.count);
+        let direct_out_count =
+            sent.drop_unrouted(out_count.saturating_sub(relayed_out.count), unrouted_counts, received);
         let direct_in_count = in_count.saturating_sub(relayed_in.count);
         let mut bytes = ByteCount {
             sent: sent.direct_bytes(direct_out_count),
             received: received.direct_bytes(direct_in_count),
         };
-        bounces.sent(direct_out_count, bytes.sent, out_v6 > out_v4);
+        bounces.sent(direct_out_count, bytes.sent, sent.v6 > sent.v4);
         bounces.answered(direct_in_count);
 
         let pings_count = self.take_pings(relays_count, out_relayed + in_relayed > 0);

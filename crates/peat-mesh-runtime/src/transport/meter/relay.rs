@@ -17,10 +17,12 @@ const TCP_V4_HEADER_BYTES: u64 = 52;
 const MESSAGE_BYTES: u64 = 58;
 /// A WebSocket client adds a mask of this many bytes to each message.
 const MASK_BYTES: u64 = 4;
+/// A relay sends the WebSocket header of each message in a TCP segment and a TLS record of its own. That record adds this many bytes.
+const RECORD_BYTES: u64 = 22;
 /// Size of a ping or its response, in bytes.
 const PING_BYTES: u64 = 33;
 /// The handshakes of TCP, TLS and WebSocket, the login, a first ping, and the end of the connection, in bytes of TCP payload.
-const LOGIN_BYTES: [u64; 2] = [900, 1_100];
+const LOGIN_BYTES: [u64; 2] = [1_000, 1_400];
 /// The segments of these in each direction.
 const LOGIN_SEGMENTS_COUNT: u64 = 8;
 /// A dial that gets no answer sends this many segments in the time that iroh gives it.
@@ -28,7 +30,7 @@ const DIAL_SEGMENTS_COUNT: u64 = 2;
 /// What the first segment of a connection has in further TCP options, in bytes.
 const DIAL_OPTIONS_BYTES: u64 = 8;
 /// For 100 messages, the receiver sends about this many acknowledgments that don't ride on a message of its own.
-const ACKS_PERCENT: u64 = 50;
+const ACKS_PERCENT: u64 = 90;
 
 /// Something that causes traffic between this node and a relay.
 #[derive(Debug, Clone, Copy)]
@@ -61,7 +63,10 @@ impl RelayEvent {
                         + own.count * (MESSAGE_BYTES + header_bytes)
                         + other.count * header_bytes * ACKS_PERCENT / 100
                 };
-                [one_way(sent, received) + sent.count * MASK_BYTES, one_way(received, sent)]
+                [
+                    one_way(sent, received) + sent.count * MASK_BYTES,
+                    one_way(received, sent) + received.count * (RECORD_BYTES + header_bytes),
+                ]
             }
         };
         ByteCount { sent, received }
