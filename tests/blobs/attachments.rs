@@ -3,6 +3,7 @@
 mod acks;
 mod between;
 mod devices;
+mod failures;
 mod keeping;
 mod leaf_space;
 mod leaves;
@@ -10,6 +11,7 @@ mod many;
 mod races;
 mod replicas;
 mod risks;
+mod second_hub;
 
 use peat_mesh_testing::{Process, Setup};
 use serde_json::{Value, json};

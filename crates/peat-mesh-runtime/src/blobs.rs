@@ -50,6 +50,7 @@ mod quota;
 mod read;
 mod recovery;
 mod safety;
+mod sending;
 mod serve;
 mod stored;
 mod throttle;

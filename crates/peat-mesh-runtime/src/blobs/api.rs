@@ -159,7 +159,7 @@ pub struct BlobRisks {
 pub struct UndeliveredBlobs {
     /// Blobs that the hub is going to fetch, or that the leaf has not offered yet.
     pub pending: u64,
-    /// Blobs that the hub cannot store, usually for lack of space. The leaf keeps them.
+    /// Blobs that the hub has no space for, or whose transfer keeps failing. The leaf keeps them.
     pub refused: u64,
     /// Blobs that no document of the hub references. Garbage collection applies to them.
     pub unwanted: u64,

@@ -94,15 +94,10 @@ impl BlobStore {
             }
         };
         if !removal.is_hub_silent {
-            let time = allowance(ANSWER_WITHIN, self.slowest_round_trip());
+            let time = allowance(ANSWER_WITHIN, self.fetcher.providers.slowest_round_trip());
             removal.is_hub_silent = tokio::time::timeout(time, answered).await.is_err();
         }
         removal.undelivered.extend(offered.iter().copied().filter(|hash| self.awaits_hub(*hash)));
-    }
-
-    /// Returns the longest round-trip time to a connected peer that is not a leaf; zero without one.
-    pub(crate) fn slowest_round_trip(&self) -> Duration {
-        self.fetcher.providers.slowest_round_trip()
     }
 
     /// Returns whether this leaf must keep a blob for its hub.

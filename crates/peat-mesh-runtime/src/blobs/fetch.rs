@@ -3,39 +3,46 @@
 //! - `job`: the running fetches, and why each one runs.
 //! - `run`: the task of one fetch. It asks peers, feeds `transfer`, and carries out its orders.
 //! - `transfer`: the state machine of one attempt, without I/O. `plan` has its ranges, and `provider` its peers.
+//! - `pause`: the wait between two attempts. `retries` has its length.
+//! - `permits`: how many blobs arrive at the same time.
 //! - `charging`: counts the blob for the share of a leaf.
 //! - `request`: downloads one part from one provider.
 //! - `repair`: replaces the corrupt parts of a blob.
 
 mod charging;
 mod job;
+mod pause;
+mod permits;
 mod plan;
 mod provider;
 mod repair;
 mod request;
+mod retries;
 mod run;
 mod transfer;
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use peat_mesh_core::EndpointId;
 use tokio::sync::Semaphore;
 use tracing::warn;
 
 pub(super) use self::job::{BlobFetch, FetchEnd, FetchHandle, FetchReason, Here, Jobs};
+use self::permits::FetchPermits;
+use self::retries::FetchRetries;
 pub(super) use self::run::run;
 use super::api::{BlobError, BlobHash, BlobState};
 use super::claims::Claims;
 use super::find::{CopyOrder, CopyState};
 use super::holders::Holders;
 use super::providers::{ProviderConnections, Providers};
+use super::sending::RunningResponses;
 use super::stored::{PINNED, StoredBlobs, WANTED, tag};
 use super::throttle::Throttle;
 use crate::sleep::SleepHandle;
 
-/// Blobs that are fetched at the same time; further fetches wait. As many again are fetched for replicas.
-const FETCHES_COUNT_MAX: usize = 8;
 /// With this many running and waiting fetches, a write cannot start another one.
 const ORDERED_FETCHES_COUNT_MAX: usize = 1024;
 /// How long the reply to an order waits for the fetch, in milliseconds.
@@ -55,10 +62,9 @@ pub(super) struct Fetcher {
     /// Whether this node hands over its blobs before it stops.
     pub(super) is_stopping: AtomicBool,
     throttle: Arc<Throttle>,
-    /// Permits to receive a blob.
-    permits: Arc<Semaphore>,
-    /// Permits to receive a blob that a replica or a write waits for. Slow transfers from other peers must not hold these up.
-    replica_permits: Arc<Semaphore>,
+    permits: FetchPermits,
+    retries: Mutex<FetchRetries>,
+    pub(super) responses: RunningResponses,
     /// Permits to wait with the reply to an order.
     orders: Semaphore,
     /// Bytes received since the start.
@@ -84,12 +90,23 @@ impl Fetcher {
             holders: Holders::default(),
             is_stopping: AtomicBool::new(false),
             throttle: Arc::new(throttle),
-            permits: Arc::new(Semaphore::new(FETCHES_COUNT_MAX)),
-            replica_permits: Arc::new(Semaphore::new(FETCHES_COUNT_MAX)),
+            permits: FetchPermits::new(),
+            retries: Mutex::default(),
+            responses: RunningResponses::default(),
             orders: Semaphore::new(WAITING_ORDERS_COUNT_MAX),
             received_bytes: AtomicU64::new(0),
             repaired: AtomicU64::new(0),
         }
+    }
+
+    pub(super) fn retries(&self) -> MutexGuard<'_, FetchRetries> {
+        self.retries.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Returns whether a peer that connects again should be asked again for all missing blobs. A leaf that sleeps connects all the
+    /// time, and a hub learns of new blobs from the offers of its leaves.
+    pub(super) fn is_return_news(&self, peer: EndpointId) -> bool {
+        self.sleep.view().is_none() && self.providers.all().iter().any(|provider| provider.peer == peer)
     }
 
     /// Returns the size of a blob that is complete on this node, and not known to be corrupt.
@@ -103,6 +120,7 @@ impl Fetcher {
         if !matches!(state, BlobState::Complete { .. }) {
             self.stored.files.set_tag(&tag(WANTED, hash), hash.0).await?;
             self.stored.files.sync_index().await?;
+            self.retries().forget(hash);
             self.jobs.join(hash, FetchReason::Background).await?.job.call_hub(self.sleep.need_hub());
         }
         Ok(state)

@@ -131,12 +131,17 @@ impl ServedBlobs {
             drop(send.reset(VarInt::from_u32(NOT_TO_BE_HAD)));
             return Ok(());
         }
-        let busy = Busy::new(&self);
-        match self.send(&connection, hash, chunks, &mut send).await {
+        let responding = async {
+            let busy = Busy::new(&self);
+            self.send(&connection, hash, chunks, &mut send).await?;
+            drop((busy, send.finish()));
+            // The connection is not idle while QUIC delivers the rest.
+            unless_stalled(STALL, || LinkProgress::sent(&connection), send.stopped()).await;
+            Ok(())
+        };
+        let responded = self.fetcher.responses.run(responding).await;
+        match responded.unwrap_or_else(|| Err("documents go first during a stop".to_owned())) {
             Ok(()) => {
-                drop((busy, send.finish()));
-                // The connection is not idle while QUIC delivers the rest.
-                unless_stalled(STALL, || LinkProgress::sent(&connection), send.stopped()).await;
                 if access.is_none() && self.fetcher.holders.of(hash).is_none() {
                     self.fetcher.holders.doubt(hash, Some(from));
                 }

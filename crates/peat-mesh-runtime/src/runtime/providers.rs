@@ -17,7 +17,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::probes::NodeProbes;
 use crate::blobs::api::BlobHash;
-use crate::blobs::{BlobStart, BlobStore, LeafAccess, MissingDocuments, Provider, Providers, sender};
+use crate::blobs::{BlobStart, LeafAccess, MissingDocuments, Provider, Providers, sender};
 use crate::config::Config;
 use crate::error::SyncError;
 use crate::node::Node;
@@ -165,8 +165,7 @@ async fn why_behind(node: Node) -> Option<String> {
     }
     let begun_ms = node.uptime().as_millis() as u64;
     let before = node.shared().peers.borrow().clone();
-    let slowest = node.shared().blob_store.as_ref().map_or(Duration::ZERO, BlobStore::slowest_round_trip);
-    match node.wait_for_connected(Instant::now() + allowance(IN_SYNC_WITHIN, slowest)).await {
+    match node.wait_for_connected(Instant::now() + allowance(IN_SYNC_WITHIN, node.round_trip())).await {
         Ok(_) => return None,
         Err(SyncError::Late(status)) if status.documents.is_some() => {}
         Err(error) => return Some(error.to_string()),

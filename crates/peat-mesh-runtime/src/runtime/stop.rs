@@ -43,6 +43,9 @@ impl NodeTasks {
             error!("The HTTP server did not stop in time and is aborted");
         }
         servers.shutdown().await;
+        if let Some(safety) = &node.shared().blob_safety {
+            safety.put_documents_first();
+        }
         last_sync(node).await;
         self.collector.shutdown().await;
         self.safety.shutdown().await;

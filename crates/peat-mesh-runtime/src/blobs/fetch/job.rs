@@ -109,7 +109,8 @@ struct FetchReasons {
     passing: usize,
     /// The range in bytes that each reader waits for. `None` is a reader that still waits for the size.
     readers: HashMap<u64, Option<Range<u64>>>,
-    next_reader: u64,
+    /// How often a client or a peer has asked for the blob. Also numbers the readers.
+    demands_count: u64,
     /// Keeps a leaf with a sync interval connected until an attempt with its hub has ended.
     need: Option<HubNeed>,
     ended: bool,
@@ -157,23 +158,17 @@ impl BlobFetch {
         if wants.ended {
             return None;
         }
-        let reader = wants.next_reader;
+        let reader = wants.demands_count;
+        wants.demands_count += u64::from(!matches!(want, FetchReason::Document { .. }));
         match want {
             FetchReason::Background => wants.background = true,
             FetchReason::Document { bytes_max } => {
                 (wants.document, wants.document_bytes_max) = (true, bytes_max);
                 (wants.is_set_aside, wants.is_too_large) = (false, false);
             }
-            FetchReason::Replica => {
-                // Ends the wait between two attempts, as a new reader does.
-                wants.next_reader += 1;
-                wants.replica = true;
-            }
+            FetchReason::Replica => wants.replica = true,
             FetchReason::Passing => wants.passing += 1,
-            FetchReason::BlobReader => {
-                wants.next_reader += 1;
-                wants.readers.insert(reader, None);
-            }
+            FetchReason::BlobReader => _ = wants.readers.insert(reader, None),
         }
         drop(wants);
         self.changed.notify_one();
@@ -242,7 +237,19 @@ impl BlobFetch {
 
     /// Waits until the fetch ends, or its next attempt fails.
     pub(in crate::blobs) async fn attempt_end(&self) -> FetchEnd {
-        let (mut here, mut failed) = (self.here.subscribe(), self.failed.subscribe());
+        self.end_or_failure(self.failed.subscribe()).await
+    }
+
+    /// Ends the wait between two attempts, and then works like [`BlobFetch::attempt_end`].
+    pub(in crate::blobs) async fn try_again(&self) -> FetchEnd {
+        let failed = self.failed.subscribe();
+        self.wants().demands_count += 1;
+        self.changed.notify_one();
+        self.end_or_failure(failed).await
+    }
+
+    async fn end_or_failure(&self, mut failed: watch::Receiver<Option<FetchEnd>>) -> FetchEnd {
+        let mut here = self.here.subscribe();
         let end = tokio::select! {
             here = here.wait_for(|here| here.end.is_some()) => here.ok().and_then(|here| here.end.clone()),
             _ = failed.changed() => failed.borrow().clone(),
@@ -256,15 +263,14 @@ impl BlobFetch {
         wants.need = need.filter(|_| !wants.ended);
     }
 
-    /// Ends the wait between two attempts, as a new reader does.
-    pub(in crate::blobs) fn try_again(&self) {
-        self.wants().next_reader += 1;
-        self.changed.notify_one();
+    /// Returns whether a client of this leaf waits for an attempt with a hub.
+    pub(super) fn needs_hub(&self) -> bool {
+        self.wants().need.is_some()
     }
 
-    /// Returns how many readers the fetch has had.
-    pub(super) fn readers_count(&self) -> u64 {
-        self.wants().next_reader
+    /// Returns how often the blob was asked for, other than by a document. Each time ends the wait between two attempts.
+    pub(super) fn demands_count(&self) -> u64 {
+        self.wants().demands_count
     }
 
     pub(super) fn is_read(&self) -> bool {

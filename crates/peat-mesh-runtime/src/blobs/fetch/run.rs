@@ -3,7 +3,6 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures_util::StreamExt;
@@ -11,7 +10,7 @@ use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
 use iroh::endpoint::RecvStream;
 use peat_mesh_core::EndpointId;
-use tokio::sync::{AcquireError, OwnedSemaphorePermit, mpsc};
+use tokio::sync::mpsc;
 use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::Instant;
 use tracing::{debug, info};
@@ -19,16 +18,22 @@ use tracing::{debug, info};
 use super::Fetcher;
 use super::charging::AttemptCharge;
 use super::job::{BlobFetch, FetchEnd, READABLE_BYTES};
+use super::pause::FetchPause;
+use super::permits::{FetchPermit, PendingPermit, PermitQueue};
 use super::plan::{FetchPlan, NextPart, PartId};
+use super::provider::ProviderState;
 use super::request::{PartDone, PartOutcome, PartProgress, PartRequest};
+use super::retries::FailedAttempt;
 use super::transfer::{BOUNDARIES_COUNT_MAX, BlobTransfer, TransferOrder};
 use crate::blobs::api::{BlobError, BlobHash, FetchStep};
+use crate::blobs::chunks;
 use crate::blobs::files::ChunkRanges;
 use crate::blobs::find::{AskedPeer, Availability, HOPS_COUNT_MAX};
 use crate::blobs::quota::{Reservation, SpaceNeed};
 use crate::blobs::stored::{PARTIAL, StoredBlobs, tag};
+use crate::patience::allowance;
 
-/// An attempt that can still succeed ends after this time without data.
+/// An attempt that can still succeed ends after this time without data, plus some round trips.
 const PATIENCE: Duration = Duration::from_secs(30);
 /// How long a read waits for peers that are expected to connect.
 const PEERS: Duration = Duration::from_secs(30);
@@ -38,9 +43,8 @@ const PEERS_EVERY: Duration = Duration::from_millis(100);
 const LOOK_AGAIN: Duration = Duration::from_secs(2);
 /// Interval of the queries during a transfer.
 const LOOK_FOR_MORE: Duration = Duration::from_secs(10);
-/// First wait between two attempts in the background, in seconds. It doubles each time, up to [`WAIT_SECS_MAX`].
-const WAIT_SECS: u64 = 1;
-const WAIT_SECS_MAX: u64 = 30;
+/// A leaf is slow from this round-trip time on.
+const SLOW_LEAF_RTT: Duration = Duration::from_millis(100);
 /// Capacity of the channels to the task.
 const EVENTS_COUNT_MAX: usize = 64;
 /// Data is synced to disk each time this many bytes have arrived.
@@ -78,12 +82,19 @@ struct AskedPeers {
     unanswered: BTreeSet<EndpointId>,
     /// The peers that were connected at the last query.
     connected: BTreeSet<EndpointId>,
+    /// The peers that were connected at any query of this attempt.
+    in_attempt: BTreeSet<EndpointId>,
+    /// The peer that was known to have the blob at the last query.
+    holder: Option<EndpointId>,
 }
 
 impl Drop for FetchTask {
     fn drop(&mut self) {
         let broken = || FetchEnd::Interrupted { reason: "the fetch task ended unexpectedly".to_owned() };
         self.job.end(self.end.take().unwrap_or_else(broken));
+        if self.job.here.borrow().end != Some(FetchEnd::SetAside) {
+            self.fetcher.retries().forget(self.job.hash);
+        }
         self.fetcher.jobs.remove(&self.job);
     }
 }
@@ -97,11 +108,14 @@ impl FetchTask {
             Ok(held) => held,
             Err(error) => return FetchEnd::of(error),
         };
-        let mut wait_secs = WAIT_SECS;
+        if !self.finish_earlier_pause().await {
+            return FetchEnd::NotWanted;
+        }
         loop {
-            let begun = Instant::now();
+            let written_bytes = self.written.bytes;
             let end = FetchAttempt::new(self).run().await;
-            if let Some(bytes) = self.lacked_bytes.take()
+            let lacked_bytes = self.lacked_bytes.take();
+            if let Some(bytes) = lacked_bytes
                 && self.fetcher.stored.make_room(SpaceNeed::of(bytes), false).await
             {
                 continue;
@@ -112,53 +126,55 @@ impl FetchTask {
             if !self.asked.connected.is_empty() {
                 self.job.call_hub(None);
             }
-            if self.progress_at > begun {
-                wait_secs = WAIT_SECS;
-            }
-            if !self.wait(end, wait_secs).await {
+            self.record_failure(end.clone(), self.written.bytes > written_bytes).await;
+            let pause = FetchPause {
+                fetcher: &self.fetcher,
+                job: &self.job,
+                demands_count: self.job.demands_count(),
+                peers: self.asked.connected.clone(),
+                // Without a reservation, it is the reserve of the disk that is lacking.
+                lacked_bytes: lacked_bytes.or((end == FetchEnd::Full).then_some(0)),
+            };
+            if !pause.wait(end).await {
                 return FetchEnd::NotWanted;
             }
-            wait_secs = (wait_secs * 2).min(WAIT_SECS_MAX);
         }
     }
 
-    /// Waits before the next attempt, or until other peers connect or a client reads the blob. Returns `false` if no task wants
-    /// the blob any longer.
-    async fn wait(&self, end: FetchEnd, secs: u64) -> bool {
-        let readers = self.job.readers_count();
-        self.job.failed.send_replace(Some(end.clone()));
-        let reason = end.error(self.job.hash).to_string();
-        self.job.progress.send_modify(|progress| {
-            progress.step = FetchStep::Waiting { reason };
-            progress.from.clear();
-        });
-        // Other blobs wait for a slot, so this one waits for the longest time.
-        let is_crowded = self.fetcher.jobs.is_crowded.load(Ordering::Relaxed);
-        let secs = if is_crowded && !self.job.is_background() { WAIT_SECS_MAX } else { secs };
-        for _ in 0..secs {
-            tokio::select! {
-                () = tokio::time::sleep(Duration::from_secs(1)) => {}
-                () = self.job.changed.notified() => {}
-            }
-            if self.job.end_unwanted() {
-                return false;
-            }
-            if self.has_other_peers() || self.job.readers_count() != readers {
-                break;
-            }
-        }
-        true
+    /// Continues the pause of an earlier fetch that has given its slot to another blob. Returns `false` if no task wants the blob
+    /// any longer.
+    async fn finish_earlier_pause(&self) -> bool {
+        let (fetcher, job) = (&*self.fetcher, &*self.job);
+        let end = fetcher.retries().last_end(job.hash);
+        let Some(end) = end.filter(|_| job.demands_count() == 0) else { return true };
+        let peers = fetcher.providers.peers_for(job.hash);
+        let pause = FetchPause { fetcher, job, demands_count: 0, peers, lacked_bytes: None };
+        pause.is_due() || pause.wait(end).await
+    }
+
+    async fn record_failure(&mut self, end: FetchEnd, has_received: bool) {
+        let hash = self.job.hash;
+        let present = if has_received { self.fetcher.stored.files.present(hash).await.ok() } else { None };
+        let runs = present.iter().flat_map(|present| chunks::runs(&present.chunks));
+        let attempt = FailedAttempt {
+            end,
+            peers: std::mem::take(&mut self.asked.in_attempt),
+            stored_chunks: runs.map(|run| run.end - run.start).sum(),
+            holder: self.asked.holder,
+        };
+        self.fetcher.retries().failed(hash, attempt, Instant::now());
     }
 
     /// Asks all connected peers whether they have the blob. Returns their replies, and the time.
     fn ask(&mut self, hops: u8) -> (FuturesUnordered<BoxFuture<'static, AskedPeer>>, Instant) {
         self.asked.connected = self.fetcher.providers.peers_for(self.job.hash);
+        self.asked.in_attempt.extend(&self.asked.connected);
+        self.asked.holder = self.fetcher.holders.of(self.job.hash);
         let is_for_client = self.job.is_read() || self.job.is_background();
         let mut skipped =
             if is_for_client { BTreeSet::new() } else { self.fetcher.claims.outsiders(self.job.hash) };
         // The link of a leaf is often metered. It is asked in the second round if the holder does not have the blob.
-        let holder =
-            self.fetcher.holders.of(self.job.hash).filter(|holder| hops == 0 && !skipped.contains(holder));
+        let holder = self.asked.holder.filter(|holder| hops == 0 && !skipped.contains(holder));
         if holder.is_some_and(|holder| self.fetcher.providers.all().iter().any(|other| other.peer == holder))
         {
             skipped.extend(self.fetcher.providers.leaves_for(self.job.hash).iter().map(|leaf| leaf.peer));
@@ -188,12 +204,9 @@ impl FetchTask {
 /// A peer and the chunks that it has; `None` when it sends no further reports.
 pub(super) type ChunkReport = (EndpointId, Option<ChunkRanges>);
 
-/// A pending permit to transfer data.
-type PendingPermit = BoxFuture<'static, Result<OwnedSemaphorePermit, AcquireError>>;
-
-async fn taken(pending: &mut Option<PendingPermit>) -> Option<OwnedSemaphorePermit> {
+async fn taken(pending: &mut Option<PendingPermit>) -> Option<FetchPermit> {
     match pending {
-        Some(pending) => pending.await.ok(),
+        Some(pending) => pending.await,
         None => std::future::pending().await,
     }
 }
@@ -209,9 +222,10 @@ struct FetchAttempt<'a> {
     queries: BTreeMap<EndpointId, RecvStream>,
     observers: JoinSet<()>,
     reports: (mpsc::Sender<ChunkReport>, mpsc::Receiver<ChunkReport>),
-    permit: Option<OwnedSemaphorePermit>,
-    /// Whether the fetch has queued for a permit of replicas.
-    is_for_replica: bool,
+    permit: Option<FetchPermit>,
+    /// Where the fetch has last queued for a permit.
+    queue: PermitQueue,
+    begun: Instant,
     reservation: Option<Reservation>,
     charge: AttemptCharge,
 }
@@ -229,7 +243,8 @@ impl<'a> FetchAttempt<'a> {
             observers: JoinSet::new(),
             reports: mpsc::channel(EVENTS_COUNT_MAX),
             permit: None,
-            is_for_replica: false,
+            queue: PermitQueue::General,
+            begun: Instant::now(),
             reservation: None,
         }
     }
@@ -266,7 +281,7 @@ impl<'a> FetchAttempt<'a> {
     /// Handles events until the complete blob is in the store, or the attempt fails.
     async fn receive(&mut self) -> Result<(), FetchEnd> {
         self.task.job.progress.send_modify(|progress| progress.step = FetchStep::Looking);
-        let (begun, mut hops) = (Instant::now(), 0);
+        let mut hops = 0;
         let (mut asks, mut asked_at) = self.task.ask(hops);
         if self.task.is_whole().await? {
             return Ok(());
@@ -290,7 +305,7 @@ impl<'a> FetchAttempt<'a> {
             let is_idle = can_ask && self.requests.is_empty() && queued.is_none();
             if is_idle {
                 // A peer that connects is no longer expected, so this check must come before the one for other peers.
-                let awaits_peers = self.task.awaits_peers(begun);
+                let awaits_peers = self.task.awaits_peers(self.begun);
                 // If no connected peer has the blob, ask the peers of the peers.
                 let must_forward = hops == 0 && !self.task.asked.all.is_empty();
                 if must_forward {
@@ -300,7 +315,8 @@ impl<'a> FetchAttempt<'a> {
                     (asks, asked_at) = self.task.ask(hops);
                     continue;
                 }
-                let may_continue = self.transfer.may_continue() && self.task.progress_at.elapsed() < PATIENCE;
+                let may_continue =
+                    self.transfer.may_continue() && self.task.progress_at.elapsed() < self.patience();
                 if !may_continue && !awaits_peers {
                     return Err(self.transfer.failure(self.task.asked.all.len()));
                 }
@@ -322,7 +338,10 @@ impl<'a> FetchAttempt<'a> {
                 }
                 () = tokio::time::sleep(PEERS_EVERY), if is_idle => {}
                 _ = ticks.tick() => {
-                    self.transfer.tick(Instant::now());
+                    if self.transfer.tick(Instant::now()) {
+                        // The next request continues after what has arrived.
+                        self.refresh().await?;
+                    }
                     let (again, hops) = if self.requests.is_empty() { (LOOK_AGAIN, hops) } else { (LOOK_FOR_MORE, 0) };
                     // One provider is enough while the fetch waits for its permit.
                     let is_queued = queued.is_some() && !self.transfer.providers().is_empty();
@@ -331,6 +350,24 @@ impl<'a> FetchAttempt<'a> {
                     }
                 }
             }
+        }
+    }
+
+    fn patience(&self) -> Duration {
+        let slowest = self.transfer.providers().values().map(ProviderState::distance).max();
+        allowance(PATIENCE, slowest.unwrap_or_default())
+    }
+
+    /// Returns the queue for the permit of this attempt.
+    fn permit_queue(&self) -> PermitQueue {
+        let (providers, peers) = (self.transfer.providers(), &self.task.fetcher.providers.providers);
+        let is_slow_leaf = |provider: &ProviderState| {
+            provider.distance() >= SLOW_LEAF_RTT && peers.writing_leaf(provider.peer()).is_some()
+        };
+        match providers.keys().next() {
+            _ if self.task.job.is_for_replica() => PermitQueue::Replica,
+            Some(leaf) if providers.values().all(is_slow_leaf) => PermitQueue::SlowLeaf(*leaf),
+            _ => PermitQueue::General,
         }
     }
 
@@ -350,11 +387,9 @@ impl<'a> FetchAttempt<'a> {
         } else if self.permit.is_some() {
             self.transfer.fill(now, front);
         } else if !self.transfer.providers().is_empty() {
-            let (fetcher, is_for_replica) = (&self.task.fetcher, self.task.job.is_for_replica());
-            if queued.is_none() || is_for_replica != self.is_for_replica {
-                let permits = if is_for_replica { &fetcher.replica_permits } else { &fetcher.permits };
-                *queued = Some(Box::pin(Arc::clone(permits).acquire_owned()));
-                self.is_for_replica = is_for_replica;
+            let queue = self.permit_queue();
+            if queued.is_none() || queue != self.queue {
+                (*queued, self.queue) = (Some(self.task.fetcher.permits.acquire(queue)), queue);
             }
         }
         self.carry_out()
@@ -413,6 +448,10 @@ impl<'a> FetchAttempt<'a> {
         };
         if !self.charge.admit(peer, found.answer.size.max(self.transfer.plan().map(FetchPlan::size))) {
             return;
+        }
+        if found.answer.has == Availability::Growing {
+            // Even after a long pause, the provider gets its time to fetch the first bytes.
+            self.task.progress_at = self.task.progress_at.max(self.begun);
         }
         self.queries.insert(peer, found.interest);
         if self.transfer.found(found.provider, found.answer) {

@@ -266,14 +266,16 @@ impl BlobTransfer {
         }
     }
 
-    /// Cancels stalled parts. Must be called once per second.
-    pub(super) fn tick(&mut self, now: Instant) {
-        for (part, peer) in self.plan.as_mut().map(|plan| plan.tick(STALL_TICKS)).unwrap_or_default() {
+    /// Cancels stalled parts. Must be called once per second. Returns whether there were any.
+    pub(super) fn tick(&mut self, now: Instant) -> bool {
+        let stalled = self.plan.as_mut().map(|plan| plan.tick(STALL_TICKS)).unwrap_or_default();
+        for &(part, peer) in &stalled {
             let (hash, from) = (self.hash, peer.short());
             info!(%hash, %from, "Blob provider sent nothing for {STALL_TICKS} s, asking other peers");
             self.orders.push(TransferOrder::Cancel(part));
             self.failed(now, part, peer, format!("{from} sent nothing for {STALL_TICKS} s"));
         }
+        !stalled.is_empty()
     }
 
     /// Removes a part that has ended. `is_here` means that it has arrived completely.
@@ -377,7 +379,7 @@ mod tests {
     fn stalled_part_is_requested_again_after_a_backoff() {
         let now = Instant::now();
         let mut transfer = begun(now);
-        (0..STALL_TICKS).for_each(|_| transfer.tick(now));
+        assert_eq!((1..=STALL_TICKS).find(|_| transfer.tick(now)), Some(STALL_TICKS));
         assert!(matches!(transfer.take_orders()[..], [TransferOrder::Cancel(0)]));
         assert_eq!(requests(&mut transfer, now), []);
         assert_eq!(requests(&mut transfer, now + Duration::from_secs(1)), [(8176, 8192)]);

@@ -153,6 +153,10 @@ impl CollectorTask {
         let Fetches { queue, live, leaving, peers } = &mut self.fetches;
         let now_peers = self.fetcher.providers.peers();
         if *peers != now_peers {
+            // Blobs that wait for a slot have no fetch that could notice the new peer.
+            for peer in now_peers.difference(peers).filter(|peer| self.fetcher.is_return_news(**peer)) {
+                self.fetcher.retries().forget_peer(*peer);
+            }
             *peers = now_peers;
             queue.hurry();
         }

@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use peat_mesh_core::ConnId;
+use peat_mesh_core::{ConnId, EndpointId};
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
@@ -22,15 +22,19 @@ pub(in crate::blobs) const OFFERED: &str = "offered:";
 const REPEATED_COUNT_MAX: usize = 16;
 /// Shortest and longest pause before a blob is offered again.
 const WANTED_PAUSES: [Duration; 2] = [Duration::from_millis(250), Duration::from_secs(60)];
-const POSTPONED_PAUSES: [Duration; 2] = [Duration::from_secs(2), Duration::from_secs(6 * 3_600)];
+const REJECTED_PAUSES: [Duration; 2] = [Duration::from_secs(2), Duration::from_secs(30 * 60)];
+const ELSEWHERE_PAUSES: [Duration; 2] = [Duration::from_secs(2), Duration::from_secs(6 * 3_600)];
 const UNWANTED_PAUSES: [Duration; 2] = [Duration::from_secs(1), Duration::from_secs(24 * 3_600)];
+/// Shortest and longest time for which a leaf hangs up without waiting for blobs whose delivery has stalled.
+const STALLED_PAUSES: [Duration; 2] = [Duration::from_secs(60), Duration::from_secs(30 * 60)];
 
 /// Returns the pause after an answer that has been the same for `age`; `None` if the answer is final.
 fn pause(answer: HubAnswer, age: Duration) -> Option<Duration> {
     let (pause, [min, max]) = match answer {
         HubAnswer::OnDisk => return None,
         HubAnswer::Wanted => (age / 8, WANTED_PAUSES),
-        HubAnswer::CannotStore | HubAnswer::Elsewhere => (age / 2, POSTPONED_PAUSES),
+        HubAnswer::CannotStore => (age / 2, REJECTED_PAUSES),
+        HubAnswer::Elsewhere => (age / 2, ELSEWHERE_PAUSES),
         HubAnswer::Unwanted => (age * 3, UNWANTED_PAUSES),
     };
     Some(pause.clamp(min, max))
@@ -112,6 +116,15 @@ impl BlobDelivery {
     }
 }
 
+/// Blobs that a hub has neither fetched nor rejected while the leaf waited for that.
+#[derive(Debug)]
+struct StalledDelivery {
+    hub: EndpointId,
+    blobs: BTreeSet<BlobHash>,
+    since: Instant,
+    pause: Duration,
+}
+
 /// What a leaf does next.
 #[derive(Debug, PartialEq, Eq)]
 pub(in crate::blobs) enum NextOffer {
@@ -132,6 +145,7 @@ pub(in crate::blobs) struct DeliveryLedger {
     progress: BTreeMap<HubAnswer, Instant>,
     /// Blobs whose tags are outdated.
     unstored: BTreeSet<BlobHash>,
+    stalled: Option<StalledDelivery>,
 }
 
 impl DeliveryLedger {
@@ -183,14 +197,41 @@ impl DeliveryLedger {
         }
     }
 
-    /// Lets the repeats that are due count as unanswered. Returns all blobs.
-    pub(in crate::blobs) fn offer_due(&mut self, now: Instant) -> Vec<BlobHash> {
+    /// Lets the repeats that are due count as unanswered. Returns the blobs that the leaf waits for before it hangs up on this hub.
+    pub(in crate::blobs) fn offer_due(&mut self, hub: EndpointId, now: Instant) -> Vec<BlobHash> {
         let run = self.hub.map(|(_, run)| run);
         let due = HubAnswer::ALL.into_iter().filter_map(|answer| self.repeated(answer, run?));
         for hash in Vec::from_iter(due.filter(|(at, _)| *at <= now).flat_map(|(_, hashes)| hashes)) {
             self.blobs.entry(hash).and_modify(|blob| blob.run = None);
         }
-        self.blobs.keys().copied().collect()
+        let stalled = self.stalled.as_ref().filter(|it| it.hub == hub && now < it.since + it.pause);
+        self.blobs.keys().copied().filter(|hash| stalled.is_none_or(|it| !it.blobs.contains(hash))).collect()
+    }
+
+    /// Records that the leaf has given up waiting for these blobs. The pause doubles if one of the earlier ones is still undelivered.
+    pub(in crate::blobs) fn stalled(&mut self, hub: EndpointId, hashes: Vec<BlobHash>, now: Instant) {
+        let [mut pause, max] = STALLED_PAUSES;
+        let mut blobs = BTreeSet::new();
+        if let Some(before) = self.stalled.take().filter(|before| before.hub == hub) {
+            let run = self.hub.map(|(_, run)| run);
+            let is_open = |hash: &BlobHash| self.blobs.get(hash).is_some_and(|blob| !blob.is_answered(run));
+            blobs.extend(before.blobs.into_iter().filter(is_open));
+            if !blobs.is_empty() {
+                pause = (before.pause * 2).min(max);
+            }
+        }
+        blobs.extend(hashes);
+        self.stalled = Some(StalledDelivery { hub, blobs, since: now, pause });
+    }
+
+    /// Makes this hub fetch a blob from the leaf, if it has been waiting for another hub to send it. Returns whether it has.
+    pub(in crate::blobs) fn deliver_again(&mut self, hash: BlobHash) -> bool {
+        let blob = self.blobs.get_mut(&hash).filter(|blob| blob.answer == Some(HubAnswer::Elsewhere));
+        let Some(blob) = blob else { return false };
+        blob.is_delivered = false;
+        blob.offer_again();
+        self.unstored.insert(hash);
+        true
     }
 
     /// Returns whether a blob is gone, or the hub on this connection has answered for it and does not fetch it from this leaf.

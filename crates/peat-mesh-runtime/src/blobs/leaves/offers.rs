@@ -43,7 +43,7 @@ pub(in crate::blobs) enum HubAnswer {
     Wanted = 2,
     /// No document of the hub references the blob.
     Unwanted = 3,
-    /// The hub wants the blob, but has no space for it, or has a corrupt copy.
+    /// The hub wants the blob, but has no space for it, has a corrupt copy, or pauses after its transfer has failed several times.
     CannotStore = 4,
     /// The blob was delivered before, and the hub expects to get it from a peer.
     Elsewhere = 5,

@@ -7,8 +7,10 @@ use std::sync::atomic::Ordering;
 use std::sync::{Mutex, PoisonError};
 
 use peat_mesh_core::{EndpointId, NodeName};
+use tokio::time::Instant;
 
 use super::BlobSafety;
+use crate::blobs::api::BlobHash;
 use crate::blobs::claims::Claim;
 use crate::blobs::gc::references::pages::ReferencedBlob;
 use crate::blobs::leaves::offers::{HubAnswer, OfferReply, OfferedBlob};
@@ -55,7 +57,10 @@ impl BlobSafety {
                 fetcher.stored.until_durable(hash).await.ok()?;
                 answers.push(HubAnswer::OnDisk);
             } else if let Some(blob) = referenced.iter().find(|blob| blob.hash == hash) {
-                let answer = self.answer_missing(blob, offered, &name);
+                let answer = match self.answer_missing(blob, offered, &name) {
+                    HubAnswer::Wanted if !self.is_worth_waiting(hash, leaf) => HubAnswer::CannotStore,
+                    answer => answer,
+                };
                 if answer != HubAnswer::Elsewhere {
                     self.references.claims.note_offer(hash, &name);
                 }
@@ -96,6 +101,12 @@ impl BlobSafety {
         } else {
             HubAnswer::CannotStore
         }
+    }
+
+    /// Returns `false` while this hub backs off from a transfer that has failed several times.
+    fn is_worth_waiting(&self, hash: BlobHash, leaf: EndpointId) -> bool {
+        let is_tried_soon = self.fetcher.retries().offered(hash, leaf, Instant::now());
+        is_tried_soon || self.fetcher.jobs.is_coming(hash)
     }
 
     fn claim(&self, blob: &ReferencedBlob, leaf: &NodeName) {

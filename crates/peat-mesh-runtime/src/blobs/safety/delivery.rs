@@ -7,14 +7,14 @@ use std::time::Duration;
 use peat_mesh_core::sync::{PeerView, SyncVerdict};
 use peat_mesh_core::{ConnId, EndpointId};
 use tokio::time::{Instant, sleep, timeout, timeout_at};
-use tracing::debug;
+use tracing::{debug, info};
 
 use super::BlobSafety;
-use crate::blobs::api::UndeliveredBlobs;
+use crate::blobs::api::{BlobHash, UndeliveredBlobs};
 use crate::blobs::leaves::deliveries::{Deliveries, DeliveryLedger, NextOffer, OFFERED};
 use crate::blobs::leaves::offers::{HubAnswer, OfferReply, OfferedBlob};
 use crate::blobs::stored::tag;
-use crate::patience::allowance;
+use crate::patience::{LinkProgress, StallTimer, allowance};
 
 /// Changes are gathered for this long. The document of an upload usually reaches the hub meanwhile.
 const GATHER: Duration = Duration::from_millis(200);
@@ -23,6 +23,10 @@ const SYNC_WITHIN: Duration = Duration::from_secs(10);
 /// Wait after an offer without a reply. It doubles each time.
 const RETRY_MIN: Duration = Duration::from_secs(1);
 const RETRY_MAX: Duration = Duration::from_secs(600);
+/// How long a leaf waits for a hub that neither fetches nor rejects its blobs. The hub may be busy with those of other leaves.
+const DELIVERY_STALL: Duration = Duration::from_secs(90);
+/// How often that wait looks for progress.
+const LOOK_EVERY: Duration = Duration::from_secs(1);
 /// Stands for the run of all hubs that are too old for offers.
 const OLDER_RUN: u64 = 0;
 
@@ -61,25 +65,48 @@ impl BlobSafety {
         }
     }
 
-    /// Works like [`BlobSafety::until_delivered`], but only for the blobs that are here now.
-    pub(super) async fn until_offered(&self, conn: ConnId, begun: Instant) {
+    /// Works like [`BlobSafety::until_delivered`], but only for the blobs that are here now, and gives up on a delivery that stalls.
+    pub(super) async fn until_offered(&self, hub: (EndpointId, ConnId), begun: Instant) {
         let Some(deliveries) = self.references.deliveries.get() else { return };
-        let mut open = {
+        let open = {
             let mut ledger = self.current_ledger(deliveries);
             ledger.synced(begun);
-            ledger.offer_due(begun)
+            ledger.offer_due(hub.0, begun)
         };
+        let stalled = self.until_answered(deliveries, hub, open).await;
+        if !stalled.is_empty() {
+            info!(
+                files = stalled.len(),
+                "The hub is not fetching the files of this leaf, trying again at a later sync"
+            );
+            deliveries.ledger().stalled(hub.0, stalled, Instant::now());
+        }
+    }
+
+    /// Waits until the hub has or rejects each of these blobs. Returns those that are left if the delivery stalls.
+    pub(super) async fn until_answered(
+        &self,
+        deliveries: &Deliveries,
+        (hub, conn): (EndpointId, ConnId),
+        mut open: Vec<BlobHash>,
+    ) -> Vec<BlobHash> {
         deliveries.changed.notify_one();
+        let mut timer = StallTimer::start(DELIVERY_STALL);
+        let mut count = 0;
         loop {
             let updated = deliveries.updated.notified();
+            let open_count = open.len();
             {
                 let ledger = deliveries.ledger();
                 open.retain(|hash| !ledger.is_answered(*hash, conn));
             }
-            if open.is_empty() {
-                return;
+            // A response that stalls ends by itself.
+            count += u64::from(open.len() < open_count || self.fetcher.responses.is_any_running());
+            let link = LinkProgress { rtt: self.fetcher.providers.round_trip(hub), count };
+            if open.is_empty() || timer.time_left(link).is_none() {
+                return open;
             }
-            updated.await;
+            let _ = timeout(LOOK_EVERY, updated).await;
         }
     }
 

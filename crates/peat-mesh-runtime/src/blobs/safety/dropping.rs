@@ -2,6 +2,8 @@
 //!
 //! The hub is asked right before each drop, because it can have lost a blob since it confirmed it. So a leaf without a link drops
 //! nothing. For that time, it keeps some space free, at the cost of its own uploads only: it has fetched the others to use them.
+//!
+//! If only a hub that is down has the oldest blobs, the leaf first sends them to the hub that it is connected to.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -31,8 +33,10 @@ const HEADROOM_EVERY: Duration = Duration::from_secs(10);
 const ASKED_COUNT_MAX: usize = 16;
 /// After this time, the hub is asked again about the blobs that it lacked.
 const DENIED_FOR: Duration = Duration::from_secs(3_600);
-/// How long a request for space waits until a leaf that has slept has a hub on a LAN.
-const CONNECT_WITHIN: Duration = Duration::from_secs(12);
+/// Longest wait until a leaf that has slept has a hub, apart from round trips. It ends earlier when all hubs have failed.
+const CONNECT_WITHIN: Duration = Duration::from_secs(30);
+/// How long a leaf whose hub has stopped responding waits for another one, apart from round trips.
+const FAILOVER_WITHIN: Duration = Duration::from_secs(10);
 /// How long the views can then take to show that hub.
 const VIEWS_WITHIN: Duration = Duration::from_millis(200);
 
@@ -48,6 +52,8 @@ struct DeniedBlobs {
     conn: ConnId,
     since: Instant,
     blobs: BTreeSet<BlobHash>,
+    /// Whether the hub has left the last question without a reply.
+    is_hub_silent: bool,
 }
 
 impl BlobSafety {
@@ -70,8 +76,11 @@ impl BlobSafety {
                 Some(((need, reply), is_urgent)) = next_request => {
                     if !reply.is_closed() {
                         let _need = if is_urgent { self.connect_for_space().await } else { None };
+                        let is_free = self.free(need, DropCause::Transfer, &mut denied).await
+                            || self.until_other_hub(denied.as_ref()).await
+                                && self.free(need, DropCause::Transfer, &mut denied).await;
                         // The caller can give up meanwhile.
-                        let _ = reply.send(self.free(need, DropCause::Transfer, &mut denied).await);
+                        let _ = reply.send(is_free);
                     }
                 }
                 () = room.arrived.notified() => look_at = look_at.or(Some(Instant::now() + HEADROOM_EVERY)),
@@ -104,6 +113,17 @@ impl BlobSafety {
         need
     }
 
+    /// Waits until the leaf has replaced a hub that has stopped responding. Returns whether it has.
+    async fn until_other_hub(&self, asked: Option<&DeniedBlobs>) -> bool {
+        let silent = asked.filter(|asked| asked.is_hub_silent && self.views().len() > 1);
+        let Some((silent, room)) = silent.zip(self.fetcher.stored.room.get()) else { return false };
+        let mut views = self.views.clone();
+        let replaced = views.wait_for(|views| hub(views).is_some_and(|(_, conn)| conn != silent.conn));
+        timeout(allowance(FAILOVER_WITHIN, room.hub_round_trip()), replaced)
+            .await
+            .is_ok_and(|views| views.is_ok())
+    }
+
     /// Drops blobs until a need can be met. Returns whether it can.
     async fn free(&self, need: SpaceNeed, cause: DropCause, denied: &mut Option<DeniedBlobs>) -> bool {
         if let Some((room, (hub, _))) = self.fetcher.stored.room.get().zip(hub(&self.views())) {
@@ -121,13 +141,65 @@ impl BlobSafety {
             return false;
         }
         denied.take_if(|denied| denied.conn != conn || denied.since.elapsed() >= DENIED_FOR);
-        let denied =
-            denied.get_or_insert_with(|| DeniedBlobs { conn, since: Instant::now(), blobs: BTreeSet::new() });
+        let denied = denied.get_or_insert_with(|| DeniedBlobs {
+            conn,
+            since: Instant::now(),
+            blobs: BTreeSet::new(),
+            is_hub_silent: false,
+        });
+        let dropping = async {
+            self.drop_oldest(hub, lacking, cause, denied).await?;
+            if !denied.blobs.is_empty()
+                && !denied.is_hub_silent
+                && self.deliver_oldest_again((hub, conn), need, cause).await?
+            {
+                self.drop_oldest(hub, space.lacking_bytes(need), cause, denied).await?;
+            }
+            Ok::<_, BlobError>(())
+        };
         // The check `blobs` reports a store that fails.
-        if let Err(cause) = self.drop_oldest(hub, lacking, cause, &mut denied.blobs).await {
+        if let Err(cause) = dropping.await {
             debug!(%cause, "Cannot drop blobs");
         }
         space.lacking_bytes(need) == 0
+    }
+
+    /// Sends this hub as many of the blobs that it expects from another hub as a need requires. Returns whether there were any.
+    async fn deliver_oldest_again(
+        &self,
+        current: (EndpointId, ConnId),
+        need: SpaceNeed,
+        cause: DropCause,
+    ) -> Result<bool, BlobError> {
+        let lacking_bytes = self.fetcher.stored.space.lacking_bytes(need);
+        let Some(deliveries) = self.references.deliveries.get().filter(|_| lacking_bytes > 0) else {
+            return Ok(false);
+        };
+        let mut candidates = self.droppable(current.0, cause, &BTreeSet::new()).await?;
+        let possible_bytes: u64 = candidates.iter().map(|blob| in_blocks(blob.size)).sum();
+        if cause == DropCause::Transfer && possible_bytes < lacking_bytes {
+            return Ok(false);
+        }
+        let delivering = async {
+            // A leaf that has just connected does not know yet what this hub says about them.
+            self.until_answered(deliveries, current, candidates.iter().map(|blob| blob.hash).collect()).await;
+            let (mut chosen, mut chosen_bytes) = (Vec::new(), 0);
+            while chosen_bytes < lacking_bytes
+                && let Some(blob) = candidates.pop()
+            {
+                if deliveries.ledger().deliver_again(blob.hash) {
+                    chosen.push(blob.hash);
+                    chosen_bytes += in_blocks(blob.size);
+                }
+            }
+            self.until_answered(deliveries, current, chosen).await;
+            chosen_bytes > 0
+        };
+        let mut views = self.views.clone();
+        Ok(tokio::select! {
+            has_delivered = delivering => has_delivered,
+            _ = views.wait_for(|views| hub(views) != Some(current)) => false,
+        })
     }
 
     async fn drop_oldest(
@@ -135,9 +207,10 @@ impl BlobSafety {
         hub: EndpointId,
         lacking_bytes: u64,
         cause: DropCause,
-        denied: &mut BTreeSet<BlobHash>,
+        denied: &mut DeniedBlobs,
     ) -> Result<(), BlobError> {
-        let mut candidates = self.droppable(hub, cause, denied).await?;
+        denied.is_hub_silent = false;
+        let mut candidates = self.droppable(hub, cause, &denied.blobs).await?;
         let mut possible_bytes: u64 = candidates.iter().map(|blob| in_blocks(blob.size)).sum();
         let mut confirmed = Vec::new();
         let mut chosen_bytes = 0;
@@ -162,11 +235,14 @@ impl BlobSafety {
                 match answer {
                     Some((Availability::Whole, _)) => confirmed.push(blob),
                     Some(_) => {
-                        denied.insert(blob.hash);
+                        denied.blobs.insert(blob.hash);
                         chosen_bytes -= in_blocks(blob.size);
                         possible_bytes -= in_blocks(blob.size);
                     }
-                    None => return Ok(()),
+                    None => {
+                        denied.is_hub_silent = true;
+                        return Ok(());
+                    }
                 }
             }
         }

@@ -1,9 +1,10 @@
-//! Finishes the files of a leaf with a sync interval before it hangs up. Each one that waits gets one attempt, however long that takes.
+//! Finishes the files of a leaf with a sync interval before it hangs up. Each file that waits gets one attempt, which lasts for as long
+//! as it makes progress. A file whose transfer keeps failing is left out until its pause is over.
 
 use std::collections::BTreeSet;
 
 use futures_util::future::join_all;
-use peat_mesh_core::ConnId;
+use peat_mesh_core::{ConnId, EndpointId};
 use tokio::time::Instant;
 
 use super::BlobSafety;
@@ -12,36 +13,46 @@ use super::delivery::hub;
 impl BlobSafety {
     /// Returns when the files are done, or the connection has ended.
     pub(crate) async fn finish_files(&self, conn: ConnId) {
-        let is_current = |views: &[_]| hub(views).is_some_and(|(_, current)| current == conn);
+        let current = |views: &[_]| hub(views).filter(|(_, current)| *current == conn);
         let mut views = self.views.clone();
         // The views are published a moment after the engine has its session.
-        if views.wait_for(|views| is_current(views)).await.is_err() {
-            return;
-        }
+        let found = views.wait_for(|views| current(views).is_some()).await.ok().and_then(|it| current(&it));
+        let Some((peer, _)) = found else { return };
+        // The hub has the documents now.
+        self.fetcher.responses.release();
         let finishing = async {
-            tokio::join!(self.try_fetches(), self.until_offered(conn, Instant::now()));
+            tokio::join!(self.try_fetches(peer), self.until_offered((peer, conn), Instant::now()));
             self.make_headroom().await;
+            // The hub can also fetch a file that it has rejected earlier, or that one of its clients reads.
+            self.fetcher.responses.until_none_runs().await;
         };
         tokio::select! {
             () = finishing => {}
-            _ = views.wait_for(|views| !is_current(views)) => {}
+            _ = views.wait_for(|views| current(views).is_none()) => {}
         }
     }
 
-    async fn try_fetches(&self) {
+    /// Gives the whole link to the documents of a leaf that stops. Files continue if a last sync has time left for them, and
+    /// otherwise after the next start.
+    pub(crate) fn put_documents_first(&self) {
+        if self.references.deliveries.get().is_some() {
+            self.fetcher.responses.hold();
+        }
+    }
+
+    async fn try_fetches(&self, hub: EndpointId) {
         let (jobs, mut tried) = (&self.fetcher.jobs, BTreeSet::new());
         loop {
             self.references.until_looked().await;
             let mut running = jobs.running();
-            running.retain(|job| tried.insert(job.hash));
+            running.retain(|job| {
+                let is_paused = self.fetcher.retries().is_in_long_pause(job.hash, hub, Instant::now());
+                (!is_paused || jobs.is_coming(job.hash)) && tried.insert(job.hash)
+            });
             if running.is_empty() {
                 return;
             }
-            join_all(running.iter().map(|job| async {
-                job.try_again();
-                job.attempt_end().await
-            }))
-            .await;
+            join_all(running.iter().map(|job| job.try_again())).await;
         }
     }
 }

@@ -17,8 +17,11 @@ pub(in crate::blobs) const ARRIVED: &str = "arrived:";
 pub(in crate::blobs) const DROPPED: &str = "dropped:";
 /// Most requests that wait for their turn.
 const REQUESTS_COUNT_MAX: usize = 64;
-/// Longest wait for space, apart from the round trips to the hub of a leaf.
-const ROOM_WITHIN: Duration = Duration::from_secs(20);
+/// Longest wait for the removal of abandoned uploads.
+const EVICT_WITHIN: Duration = Duration::from_secs(20);
+/// Longest wait for a leaf to drop blobs, apart from round trips. It may have to dial a hub that is down, and then send a blob to
+/// another one. It responds earlier if no hub does.
+const DROP_WITHIN: Duration = Duration::from_secs(60);
 
 /// The requests to a task that makes space, which answers with a `T`.
 #[derive(Debug)]
@@ -33,13 +36,13 @@ impl<T> RoomRequests<T> {
         Self { requests, requested: Mutex::new(requested) }
     }
 
-    async fn ask(&self, need: SpaceNeed, rtt: impl Fn() -> Duration) -> Option<T> {
+    async fn ask(&self, need: SpaceNeed, base: Duration, rtt: impl Fn() -> Duration) -> Option<T> {
         let (reply, answer) = oneshot::channel();
         let asking = async {
             self.requests.send((need, reply)).await.ok()?;
             answer.await.ok()
         };
-        unless_stalled(ROOM_WITHIN, || LinkProgress::unknown(rtt()), asking).await?
+        unless_stalled(base, || LinkProgress::unknown(rtt()), asking).await?
     }
 }
 
@@ -128,12 +131,13 @@ impl StoredBlobs {
 
     /// Removes abandoned uploads. A leaf drops blobs for what these cannot free. Returns whether that was enough.
     pub(in crate::blobs) async fn make_room(&self, need: SpaceNeed, is_upload: bool) -> bool {
-        while let Some(eviction) = self.part_room.ask(need, || Duration::ZERO).await {
+        while let Some(eviction) = self.part_room.ask(need, EVICT_WITHIN, || Duration::ZERO).await {
             let PartEviction::TooLittle { abandoned_bytes } = eviction else { return true };
             let Some(room) = self.room.get() else { break };
             let drops = if is_upload { &room.urgent_drops } else { &room.drops };
-            // The leaf may have to connect before it can ask its hub, and each of the two steps has its own allowance.
-            if drops.ask(need.less(abandoned_bytes), || 2 * room.hub_round_trip()).await != Some(true) {
+            if drops.ask(need.less(abandoned_bytes), DROP_WITHIN, || room.hub_round_trip()).await
+                != Some(true)
+            {
                 break;
             }
         }

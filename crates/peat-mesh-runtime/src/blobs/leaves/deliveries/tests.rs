@@ -56,11 +56,26 @@ fn delivered_blobs_are_offered_again_only_to_another_run() {
 
 #[test]
 fn unchanged_answers_cause_few_offers_and_a_change_reaches_all_blobs() {
-    for answer in [HubAnswer::Unwanted, HubAnswer::CannotStore, HubAnswer::Elsewhere] {
+    for (answer, daily_count) in
+        [(HubAnswer::Unwanted, 4), (HubAnswer::CannotStore, 48), (HubAnswer::Elsewhere, 4)]
+    {
         let mut leaf = TestLeaf::new(1_000);
         leaf.day(7, answer);
-        assert!(leaf.day(7, answer).1 <= 4 * REPEATED_COUNT_MAX, "{answer:?}");
+        assert!(leaf.day(7, answer).1 <= daily_count * REPEATED_COUNT_MAX, "{answer:?}");
         assert_eq!(leaf.day(7, HubAnswer::OnDisk).1, 1_000, "{answer:?}");
+    }
+}
+
+#[test]
+fn stalled_delivery_backs_off_at_its_hub_only() {
+    let mut leaf = TestLeaf::new(2);
+    let [hub, other] = [1, 2].map(|byte| EndpointId([byte; 32]));
+    for minutes in [1, 2, 4, 8, 16, 30, 30] {
+        leaf.ledger.stalled(hub, vec![FIRST], leaf.now);
+        leaf.now += Duration::from_secs(minutes * 60 - 1);
+        assert_eq!([hub, other].map(|hub| leaf.ledger.offer_due(hub, leaf.now).len()), [1, 2]);
+        leaf.now += Duration::from_secs(1);
+        assert_eq!(leaf.ledger.offer_due(hub, leaf.now).len(), 2);
     }
 }
 
