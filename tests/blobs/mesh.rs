@@ -1,6 +1,7 @@
 //! Several nodes: chains, several providers at once, lost providers, limits.
 
 mod corruption;
+mod sites;
 
 use std::thread;
 

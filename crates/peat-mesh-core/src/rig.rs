@@ -289,6 +289,7 @@ impl Rig {
                 let receipt = draft.complete(&site.store, &|_| false);
                 self.inputs.push_back((at, Input::ReceiptDone { conn, receipt }));
             }
+            Effect::OfferFiles(_) => {}
             Effect::FinishFiles { conn } => self.inputs.push_back((at, Input::FilesFinished { conn })),
             Effect::Parts { conn, work } => {
                 let reply = work.run(&site.store, &mut site.parts);

@@ -179,7 +179,7 @@ impl Device {
             }
             Effect::FinishFiles { conn } => self.push(Input::FilesFinished { conn }),
             Effect::Rows(note) => self.queue.take_note(&self.store, note)?,
-            Effect::Commit | Effect::Notify(_) => {}
+            Effect::Commit | Effect::Notify(_) | Effect::OfferFiles(_) => {}
             other => return Ok(Some(other)),
         }
         Ok(None)

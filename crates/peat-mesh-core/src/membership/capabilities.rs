@@ -42,6 +42,8 @@ impl Capabilities {
     pub const SLEEP: Self = Self(1 << 19);
     /// Sends or reads the host name in the health of a leaf, and its address in a report.
     pub const HOSTS: Self = Self(1 << 20);
+    /// Tells a leaf which of its files the hub has lost, or offers these files again.
+    pub const LOST_FILES: Self = Self(1 << 22);
     /// Sends or reads the data usage and the sync interval in the health of a leaf.
     pub const USAGE: Self = Self(1 << 25);
     /// Reads the note with the data budget of a group.
@@ -70,7 +72,7 @@ impl Capabilities {
             | Self::HOSTS.0,
     );
     /// All that this version has.
-    pub const ALL: Self = Self(Self::VERSION_0_6.0 | Self::USAGE.0 | Self::BUDGETS.0);
+    pub const ALL: Self = Self(Self::VERSION_0_6.0 | Self::LOST_FILES.0 | Self::USAGE.0 | Self::BUDGETS.0);
 
     /// Returns whether this set has all of another one.
     #[must_use]

@@ -5,7 +5,7 @@
 
 mod dial;
 
-use std::collections::{BTreeSet, HashSet};
+use std::collections::{BTreeMap, HashSet};
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
@@ -24,12 +24,15 @@ use crate::shares::ShareNews;
 use crate::store::DocumentChange;
 use crate::sync::violations::Violation;
 use crate::take::{EvictResult, EvictStep, TakeOrder};
-use crate::wire::{ChangesFrame, DeliveryReceipt, Frame, Hello, LeafHealth, LeafReport};
+use crate::wire::{ChangesFrame, DeliveryReceipt, FileKey, Frame, Hello, LeafHealth, LeafReport};
 use crate::withdrawn::WithdrawalNews;
 use crate::write::{Source, WriteHost, WriteOp, WriteOptions, WriteOutcome, WriteRequest, WriterNews};
 
 pub use crate::id::Distance;
 pub use dial::DialError;
+
+/// The devices with a file that a hub waits for. Each has the keys of its files that the hub has received and then lost.
+pub type MissingFiles = BTreeMap<NodeName, Vec<FileKey>>;
 
 /// An event that the engine processes.
 #[derive(Debug)]
@@ -176,7 +179,7 @@ pub enum Input {
     /// A file has become complete on this node, or a complete one was deleted.
     FilesChanged,
     /// This hub waits for a file of each of these devices, and of no others.
-    FilesMissing(BTreeSet<NodeName>),
+    FilesMissing(MissingFiles),
     /// An [`Effect::FinishFiles`] has finished.
     FilesFinished {
         /// The connection to the hub.
@@ -355,6 +358,8 @@ pub enum Effect {
         /// The receipt so far.
         draft: ReceiptDraft,
     },
+    /// The hub has lost these files of this leaf, which must offer them again.
+    OfferFiles(Vec<FileKey>),
     /// This leaf is about to hang up: try once to fetch and deliver each file that waits. The result is [`Input::FilesFinished`].
     FinishFiles {
         /// The connection to the hub.

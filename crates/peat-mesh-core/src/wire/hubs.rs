@@ -17,9 +17,15 @@ use crate::latest::Lineage;
 use crate::limits;
 use crate::required::{REQUIRED_SETTINGS_COUNT_MAX, RequiredSetting};
 
-pub(super) const KINDS: RangeInclusive<u8> = 36..=46;
+const KINDS: RangeInclusive<u8> = 36..=46;
+const LOST_FILES: u8 = 66;
 /// Most runs in a lineage. The oldest one is dropped first.
 pub(crate) const RUNS_COUNT_MAX: usize = 4096;
+/// Most lost files that a hub names to a leaf at a time. Others follow when these are back.
+pub const LOST_FILES_COUNT_MAX: usize = 32;
+
+/// The first bytes of the hash of a file. They let a leaf recognize a file that it has, but are not enough to fetch one.
+pub type FileKey = [u8; 8];
 
 /// A frame between two hubs, or between a hub and its leaf.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -65,9 +71,19 @@ pub enum HubFrame {
     /// Kind 46, with that capability: the note with the sync interval of the leaf's group; empty if there is none. A leaf shows the one
     /// that it has before its standing, and a hub sends a different one. `n: var, n bytes`
     Interval(Bytes),
+    /// Kind 66, from a hub with [`Capabilities::LOST_FILES`](crate::membership::Capabilities::LOST_FILES): it has lost these files
+    /// of the leaf, which offers them again. `n: var, n × 8 bytes`
+    LostFiles(Vec<FileKey>),
+}
+
+pub(super) fn has_kind(kind: u8) -> bool {
+    KINDS.contains(&kind) || kind == LOST_FILES
 }
 
 pub(super) fn name(kind: u8) -> &'static str {
+    if kind == LOST_FILES {
+        return "lost-files";
+    }
     [
         "lineage",
         "anchors",
@@ -115,6 +131,7 @@ impl HubFrame {
             Self::LeftOut(_) => 44,
             Self::Sleep(_) => 45,
             Self::Interval(_) => 46,
+            Self::LostFiles(_) => LOST_FILES,
         }
     }
 
@@ -148,6 +165,10 @@ impl HubFrame {
                 keyspaces.iter().for_each(|keyspace| put_text(out, keyspace));
             }
             Self::Sleep(secs) => put_var(out, *secs),
+            Self::LostFiles(keys) => {
+                put_var(out, keys.len() as u64);
+                out.put_slice(keys.as_flattened());
+            }
             Self::Interval(note) => {
                 put_var(out, note.len() as u64);
                 out.put_slice(note);
@@ -182,6 +203,7 @@ impl FrameBody {
             )?)),
             45 => HubFrame::Sleep(self.var()?),
             46 => HubFrame::Interval(self.sized("note", LIST_RECORD_BYTES_MAX)?),
+            LOST_FILES => HubFrame::LostFiles(self.list("files", LOST_FILES_COUNT_MAX, 8, Self::array)?),
             _ => HubFrame::Settings(BTreeSet::from_iter(self.settings(REQUIRED_SETTINGS_COUNT_MAX)?)),
         })
     }

@@ -143,6 +143,7 @@ fn examples() -> Vec<(Frame, &'static str)> {
         ),
         (Frame::Hubs(HubFrame::LeftOut(["p~".to_owned()].into())), "2c0000000004 01 02707e"),
         (Frame::Hubs(HubFrame::Sleep(900)), "2d0000000002 8407"),
+        (Frame::Hubs(HubFrame::LostFiles(vec![[7; 8]])), "420000000009 01 0707070707070707"),
         (Frame::Hubs(HubFrame::Interval(vec![14].into())), "2e0000000002 010e"),
         (Frame::Hubs(HubFrame::Reached([].into())), "260000000001 00"),
         (Frame::Hubs(HubFrame::Ahead(Summary::EMPTY)), "27000000000d 00 000000000000000000000000"),

@@ -5,12 +5,16 @@
 //! - `transfer`: the state machine of one attempt, without I/O. `plan` has its ranges, and `provider` its peers.
 //! - `pause`: the wait between two attempts. `retries` has its length.
 //! - `permits`: how many blobs arrive at the same time.
+//! - `turn`: decides which node of a site fetches the blob over a far link.
+//! - `observe`: follows the chunks of a provider that has only a part.
+//! - `written`: makes the received data survive a crash.
 //! - `charging`: counts the blob for the share of a leaf.
 //! - `request`: downloads one part from one provider.
 //! - `repair`: replaces the corrupt parts of a blob.
 
 mod charging;
 mod job;
+mod observe;
 mod pause;
 mod permits;
 mod plan;
@@ -20,6 +24,8 @@ mod request;
 mod retries;
 mod run;
 mod transfer;
+mod turn;
+mod written;
 
 use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -33,6 +39,7 @@ pub(super) use self::job::{BlobFetch, FetchEnd, FetchHandle, FetchReason, Here, 
 use self::permits::FetchPermits;
 use self::retries::FetchRetries;
 pub(super) use self::run::run;
+pub(super) use self::turn::SiteRole;
 use super::api::{BlobError, BlobHash, BlobState};
 use super::claims::Claims;
 use super::find::{CopyOrder, CopyState};

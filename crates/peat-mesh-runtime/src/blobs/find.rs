@@ -10,7 +10,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::future::BoxFuture;
+use futures_util::future::{BoxFuture, join_all};
 use futures_util::stream::{FuturesUnordered, StreamExt};
 use iroh::endpoint::{RecvStream, SendStream};
 use peat_mesh_core::EndpointId;
@@ -43,6 +43,8 @@ const SENDER_HAS: u8 = 3;
 const SENDER_LACKS: u8 = 4;
 /// The last byte of a query that only introduces an offer.
 const OFFER: u8 = 6;
+/// The last byte of a query for the role of a near peer.
+const TURN: u8 = 7;
 
 /// Asks a peer whether it has a blob.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -64,6 +66,9 @@ pub(super) enum QueryPurpose {
     },
     /// A list of blobs follows, see `offers`.
     Offer,
+    /// The sender is about to fetch the blob from another site, see `fetch/turn.rs`. The reply is [`Availability::Growing`]
+    /// only if the peer already does that.
+    Turn,
 }
 
 impl ProviderQuery {
@@ -91,6 +96,7 @@ impl ProviderQuery {
         let purpose = match code {
             [SENDER_HAS | SENDER_LACKS] => QueryPurpose::Survey { sender_has: code == [SENDER_HAS] },
             [OFFER] => QueryPurpose::Offer,
+            [TURN] => QueryPurpose::Turn,
             _ => order.map_or(QueryPurpose::Find, QueryPurpose::Order),
         };
         Some(Self { hash: BlobHash(*hash), hops: rest[0], tried, purpose })
@@ -107,6 +113,7 @@ impl ProviderQuery {
             QueryPurpose::Order(order) => Some(order as u8),
             QueryPurpose::Survey { sender_has } => Some(if sender_has { SENDER_HAS } else { SENDER_LACKS }),
             QueryPurpose::Offer => Some(OFFER),
+            QueryPurpose::Turn => Some(TURN),
         });
         bytes
     }
@@ -121,6 +128,8 @@ pub(super) enum Availability {
     /// A part that a running fetch extends. It can be empty at first.
     Growing,
     Whole,
+    /// Only in replies to [`QueryPurpose::Turn`]: the peer wants the turn too. `have_bytes` is its ticket.
+    Contending,
 }
 
 /// The reply to a [`ProviderQuery`].
@@ -141,6 +150,7 @@ impl ProviderReply {
             Availability::Part => 1,
             Availability::Growing => 2,
             Availability::Whole => 3,
+            Availability::Contending => 4,
         };
         bytes[1..9].copy_from_slice(&self.size.unwrap_or(u64::MAX).to_be_bytes());
         bytes[9..17].copy_from_slice(&self.have_bytes.to_be_bytes());
@@ -154,6 +164,7 @@ impl ProviderReply {
             1 => Availability::Part,
             2 => Availability::Growing,
             3 => Availability::Whole,
+            4 => Availability::Contending,
             other => return Err(format!("unknown availability {other} in the reply")),
         };
         let size = Some(number(bytes, 1)).filter(|size| *size != u64::MAX);
@@ -279,8 +290,22 @@ impl ProviderConnections {
         providers.into_iter().map(|provider| (provider, &question)).chain(leaves).map(ask).collect()
     }
 
+    /// Asks the nearest peers of this site, except those in `skipped`, whether they fetch a blob from another site.
+    pub(super) async fn ask_site(&self, hash: BlobHash, skipped: &BTreeSet<EndpointId>) -> Vec<AskedPeer> {
+        let mut near = self.all();
+        near.retain(|provider| !provider.is_far && !skipped.contains(&provider.peer));
+        near.sort_by_key(|provider| (provider.rtt, provider.peer));
+        near.truncate(ASKED_COUNT_MAX);
+        let question = &ProviderQuery { hash, hops: 0, tried: BTreeSet::new(), purpose: QueryPurpose::Turn };
+        let ask =
+            |provider: Provider| async move { (provider.peer, self.ask(provider, question.clone()).await) };
+        join_all(near.into_iter().map(ask)).await
+    }
+
     async fn ask(&self, provider: Provider, question: ProviderQuery) -> Result<FoundProvider, String> {
-        let timeout = ANSWER * (1 + 2 * u32::from(question.hops));
+        // Giving up on a busy peer of the site would put a second copy of the blob on the far link.
+        let hops = question.hops.max((question.purpose == QueryPurpose::Turn).into());
+        let timeout = ANSWER * (1 + 2 * u32::from(hops));
         let (bytes, interest) = self.exchange(provider.peer, &question, timeout).await?;
         Ok(FoundProvider { provider, answer: ProviderReply::read(&bytes)?, interest })
     }
@@ -343,7 +368,7 @@ impl ProviderConnections {
         let provider = |(peer, found): AskedPeer| {
             let answer = found.ok()?.answer;
             let state = match (answer.has, answer.size) {
-                (Availability::Nothing, _) => return None,
+                (Availability::Nothing | Availability::Contending, _) => return None,
                 (Availability::Whole, Some(size)) => BlobState::Complete { size },
                 (_, size) => BlobState::Partial { size, have_bytes: answer.have_bytes },
             };

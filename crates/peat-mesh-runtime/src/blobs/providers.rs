@@ -8,6 +8,7 @@ use futures_util::future::BoxFuture;
 use iroh::endpoint::{Connection, RecvStream, SendStream};
 use peat_mesh_core::membership::MemberList;
 use peat_mesh_core::{EndpointId, NodeName};
+use tracing::debug;
 
 use super::api::BlobHash;
 use super::files::ALPN;
@@ -229,6 +230,7 @@ impl ProviderConnections {
         if let Some(connection) = kept.as_ref().filter(|connection| connection.close_reason().is_none()) {
             return Ok(connection.clone());
         }
+        debug!(peer = %peer.short(), alpn = %alpn.escape_ascii(), "opening a connection for blobs");
         let connection = self.providers.open(peer, alpn).await?;
         *kept = Some(connection.clone());
         Ok(connection)

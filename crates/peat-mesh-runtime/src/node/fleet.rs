@@ -391,7 +391,7 @@ impl Node {
         let sees_addresses = self.check_admin().is_ok();
         let awaited = self.shared.blob_store.as_ref().and_then(BlobStore::devices_with_missing_files);
         let has_missing_files = |report: &LeafReport| match &awaited {
-            Some(devices) if devices.contains(&report.name) => true,
+            Some(devices) if devices.contains_key(&report.name) => true,
             // This hub's own report can be a second behind.
             Some(_) if report.hub == self.shared.name => false,
             _ => report.warnings.are_files_missing(),

@@ -14,7 +14,7 @@ use peat_mesh_core::membership::{ListRecord, MemberList, PendingDevices, TrialOr
 use peat_mesh_core::presence::Topology;
 use peat_mesh_core::shares::ShareNews;
 use peat_mesh_core::store::Store;
-use peat_mesh_core::sync::io::{DialError, Disconnect, Effect, Event, Input, merge_requests};
+use peat_mesh_core::sync::io::{DialError, Disconnect, Effect, Event, Input, MissingFiles, merge_requests};
 use peat_mesh_core::sync::{Engine, PeerView, StartReport, Violation, Violations};
 use peat_mesh_core::wire::{LeafHealth, LeafReport};
 use peat_mesh_core::write::{PeerWrites, WriteOutcome, WriterNews};
@@ -73,7 +73,7 @@ pub(super) struct Driver {
     /// The leaves with a file that does not fit into their share.
     pub(super) waiting_files: watch::Receiver<BTreeSet<NodeName>>,
     /// The devices with a file that has not arrived yet. `None` while that is unknown.
-    pub(super) missing_files: watch::Receiver<Option<BTreeSet<NodeName>>>,
+    pub(super) missing_files: watch::Receiver<Option<MissingFiles>>,
     pub(super) network: Transport,
     pub(super) discovery: RunningSources,
     pub(super) merges: mpsc::Sender<PeerWrites>,
@@ -399,6 +399,7 @@ impl Driver {
                 Effect::Clock(decided) => _ = self.clock.state.send_replace(decided),
                 Effect::Read { conn, requests } => state.answers.start(conn, requests),
                 Effect::Receipt { conn, draft } => self.receipts.start(conn, draft),
+                Effect::OfferFiles(keys) => self.parting.offer_lost(&keys),
                 Effect::FinishFiles { conn } => self.parting.start(conn),
                 Effect::Evict(step) => self.evictions.start(step),
                 Effect::Withdrawal(read) => self.evictions.start_read(*read),

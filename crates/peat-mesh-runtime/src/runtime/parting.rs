@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use peat_mesh_core::ConnId;
 use peat_mesh_core::sync::io::Input;
+use peat_mesh_core::wire::FileKey;
 use tokio::task::JoinSet;
 
 use crate::blobs::BlobSafety;
@@ -29,6 +30,11 @@ impl PartingFiles {
         (self.tasks, self.conn) = (JoinSet::new(), Some(conn));
         let safety = Arc::clone(&self.safety);
         self.tasks.spawn(async move { safety.finish_files(conn).await });
+    }
+
+    /// Makes the leaf offer these files again. That is noted before a later [`PartingFiles::start`], which then waits for them.
+    pub(super) fn offer_lost(&self, keys: &[FileKey]) {
+        self.safety.offer_lost(keys);
     }
 
     pub(super) async fn next(&mut self) -> Input {

@@ -58,6 +58,8 @@ impl World {
             Effect::Receipt { conn, draft } => {
                 self.agenda.at(now_ms + self.answer_ms_max, Event::Receipt { site, epoch, conn, draft });
             }
+            // The simulator has no files.
+            Effect::OfferFiles(_) => {}
             Effect::FinishFiles { conn } => {
                 self.agenda.at(now_ms + self.answer_ms_max, Event::FilesFinished { site, epoch, conn });
             }

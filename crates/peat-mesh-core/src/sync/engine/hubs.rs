@@ -110,6 +110,7 @@ impl Engine {
             (HubFrame::Sleep(secs), SessionRole::ToLeaf) => self.sleep_told(conn, secs),
             (HubFrame::Interval(note), SessionRole::ToLeaf) => self.interval_shown(now_ms, conn, &note),
             (HubFrame::Interval(note), SessionRole::ToHub) => self.interval_told(&note),
+            (HubFrame::LostFiles(keys), SessionRole::ToHub) => self.effects.push(Effect::OfferFiles(keys)),
             (HubFrame::Ahead(ahead), SessionRole::ToLeaf) => session.told_ahead = Some(ahead),
             (HubFrame::DropAhead(order), SessionRole::ToHub) => {
                 let is_obeyed = session.ahead.as_mut().is_some_and(|ahead| ahead.drop_all(order));

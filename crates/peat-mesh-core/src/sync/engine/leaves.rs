@@ -102,6 +102,7 @@ impl Engine {
         if session.is_with_leaf() {
             self.leaves.subscribe(conn, &session.scope.sent());
             self.apply_full_shares(now_ms, conn);
+            self.tell_lost_files(now_ms, conn);
         } else {
             self.hub_found(now_ms, conn);
             self.show_interval(now_ms, conn);

@@ -1,6 +1,5 @@
 //! Makes, sends and receives the reports of leaves.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::Engine;
@@ -9,12 +8,12 @@ use crate::id::{ConnId, Distance, NodeName};
 use crate::index::fingerprints::SectionState;
 use crate::limits;
 use crate::membership::Capabilities;
-use crate::sync::io::Disconnect;
+use crate::sync::io::{Disconnect, MissingFiles};
 use crate::sync::session::Session;
 use crate::sync::topology::reporter::{LeafSighting, Reporter};
 use crate::sync::topology::reports::shares_reports;
 use crate::sync::view::PeerView;
-use crate::wire::{Frame, LeafReport, SessionEnd};
+use crate::wire::{Frame, HubFrame, LeafReport, SessionEnd};
 
 /// Most connected leaves in one look, so that other inputs do not wait long.
 const LOOK_LEAVES_COUNT_MAX: usize = 256;
@@ -138,11 +137,11 @@ impl Engine {
 
     /// Updates the reports of this hub, including those of leaves that are away: a file can arrive from another node, or
     /// lose its document, while its leaf sleeps.
-    pub(super) fn report_missing_files(&mut self, now_ms: u64, leaves: BTreeSet<NodeName>) {
+    pub(super) fn report_missing_files(&mut self, now_ms: u64, leaves: MissingFiles) {
         let Some(reporter) = &mut self.reporter else { return };
         let known = self.fleet.known.clone();
         for report in known.reports().filter(|report| report.hub == reporter.me) {
-            let are_missing = leaves.contains(&report.name);
+            let are_missing = leaves.contains_key(&report.name);
             if report.warnings.are_files_missing() != are_missing {
                 // A report from before a restart must not become our own, or its leaf would count as connected.
                 let is_own = known.leaf(report.key).is_some_and(|leaf| leaf.is_own);
@@ -151,7 +150,28 @@ impl Engine {
                 self.fleet.add(now_ms, report, None, is_own, &self.fingerprints);
             }
         }
+        let with_news = leaves
+            .iter()
+            .filter(|(name, lost)| !lost.is_empty() && reporter.missing_files.get(*name) != Some(*lost));
+        let names = Vec::from_iter(with_news.map(|(name, _)| name.clone()));
         reporter.missing_files = leaves;
+        for name in names {
+            for conn in self.leaves.wake_name(&name, &mut self.sessions) {
+                self.tell_lost_files(now_ms, conn);
+            }
+        }
+    }
+
+    /// Tells a leaf which of its files this hub has lost. A leaf that sleeps would otherwise hang up before the hub can ask for them.
+    pub(super) fn tell_lost_files(&mut self, now_ms: u64, conn: ConnId) {
+        let Some((session, reporter)) = self.sessions.get(&conn).zip(self.reporter.as_ref()) else { return };
+        if let Some(lost) = reporter.missing_files.get(&session.hello.name).filter(|lost| !lost.is_empty())
+            && session.scope.is_settled()
+            && session.capabilities.has(Capabilities::LOST_FILES)
+        {
+            let frame = Frame::Hubs(HubFrame::LostFiles(lost.clone()));
+            self.say(now_ms, conn, &frame);
+        }
     }
 
     /// Moves the times in the reports of this process when its clock is set.

@@ -57,7 +57,7 @@ impl From<&Frame> for Encoded {
             // The scope must not pass this frame.
             Frame::Hubs(HubFrame::Settings(_)) => Lane::Settings,
             // The standing of a leaf must not pass this one.
-            Frame::Hubs(HubFrame::Interval(_)) => Lane::Settings,
+            Frame::Hubs(HubFrame::Interval(_) | HubFrame::LostFiles(_)) => Lane::Settings,
             Frame::Share(_)
             | Frame::Standing(_)
             | Frame::Renew { .. }

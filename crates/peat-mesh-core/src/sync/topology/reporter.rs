@@ -9,6 +9,7 @@ use std::sync::Arc;
 use crate::fleet::{KnownLeaf, ShardedMap};
 use crate::id::{ConnId, EndpointId, NodeName};
 use crate::presence::Label;
+use crate::sync::io::MissingFiles;
 use crate::sync::view::PeerView;
 use crate::wire::{
     DeliveryReceipt, LeafDetails, LeafHealth, LeafReport, LeafRun, LeafSession, LeafWarning, SessionEnd,
@@ -42,7 +43,7 @@ pub(crate) struct Reporter {
     /// The time of this node minus the time since its start, in milliseconds.
     pub(crate) clock_base_ms: Option<i64>,
     /// The leaves with a file that this hub still waits for.
-    pub(crate) missing_files: BTreeSet<NodeName>,
+    pub(crate) missing_files: MissingFiles,
 }
 
 /// What the reporter keeps for one connection. Times are on the engine's clock.
@@ -95,7 +96,7 @@ impl Reporter {
             doubted: Vec::new(),
             connected: ShardedMap::default(),
             clock_base_ms: None,
-            missing_files: BTreeSet::new(),
+            missing_files: MissingFiles::new(),
         }
     }
 
@@ -192,7 +193,7 @@ impl Reporter {
         };
         let mut report =
             watch.report(now_ms, &wall, &self.me, (seen, previous), known.map(|known| &known.report))?;
-        report.warnings.set_files_missing(self.missing_files.contains(&report.name));
+        report.warnings.set_files_missing(self.missing_files.contains_key(&report.name));
         if known.is_some_and(|known| known.is_own && !watch.is_outdated(now_ms, &known.report, &report)) {
             return None;
         }

@@ -40,6 +40,11 @@ impl AttemptCharge {
         fits
     }
 
+    /// Returns whether an admitted provider is a leaf.
+    pub(super) fn is_leaf(&self, peer: EndpointId) -> bool {
+        self.leaves.contains_key(&peer)
+    }
+
     /// Checks the size again once it is proven, because a leaf can have reported a smaller one.
     pub(super) fn check(&self, size: u64) -> Result<(), FetchEnd> {
         let fits = self.leaves.values().all(|leaf| self.fetcher.stored.shares.admit(leaf, self.hash, size));

@@ -8,6 +8,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use tokio::sync::{Notify, mpsc, watch};
 
+use super::turn::SiteRole;
 use crate::blobs::api::{BlobError, BlobHash, FetchStep, Fetching};
 use crate::blobs::files::ChunkRanges;
 use crate::blobs::quota;
@@ -127,6 +128,7 @@ impl FetchReasons {
 pub(in crate::blobs) struct BlobFetch {
     pub(in crate::blobs) hash: BlobHash,
     wants: Mutex<FetchReasons>,
+    site_role: Mutex<SiteRole>,
     pub(super) changed: Notify,
     pub(in crate::blobs) here: watch::Sender<Here>,
     /// Why the last attempt failed, if the fetch is retried.
@@ -141,6 +143,7 @@ impl BlobFetch {
         Self {
             hash,
             wants: Mutex::default(),
+            site_role: Mutex::default(),
             changed: Notify::new(),
             here: watch::Sender::default(),
             failed: watch::Sender::default(),
@@ -150,6 +153,10 @@ impl BlobFetch {
 
     fn wants(&self) -> MutexGuard<'_, FetchReasons> {
         self.wants.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(super) fn set_site_role(&self, role: SiteRole) {
+        *self.site_role.lock().unwrap_or_else(PoisonError::into_inner) = role;
     }
 
     /// Returns `None` if the fetch has ended.
@@ -387,6 +394,11 @@ impl Jobs {
     /// Returns whether a peer is sending data of the blob now.
     pub(in crate::blobs) fn is_coming(&self, hash: BlobHash) -> bool {
         self.get(hash).is_some_and(|job| job.progress.borrow().step == FetchStep::Coming)
+    }
+
+    pub(in crate::blobs) fn site_role(&self, hash: BlobHash) -> SiteRole {
+        self.get(hash)
+            .map_or(SiteRole::None, |job| *job.site_role.lock().unwrap_or_else(PoisonError::into_inner))
     }
 
     pub(in crate::blobs) fn progress(&self, hash: BlobHash) -> Option<watch::Receiver<Fetching>> {

@@ -18,8 +18,13 @@ use crate::blobs::throttle::Throttled;
 const SLOW_TICKS: u32 = 3;
 /// A part is stuck after this many ticks without data, and is then requested from a second provider.
 const IDLE_TICKS: u32 = 2;
+/// After this many ticks without data, a far provider may take over.
+const SILENT_TICKS: u32 = 5;
 /// A slow part is split between two providers only if at least this many chunks are missing.
 const SPLIT_CHUNKS_MIN: u64 = 64;
+/// The same on a far link, and the smallest share of a far provider. Far providers usually have the same bottleneck, and what
+/// the first one has already sent of the second half crosses it twice.
+pub(super) const FAR_SPLIT_CHUNKS_MIN: u64 = 1024;
 
 /// Identifies a requested part.
 pub(super) type PartId = u64;
@@ -78,12 +83,14 @@ pub(super) struct FetchPlan {
     here: ChunkRanges,
     parts: BTreeMap<PartId, PlannedPart>,
     next_id: PartId,
+    /// Whether parts are requested from another site, where a second copy of their bytes is expensive.
+    pub(super) is_far: bool,
 }
 
 impl FetchPlan {
     /// Creates a plan for a blob of `size` bytes. `here` are the chunks that this node has.
     pub(super) fn new(size: u64, here: ChunkRanges) -> Self {
-        Self { size, wanted: ChunkRanges::empty(), here, parts: BTreeMap::new(), next_id: 0 }
+        Self { size, wanted: ChunkRanges::empty(), here, parts: BTreeMap::new(), next_id: 0, is_far: false }
     }
 
     pub(super) fn size(&self) -> u64 {
@@ -122,6 +129,16 @@ impl FetchPlan {
     /// Returns whether this node has all wanted chunks.
     pub(super) fn is_done(&self) -> bool {
         self.wanted.is_subset(&self.here)
+    }
+
+    /// Returns whether a set contains a wanted chunk that this node is missing.
+    pub(super) fn needs_any(&self, has: &ChunkRanges) -> bool {
+        !(&(&self.wanted - &self.here) & has).is_empty()
+    }
+
+    /// Returns whether a provider has stopped sending one of its parts.
+    pub(super) fn is_silent(&self, provider: EndpointId) -> bool {
+        self.parts.values().any(|part| part.provider == provider && part.idle >= SILENT_TICKS)
     }
 
     /// Returns whether a set contains the last group of the blob.
@@ -209,13 +226,15 @@ impl FetchPlan {
     }
 
     fn rest_of_another(&mut self, provider: EndpointId, has: &ChunkRanges) -> Option<Range<u64>> {
+        let (split_min, idle_max) =
+            if self.is_far { (FAR_SPLIT_CHUNKS_MIN, SILENT_TICKS) } else { (SPLIT_CHUNKS_MIN, IDLE_TICKS) };
         let others = self.parts.values_mut().filter(|part| part.provider != provider && part.left() > 0);
         let late = others.filter(|part| {
-            let is_slow = part.age >= SLOW_TICKS && part.left() >= SPLIT_CHUNKS_MIN;
-            is_slow || part.idle >= IDLE_TICKS && !part.is_doubled
+            let is_slow = part.age >= SLOW_TICKS && part.left() >= split_min;
+            is_slow || part.idle >= idle_max && !part.is_doubled
         });
-        let late = late.max_by_key(|part| (part.idle >= IDLE_TICKS && !part.is_doubled, part.left()))?;
-        let is_stuck = late.idle >= IDLE_TICKS && !late.is_doubled;
+        let late = late.max_by_key(|part| (part.idle >= idle_max && !part.is_doubled, part.left()))?;
+        let is_stuck = late.idle >= idle_max && !late.is_doubled;
         let kept = if is_stuck { 0 } else { late.left() / 2 };
         let middle = (late.at + kept) / GROUP_CHUNKS * GROUP_CHUNKS;
         let rest = middle..late.end();

@@ -69,6 +69,19 @@ impl ProviderState {
         self.answer.has != Availability::Whole
     }
 
+    pub(super) fn is_growing(&self) -> bool {
+        self.answer.has == Availability::Growing
+    }
+
+    pub(super) fn is_at_other_site(&self) -> bool {
+        self.provider.is_far
+    }
+
+    /// Returns whether the last request has failed.
+    pub(super) fn has_failed(&self) -> bool {
+        self.failures > 0
+    }
+
     /// Returns the reported size of the blob.
     pub(super) fn size(&self) -> Option<u64> {
         self.answer.size

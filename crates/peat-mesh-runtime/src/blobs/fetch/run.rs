@@ -18,19 +18,20 @@ use tracing::{debug, info};
 use super::Fetcher;
 use super::charging::AttemptCharge;
 use super::job::{BlobFetch, FetchEnd, READABLE_BYTES};
+use super::observe::{ChunkReport, observe};
 use super::pause::FetchPause;
 use super::permits::{FetchPermit, PendingPermit, PermitQueue};
 use super::plan::{FetchPlan, NextPart, PartId};
 use super::provider::ProviderState;
 use super::request::{PartDone, PartOutcome, PartProgress, PartRequest};
 use super::retries::FailedAttempt;
-use super::transfer::{BOUNDARIES_COUNT_MAX, BlobTransfer, TransferOrder};
-use crate::blobs::api::{BlobError, BlobHash, FetchStep};
+use super::transfer::{BlobTransfer, TransferOrder};
+use super::turn::{SiteRole, SiteTurn};
+use super::written::WrittenPart;
+use crate::blobs::api::FetchStep;
 use crate::blobs::chunks;
-use crate::blobs::files::ChunkRanges;
 use crate::blobs::find::{AskedPeer, Availability, HOPS_COUNT_MAX};
 use crate::blobs::quota::{Reservation, SpaceNeed};
-use crate::blobs::stored::{PARTIAL, StoredBlobs, tag};
 use crate::patience::allowance;
 
 /// An attempt that can still succeed ends after this time without data, plus some round trips.
@@ -47,8 +48,6 @@ const LOOK_FOR_MORE: Duration = Duration::from_secs(10);
 const SLOW_LEAF_RTT: Duration = Duration::from_millis(100);
 /// Capacity of the channels to the task.
 const EVENTS_COUNT_MAX: usize = 64;
-/// Data is synced to disk each time this many bytes have arrived.
-const WRITE_EVERY_BYTES: u64 = 64 * 1024 * 1024;
 
 /// Runs a fetch to its end.
 pub(in crate::blobs) async fn run(fetcher: Arc<Fetcher>, job: Arc<BlobFetch>) {
@@ -170,9 +169,7 @@ impl FetchTask {
         self.asked.connected = self.fetcher.providers.peers_for(self.job.hash);
         self.asked.in_attempt.extend(&self.asked.connected);
         self.asked.holder = self.fetcher.holders.of(self.job.hash);
-        let is_for_client = self.job.is_read() || self.job.is_background();
-        let mut skipped =
-            if is_for_client { BTreeSet::new() } else { self.fetcher.claims.outsiders(self.job.hash) };
+        let mut skipped = self.outsiders();
         // The link of a leaf is often metered. It is asked in the second round if the holder does not have the blob.
         let holder = self.asked.holder.filter(|holder| hops == 0 && !skipped.contains(holder));
         if holder.is_some_and(|holder| self.fetcher.providers.all().iter().any(|other| other.peer == holder))
@@ -180,6 +177,12 @@ impl FetchTask {
             skipped.extend(self.fetcher.providers.leaves_for(self.job.hash).iter().map(|leaf| leaf.peer));
         }
         (self.fetcher.providers.ask_all(self.job.hash, hops, &skipped), Instant::now())
+    }
+
+    /// Returns the peers that must not learn the hash.
+    fn outsiders(&self) -> BTreeSet<EndpointId> {
+        let is_for_client = self.job.is_read() || self.job.is_background();
+        if is_for_client { BTreeSet::new() } else { self.fetcher.claims.outsiders(self.job.hash) }
     }
 
     /// Returns whether peers have connected or disconnected since the last query.
@@ -201,12 +204,13 @@ impl FetchTask {
     }
 }
 
-/// A peer and the chunks that it has; `None` when it sends no further reports.
-pub(super) type ChunkReport = (EndpointId, Option<ChunkRanges>);
+/// A round of a [`SiteTurn`], which ends with the replies of all near peers.
+type TurnRound = BoxFuture<'static, Vec<AskedPeer>>;
 
-async fn taken(pending: &mut Option<PendingPermit>) -> Option<FetchPermit> {
-    match pending {
-        Some(pending) => pending.await,
+/// Waits for a future, or forever if there is none.
+async fn finished<T>(future: &mut Option<BoxFuture<'static, T>>) -> T {
+    match future {
+        Some(future) => future.await,
         None => std::future::pending().await,
     }
 }
@@ -228,6 +232,7 @@ struct FetchAttempt<'a> {
     begun: Instant,
     reservation: Option<Reservation>,
     charge: AttemptCharge,
+    turn: SiteTurn,
 }
 
 impl<'a> FetchAttempt<'a> {
@@ -246,6 +251,7 @@ impl<'a> FetchAttempt<'a> {
             queue: PermitQueue::General,
             begun: Instant::now(),
             reservation: None,
+            turn: SiteTurn::new(rand::random()),
         }
     }
 
@@ -262,8 +268,11 @@ impl<'a> FetchAttempt<'a> {
             Ok(()) => stored.keep(hash).await.map_or_else(FetchEnd::of, |_| FetchEnd::Whole),
             Err(end) => self.charge.explain(end),
         };
+        self.task.job.set_site_role(SiteRole::None);
         if end == FetchEnd::Whole {
-            for provider in self.transfer.providers().values().filter(|provider| provider.bytes > 0) {
+            // The copy on a leaf doesn't count, because the leaf may drop it.
+            let senders = self.transfer.providers().values().filter(|provider| provider.bytes > 0);
+            for provider in senders.filter(|provider| !self.charge.is_leaf(provider.peer())) {
                 self.task.fetcher.holders.record(hash, provider.peer(), true);
                 self.task.fetcher.holders.doubt(hash, Some(provider.peer()));
             }
@@ -289,8 +298,10 @@ impl<'a> FetchAttempt<'a> {
         self.refresh().await?;
         let mut ticks = tokio::time::interval(Duration::from_secs(1));
         let mut queued: Option<PendingPermit> = None;
+        let mut round: Option<TurnRound> = None;
         loop {
             self.request_parts(&mut queued)?;
+            self.seek_turn(&mut round);
             self.publish();
             if self.transfer.plan().is_some_and(FetchPlan::is_complete) {
                 if self.task.is_whole().await? {
@@ -301,7 +312,7 @@ impl<'a> FetchAttempt<'a> {
                     self.refresh().await?;
                 }
             }
-            let can_ask = asks.is_empty() && !self.transfer.has_wanted();
+            let can_ask = asks.is_empty() && round.is_none() && !self.transfer.has_wanted();
             let is_idle = can_ask && self.requests.is_empty() && queued.is_none();
             if is_idle {
                 // A peer that connects is no longer expected, so this check must come before the one for other peers.
@@ -330,7 +341,11 @@ impl<'a> FetchAttempt<'a> {
                         self.task.progress_at = Instant::now();
                     }
                 }
-                permit = taken(&mut queued), if queued.is_some() => (self.permit, queued) = (permit, None),
+                permit = finished(&mut queued) => (self.permit, queued) = (permit, None),
+                replies = finished(&mut round) => {
+                    round = None;
+                    self.end_round(replies);
+                }
                 () = self.task.job.changed.notified() => {
                     if self.task.job.end_unwanted() {
                         return Err(FetchEnd::NotWanted);
@@ -395,6 +410,35 @@ impl<'a> FetchAttempt<'a> {
         self.carry_out()
     }
 
+    /// Starts a round if only far peers have what is missing, and publishes the role of this node.
+    fn seek_turn(&self, round: &mut Option<TurnRound>) {
+        if round.is_none() && self.permit.is_some() && self.transfer.needs_turn(Instant::now()) {
+            let providers = Arc::clone(&self.task.fetcher.providers);
+            let (hash, outsiders, pause) = (self.task.job.hash, self.task.outsiders(), self.turn.pause());
+            *round = Some(Box::pin(async move {
+                if !pause.is_zero() {
+                    tokio::time::sleep(pause).await;
+                }
+                providers.ask_site(hash, &outsiders).await
+            }));
+        }
+        self.task.job.set_site_role(match round {
+            _ if self.transfer.has_turn() => SiteRole::Supplying,
+            Some(_) => self.turn.role(),
+            None => SiteRole::None,
+        });
+    }
+
+    fn end_round(&mut self, asked: Vec<AskedPeer>) {
+        let replies = asked.iter().filter_map(|(peer, found)| Some((*peer, found.as_ref().ok()?.answer)));
+        if self.turn.decide(Instant::now(), &replies.collect::<Vec<_>>()) {
+            self.transfer.take_turn();
+        }
+        for peer in asked {
+            self.answered(peer);
+        }
+    }
+
     /// Carries out the orders of the transfer.
     fn carry_out(&mut self) -> Result<(), FetchEnd> {
         let fetcher = &self.task.fetcher;
@@ -439,7 +483,9 @@ impl<'a> FetchAttempt<'a> {
             Err(_) => self.task.asked.unanswered.insert(peer),
         };
         let found = match found {
-            Ok(found) if found.answer.has != Availability::Nothing => found,
+            Ok(found) if !matches!(found.answer.has, Availability::Nothing | Availability::Contending) => {
+                found
+            }
             Ok(_) => return,
             Err(reason) => {
                 debug!(hash = %self.task.job.hash, from = %peer.short(), "Blob query failed: {reason}");
@@ -528,63 +574,5 @@ impl<'a> FetchAttempt<'a> {
             }
             is_new
         });
-    }
-}
-
-/// Subscribes to the chunks that a peer has of a blob.
-async fn observe(
-    fetcher: Arc<Fetcher>,
-    hash: BlobHash,
-    peer: EndpointId,
-    reports: mpsc::Sender<ChunkReport>,
-) {
-    if let Ok(connection) = fetcher.providers.connection_to(peer).await {
-        let mut observed = Box::pin(fetcher.stored.files.observe(connection, hash));
-        while let Some(has) = observed.next().await {
-            if has.boundaries().len() > BOUNDARIES_COUNT_MAX {
-                debug!(%hash, from = %peer.short(), "Ignoring blob provider with too many separate ranges");
-                break;
-            }
-            if reports.send((peer, Some(has))).await.is_err() {
-                return;
-            }
-        }
-    }
-    // The fetch may have ended.
-    let _ = reports.send((peer, None)).await;
-}
-
-/// The data that a fetch has written, and how much of it survives a crash.
-#[derive(Default)]
-struct WrittenPart {
-    bytes: u64,
-    /// Bytes that readers do not know of yet.
-    unread_bytes: u64,
-    is_tagged: bool,
-    is_indexed: bool,
-    /// The value of `bytes` when the last sync started.
-    synced_bytes: u64,
-    syncing: JoinSet<()>,
-}
-
-impl WrittenPart {
-    async fn add(&mut self, stored: &StoredBlobs, hash: BlobHash, bytes: u64) -> Result<(), BlobError> {
-        if !self.is_tagged {
-            stored.files.set_tag(&tag(PARTIAL, hash), hash.0).await?;
-            self.is_tagged = true;
-        }
-        if !self.is_indexed && self.bytes >= READABLE_BYTES {
-            // After a crash, a fetch continues only if the index has the blob.
-            self.is_indexed = true;
-            stored.files.sync_index().await?;
-        }
-        self.bytes += bytes;
-        self.unread_bytes += bytes;
-        while self.syncing.try_join_next().is_some() {}
-        if self.bytes >= self.synced_bytes + WRITE_EVERY_BYTES && self.syncing.is_empty() {
-            self.synced_bytes = self.bytes;
-            self.syncing.spawn_blocking(stored.files.sync_early(hash));
-        }
-        Ok(())
     }
 }

@@ -12,7 +12,7 @@ use tokio::time::Instant;
 use tracing::info;
 
 use super::job::{FetchEnd, READABLE_BYTES};
-use super::plan::{FetchPlan, NextPart, PartId};
+use super::plan::{FAR_SPLIT_CHUNKS_MIN, FetchPlan, NextPart, PartId};
 use super::provider::{PART_CHUNKS_MIN, ProviderState};
 use super::request::PartProgress;
 use crate::blobs::api::BlobHash;
@@ -60,6 +60,8 @@ pub(super) struct BlobTransfer {
     providers: BTreeMap<EndpointId, ProviderState>,
     /// Whether data has arrived.
     has_begun: bool,
+    /// Whether this node may request parts from other sites. See `turn`.
+    has_turn: bool,
     /// The last failure of a provider.
     reason: Option<String>,
     orders: Vec<TransferOrder>,
@@ -75,6 +77,7 @@ impl BlobTransfer {
             present: ChunkRanges::empty(),
             providers,
             has_begun,
+            has_turn: false,
             reason,
             orders,
         }
@@ -194,18 +197,66 @@ impl BlobTransfer {
         }
     }
 
+    pub(super) fn has_turn(&self) -> bool {
+        self.has_turn
+    }
+
+    pub(super) fn take_turn(&mut self) {
+        self.has_turn = true;
+    }
+
+    /// Returns whether the transfer can only continue with a provider at another site, and must first get the turn for that.
+    pub(super) fn needs_turn(&self, now: Instant) -> bool {
+        !self.has_turn
+            && self.plan().is_some_and(|plan| !plan.is_done())
+            && self
+                .providers
+                .values()
+                .any(|provider| provider.is_at_other_site() && provider.may_be_asked(now))
+            && !self.has_source_at_site()
+    }
+
+    fn has_source_at_site(&self) -> bool {
+        self.providers.values().any(|provider| !provider.is_at_other_site() && self.is_source(provider))
+    }
+
+    /// Returns whether a provider works, and has something that this node can request.
+    fn is_source(&self, provider: &ProviderState) -> bool {
+        self.plan().is_some_and(|plan| {
+            let may_begin = self.is_proven() || plan.size() <= READABLE_BYTES || plan.has_end(&provider.has);
+            may_begin
+                && plan.needs_any(&provider.has)
+                && !provider.has_failed()
+                && !plan.is_silent(provider.peer())
+        })
+    }
+
     /// Requests parts until all usable providers are busy. `front` is the first position at which a reader waits.
     pub(super) fn fill(&mut self, now: Instant, front: u64) {
+        let may_leave_site = self.has_turn && !self.has_source_at_site();
+        // A provider that is still fetching is worth the wait, unless the turn has shown that nothing more is coming.
+        let is_awaited = |provider: &ProviderState| {
+            provider.is_growing() && provider.is_at_other_site() == may_leave_site && !provider.has_failed()
+        };
+        let sources =
+            self.providers.values().filter(|provider| self.is_source(provider) || is_awaited(provider));
+        let allowed = sources.filter(|provider| may_leave_site || !provider.is_at_other_site());
+        let nearest = allowed.map(ProviderState::distance).min();
         let Some(plan) = &mut self.plan else { return };
+        plan.is_far = may_leave_site;
         let mut usable: Vec<&mut ProviderState> =
             self.providers.values_mut().filter(|provider| provider.may_be_asked(now)).collect();
-        let nearest = usable.iter().map(|provider| provider.distance()).min().unwrap_or_default();
-        usable.retain(|provider| provider.asked > 0 || !provider.is_far(nearest));
+        usable.retain(|provider| may_leave_site || !provider.is_at_other_site());
+        usable
+            .retain(|provider| provider.asked > 0 || nearest.is_none_or(|nearest| !provider.is_far(nearest)));
+        // Providers with nothing to send would take the places of others, and make the parts smaller.
+        usable.retain(|provider| plan.needs_any(&provider.has));
         usable.sort_by_key(|provider| (provider.asked == 0, provider.cost()));
         usable.truncate(PROVIDERS_COUNT_MAX);
         // Parts of this size keep all providers busy until the end.
         let share = plan.left_chunks() / (2 * usable.len().max(1) as u64);
-        let share = if usable.len() > 1 { share.max(PART_CHUNKS_MIN) } else { u64::MAX };
+        let share_min = if may_leave_site { FAR_SPLIT_CHUNKS_MIN } else { PART_CHUNKS_MIN };
+        let share = if usable.len() > 1 { share.max(share_min) } else { u64::MAX };
         for provider in usable {
             while provider.has_room() {
                 let peer = provider.peer();
@@ -252,6 +303,11 @@ impl BlobTransfer {
         self.reason = Some(reason);
         if let Some(provider) = self.providers.get_mut(&peer) {
             provider.failed(now);
+            // Another node of this site may have a better path.
+            if provider.is_at_other_site() {
+                self.has_turn =
+                    self.providers.values().any(|other| other.is_at_other_site() && other.asked > 0);
+            }
         }
     }
 
@@ -361,6 +417,40 @@ mod tests {
                 ProviderReply { has: Availability::Whole, size: Some(size), have_bytes: size, busy: 0 },
             );
             assert_eq!(requests(&mut transfer, Instant::now()), [rest]);
+        }
+    }
+
+    /// Returns the providers that get a request.
+    fn asked(transfer: &mut BlobTransfer, now: Instant) -> Vec<EndpointId> {
+        transfer.trust_size(now);
+        transfer.want(None);
+        transfer.fill(now, 0);
+        let peer = |order| if let TransferOrder::Request(peer, _) = order { Some(peer) } else { None };
+        transfer.take_orders().into_iter().filter_map(peer).collect()
+    }
+
+    #[test]
+    fn far_provider_is_asked_only_with_the_turn_and_when_the_near_one_is_of_no_use() {
+        const FAR: EndpointId = EndpointId([2; 32]);
+        let now = Instant::now();
+        let far = Provider { peer: FAR, rtt: Duration::from_secs(1), is_relayed: false, is_far: true };
+        let whole = ProviderReply { has: Availability::Whole, size: Some(SIZE), have_bytes: SIZE, busy: 0 };
+        let mut stalling = begun(now);
+        stalling.found(far, whole);
+        assert!(!stalling.needs_turn(now));
+        assert!(!(0..STALL_TICKS / 2).any(|_| stalling.tick(now)));
+
+        let mut partial = BlobTransfer::new(BlobHash([7; 32]));
+        let near = Provider { peer: PEER, rtt: Duration::ZERO, is_relayed: false, is_far: false };
+        partial.found(near, ProviderReply { has: Availability::Part, ..whole });
+        partial.reported(PEER, Some(chunks::set(0..16)));
+        partial.found(far, whole);
+
+        for mut transfer in [stalling, partial] {
+            assert_eq!(asked(&mut transfer, now), []);
+            assert!(transfer.needs_turn(now));
+            transfer.take_turn();
+            assert_eq!(asked(&mut transfer, now), [FAR]);
         }
     }
 

@@ -15,6 +15,7 @@ use tokio::time::Instant;
 
 use super::offers::{HubAnswer, OFFERED_COUNT_MAX, OfferReply, OfferedBlob};
 use crate::blobs::api::{BlobHash, UndeliveredBlobs};
+use crate::blobs::holders::{BlobKey, key};
 
 /// Prefix of the tags with the answers. [`BlobDelivery::pack`] makes their 32 bytes.
 pub(in crate::blobs) const OFFERED: &str = "offered:";
@@ -73,6 +74,8 @@ struct BlobDelivery {
     is_after_sync: bool,
     /// Whether the blob was put up for an offer at the end of its grace period.
     is_after_grace: bool,
+    /// Whether the hub has reported the blob as lost, and has not confirmed it since.
+    is_lost_at_hub: bool,
 }
 
 impl BlobDelivery {
@@ -102,6 +105,7 @@ impl BlobDelivery {
             is_in_offer: false,
             is_after_sync: false,
             is_after_grace: false,
+            is_lost_at_hub: false,
         }
     }
 
@@ -137,10 +141,8 @@ pub(in crate::blobs) enum NextOffer {
 #[derive(Debug, Default)]
 pub(in crate::blobs) struct DeliveryLedger {
     blobs: BTreeMap<BlobHash, BlobDelivery>,
-    /// The connection of the last reply, and the run of its hub.
+    /// The last connection, and the run of its hub.
     hub: Option<(ConnId, u64)>,
-    /// The last connection, the incarnation of its hub, and the number of settings that this hub had lost.
-    process: Option<(ConnId, (u64, u64))>,
     /// When a blob with this answer last got another one. The others are likely to follow soon.
     progress: BTreeMap<HubAnswer, Instant>,
     /// Blobs whose tags are outdated.
@@ -187,14 +189,31 @@ impl DeliveryLedger {
         }
     }
 
-    /// Records a new connection. The same process has the same run, and asking for that would cost a further QUIC connection.
-    pub(in crate::blobs) fn connected(&mut self, conn: ConnId, process: Option<(u64, u64)>) {
-        let before = std::mem::replace(&mut self.process, process.map(|process| (conn, process)));
-        if let Some(run) =
-            before.filter(|(_, known)| Some(*known) == process).and_then(|(old, _)| self.run(old))
-        {
-            self.hub = Some((conn, run));
+    /// Records which run of a hub answers on a connection.
+    pub(in crate::blobs) fn connected(&mut self, conn: ConnId, run: u64, now: Instant) {
+        if self.hub.replace((conn, run)).is_none_or(|(_, known)| known != run) {
+            self.progress.insert(HubAnswer::Wanted, now);
         }
+    }
+
+    /// Offers the blobs with these keys again, because the hub has lost them since it confirmed them.
+    pub(in crate::blobs) fn lost_at_hub(&mut self, keys: &[BlobKey]) {
+        for (hash, blob) in &mut self.blobs {
+            // The hub repeats its list in each session. Other answers have pauses of their own.
+            if blob.answer == Some(HubAnswer::OnDisk)
+                && keys.contains(&key(*hash))
+                && !std::mem::replace(&mut blob.is_lost_at_hub, true)
+            {
+                blob.offer_again();
+            }
+        }
+    }
+
+    /// Returns the blobs that the hub on this connection has confirmed since its start.
+    pub(in crate::blobs) fn confirmed(&self, conn: ConnId) -> Vec<BlobHash> {
+        let run = self.run(conn);
+        let answered = self.blobs.iter().filter(|(_, blob)| blob.is_answered(run) && !blob.is_lost_at_hub);
+        answered.filter(|(_, blob)| blob.answer == Some(HubAnswer::OnDisk)).map(|(hash, _)| *hash).collect()
     }
 
     /// Lets the repeats that are due count as unanswered. Returns the blobs that the leaf waits for before it hangs up on this hub.
@@ -244,11 +263,7 @@ impl DeliveryLedger {
     }
 
     pub(in crate::blobs) fn next_offer(&mut self, conn: ConnId, now: Instant) -> NextOffer {
-        if self.blobs.is_empty() {
-            return NextOffer::Nothing;
-        }
-        // An empty offer asks for the run.
-        let Some(run) = self.run(conn) else { return NextOffer::Now(Vec::new()) };
+        let Some(run) = self.run(conn) else { return NextOffer::Nothing };
         let mut hashes = Vec::new();
         let mut next = None;
         for (at, repeated) in HubAnswer::ALL.into_iter().filter_map(|answer| self.repeated(answer, run)) {
@@ -298,14 +313,13 @@ impl DeliveryLedger {
         has_synced: bool,
         now: Instant,
     ) {
-        if self.hub.replace((conn, reply.run)) != Some((conn, reply.run)) {
-            self.progress.insert(HubAnswer::Wanted, now);
-        }
+        self.connected(conn, reply.run, now);
         for (offered, &answer) in offer.iter().zip(&reply.answers) {
             let Some(blob) = self.blobs.get_mut(&offered.hash).filter(|blob| blob.is_in_offer) else {
                 continue;
             };
             let stored = blob.pack();
+            blob.is_lost_at_hub &= answer != HubAnswer::OnDisk;
             // The hubs have had the blob, and have deleted its documents: nothing is left to do.
             let is_over = answer == HubAnswer::Unwanted && blob.is_delivered && has_synced;
             let answer = if is_over { HubAnswer::OnDisk } else { answer };

@@ -43,7 +43,7 @@ pub(in crate::blobs) enum HubAnswer {
     Wanted = 2,
     /// No document of the hub references the blob.
     Unwanted = 3,
-    /// The hub wants the blob, but has no space for it, has a corrupt copy, or pauses after its transfer has failed several times.
+    /// The hub wants the blob, but has no space for it, or pauses after its transfer or repair has failed.
     CannotStore = 4,
     /// The blob was delivered before, and the hub expects to get it from a peer.
     Elsewhere = 5,
@@ -61,7 +61,8 @@ impl HubAnswer {
 /// The reply to an offer.
 #[derive(Debug, PartialEq, Eq)]
 pub(in crate::blobs) struct OfferReply {
-    /// A random number that changes with each start of the hub, because its disk may be new or restored then.
+    /// A random number that changes with each start of the hub, because its disk may be new or restored then. Leaves
+    /// before 0.7 rely on it. Later ones take the run from their session, which needs no connection for files.
     pub(in crate::blobs) run: u64,
     /// In the order of the offer.
     pub(in crate::blobs) answers: Vec<HubAnswer>,

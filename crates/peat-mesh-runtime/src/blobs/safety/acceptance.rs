@@ -45,6 +45,14 @@ impl BlobSafety {
         // The answers tell such a leaf no more than it can learn by referencing the hashes.
         let (_, name) = fetcher.providers.providers.writing_leaf(leaf)?;
         let _turn = OfferTurn::take(&self.offering, leaf)?;
+        // The index doesn't notice when another program removes a file, and the leaf relies on the answer.
+        for blob in offer.iter().filter(|blob| blob.is_delivered) {
+            if let Some(size) = fetcher.size_here(blob.hash)
+                && fetcher.stored.files.is_lost(blob.hash, size).await
+            {
+                fetcher.stored.corruption.found(blob.hash, 0, "its file is missing");
+            }
+        }
         let hashes = offer.iter().map(|blob| blob.hash);
         let missing: BTreeSet<_> = hashes.filter(|hash| fetcher.size_here(*hash).is_none()).collect();
         let referenced = self.references.among(missing.iter().copied().collect()).await.ok()?;
@@ -82,6 +90,13 @@ impl BlobSafety {
     fn answer_missing(&self, blob: &ReferencedBlob, offered: &OfferedBlob, leaf: &NodeName) -> HubAnswer {
         let holder = self.fetcher.holders.of(blob.hash).filter(|_| offered.is_delivered);
         let stored = &self.fetcher.stored;
+        if stored.corruption.is_known(blob.hash) {
+            return if stored.corruption.offered(blob.hash) {
+                HubAnswer::Wanted
+            } else {
+                HubAnswer::CannotStore
+            };
+        }
         let is_in_share = stored.shares.fits(leaf, blob.hash, offered.size);
         // Otherwise, each restart of a hub would make its leaves send all their blobs to the next one.
         if let Some(view) = self.views().iter().find(|view| Some(view.peer) == holder && view.scope.is_none())
@@ -96,11 +111,7 @@ impl BlobSafety {
             return HubAnswer::CannotStore;
         }
         let fits = self.fetcher.jobs.is_coming(blob.hash) || stored.space.fits(blob.hash, offered.size);
-        if fits && !stored.corruption.is_known(blob.hash) {
-            HubAnswer::Wanted
-        } else {
-            HubAnswer::CannotStore
-        }
+        if fits { HubAnswer::Wanted } else { HubAnswer::CannotStore }
     }
 
     /// Returns `false` while this hub backs off from a transfer that has failed several times.

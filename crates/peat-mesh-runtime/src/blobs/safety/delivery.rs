@@ -2,6 +2,7 @@
 
 use std::convert::Infallible;
 use std::sync::MutexGuard;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use peat_mesh_core::sync::{PeerView, SyncVerdict};
@@ -11,6 +12,7 @@ use tracing::{debug, info};
 
 use super::BlobSafety;
 use crate::blobs::api::{BlobHash, UndeliveredBlobs};
+use crate::blobs::holders::BlobKey;
 use crate::blobs::leaves::deliveries::{Deliveries, DeliveryLedger, NextOffer, OFFERED};
 use crate::blobs::leaves::offers::{HubAnswer, OfferReply, OfferedBlob};
 use crate::blobs::stored::tag;
@@ -40,14 +42,25 @@ fn has_synced(views: &[PeerView], conn: ConnId) -> bool {
     views.iter().any(|view| view.conn == Some(conn) && view.verdict_since(0) == SyncVerdict::CaughtUp)
 }
 
-fn lost_settings_count(views: &[PeerView], conn: ConnId) -> u64 {
-    views.iter().find(|view| view.conn == Some(conn)).map_or(0, |view| view.lost_settings.len() as u64)
+/// Returns a number that changes whenever the earlier answers of the hub may be wrong. That is so after each of its starts,
+/// because its disk may be new or restored, and when documents that have waited for a lost setting can reach it.
+fn hub_run(views: &[PeerView], conn: ConnId) -> Option<u64> {
+    let view = views.iter().find(|view| view.conn == Some(conn))?;
+    Some(view.incarnation?.wrapping_add(view.lost_settings.len() as u64))
 }
 
 impl BlobSafety {
     /// Returns `None` unless this node is a leaf that may write.
     pub(crate) fn undelivered(&self) -> Option<UndeliveredBlobs> {
         Some(self.current_ledger(self.references.deliveries.get()?).undelivered())
+    }
+
+    /// Offers the blobs again that the hub has reported as lost.
+    pub(crate) fn offer_lost(&self, keys: &[BlobKey]) {
+        if let Some(deliveries) = self.references.deliveries.get() {
+            deliveries.ledger().lost_at_hub(keys);
+            deliveries.changed.notify_one();
+        }
     }
 
     /// Waits until the hub has or refuses each blob. It must have the documents that were written before `begun`.
@@ -142,11 +155,14 @@ impl BlobSafety {
             let time = allowance(SYNC_WITHIN, self.fetcher.providers.round_trip(peer));
             let mut views = self.views.clone();
             let _ = timeout(time, views.wait_for(|views| has_synced(views, conn))).await;
-            let process =
-                self.views().iter().find(|view| view.conn == Some(conn)).and_then(|view| view.incarnation);
-            deliveries
-                .ledger()
-                .connected(conn, process.map(|process| (process, lost_settings_count(&self.views(), conn))));
+            if let Some(run) = hub_run(&self.views(), conn) {
+                deliveries.ledger().connected(conn, run, Instant::now());
+            }
+            // A power cut can lose the saved holders, and this run of the hub isn't asked again.
+            let confirmed = deliveries.ledger().confirmed(conn);
+            for hash in confirmed.into_iter().filter(|hash| self.fetcher.holders.of(*hash).is_none()) {
+                self.fetcher.holders.record(hash, peer, true);
+            }
         }
         let mut retry = RETRY_MIN;
         let mut is_older = false;
@@ -166,13 +182,15 @@ impl BlobSafety {
                 Some((.., NextOffer::At(at))) => _ = timeout_at(at, changed).await,
                 Some((peer, conn, NextOffer::Now(offer))) => {
                     let has_synced = has_synced(&self.views(), conn);
-                    let lost_count = lost_settings_count(&self.views(), conn);
+                    let run = hub_run(&self.views(), conn);
                     match self.ask_hub(peer, &offer, is_older).await {
                         Ok(mut reply) => {
                             retry = RETRY_MIN;
                             is_older = reply.run == OLDER_RUN;
-                            // The hub has answered without the documents that wait for a setting. With them, it counts as another run.
-                            reply.run = reply.run.wrapping_add(lost_count);
+                            if self.has_older_hub.swap(is_older, Ordering::Relaxed) != is_older {
+                                self.fetcher.holders.changed.notify_one();
+                            }
+                            reply.run = run.unwrap_or(reply.run);
                             deliveries.ledger().record(conn, &offer, &reply, has_synced, Instant::now());
                         }
                         Err(cause) => {

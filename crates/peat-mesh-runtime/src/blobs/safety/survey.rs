@@ -4,12 +4,17 @@
 //!
 //! - about a blob that has arrived here or was deleted, and about a new reference without a holder;
 //! - at its first connection, about all blobs without a holder;
-//! - at each connection, about a sample of its blobs, and about all of them if it has lost one.
+//! - at each connection, about a sample of its blobs, and about all of them if it has lost one. A far peer gets the sample only
+//!   once after each of its starts.
+//!
+//! A leaf that sleeps asks nothing, because the connection for the questions would cost more than its whole sync. It learns what
+//! its hub has from its downloads, and from the answers to its offers.
 //!
 //! A hash is enough to fetch a blob. So a peer with a scope is asked only about blobs that it has sent or received.
 
 use std::collections::BTreeMap;
 use std::pin::pin;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures_util::stream::{self, FuturesUnordered, StreamExt};
@@ -86,6 +91,8 @@ struct SurveyRound {
 #[derive(Debug, Default)]
 struct SurveyedPeer {
     conn: Option<ConnId>,
+    /// The process of the peer at its last connection.
+    incarnation: Option<u64>,
     is_near: bool,
     is_replica: bool,
     next: SurveyRound,
@@ -230,8 +237,12 @@ impl BlobSafety {
     /// Handles peers that have connected or disconnected.
     fn follow_peers(&self, peers: &mut SurveyedPeers) {
         let (views, holders) = (self.views(), &self.fetcher.holders);
-        let connected: BTreeMap<_, _> =
-            views.iter().filter(|view| view.conn.is_some()).map(|view| (view.peer, view)).collect();
+        let is_silent = self.fetcher.sleep.view().is_some() && !self.has_older_hub.load(Ordering::Relaxed);
+        let connected: BTreeMap<_, _> = views
+            .iter()
+            .filter(|view| view.conn.is_some() && !is_silent)
+            .map(|view| (view.peer, view))
+            .collect();
         let mut has_abandoned = false;
         for (id, peer) in peers.iter_mut() {
             if peer.conn.take_if(|conn| Some(*conn) != connected.get(id).and_then(|view| view.conn)).is_none()
@@ -251,8 +262,14 @@ impl BlobSafety {
             let peer = peers.entry(id).or_default();
             (peer.is_near, peer.is_replica) = (view.distance == Distance::Near, self.is_replica(view));
             if peer.conn.is_none() {
-                (peer.conn, peer.failures) = (view.conn, 0);
-                peer.next.has_sample = holders.has_peer(id);
+                peer.conn = view.conn;
+                // On a far link that keeps breaking, each connection would otherwise repeat the questions.
+                if std::mem::replace(&mut peer.incarnation, view.incarnation) != view.incarnation
+                    || peer.is_near
+                {
+                    peer.failures = 0;
+                    peer.next.has_sample = holders.has_peer(id);
+                }
                 if is_new {
                     peer.add_pass(if peer.is_near { PassKind::Recheck } else { PassKind::Unknown });
                 }

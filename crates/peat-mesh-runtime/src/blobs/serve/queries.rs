@@ -11,7 +11,7 @@ use tokio::sync::OwnedSemaphorePermit;
 
 use super::ServedBlobs;
 use crate::blobs::api::{BlobHash, BlobState};
-use crate::blobs::fetch::{FetchHandle, FetchReason};
+use crate::blobs::fetch::{FetchHandle, FetchReason, SiteRole};
 use crate::blobs::find::{
     Availability, CopyOrder, CopyState, HOPS_COUNT_MAX, ProviderQuery, ProviderReply, QueryPurpose,
     TRIED_COUNT_MAX,
@@ -67,7 +67,7 @@ impl ServedBlobs {
                 // The copy of a leaf does not count.
                 (self.compare(question.hash, from, sender_has && access.is_none()).await.bytes(), None)
             }
-            QueryPurpose::Find => {
+            QueryPurpose::Find | QueryPurpose::Turn => {
                 let (answer, promise) = self.answer(question, from).await;
                 (answer.bytes(), promise)
             }
@@ -127,6 +127,8 @@ impl ServedBlobs {
     ) -> (ProviderReply, Option<PassingFetch>) {
         let hash = question.hash;
         let busy = self.busy();
+        // Read first, because a fetch that ends in between gives up its role after the blob is stored.
+        let role = self.fetcher.jobs.site_role(hash);
         let here = self.stored.state(hash).await.unwrap_or(BlobState::Absent);
         let answer = |has, size, have_bytes| ProviderReply { has, size, have_bytes, busy };
         let (size, have_bytes) = match here {
@@ -134,7 +136,13 @@ impl ServedBlobs {
             BlobState::Partial { size, have_bytes } => (size, have_bytes),
             BlobState::Absent => (None, 0),
         };
-        let is_coming = self.fetcher.jobs.is_coming(hash);
+        let is_coming = match (question.purpose, role) {
+            (QueryPurpose::Turn, SiteRole::Contending { ticket }) => {
+                return (answer(Availability::Contending, size, ticket), None);
+            }
+            (QueryPurpose::Turn, role) => role == SiteRole::Supplying,
+            _ => self.fetcher.jobs.is_coming(hash),
+        };
         // A query with no hops left only asks for the state: it does not start a fetch.
         if let Ok(permit) = Arc::clone(&self.passing).try_acquire_owned()
             && let Some(size) = match is_coming {

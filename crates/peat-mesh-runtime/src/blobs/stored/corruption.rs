@@ -32,6 +32,9 @@ pub(in crate::blobs) struct Corruption {
 struct CorruptBlob {
     /// Whether a repair has been requested and not started. Further requests are dropped.
     is_waiting: bool,
+    is_running: bool,
+    /// When the offer of a leaf last started a repair.
+    offered_at: Option<Instant>,
     failed_at: Option<Instant>,
     replaced_at: Option<Instant>,
 }
@@ -52,6 +55,25 @@ impl Corruption {
 
     pub(in crate::blobs) fn len(&self) -> usize {
         self.known().len()
+    }
+
+    pub(in crate::blobs) fn hashes(&self) -> Vec<BlobHash> {
+        self.known().keys().copied().collect()
+    }
+
+    /// Requests a repair because a leaf has offered the blob. Returns `false` if such a repair has failed a moment ago.
+    pub(in crate::blobs) fn offered(&self, hash: BlobHash) -> bool {
+        let mut all = self.known();
+        let Some(known) = all.get_mut(&hash).filter(|known| !known.is_waiting && !known.is_running) else {
+            return true;
+        };
+        if known.offered_at.and(known.failed_at).is_some_and(|at| at.elapsed() < RETRY) {
+            return false;
+        }
+        // If the channel is full, the leaf repeats its offer.
+        known.is_waiting = self.repairs.try_send((hash, 0)).is_ok();
+        known.offered_at = known.is_waiting.then(Instant::now);
+        true
     }
 
     /// Removes a blob that was repaired or deleted. Ends its repair.
@@ -88,11 +110,11 @@ impl Corruption {
 
     /// Records that a repair starts. Returns `false` if the blob is not known as corrupt.
     pub(in crate::blobs) fn repair_started(&self, hash: BlobHash) -> bool {
-        self.note(hash, |known| known.is_waiting = false)
+        self.note(hash, |known| (known.is_waiting, known.is_running) = (false, true))
     }
 
     pub(in crate::blobs) fn repair_failed(&self, hash: BlobHash) {
-        self.note(hash, |known| known.failed_at = Some(Instant::now()));
+        self.note(hash, |known| (known.failed_at, known.is_running) = (Some(Instant::now()), false));
     }
 
     /// Records that the blob was stored a second time.

@@ -21,6 +21,7 @@ impl TestLeaf {
     fn day(&mut self, run: u64, answer: HubAnswer) -> (usize, usize) {
         let end = self.now + DAY;
         let mut sizes = Vec::new();
+        self.ledger.connected(self.conn, run, self.now);
         loop {
             match self.ledger.next_offer(self.conn, self.now) {
                 NextOffer::Now(offer) => {
@@ -47,11 +48,21 @@ fn delivered_blobs_are_offered_again_only_to_another_run() {
         Vec::from_iter(leaf.ledger.take_unstored().into_iter().map(|(hash, tag)| (hash, tag.unwrap())));
     let mut restarted = TestLeaf::new(0);
     restarted.ledger.load(&tags, restarted.now);
-    assert_eq!(restarted.day(7, HubAnswer::OnDisk), (1, 0));
+    assert_eq!(restarted.day(7, HubAnswer::OnDisk), (0, 0));
     restarted.conn = ConnId(2);
     assert!(!restarted.ledger.is_done(Some(restarted.conn)));
     assert_eq!(restarted.day(8, HubAnswer::Unwanted).1, 5_000);
     assert_eq!(restarted.ledger.undelivered(), UndeliveredBlobs::default());
+}
+
+#[test]
+fn blob_that_the_hub_keeps_reporting_as_lost_is_offered_once() {
+    let mut leaf = TestLeaf::new(10);
+    leaf.day(7, HubAnswer::OnDisk);
+    for (answer, offered) in [(HubAnswer::OnDisk, 1), (HubAnswer::Unwanted, 1), (HubAnswer::Unwanted, 0)] {
+        leaf.ledger.lost_at_hub(&[key(FIRST)]);
+        assert_eq!(leaf.day(7, answer).1, offered);
+    }
 }
 
 #[test]
