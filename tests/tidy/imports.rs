@@ -185,8 +185,8 @@ fn modules_of_the_core_import_only_those_listed_before_them() {
 
 #[test]
 fn imports_of_the_sync_engine_run_downward() {
-    const LAYERS: [&str; 8] =
-        ["engine", "topology", "replication", "session", "view", "gossip", "io", "violations"];
+    const LAYERS: [&str; 9] =
+        ["engine", "topology", "replication", "session", "view", "gossip", "io", "patience", "violations"];
     let depth = |module: &str| LAYERS.iter().position(|layer| *layer == module);
     let mut broken = Vec::new();
     for (name, code) in code_below(SYNC) {
