@@ -551,12 +551,6 @@ spec:
           labels: {severity: warning}
           annotations:
             summary: 'Documents or files wait on {{ $labels.device }}, because they do not fit into its share of the hubs.'
-        - alert: PeatMeshDeviceOverBudget
-          expr: max by (namespace, device) (peat_fleet_budget_warning{namespace="default", pod=~"peat-mesh-[0-9]+"}) > 0
-          for: 5m
-          labels: {severity: warning}
-          annotations:
-            summary: '{{ $labels.device }} has exceeded its monthly data budget, or will at its usual rate. `peat-mesh-node device` shows its usage.'
         - alert: PeatMeshBlobsMissing
           expr: peat_blob_missing{namespace="default", pod=~"peat-mesh-[0-9]+"} > 0
           for: 30m

@@ -472,12 +472,6 @@ spec:
           labels: {severity: warning}
           annotations:
             summary: 'Documents or files wait on {{ $labels.device }}, because they do not fit into its share of the hubs.'
-        - alert: PeatMeshDeviceOverBudget
-          expr: max by (namespace, device) (peat_fleet_budget_warning{namespace="default", pod=~"peat-mesh-[0-9]+"}) > 0
-          for: 5m
-          labels: {severity: warning}
-          annotations:
-            summary: '{{ $labels.device }} has exceeded its monthly data budget, or will at its usual rate. `peat-mesh-node device` shows its usage.'
         # A hub that was away can have an old report, so the hub with the latest contact counts.
         - alert: PeatMeshDeviceSilent
           expr: min by (namespace, device) (peat_fleet_silent_seconds{namespace="default", pod=~"peat-mesh-[0-9]+"}) > 96 * 3600
