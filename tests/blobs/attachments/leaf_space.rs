@@ -70,6 +70,21 @@ fn full_leaf_drops_its_oldest_blob_that_is_unpinned_and_still_at_the_hub() {
 }
 
 #[test]
+fn full_leaf_keeps_a_blob_whose_file_has_vanished_from_the_hub() {
+    let folder = tempfile::tempdir().unwrap();
+    let hub = depot(folder.path()).serve();
+    let truck = device(folder.path(), &hub, "truck", &["--write", "photos/truck"]);
+    let truck = truck.set("PEAT_BLOB_MAX_BYTES", "290KB").serve();
+    let [vanished, newer] = [1, 2].map(|seed| photo(&truck, &format!("photos/truck:{seed}"), seed));
+    delivered(&truck);
+    let file = folder.path().join(format!("depot/blobs/data/{vanished}.data"));
+    std::fs::remove_file(&file).unwrap();
+    photo(&truck, "photos/truck:3", 3);
+    assert!(!has(&truck, &newer) || file.exists());
+    until("the hub has the file again", || file.exists());
+}
+
+#[test]
 fn full_leaf_drops_blobs_only_for_what_abandoned_uploads_cannot_free() {
     let folder = tempfile::tempdir().unwrap();
     let hub = depot(folder.path()).serve();

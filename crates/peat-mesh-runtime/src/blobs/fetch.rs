@@ -121,6 +121,17 @@ impl Fetcher {
         self.stored.space.whole_size(hash).filter(|_| !self.stored.corruption.is_known(hash))
     }
 
+    /// Works like [`Self::size_here`], but also looks for the blob's file, because the index doesn't notice when another program
+    /// removes it. Use this for every reply after which a peer may delete its own copy.
+    pub(super) async fn size_on_disk(&self, hash: BlobHash) -> Option<u64> {
+        let is_lost = self.stored.files.is_lost(hash, self.size_here(hash)?).await;
+        // This node may have deleted the blob in the meantime.
+        if is_lost && self.size_here(hash).is_some() {
+            self.stored.corruption.found(hash, 0, "its file is missing");
+        }
+        self.size_here(hash)
+    }
+
     /// Starts a fetch in the background, which a tag keeps over a restart. Returns the state of the blob before that.
     pub(super) async fn request(&self, hash: BlobHash) -> Result<BlobState, BlobError> {
         let state = self.stored.state(hash).await?;

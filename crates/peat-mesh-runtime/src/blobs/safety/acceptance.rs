@@ -45,16 +45,12 @@ impl BlobSafety {
         // The answers tell such a leaf no more than it can learn by referencing the hashes.
         let (_, name) = fetcher.providers.providers.writing_leaf(leaf)?;
         let _turn = OfferTurn::take(&self.offering, leaf)?;
-        // The index doesn't notice when another program removes a file, and the leaf relies on the answer.
-        for blob in offer.iter().filter(|blob| blob.is_delivered) {
-            if let Some(size) = fetcher.size_here(blob.hash)
-                && fetcher.stored.files.is_lost(blob.hash, size).await
-            {
-                fetcher.stored.corruption.found(blob.hash, 0, "its file is missing");
+        let mut missing = BTreeSet::new();
+        for blob in offer {
+            if fetcher.size_on_disk(blob.hash).await.is_none() {
+                missing.insert(blob.hash);
             }
         }
-        let hashes = offer.iter().map(|blob| blob.hash);
-        let missing: BTreeSet<_> = hashes.filter(|hash| fetcher.size_here(*hash).is_none()).collect();
         let referenced = self.references.among(missing.iter().copied().collect()).await.ok()?;
         let mut accepted = fetcher.providers.accepted(leaf);
         accepted.retain(|hash| self.references.is_wanted(*hash) && !fetcher.jobs.is_waiting(*hash));

@@ -111,7 +111,7 @@ impl ServedBlobs {
     /// Records whether a peer has a blob, and returns whether this node has it.
     async fn compare(&self, hash: BlobHash, from: EndpointId, sender_has: bool) -> ProviderReply {
         self.fetcher.holders.record(hash, from, sender_has);
-        let size = self.fetcher.size_here(hash);
+        let size = self.fetcher.size_on_disk(hash).await;
         // The peer counts this copy as safe.
         let is_durable = self.stored.until_durable(hash).await.is_ok();
         let size = size.filter(|_| is_durable);

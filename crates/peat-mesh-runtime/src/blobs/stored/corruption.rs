@@ -15,6 +15,8 @@ const REPAIRS_COUNT_MAX: usize = 64;
 /// Wait before the next repair that no client waits for. Without it, two nodes that lack the same part would make each other
 /// try again and again.
 const RETRY: Duration = Duration::from_secs(60);
+/// For repairs from a leaf, that wait doubles with each failure up to this time, because each attempt costs the leaf bytes.
+const RETRY_MAX: Duration = Duration::from_secs(30 * 60);
 /// How long a blob is not stored again after a repair. Streams that were open keep the corrupt file in use.
 const REPLACED: Duration = Duration::from_secs(600);
 
@@ -36,7 +38,16 @@ struct CorruptBlob {
     /// When the offer of a leaf last started a repair.
     offered_at: Option<Instant>,
     failed_at: Option<Instant>,
+    failures_count: u32,
     replaced_at: Option<Instant>,
+}
+
+impl CorruptBlob {
+    /// Returns whether a leaf may be asked again after the last failed repair.
+    fn is_due(&self) -> bool {
+        let factor = 2_u32.saturating_pow(self.failures_count.saturating_sub(1));
+        self.failed_at.is_none_or(|at| at.elapsed() >= RETRY.saturating_mul(factor).min(RETRY_MAX))
+    }
 }
 
 impl Corruption {
@@ -61,13 +72,13 @@ impl Corruption {
         self.known().keys().copied().collect()
     }
 
-    /// Requests a repair because a leaf has offered the blob. Returns `false` if such a repair has failed a moment ago.
+    /// Requests a repair because a leaf has offered the blob. Returns `false` if such a repair has failed recently.
     pub(in crate::blobs) fn offered(&self, hash: BlobHash) -> bool {
         let mut all = self.known();
         let Some(known) = all.get_mut(&hash).filter(|known| !known.is_waiting && !known.is_running) else {
             return true;
         };
-        if known.offered_at.and(known.failed_at).is_some_and(|at| at.elapsed() < RETRY) {
+        if known.offered_at.is_some() && !known.is_due() {
             return false;
         }
         // If the channel is full, the leaf repeats its offer.
@@ -114,7 +125,10 @@ impl Corruption {
     }
 
     pub(in crate::blobs) fn repair_failed(&self, hash: BlobHash) {
-        self.note(hash, |known| (known.failed_at, known.is_running) = (Some(Instant::now()), false));
+        self.note(hash, |known| {
+            (known.failed_at, known.is_running) = (Some(Instant::now()), false);
+            known.failures_count = known.failures_count.saturating_add(1);
+        });
     }
 
     /// Records that the blob was stored a second time.
@@ -125,5 +139,28 @@ impl Corruption {
     pub(in crate::blobs) fn was_replaced(&self, hash: BlobHash) -> bool {
         let replaced_at = self.known().get(&hash).and_then(|known| known.replaced_at);
         replaced_at.is_some_and(|at| at.elapsed() < REPLACED)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn repairs_from_a_leaf_that_keep_failing_become_rare() {
+        let (corruption, mut orders) = Corruption::new();
+        let hash = BlobHash([1; 32]);
+        corruption.found(hash, 0, "its file is missing");
+        let mut minutes = Vec::new();
+        for minute in 0..100 {
+            corruption.offered(hash);
+            if orders.try_recv().is_ok() {
+                minutes.push(minute);
+                corruption.repair_started(hash);
+                corruption.repair_failed(hash);
+            }
+            tokio::time::advance(RETRY).await;
+        }
+        assert_eq!(minutes, [0, 1, 3, 7, 15, 31, 61, 91]);
     }
 }
