@@ -218,7 +218,7 @@ impl FarLink {
 
     /// Drops the backlog and large changes, because another connection carries them.
     pub(crate) fn stand_by(&mut self) {
-        self.lanes.clear(Lane::Backlog);
+        self.lanes.drop_documents(Lane::Backlog);
         self.large.clear();
         self.reconciling();
     }

@@ -95,10 +95,12 @@ impl LaneWriter {
         frames.push_back(frame);
     }
 
-    /// Drops the frames of a lane of which nothing was sent.
-    pub(super) fn clear(&mut self, lane: Lane) {
+    /// Drops the documents of a lane of which nothing was sent. Other frames remain, because no reconciliation would repeat them.
+    pub(super) fn drop_documents(&mut self, lane: Lane) {
         let queue = &mut self.lanes[lane as usize];
-        (queue.flows, queue.order, queue.bytes) = Default::default();
+        queue.flows.retain(|flow, _| matches!(flow, Flow::Kind(_)));
+        queue.order.retain(|flow| matches!(flow, Flow::Kind(_)));
+        queue.bytes = queue.flows.values().map(|(_, bytes)| bytes).sum();
     }
 
     /// Returns the size of what waits in these lanes.

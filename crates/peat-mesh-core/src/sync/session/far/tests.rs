@@ -24,6 +24,17 @@ fn block(bytes: impl Into<Bytes>, is_deflated: bool) -> LanePiece {
 }
 
 #[test]
+fn standby_drops_the_documents_of_the_backlog_but_not_the_reports() {
+    let (mut link, report) = (FarLink::new(0), Frame::FleetWant.encode());
+    link.push(LanePlace::of(Lane::Backlog, &report), report);
+    let report_bytes = link.bulk_bytes();
+    link.push(LanePlace(Lane::Backlog, Flow::Repairs), noise(1, 1_000).encode());
+    link.stand_by();
+    assert_eq!(link.bulk_bytes(), report_bytes);
+    assert_eq!(next(&mut link).map(|piece| piece.lane), Some(Lane::Backlog));
+}
+
+#[test]
 fn settings_come_first_history_last_and_others_share() {
     let mut link = FarLink::new(0);
     for lane in Lane::ALL {
