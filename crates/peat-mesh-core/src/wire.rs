@@ -135,6 +135,19 @@ pub enum Frame {
     Mirror,
     /// Kind 48, from a hub to its leaf: whether the documents of the leaf have space there. `state: u8`
     Share(ShareState),
+    /// Kind 72, after [`Frame::Declined`]: the sender is receiving a backlog from another peer, and sends a probe when that is done.
+    /// `wants newest: u8`
+    Later {
+        /// Whether the receiver should name its newest changes meanwhile, so that they do not wait for that backlog.
+        wants_newest: bool,
+    },
+    /// Kind 75, to near peers: the sender is receiving a backlog from this far node, and passes it on. `node: 8 bytes`
+    Fetching(NodeTag),
+    /// Kind 73: another peer delivers the documents that the sender has asked for, so the receiver drops those that wait. The body is
+    /// empty.
+    Enough,
+    /// Kind 74. From a hub to its leaf: whether its store is full. From the leaf: whether it keeps writes for that reason. `full: u8`
+    Full(bool),
     /// Kind 52, from a node with the secret to a device: it has refused a document for these purge markers.
     /// `doc: text, n: var, n × actor: 20 bytes, has named: u8, named: all remaining bytes`
     Unverified {
@@ -380,6 +393,10 @@ impl Frame {
             Self::Bridge => "bridge",
             Self::Mirror => "mirror",
             Self::Share(_) => "share",
+            Self::Later { .. } => "later",
+            Self::Fetching(_) => "fetching",
+            Self::Enough => "enough",
+            Self::Full(_) => "full",
             Self::Standing(_) => "standing",
             Self::Renew { .. } => "renew",
             Self::TryHubs(_) => "try-hubs",

@@ -48,6 +48,10 @@ impl Capabilities {
     pub const USAGE: Self = Self(1 << 25);
     /// Reads the note with the data budget of a group.
     pub const BUDGETS: Self = Self(1 << 26);
+    /// Tells a peer that it must wait with a backlog, or stop sending it, because another peer delivers it.
+    pub const TURNS: Self = Self(1 << 27);
+    /// Tells a leaf that the store of its hub is full, or keeps writes for that reason.
+    pub const FULL_STORES: Self = Self(1 << 28);
     /// The set of version 0.3.
     pub const VERSION_0_3: Self = Self(Self::LEAVES.0 | Self::MIRRORS.0 | Self::DICTIONARIES.0);
     /// The set of version 0.4.
@@ -72,7 +76,14 @@ impl Capabilities {
             | Self::HOSTS.0,
     );
     /// All that this version has.
-    pub const ALL: Self = Self(Self::VERSION_0_6.0 | Self::LOST_FILES.0 | Self::USAGE.0 | Self::BUDGETS.0);
+    pub const ALL: Self = Self(
+        Self::VERSION_0_6.0
+            | Self::LOST_FILES.0
+            | Self::USAGE.0
+            | Self::BUDGETS.0
+            | Self::TURNS.0
+            | Self::FULL_STORES.0,
+    );
 
     /// Returns whether this set has all of another one.
     #[must_use]

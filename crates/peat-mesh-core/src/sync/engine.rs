@@ -13,6 +13,7 @@ mod far;
 mod flow_tests;
 #[cfg(test)]
 mod foreign_tests;
+mod full_store;
 mod groups;
 mod health;
 #[cfg(test)]
@@ -37,6 +38,7 @@ mod rules;
 mod shares;
 mod sleep;
 mod stored;
+mod suppliers;
 #[cfg(test)]
 mod tests;
 mod trials;
@@ -70,11 +72,13 @@ use crate::sync::replication::receipts::ReceiptSender;
 use crate::sync::replication::rows::RowSync;
 use crate::sync::replication::rules::Rules;
 use crate::sync::replication::send_failures::SendFailures;
+use crate::sync::replication::unstored::Unstored;
 use crate::sync::replication::withdrawals::Withdrawals;
 use crate::sync::replication::write_coalescer::{COALESCING_FRAMES_COUNT_MIN, WriteCoalescer};
 use crate::sync::session::Session;
 use crate::sync::session::far::UrgentDocuments;
 use crate::sync::session::outbox::Encoded;
+use crate::sync::topology::hub_search::HubSearch;
 use crate::sync::topology::leaves::Leaves;
 use crate::sync::topology::neighbors::{NeighborEvent, Neighbors};
 use crate::sync::topology::peers::Peers;
@@ -97,6 +101,8 @@ pub struct Engine {
     neighbors: Neighbors,
     pub(super) sessions: BTreeMap<ConnId, Session>,
     intake: Intake,
+    unstored: Unstored,
+    space: full_store::StoreSpace,
     coalescer: WriteCoalescer,
     /// `None` once this node has caught up after its start.
     catch_up: Option<CatchUp>,
@@ -123,6 +129,7 @@ pub struct Engine {
     groups: groups::GroupState,
     /// `None` unless this node is a leaf.
     uplink: Option<Uplink>,
+    hub_search: HubSearch,
     sleep: Sleep,
     fleet: FleetReports,
     /// `None` in tests without reports.
@@ -135,6 +142,8 @@ pub struct Engine {
     sent_seq: Option<u64>,
     backlog_count_min: u64,
     urgent: UrgentDocuments,
+    /// Those of the urgent documents that have changed while this node had no far peer, so that no other site can pass them on.
+    unshared: UrgentDocuments,
     /// Number of sessions since the start.
     connections_count: u64,
     effects: Vec<Effect>,
@@ -152,6 +161,8 @@ impl Engine {
             neighbors: Neighbors::default(),
             sessions: BTreeMap::new(),
             intake: Intake::default(),
+            unstored: Unstored::default(),
+            space: full_store::StoreSpace::default(),
             coalescer: WriteCoalescer::new(COALESCING_FRAMES_COUNT_MIN),
             catch_up: None,
             awaits_apply: false,
@@ -174,6 +185,7 @@ impl Engine {
             full_shares: shares::FullShares::default(),
             groups: groups::GroupState::default(),
             uplink: None,
+            hub_search: HubSearch::default(),
             sleep: Sleep::default(),
             fleet: FleetReports::default(),
             reporter: None,
@@ -183,6 +195,7 @@ impl Engine {
             sent_seq: None,
             backlog_count_min: crate::read::BACKLOG_COUNT_MIN,
             urgent: UrgentDocuments::default(),
+            unshared: UrgentDocuments::default(),
             connections_count: 0,
             effects: Vec::new(),
         }
@@ -252,6 +265,7 @@ impl Engine {
             Input::Closed { conn, why } => self.closed(now_ms, conn, why),
             Input::Group(input) => self.group_input(now_ms, input),
             Input::Share(news) => self.share_changed(now_ms, news),
+            Input::Full(is_full) => self.space_changed(now_ms, is_full),
             Input::Writing(_) if self.keeps_writes() => {}
             Input::Writing(documents) => {
                 self.intake.writing(true);
@@ -303,6 +317,7 @@ impl Engine {
         self.run_evictions(now_ms);
         self.run_reports(now_ms);
         self.draft_receipt(now_ms);
+        self.review_hub(now_ms);
         self.run_backlog(now_ms);
         self.due(now_ms);
         self.run_health(now_ms);
@@ -409,7 +424,14 @@ impl Engine {
         self.neighbors.follow_sites(now_ms, &mut self.peers, &mut self.presence, &self.fingerprints);
         if let Some(uplink) = self.uplink.as_mut().filter(|_| !self.sleep.is_asleep()) {
             uplink.is_patient = self.sleep.interval_ms().is_some();
-            uplink.choose_hubs(now_ms, &mut self.peers, &self.sessions, &self.presence, &mut self.rng);
+            uplink.choose_hubs(
+                now_ms,
+                &mut self.peers,
+                &self.sessions,
+                &self.presence,
+                &self.hub_search,
+                &mut self.rng,
+            );
         }
         while let Some((peer, addresses)) = self.peers.next_dial(now_ms) {
             self.effects.push(Effect::Dial { peer, addresses });
@@ -435,6 +457,7 @@ impl Engine {
         self.review_standby(now_ms);
         self.ask_for_rules(now_ms);
         self.compare_clocks(now_ms);
+        self.review_suppliers(now_ms);
         let is_catching_up = self.sessions().is_catching_up(now_ms);
         let mut replies = Vec::new();
         let can_compare = |session: &Session| session.scope.is_settled() && !self.intake.is_writing();
@@ -454,7 +477,11 @@ impl Engine {
             );
         }
         for (conn, reply) in replies {
+            if matches!(reply.frames[..], [Frame::InStep { .. }]) {
+                self.found_equal(now_ms, conn);
+            }
             let reply = self.pace_answer(now_ms, conn, reply);
+            let reply = self.decline(now_ms, conn, &reply).unwrap_or(reply);
             self.before_comparison(now_ms, conn, matches!(reply.frames[..], [Frame::Probe { .. }]));
             self.reply(now_ms, conn, reply);
         }
@@ -476,6 +503,15 @@ impl Engine {
         }
         let is_gone = self.peers.duplicate.is_gone(now_ms);
         self.notify_all(is_gone);
+    }
+
+    /// Ends all that waits for documents of a peer, because a reconciliation has found both ends equal.
+    fn found_equal(&mut self, now_ms: u64, conn: ConnId) {
+        if let Some(session) = self.sessions.get_mut(&conn) {
+            session.supply.finish();
+            self.unstored.forget(&session.hello.name);
+            self.set_waiting(now_ms, conn, false);
+        }
     }
 
     fn sent(&mut self, now_ms: u64, conn: ConnId, bytes: usize) {

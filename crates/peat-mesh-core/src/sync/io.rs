@@ -196,6 +196,8 @@ pub enum Input {
     },
     /// A leaf has used up its share of this hub, or has space again.
     Share(ShareNews),
+    /// Whether the store takes no further document, because it is full or keeps failing.
+    Full(bool),
     /// A caller starts to wait for other nodes. The wait lasts until [`Input::CancelWait`].
     Wait {
         /// Unique number of the wait.
@@ -228,6 +230,7 @@ impl From<WriterNews> for Input {
             WriterNews::Dated(dating) => Self::Dated(dating),
             WriterNews::Undated(dating) => Self::Undated(dating),
             WriterNews::Share(news) => Self::Share(news),
+            WriterNews::Full(is_full) => Self::Full(is_full),
             WriterNews::Take(order) => Self::Take(order),
             WriterNews::EvictDone(step, result) => Self::EvictDone(step, result),
         }

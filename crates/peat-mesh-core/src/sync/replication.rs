@@ -18,6 +18,7 @@ pub(super) mod receipts;
 pub(super) mod rows;
 pub(super) mod rules;
 pub(super) mod send_failures;
+pub(super) mod unstored;
 pub(super) mod withdrawals;
 pub(super) mod write_coalescer;
 

@@ -25,6 +25,7 @@ pub(super) mod rows;
 pub(super) mod rule_checks;
 pub(super) mod scope;
 pub(super) mod share;
+pub(super) mod supply;
 
 use std::collections::BTreeMap;
 
@@ -33,7 +34,7 @@ use bytes::Bytes;
 use self::ahead::KeptVersions;
 use self::backlog::SessionBacklog;
 use self::far::{FarLink, LanePlace, UrgentDocuments, is_setting};
-use self::full_store::FullStore;
+use self::full_store::{FullStore, PeerStore};
 use self::lineage::SessionLineage;
 use self::lost_settings::SessionSettings;
 use self::markers::SessionMarkers;
@@ -49,6 +50,7 @@ use self::role::{GossipUse, SessionRole, SiteReports};
 use self::rows::PeerRows;
 use self::rule_checks::RuleChecks;
 use self::scope::AgreedScope;
+use self::supply::Supply;
 use crate::id::{ConnId, Distance, DocId, EndpointId, collection_of};
 use crate::index::fingerprints::{Fingerprints, Prefix, ScopedFingerprints, Summary};
 use crate::limits;
@@ -93,7 +95,9 @@ pub(crate) struct Session {
     pub(crate) outbox: Outbox,
     pub(crate) reconciler: Reconciler,
     pub(crate) repairs: Repairs,
+    pub(crate) supply: Supply,
     pub(crate) full_store: FullStore,
+    pub(crate) peer_store: PeerStore,
     pub(crate) share: share::SessionShare,
     pub(crate) rows: PeerRows,
     pub(crate) credits: RequestCredits,
@@ -154,7 +158,9 @@ impl Session {
             outbox: Outbox::new(now_ms),
             reconciler: Reconciler::new(now_ms, dialed),
             repairs: Repairs::default(),
+            supply: Supply::default(),
             full_store: FullStore::default(),
+            peer_store: PeerStore::default(),
             share: share::SessionShare::default(),
             rows: PeerRows::default(),
             credits: RequestCredits::new(now_ms),
@@ -202,7 +208,8 @@ impl Session {
     pub(crate) fn next_wakeup(&self, is_writing: bool) -> Option<u64> {
         let probe = self.reconciler.next_wakeup().filter(|_| self.scope.is_settled() && !is_writing);
         let far = self.far.as_ref().and_then(|far| far.next_wakeup()).filter(|_| !is_writing);
-        let timeouts = [far, self.not_reading_at_ms(), self.credits.not_answering_at_ms()];
+        let wait = self.supply.wait.map(|wait| wait.wakeup_ms);
+        let timeouts = [far, wait, self.not_reading_at_ms(), self.credits.not_answering_at_ms()];
         let rules = self.rule_checks.next_wakeup(self.round_trip_ms());
         let rules = rules.filter(|_| self.scope.is_settled() && !self.outbox.is_full());
         probe.into_iter().chain(timeouts.into_iter().flatten()).chain(rules).min()
@@ -269,7 +276,7 @@ impl Session {
             .scope
             .complaint()
             .or(self.rows.clock.complaint())
-            .or(self.full_store.complaint().filter(|_| !view.in_sync))
+            .or(self.full_store.complaint().or(self.refusal_complaint()).filter(|_| !view.in_sync))
             .or(self.repairs.failure())
             .or(view.last_error.take());
     }

@@ -74,6 +74,19 @@ impl Frame {
             Self::FleetWant => return Self::Fleet(Vec::new()).encode(),
             Self::Bridge => 20,
             Self::Mirror => 25,
+            Self::Later { wants_newest } => {
+                out.put_u8(u8::from(*wants_newest));
+                72
+            }
+            Self::Fetching(node) => {
+                out.put_slice(&node.0);
+                75
+            }
+            Self::Enough => 73,
+            Self::Full(is_full) => {
+                out.put_u8(u8::from(*is_full));
+                74
+            }
             Self::Standing(hash) => {
                 out.put_slice(hash);
                 56

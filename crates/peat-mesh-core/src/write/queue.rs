@@ -106,6 +106,7 @@ enum TurnStep<C, G> {
     RenewRows,
     NoteExpired,
     CountShares,
+    CheckSpace,
     End,
 }
 
@@ -258,6 +259,7 @@ impl<C, G> WriteQueue<C, G> {
                     None
                 }
                 TurnStep::CountShares => self.count_shares(cx),
+                TurnStep::CheckSpace => self.health.check_space(cx.store).map(CommitReport::of),
                 TurnStep::End => return None,
             };
             if report.is_some() {
@@ -281,6 +283,7 @@ impl<C, G> WriteQueue<C, G> {
             TurnStep::RenewRows,
             TurnStep::NoteExpired,
             TurnStep::CountShares,
+            TurnStep::CheckSpace,
             TurnStep::End,
         ]);
     }

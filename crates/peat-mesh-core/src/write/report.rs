@@ -52,6 +52,8 @@ pub enum WriterNews {
     Undated(u64),
     /// A leaf has used up its share, or has space again.
     Share(ShareNews),
+    /// Whether the store takes no further document, because it is full or keeps failing.
+    Full(bool),
     /// The writer takes other collections from now on.
     Take(TakeOrder),
     /// A step of an eviction has finished.

@@ -201,6 +201,10 @@ impl World {
             Frame::Members(all) => {
                 all.iter().filter_map(|it| ListRecord::decode(it)).any(|it| !own.capabilities.has(it.needs()))
             }
+            Frame::Later { .. } | Frame::Enough | Frame::Fetching(_) => {
+                !own.capabilities.has(Capabilities::TURNS)
+            }
+            Frame::Full(_) => !own.capabilities.has(Capabilities::FULL_STORES),
             Frame::Withdrawal(_) => !own.capabilities.has(Capabilities::WITHDRAWAL),
             Frame::Hubs(HubFrame::Sleep(_) | HubFrame::Interval(_)) => {
                 !own.capabilities.has(Capabilities::SLEEP)

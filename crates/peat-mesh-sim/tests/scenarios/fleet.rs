@@ -3,6 +3,7 @@
 mod coalescing;
 mod cost;
 mod deliveries;
+mod full_stores;
 mod groups;
 mod health;
 mod hubs;

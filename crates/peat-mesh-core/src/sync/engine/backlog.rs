@@ -19,7 +19,10 @@ use crate::wire::{Frame, HubFrame, Want};
 /// Returns whether writes of a leaf must stay here for a reason that can last. The reconciliation knows what may cross meanwhile.
 fn is_held(session: &Session, clocks: &Clocks) -> bool {
     let is_dated_soon = clocks.is_dating() && !clocks.is_stalled();
-    session.share.is_limited() || !is_dated_soon && (clocks.holds_rows() || session.rows.clock.is_skewed())
+    session.share.is_limited()
+        || session.keeps_writes()
+        || session.sends_samples()
+        || !is_dated_soon && (clocks.holds_rows() || session.rows.clock.is_skewed())
 }
 
 impl Engine {

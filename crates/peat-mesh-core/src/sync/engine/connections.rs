@@ -96,6 +96,7 @@ impl Engine {
             session.agree(roster.capabilities(conn), roster.role(conn));
             session.one_way.is_peer_limited = roster.is_limited(conn);
         }
+        session.peer_store.is_doubted = self.hub_search.is_doubted(session.peer);
         session
     }
 

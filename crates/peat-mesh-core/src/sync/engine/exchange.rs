@@ -11,14 +11,14 @@ use crate::heads::Heads;
 use crate::id::{ConnId, DocId, NodeName, NodeTag};
 use crate::latest::Lifetime;
 use crate::read::{AnswerError, ReadReply, ReadRequest, RuleCopy, first_heads};
-use crate::store::{Action, DocumentChange, StoreError};
+use crate::store::{Action, DocumentChange};
 use crate::sync::io::{Effect, Event};
 use crate::sync::replication::fanout;
 use crate::sync::replication::fanout::{Fanout, FarChanges};
 use crate::sync::replication::intake::RefusedChanges;
 use crate::sync::session::far::is_setting;
 use crate::sync::session::outbox::Encoded;
-use crate::sync::session::{Session, reconcile};
+use crate::sync::session::{Session, reconcile, without_leaves};
 use crate::sync::topology::neighbors::NeighborEvent;
 use crate::sync::violations::Violation;
 use crate::wire::{Frame, Want};
@@ -38,6 +38,7 @@ impl Engine {
         }
         let documents = session.documents(&self.fingerprints);
         self.intake.claim(now_ms, &session.hello.name, documents, &mut frames);
+        self.unstored.spare(now_ms, session, documents, &mut frames);
         for frame in &frames {
             self.say(now_ms, conn, frame);
         }
@@ -93,7 +94,7 @@ impl Engine {
         let sent = (answer.changes.len(), bytes);
         // The scope or standby may have begun while the documents were read.
         answer.changes.retain(|(doc, _)| session.may_send(doc) && (!session.is_standby() || is_setting(doc)));
-        session.keep_answers(&mut answer);
+        let has_kept = session.keep_answers(now_ms, &mut answer);
         let sorted = session.far.as_mut().map(|far| far.sort_read(&mut answer));
         session.answered(now_ms, answer.rest, answer.is_begun, sent);
         session.rows.has_undated_reads &= session.repairs.is_reading();
@@ -104,6 +105,7 @@ impl Engine {
         // A leaf learns from a request of its hub that it has more.
         let is_deciding = session.is_with_leaf() && session.lets_hub_decide();
         wants.retain(|want| is_deciding || session.scope.may_receive(&want.doc) || session.offers(&want.doc));
+        wants.retain(|want| !self.unstored.rests(now_ms, &session.hello.name, &want.doc));
         for want in &mut wants {
             session.limit(want);
         }
@@ -115,6 +117,9 @@ impl Engine {
         match sorted {
             Some(sorted) => self.send_sorted(now_ms, conn, sorted, &rules, None),
             None => self.confirm_rules(now_ms, conn, &rules),
+        }
+        if has_kept {
+            self.write_kept(now_ms, conn);
         }
         self.unsendable(now_ms, conn, answer.failed);
         self.pump(now_ms, conn);
@@ -164,12 +169,8 @@ impl Engine {
                 }
             }
             Ok(_) => {}
-            Err(WriteError::Store(error @ StoreError::Limit { .. })) if repair => {
-                session.full_store.refused(now_ms, || error.to_string());
-            }
+            Err(WriteError::Store(error)) => self.store_refused(now_ms, conn, (doc, repair), error),
             Err(WriteError::OverShare { .. }) => self.share_exceeded(now_ms, conn, doc),
-            // It is not the fault of the peer that the difference stays.
-            Err(WriteError::Store(_)) => session.credits.moved(),
             // Refused changes are handled already. After other errors, the next reconciliation tries again.
             Err(_) => {}
         }
@@ -223,6 +224,9 @@ impl Engine {
         self.standby.committed(now_ms, has_failed);
         if has_failed {
             self.fleet.commit_failed();
+            let is_broken =
+                |it: &WriteOutcome| matches!(&it.result, Err(WriteError::Store(error)) if !error.is_full());
+            self.space.has_only_run_out = !outcomes.iter().any(is_broken);
         }
         if is_sent && has_failed {
             // Peers have what this node could not write. Of the leaves, only those are awake that have got it.
@@ -241,6 +245,12 @@ impl Engine {
                 }
                 self.tell_unverified(now_ms, *conn, &doc, &result);
                 self.merged(now_ms, *conn, name, *repair, (&doc, &result));
+                // A repair with an audience has crossed a far connection, and is pushed rather than requested.
+                if let (true, Ok(written @ Committed { seq: Some(_), .. })) =
+                    (*repair && audience.is_empty(), &result)
+                {
+                    self.repair_stored(now_ms, *conn, written.new.len());
+                }
                 self.tell_stall(now_ms, *conn, matches!(result, Err(WriteError::Store(_))));
             }
             let Ok(written) = result else { continue };
@@ -324,6 +334,7 @@ impl Engine {
 
     /// Allows the reconciliations that a full store has paused.
     pub(super) fn end_pauses(&mut self) {
+        self.unstored.space_freed();
         for session in self.sessions.values_mut() {
             session.full_store.reset();
         }
@@ -348,6 +359,11 @@ impl Engine {
     pub(super) fn push(&mut self, now_ms: u64, source: &Source, documents: Vec<(DocId, Bytes)>) {
         if !matches!(source, Source::Peer { repair: true, .. }) {
             self.urgent.changed(now_ms, &documents);
+            if self.uplink.is_none()
+                && without_leaves(&self.sessions).all(|(_, session)| session.far.is_none())
+            {
+                self.unshared.changed(now_ms, &documents);
+            }
         }
         let Some(rules) = self.rules.of(&documents) else { return self.compare_soon(now_ms) };
         let (mut rows, mut others): (Vec<_>, Vec<_>) =

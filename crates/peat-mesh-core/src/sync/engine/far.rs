@@ -23,7 +23,9 @@ impl Engine {
         let Some(session) = self.sessions.get_mut(&conn) else { return };
         let knows_standby = !session.is_on_first_alpn();
         match (frame, &mut session.far) {
-            (FarFrame::Site(_), _) if session.role == SessionRole::ToLeaf => {}
+            (FarFrame::Site(report), _) if session.role != SessionRole::Peers => {
+                session.stall_reported(now_ms, report.is_stalled);
+            }
             (FarFrame::Site(report), _) if knows_standby => {
                 if session.site.theirs.as_ref() != Some(&report) {
                     self.standby.review_now();

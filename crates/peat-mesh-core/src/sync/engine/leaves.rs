@@ -11,7 +11,7 @@ use crate::sync::io::{Disconnect, Event};
 use crate::sync::session::Session;
 use crate::sync::session::role::SessionRole;
 use crate::sync::view::PeerView;
-use crate::wire::{FarFrame, Frame, SiteReport};
+use crate::wire::Frame;
 
 impl Engine {
     /// Sets how many leaves can be connected to this node.
@@ -83,7 +83,7 @@ impl Engine {
             Some("the hub has not caught up since its start".to_owned())
         } else if self.awaits_apply {
             Some("the hub does not have the settings of its PEAT_APPLY_FILE yet".to_owned())
-        } else if self.standby.has_failed(now_ms) {
+        } else if self.standby.has_failed(now_ms) && !self.space.has_only_run_out {
             Some("the hub cannot write to its disk".to_owned())
         } else if written.and(received).and(self.evictions.taken()) != *written {
             Some(format!("the hub does not take all that the leaf may write: {written}"))
@@ -110,22 +110,13 @@ impl Engine {
             self.begin_health(conn);
             self.count_backlog(conn);
         }
+        if self.space.is_full {
+            self.tell_space(now_ms, conn);
+        }
         if let Some(record) = record {
             self.say(now_ms, conn, &Frame::Presence(vec![record]));
         }
         self.begin_receipts(now_ms, conn);
         self.begin_withdrawals(now_ms, conn);
-    }
-
-    /// Tells a leaf whether the disk has refused its last change. The leaf then looks for another hub.
-    pub(super) fn tell_stall(&mut self, now_ms: u64, conn: ConnId, is_stalled: bool) {
-        let Some(session) = self.sessions.get_mut(&conn).filter(|session| session.is_with_leaf()) else {
-            return;
-        };
-        if session.site.mine.as_ref().is_some_and(|report| report.is_stalled) != is_stalled {
-            let report = SiteReport { is_stalled, ..SiteReport::default() };
-            session.site.mine = Some(report.clone());
-            self.say(now_ms, conn, &Frame::Far(FarFrame::Site(report)));
-        }
     }
 }

@@ -4,6 +4,7 @@ use super::Engine;
 use crate::id::ConnId;
 use crate::sync::session::backlog::has_ranges;
 use crate::sync::session::reconcile::{self, ReconcileReply};
+use crate::sync::session::supply::begins_comparison;
 use crate::sync::topology::neighbors::NeighborEvent;
 use crate::sync::topology::reports::shares_reports;
 use crate::sync::violations::Violation;
@@ -13,6 +14,10 @@ impl Engine {
     pub(super) fn received(&mut self, now_ms: u64, conn: ConnId, frame: Frame) {
         if let Some(session) = self.sessions.get_mut(&conn) {
             session.note_limited(now_ms, &frame);
+            self.unstored.note_versions(&session.hello.name, &frame);
+            if session.note_supply(now_ms, &frame) {
+                self.prevail(now_ms, conn);
+            }
         }
         let frame = self.take_offers(now_ms, conn, frame);
         let (Some(session), Some(frame)) = (self.sessions.get_mut(&conn), frame) else { return };
@@ -50,7 +55,17 @@ impl Engine {
                 }
                 session.reconciler.probed(round, all, pending);
             }
-            Frame::InStep { round } => session.reconciler.confirmed(now_ms, round),
+            Frame::InStep { round } => {
+                if session.reconciler.confirmed(now_ms, round) {
+                    self.found_equal(now_ms, conn);
+                }
+            }
+            Frame::Later { wants_newest } => self.later_said(now_ms, conn, wants_newest),
+            Frame::Fetching(source) => self.fetching_said(now_ms, conn, source),
+            Frame::Enough if session.takes_turns() => session.drop_repairs(now_ms),
+            Frame::Enough => {}
+            Frame::Full(waits) if session.is_with_leaf() => self.set_waiting(now_ms, conn, waits),
+            Frame::Full(is_full) => self.hub_full_said(now_ms, conn, is_full),
             Frame::Declined | Frame::Ranges(_) if session.is_standby() => {
                 session.reconciler.difference_found(now_ms)
             }
@@ -58,9 +73,17 @@ impl Engine {
                 session.reconciler.difference_found(now_ms);
                 self.reply(now_ms, conn, ReconcileReply::default());
             }
+            // The peer's documents have overtaken this node's probe, and would be requested again. Another probe follows their commit.
+            Frame::Ranges(_) | Frame::Items(_)
+                if begins_comparison(&frame)
+                    && session.supply.is_merging(self.intake.pending(&session.hello.name)) =>
+            {
+                session.reconciler.difference_found(now_ms);
+            }
             Frame::Ranges(groups) => {
                 session.reconciler.difference_found(now_ms);
                 let reply = session.compare_groups(&mut self.fingerprints, &groups);
+                let reply = self.decline(now_ms, conn, &reply).unwrap_or(reply);
                 self.reply(now_ms, conn, reply);
             }
             Frame::Items(ranges) => {
@@ -70,6 +93,10 @@ impl Engine {
                     false => session.documents(&self.fingerprints),
                 };
                 let mut reply = reconcile::compare_items(documents, &ranges);
+                if has_ranges && let Some(declined) = self.decline(now_ms, conn, &reply) {
+                    return self.reply(now_ms, conn, declined);
+                }
+                let Some(session) = self.sessions.get_mut(&conn) else { return };
                 session.filter_reply(now_ms, &mut self.fingerprints, &ranges, &mut reply);
                 session.spare_requests(&ranges, &mut reply);
                 self.intake.filter_reply(now_ms, &session.hello.name, &ranges, &mut reply);

@@ -67,6 +67,9 @@ impl Engine {
             return;
         }
         session.receiving(now_ms, &changes);
+        if changes.repair && session.takes_turns() {
+            session.supply.merging(now_ms, self.intake.pending(&session.hello.name));
+        }
         let was_equal = session.reconciler.equal_at_ms().is_some();
         let may_have_rules = may_have_rules(&self.fingerprints);
         if may_lack_rules && (may_have_rules || !session.rule_checks.may_pass(&changes, was_equal)) {

@@ -21,6 +21,15 @@ pub(super) struct FullShares {
     limited: BTreeSet<NodeName>,
 }
 
+impl FullShares {
+    pub(super) fn note_limited(&mut self, session: &Session) {
+        match session.share.is_limited() {
+            true => self.limited.insert(session.hello.name.clone()),
+            false => self.limited.remove(&session.hello.name),
+        };
+    }
+}
+
 impl Engine {
     pub(super) fn share_changed(&mut self, now_ms: u64, news: ShareNews) {
         let is_freed = matches!(news, ShareNews::Freed(_));
@@ -31,6 +40,7 @@ impl Engine {
             }
             ShareNews::Freed(leaf) => {
                 self.full_shares.documents.remove(&leaf);
+                self.unstored.forget(&leaf);
                 BTreeSet::from([leaf])
             }
             ShareNews::Files(leaves) => {
@@ -60,11 +70,11 @@ impl Engine {
         let Some(session) = self.sessions.get_mut(&conn) else { return };
         if session.is_with_leaf() && session.scope.is_settled() && session.share.state != state {
             session.set_share(now_ms, state);
-            match state {
-                ShareState::Open => self.full_shares.limited.remove(&session.hello.name),
-                _ => self.full_shares.limited.insert(session.hello.name.clone()),
-            };
-            if session.capabilities.has(Capabilities::SHARES) {
+            self.full_shares.note_limited(session);
+            // An older leaf that waits for the store must go on believing that its share is used up.
+            let is_told_full =
+                session.share.waits_for_store && !session.capabilities.has(Capabilities::FULL_STORES);
+            if session.capabilities.has(Capabilities::SHARES) && !is_told_full {
                 self.say(now_ms, conn, &Frame::Share(state));
             }
         }
@@ -72,11 +82,12 @@ impl Engine {
 
     /// Records that the writer has refused a change of a leaf.
     pub(super) fn share_exceeded(&mut self, now_ms: u64, conn: ConnId, doc: &DocId) {
-        if self.sessions.get(&conn).is_some_and(|session| !session.share.is_limited()) {
+        if self.sessions.get(&conn).is_some_and(|session| session.share.state == ShareState::Open) {
             self.tell_share(now_ms, conn, ShareState::Refusing);
         }
         if let Some(session) = self.sessions.get_mut(&conn) {
             session.share.refuse(doc);
+            self.unstored.refused(now_ms, &session.hello.name, doc, None);
             session.reconciler.difference_found(now_ms);
         }
     }
@@ -129,7 +140,12 @@ impl Engine {
 
     /// Returns whether a committed write of this leaf must wait.
     pub(super) fn keep_write(&mut self, now_ms: u64, doc: &DocId, written: &Committed) -> bool {
-        self.uplink.is_some()
-            && self.sessions.values_mut().any(|session| session.keep_write(now_ms, doc, written))
+        let mut sessions = self.sessions.iter_mut().take_while(|_| self.uplink.is_some());
+        let keeper =
+            sessions.find_map(|(conn, session)| session.keep_write(now_ms, doc, written).then_some(*conn));
+        if let Some(conn) = keeper {
+            self.write_kept(now_ms, conn);
+        }
+        keeper.is_some()
     }
 }

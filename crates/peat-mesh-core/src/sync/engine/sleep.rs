@@ -11,6 +11,7 @@ use crate::latest::Lifetime;
 use crate::membership::{Capabilities, GroupRecord, ListRecord};
 use crate::sync::io::{Disconnect, Effect};
 use crate::sync::session::Session;
+use crate::sync::session::full_store::waiting_complaint;
 use crate::sync::session::parting::{PartingOrder, PartingState};
 use crate::sync::topology::sleep::SleepView;
 use crate::sync::topology::uplink::has_fine_hub;
@@ -20,6 +21,10 @@ use crate::write::Committed;
 
 /// A hub of version 0.5 shows this as the cause.
 pub(super) const HANG_UP_REASON: &str = "the leaf sleeps until its next sync";
+
+fn is_searching(session: &Session) -> bool {
+    session.is_hub_refusing() && !session.has_accepted_refusal()
+}
 
 fn interval_note(bytes: &[u8]) -> Option<GroupRecord> {
     GroupRecord::decode(bytes).filter(|note| note.interval_ms().is_some())
@@ -66,6 +71,9 @@ impl Engine {
         let Some(uplink) = &mut self.uplink else { return };
         self.sleep.follow_clock(now_ms, self.clocks.reading.running_ms);
         if self.sleep.wake_if_due(now_ms) {
+            if self.sleep.is_needed() {
+                self.hub_search.hurry();
+            }
             uplink.wake(now_ms, &mut self.rng);
         }
         if self.sleep.interval_ms().is_none() && !self.sessions.values().any(|it| it.parting.is_announced()) {
@@ -80,7 +88,7 @@ impl Engine {
 
     fn next_parting_order(&mut self, now_ms: u64, conn: ConnId) -> Option<PartingOrder> {
         let session = self.sessions.get_mut(&conn)?;
-        session.parting.is_given_up = session.is_peer_stalled() && self.sleep.gives_up(now_ms);
+        session.parting.is_given_up = session.is_hub_refusing() && self.sleep.gives_up(now_ms);
         let (is_held, owes_receipt) = (self.needs_hub(now_ms), self.receipts.is_owed(now_ms));
         let session = self.sessions.get_mut(&conn)?;
         session.part(
@@ -99,7 +107,7 @@ impl Engine {
             || self.peers.is_dialing()
             || !self.sessions.values().any(|it| it.parting.is_given_up)
                 // The leaf looks for another hub after a while.
-                && (!has_fine_hub(now_ms, &self.sessions, &self.presence) || self.sessions.values().any(Session::is_peer_stalled))
+                && (!has_fine_hub(now_ms, &self.sessions, &self.presence) || self.sessions.values().any(is_searching))
             || self.clocks.holds_rows() && !self.clocks.is_stalled()
             || self.groups.is_busy(now_ms)
             || self.withdrawals.is_busy(now_ms)
@@ -128,6 +136,7 @@ impl Engine {
                 self.close(conn, why);
                 // The hub is not lost, so this is neither a failure nor a partition.
                 self.peers.rest(now_ms);
+                self.hub_search.end(now_ms);
                 self.presence.remove_others();
                 self.uplink.iter_mut().for_each(|uplink| uplink.rest());
                 self.sleep.begin(now_ms, sleep_ms);
@@ -139,9 +148,9 @@ impl Engine {
     fn unfinished(&self, conn: ConnId) -> Option<PeerView> {
         let session = self.sessions.get(&conn)?;
         let mut view = self.peers().into_iter().find(|view| view.conn == Some(conn))?;
-        let refused =
-            || "the hub cannot store the writes of this leaf; its store is full or fails".to_owned();
-        let complaint = session.full_store.complaint().or_else(|| session.parting.is_given_up.then(refused));
+        let unstored = || self.unstored.reason(&session.hello.name).map(waiting_complaint);
+        let complaint =
+            session.full_store.complaint().or_else(|| session.refusal_complaint()).or_else(unstored);
         view.last_error = complaint.filter(|_| !view.in_sync);
         let waits = !view.lost_settings.is_empty()
             || !view.withheld.is_empty()

@@ -17,6 +17,11 @@ use crate::sync::violations::Quarantined;
 use crate::wire::{ChangesFrame, Digest, Frame, RangeItems};
 use crate::write::{Chunks, Committed, WriteError};
 
+/// After this many requests for a refused document, the pause between them doubles.
+const QUICK_ASKS_COUNT: u32 = 3;
+/// The longest of these pauses, in milliseconds.
+const ASK_MS_MAX: u64 = 1_800_000;
+
 #[derive(Debug)]
 struct QuarantineEntry {
     view: Quarantined,
@@ -25,10 +30,33 @@ struct QuarantineEntry {
     state: Option<Digest>,
     /// Time at which this node last requested the document, or last allowed the peer to send it.
     asked_ms: u64,
+    /// How often that has happened for this version.
+    asked_count: u32,
     /// Whether the difference can end without valid changes from this peer.
     ends_in_sync: bool,
     /// Whether the last refusal was for a purge marker.
     is_unverified: bool,
+}
+
+impl QuarantineEntry {
+    /// Returns whether the peer may send the document again, and records that.
+    fn ask_if_due(&mut self, now_ms: u64) -> bool {
+        let is_due = self.is_due(now_ms);
+        if is_due {
+            (self.asked_ms, self.asked_count) = (now_ms, self.asked_count.saturating_add(1));
+        }
+        is_due
+    }
+
+    fn is_due(&self, now_ms: u64) -> bool {
+        let factor = 2_u64.saturating_pow(self.asked_count.saturating_sub(QUICK_ASKS_COUNT - 1));
+        now_ms >= self.asked_ms + limits::QUARANTINE_ASK_MS.saturating_mul(factor).min(ASK_MS_MAX)
+    }
+
+    /// Makes this node read the document again, because the result can be another one now.
+    fn retry(&mut self) {
+        (self.hashes, self.state, self.asked_count) = (Vec::new(), None, 0);
+    }
 }
 
 /// Changes that were refused for the first time.
@@ -134,7 +162,7 @@ impl Intake {
     /// Reads the refused changes of a document again, because their result can be another one now.
     pub(crate) fn retry(&mut self, at: IdHash) {
         for entry in self.refused.values_mut().filter_map(|documents| documents.get_mut(&at)) {
-            (entry.hashes, entry.state) = (Vec::new(), None);
+            entry.retry();
         }
     }
 
@@ -142,7 +170,7 @@ impl Intake {
     pub(crate) fn retry_unverified(&mut self, peer: Option<&NodeName>) {
         let peers = self.refused.iter_mut().filter(|(name, _)| peer.is_none_or(|peer| peer == *name));
         for entry in peers.flat_map(|(_, documents)| documents.values_mut()).filter(|it| it.is_unverified) {
-            (entry.hashes, entry.state) = (Vec::new(), None);
+            entry.retry();
         }
     }
 
@@ -177,6 +205,7 @@ impl Intake {
             hashes: Vec::new(),
             state: None,
             asked_ms: now_ms,
+            asked_count: 0,
             ends_in_sync: chunks.contradicting.is_some() || chunks.unverified.is_some(),
             is_unverified: false,
         });
@@ -249,7 +278,7 @@ impl Intake {
     }
 
     /// Removes requests for refused documents from a reply, unless the peer has another version now. Each document is
-    /// still requested once in [`limits::QUARANTINE_ASK_MS`].
+    /// still requested after [`limits::QUARANTINE_ASK_MS`], and then less and less often.
     pub(crate) fn filter_reply(
         &mut self,
         now_ms: u64,
@@ -261,10 +290,10 @@ impl Intake {
         let mut useless = Vec::new();
         for (at, digest) in theirs.iter().flat_map(|range| &range.items) {
             let Some(entry) = documents.get_mut(at) else { continue };
-            if entry.state == Some(*digest) && now_ms < entry.asked_ms + limits::QUARANTINE_ASK_MS {
+            if entry.state != Some(*digest) {
+                (entry.state, entry.asked_ms, entry.asked_count) = (Some(*digest), now_ms, 0);
+            } else if !entry.ask_if_due(now_ms) {
                 useless.push(*at);
-            } else {
-                (entry.state, entry.asked_ms) = (Some(*digest), now_ms);
             }
         }
         if useless.is_empty() {
@@ -280,7 +309,7 @@ impl Intake {
     }
 
     /// Pretends to have another version of each refused document, so that the peer requests it instead of sending all
-    /// of it. The peer can send each document once in [`limits::QUARANTINE_ASK_MS`].
+    /// of it. The peer can still send each document as often as this node would request it.
     pub(crate) fn claim(
         &mut self,
         now_ms: u64,
@@ -292,11 +321,10 @@ impl Intake {
         for (at, entry) in documents.iter_mut().filter(|(at, _)| stored.at(**at).is_none()) {
             let mut is_meant = false;
             for frame in frames.iter_mut() {
-                let is_due = now_ms >= entry.asked_ms + limits::QUARANTINE_ASK_MS;
-                is_meant |= claim(frame, *at, !is_due);
+                is_meant |= claim(frame, *at, !entry.is_due(now_ms));
             }
-            if is_meant && now_ms >= entry.asked_ms + limits::QUARANTINE_ASK_MS {
-                entry.asked_ms = now_ms;
+            if is_meant {
+                entry.ask_if_due(now_ms);
             }
         }
     }
@@ -304,7 +332,7 @@ impl Intake {
 
 /// Returns whether a frame covers the hash of a document that this node lacks. If `is_wanted`, adds an entry as if the node
 /// had the document.
-fn claim(frame: &mut Frame, at: IdHash, is_wanted: bool) -> bool {
+pub(super) fn claim(frame: &mut Frame, at: IdHash, is_wanted: bool) -> bool {
     match frame {
         Frame::Items(ranges) => {
             let Some(range) = ranges.iter_mut().find(|range| range.prefix.contains(at)) else { return false };

@@ -4,6 +4,7 @@ use rand::Rng;
 
 use super::far::UrgentDocuments;
 use super::reconcile::{ReconcileReply, compare_all};
+use super::role::SessionRole;
 use super::{PendingChanges, Session};
 use crate::heads::Heads;
 use crate::id::DocId;
@@ -33,7 +34,7 @@ impl Session {
         may_differ: bool,
     ) -> Option<String> {
         // On a far connection or with a full store, differences last long, and this node declines probes that come too early.
-        let declines = self.far.is_some() || self.is_paused(now_ms);
+        let declines = self.far.is_some() || self.is_paused(now_ms) || self.supply.wait.is_some();
         if !pending.is_empty() || declines || self.rows.clock.is_skewed() {
             self.credits.moved();
         }
@@ -52,16 +53,19 @@ impl Session {
         if self.reconciler.is_early(now_ms) || !self.reconciler.is_due(now_ms, self.summary(fingerprints)) {
             return None;
         }
-        let is_busy = self.is_paused(now_ms) || self.is_busy(now_ms, is_catching_up);
+        let is_busy =
+            self.is_paused(now_ms) || self.supply.wait.is_some() || self.is_busy(now_ms, is_catching_up);
         if !self.reconciler.is_ready(now_ms, pending, is_busy) {
             return None;
         }
         let all = self.summary(fingerprints);
         self.reconciling(now_ms, all);
+        self.supply.probed();
         Some(ReconcileReply::frame(self.reconciler.probe(now_ms, all, rng)))
     }
 
     fn reconciling(&mut self, now_ms: u64, all: Summary) {
+        self.peer_store.sample_bytes = None;
         if let Some(far) = &mut self.far {
             far.reconciling();
             self.reconciler.rest(now_ms, all);
@@ -89,6 +93,10 @@ impl Session {
                 self.reconciler.wake();
                 return declined;
             }
+        }
+        if all != theirs && self.role == SessionRole::Peers && self.far.is_none() && self.is_answering() {
+            // The peer would request again what is still being read for it.
+            return Some(ReconcileReply::frame(Frame::Declined));
         }
         self.reconciling(now_ms, all);
         let reply = compare_all(self.documents(fingerprints), round, theirs, self.asks_for_parts());

@@ -59,12 +59,15 @@ impl From<&Frame> for Encoded {
             // The standing of a leaf must not pass this one.
             Frame::Hubs(HubFrame::Interval(_) | HubFrame::LostFiles(_)) => Lane::Settings,
             Frame::Share(_)
+            | Frame::Full(_)
             | Frame::Standing(_)
             | Frame::Renew { .. }
             | Frame::TryHubs(_)
             | Frame::HubsTried(_) => Lane::Settings,
             // Checkpoints keep their order with the frames that show which rows are missing.
             Frame::Rows(_) | Frame::Hubs(_) | Frame::Mirror => Lane::Compare,
+            // These must not pass the requests that they take back.
+            Frame::Later { .. } | Frame::Enough => Lane::Compare,
             Frame::Fleet(_) | Frame::FleetWant | Frame::Unverified { .. } => Lane::Backlog,
             Frame::Withdrawal(WithdrawalFrame::Question(_)) => Lane::Backlog,
             Frame::Withdrawal(_) => Lane::Settings,

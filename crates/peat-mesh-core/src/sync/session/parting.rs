@@ -14,6 +14,8 @@ use super::{PendingChanges, Session};
 const STALL_MS: u64 = 10_000;
 /// How long the last frames get to reach a hub that need not answer, in milliseconds.
 const UNANSWERED_MS: u64 = 3_000;
+/// A period in which a reconciliation has exchanged this many bytes was more than declined probes.
+const COMPARING_BYTES_MIN: u64 = 512;
 /// Most attempts to hang up with nothing left. A leaf that writes or receives all the time never gets there.
 const ROUNDS_COUNT_MAX: u32 = 3;
 
@@ -56,6 +58,7 @@ struct SyncCounts {
     written: u64,
     /// The number of the last probe that the hub has taken up.
     answered: u64,
+    compared_bytes: u64,
 }
 
 /// What the engine must do next.
@@ -167,7 +170,10 @@ impl Session {
 
     /// Returns whether one end has no space, so that reconciliations are rare.
     fn may_not_compare(&self, now_ms: u64) -> bool {
-        self.share.is_limited() || self.full_store.is_paused(now_ms) || self.parting.is_given_up
+        self.share.is_limited()
+            || self.full_store.is_paused(now_ms)
+            || self.parting.is_given_up
+            || self.has_accepted_refusal()
     }
 
     /// Returns whether the reconciliations of a whole period have moved no more than what was written in it. A difference that stays
@@ -178,12 +184,18 @@ impl Session {
             repaired: repaired + self.repairs.sent_count(),
             written: self.parting.written_count + received.saturating_sub(repaired),
             answered: self.reconciler.answered_count(),
+            compared_bytes: self.reconciler.current_bytes(),
         };
         let is_excused = self.may_not_compare(now_ms);
         let period_ms = self.patience_ms(STALL_MS);
         let (since_ms, before) = self.parting.period.get_or_insert((now_ms, counts));
         if now_ms >= *since_ms + period_ms {
-            if counts.repaired - before.repaired <= counts.written.saturating_sub(before.written) {
+            // A hub without space allows a single reconciliation, which must not be cut short on a slow link.
+            let is_comparing = self.share.is_limited()
+                && counts.compared_bytes >= before.compared_bytes + COMPARING_BYTES_MIN;
+            if !is_comparing
+                && counts.repaired - before.repaired <= counts.written.saturating_sub(before.written)
+            {
                 // On a slow link, the first reconciliation can compare for longer than a period before it moves anything.
                 // It has ended once the hub has answered a second probe.
                 return is_excused || counts.answered > before.answered.max(1);

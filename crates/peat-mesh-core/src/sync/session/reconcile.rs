@@ -15,6 +15,9 @@ pub(crate) const UNKNOWN_PART: [u8; 4] = [0xff; 4];
 /// A peer with more documents than this in a range has some in each of its parts, as a rule.
 const DENSE_COUNT_MIN: u64 = 64;
 
+/// A difference of this many ranges or documents is likely to be a backlog.
+const LARGE_DIFFERENCE_COUNT_MIN: usize = 64;
+
 /// The answer to a reconciliation frame.
 #[derive(Debug, Default)]
 pub(crate) struct ReconcileReply {
@@ -28,11 +31,29 @@ pub(crate) struct ReconcileReply {
     pub(crate) is_fetched: bool,
     /// Documents that both nodes have in different states. This node requests the changes that it lacks.
     pub(crate) asks: Vec<DocId>,
+    /// Whether the peer's probe has counted many more documents than this node has.
+    pub(crate) is_far_behind: bool,
 }
 
 impl ReconcileReply {
     pub(crate) fn frame(frame: Frame) -> Self {
         Self { frames: vec![frame], ..Self::default() }
+    }
+
+    /// Returns how many ranges and documents the reply asks the peer about.
+    pub(crate) fn asked_count(&self) -> usize {
+        let count = |frame: &Frame| match frame {
+            Frame::Ranges(groups) => groups.len(),
+            Frame::Items(ranges) => ranges.len(),
+            Frame::Fetch(positions) => positions.len(),
+            _ => 0,
+        };
+        self.asks.len() + self.frames.iter().map(count).sum::<usize>()
+    }
+
+    /// Returns whether the reply is likely to bring a backlog.
+    pub(crate) fn is_large(&self) -> bool {
+        self.is_far_behind || self.asked_count() >= LARGE_DIFFERENCE_COUNT_MIN
     }
 
     /// Returns whether the reply is about a difference.
@@ -117,7 +138,8 @@ pub(crate) fn compare_all(
     let mut difference = Difference::new((round % u32::from(WINDOWS)) as u8);
     difference.asks_for_parts = asks_for_parts && theirs.count > mine.count + DENSE_COUNT_MIN;
     difference.tell(documents, Prefix::ALL, mine, false);
-    difference.into_reply()
+    let is_far_behind = theirs.count >= mine.count + LARGE_DIFFERENCE_COUNT_MIN as u64;
+    ReconcileReply { is_far_behind, ..difference.into_reply() }
 }
 
 /// Answers the fingerprints of split ranges. `asks_for_parts` is that of [`compare_all`].

@@ -25,6 +25,8 @@ const REST_MS_MAX: u64 = 300_000;
 
 /// Time between two reconciliations with a leaf while both ends only push changes, in milliseconds.
 const QUIET_PUSHES_MS: u64 = 30_000;
+/// That time also applies after this many probes in a row whose reconciliations have brought nothing. The difference is then likely to stay.
+const LASTING_PROBES_COUNT: u32 = 4;
 
 /// Shortest time between two reconciliations while a caller waits, in milliseconds. Doubles after each reconciliation
 /// that changed nothing.
@@ -65,6 +67,8 @@ pub(crate) struct Reconciler {
     /// Summary of all documents in this node's last probe.
     asked_with: Option<Summary>,
     rounds_without_progress: u32,
+    /// Number of probes since both ends were equal, or since there was a new reason to compare.
+    futile_probes_count: u32,
     /// Whether the last reconciliation found both ends equal, and nothing has changed since.
     is_equal: bool,
     equal_at_ms: Option<u64>,
@@ -109,6 +113,7 @@ impl Reconciler {
 
     /// Schedules a reconciliation, because the peer may lack changes that came from elsewhere.
     pub(crate) fn compare_soon(&mut self, now_ms: u64) {
+        self.futile_probes_count = 0;
         let since = *self.soon_since_ms.get_or_insert(now_ms);
         self.compare_now((now_ms + NUDGE_MS).min(since + NUDGE_MS_MAX));
     }
@@ -164,7 +169,7 @@ impl Reconciler {
 
     /// Ends [`Reconciler::rest`].
     pub(crate) fn wake(&mut self) {
-        self.rest = None;
+        (self.rest, self.futile_probes_count) = (None, 0);
     }
 
     /// Returns whether the peer's probe has crossed one of this node that goes first.
@@ -213,6 +218,11 @@ impl Reconciler {
     /// Returns whether a reconciliation after the first `asked` ones found both ends equal.
     pub(crate) fn was_equal_after(&self, asked: u64) -> bool {
         self.equal_count > asked
+    }
+
+    /// Returns the size of the frames of both ends since they were last equal.
+    pub(crate) fn current_bytes(&self) -> u64 {
+        self.current.map_or(0, |current| current.bytes_sent + current.bytes_received)
     }
 
     pub(crate) fn view(&self, in_sync: bool) -> LinkSync {
@@ -285,18 +295,19 @@ impl Reconciler {
         self.current.get_or_insert(Reconciliation { began_ms: now_ms, ..Reconciliation::default() })
     }
 
-    /// Records the peer's answer that both ends are equal.
-    pub(crate) fn confirmed(&mut self, now_ms: u64, round: u32) {
+    /// Records the peer's answer that both ends are equal. Returns whether it answers the last probe.
+    pub(crate) fn confirmed(&mut self, now_ms: u64, round: u32) -> bool {
         if round == self.round {
             self.found_equal(now_ms, self.asked_with);
             (self.equal_count, self.answered_count) = (self.asked_count, self.asked_count);
         }
+        round == self.round
     }
 
     /// Ends the reconciliation. `with`: summary of the documents that both ends have.
     fn found_equal(&mut self, now_ms: u64, with: Option<Summary>) {
         (self.is_equal, self.equal_at_ms, self.rounds_without_progress) = (true, Some(now_ms), 0);
-        (self.equal_with, self.documents_to_receive) = (with, 0);
+        (self.equal_with, self.documents_to_receive, self.futile_probes_count) = (with, 0, 0);
         if let Some(done) = self.current.take() {
             self.last = Some(Reconciliation { ended_ms: Some(now_ms), ..done });
         }
@@ -333,8 +344,9 @@ impl Reconciler {
             && let Some((since_ms, then)) = self.rest
         {
             let every = limits::RECONCILE_EVERY_MS;
+            let is_steady = self.is_equal || self.futile_probes_count >= LASTING_PROBES_COUNT;
             let rest_ms = match all {
-                all if all != then && self.is_thrifty && self.is_equal => {
+                all if all != then && self.is_thrifty && is_steady => {
                     if self.dialed {
                         QUIET_PUSHES_MS
                     } else {
@@ -374,6 +386,7 @@ impl Reconciler {
         self.rounds_without_progress = if is_same && !self.is_equal { again } else { 0 };
         self.round = self.round.wrapping_add(1);
         self.asked_count += 1;
+        self.futile_probes_count = self.futile_probes_count.saturating_add(1);
         (self.asked_at_ms, self.is_waiting) = (now_ms, true);
         Frame::Probe { round: self.round, all }
     }

@@ -41,6 +41,9 @@ impl RequestCredits {
             frame,
             Frame::Bridge
                 | Frame::Mirror
+                | Frame::Enough
+                | Frame::Fetching(_)
+                | Frame::Full(_)
                 | Frame::Withdrawal(_)
                 | Frame::Fleet(_)
                 | Frame::FleetWant

@@ -1,4 +1,4 @@
-//! Both ends of a session whose leaf has writes that do not fit into its share of the hub.
+//! Both ends of a session whose leaf has writes that do not fit into its share of the hub, or into the hub's store.
 //!
 //! The leaf keeps such writes, and sends only deletes and small updates of rows. The two ends then stay different, so the hub
 //! allows few reconciliations: the more bytes one has cost, the later comes the next. That also limits a leaf of version 0.3, which
@@ -9,13 +9,10 @@ use std::collections::BTreeSet;
 use super::Session;
 use super::reconcile::ReconcileReply;
 use super::reconciler::frame_bytes;
-use super::role::SessionRole;
 use crate::document::chunk_headers;
 use crate::id::DocId;
 use crate::index::fingerprints::{Fingerprints, Prefix};
 use crate::membership::Capabilities;
-use crate::read::{ReadReply, ReadRequest};
-use crate::store::Action;
 use crate::sync::view::{PeerView, WhyUnknown};
 use crate::wire::{Frame, LeafWarning, RangeItems, ShareState};
 use crate::write::Committed;
@@ -27,9 +24,7 @@ const PAUSE_MS_MAX: u64 = 600_000;
 /// Each byte of a reconciliation adds this time to the pause after it, in milliseconds.
 const MS_PER_BYTE: u64 = 20;
 /// Longest pause with that addition, in milliseconds.
-const COSTLY_PAUSE_MS_MAX: u64 = 86_400_000;
-/// Largest row that a leaf without space still sends, in bytes.
-const ROW_BYTES_MAX: usize = 2 * 1024;
+const COSTLY_PAUSE_MS_MAX: u64 = 1_800_000;
 /// Most refused documents, and most deletes, that a hub remembers for one leaf.
 const DOCUMENTS_COUNT_MAX: usize = 4096;
 
@@ -38,6 +33,8 @@ pub(crate) struct SessionShare {
     pub(crate) state: ShareState,
     /// At a hub: whether a file of the leaf does not fit.
     pub(crate) do_files_wait: bool,
+    /// Whether the leaf keeps writes because the whole store of the hub is full.
+    pub(crate) waits_for_store: bool,
     /// When the hub last allowed a reconciliation in this state.
     allowed_ms: Option<u64>,
     pause_ms: u64,
@@ -52,7 +49,7 @@ pub(crate) struct SessionShare {
 
 impl SessionShare {
     pub(crate) fn is_limited(&self) -> bool {
-        self.state != ShareState::Open
+        self.state != ShareState::Open || self.waits_for_store
     }
 
     fn is_paused(&self, now_ms: u64) -> bool {
@@ -82,10 +79,12 @@ impl SessionShare {
         }
     }
 
+    fn is_full(&self) -> bool {
+        self.state == ShareState::Full || self.waits_for_store
+    }
+
     fn would_refuse(&self, doc: &DocId) -> bool {
-        self.state == ShareState::Full
-            || self.refused.len() >= DOCUMENTS_COUNT_MAX
-            || self.refused.contains(doc)
+        self.is_full() || self.refused.len() >= DOCUMENTS_COUNT_MAX || self.refused.contains(doc)
     }
 }
 
@@ -95,14 +94,9 @@ impl Session {
         self.is_with_leaf() && self.share.is_limited()
     }
 
-    /// Returns whether this node is a leaf that keeps its writes.
-    pub(crate) fn keeps_writes(&self) -> bool {
-        self.role == SessionRole::ToHub && self.share.state == ShareState::Full
-    }
-
     pub(crate) fn set_share(&mut self, now_ms: u64, state: ShareState) {
-        self.share =
-            SessionShare { state, do_files_wait: self.share.do_files_wait, ..SessionShare::default() };
+        let SessionShare { do_files_wait, waits_for_store, .. } = self.share;
+        self.share = SessionShare { state, do_files_wait, waits_for_store, ..SessionShare::default() };
         if state == ShareState::Open {
             self.scope.forget_asked();
             self.reconciler.forget_requested();
@@ -116,9 +110,24 @@ impl Session {
         }
     }
 
+    /// Begins or ends the wait for space in the store of the hub.
+    pub(crate) fn wait_for_store(&mut self, now_ms: u64, waits: bool) {
+        self.share.waits_for_store = waits;
+        if !waits {
+            return self.set_share(now_ms, self.share.state);
+        }
+        self.full_store.reset();
+        // An older leaf has dropped its backlog, and needs one more reconciliation for the deletes in it.
+        if self.capabilities.has(Capabilities::FULL_STORES) {
+            self.allow_reconciliation(now_ms);
+            self.share.spent_bytes = self.reconciler.current_bytes();
+        }
+    }
+
     pub(super) fn describe_share(&self, view: &mut PeerView) {
-        view.warnings.set(LeafWarning::OverShare, self.share.is_limited() || self.share.do_files_wait);
-        if self.share.is_limited() {
+        let is_over = self.share.state != ShareState::Open;
+        view.warnings.set(LeafWarning::OverShare, is_over || self.share.do_files_wait);
+        if is_over {
             view.warnings.note_waiting_documents();
             view.why_unknown = Some(WhyUnknown::OneWay);
         }
@@ -192,29 +201,8 @@ impl Session {
         if ranges.iter().all(|range| range.prefix.depth() == Prefix::DEPTH_MAX) {
             reply.asks.retain(|doc| !self.share.would_refuse(doc));
         }
-        if self.share.state == ShareState::Full && !self.capabilities.has(Capabilities::SHARES) {
+        if self.share.is_full() && !self.capabilities.has(Capabilities::SHARES) {
             reply.frames.retain(|frame| !matches!(frame, Frame::Fetch(_)));
-        }
-    }
-
-    /// Returns whether a new write of this leaf must wait.
-    pub(crate) fn keep_write(&mut self, now_ms: u64, doc: &DocId, written: &Committed) -> bool {
-        let is_update = doc.is_row() && !written.created && written.new.len() <= ROW_BYTES_MAX;
-        let is_kept = self.keeps_writes() && written.action == Action::Put && !is_update;
-        if is_kept && self.reconciler.is_equal() {
-            self.reconciler.difference_found(now_ms);
-        }
-        is_kept
-    }
-
-    /// Removes the changes that must wait from an answer of this leaf.
-    pub(crate) fn keep_answers(&self, answer: &mut ReadReply) {
-        if self.keeps_writes() {
-            answer.rest.retain(|request| !matches!(request, ReadRequest::Rest { .. }));
-            answer.changes.retain(|(doc, bytes)| match doc.is_row() {
-                true => bytes.len() <= ROW_BYTES_MAX && answer.compared.contains_key(doc),
-                false => answer.deleted.contains(doc),
-            });
         }
     }
 }

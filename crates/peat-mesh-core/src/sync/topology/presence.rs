@@ -182,6 +182,27 @@ impl Presence {
         })
     }
 
+    /// Returns whether documents can travel between two peers without this node and the `avoided` ones. That is assumed until both
+    /// have sent a record.
+    pub(crate) fn are_linked(&self, a: NodeTag, b: NodeTag, avoided: impl Iterator<Item = NodeTag>) -> bool {
+        let is_other = a != b && self.members.latest_of_tag(b).is_some();
+        let Some(first) = self.members.latest_of_tag(a).filter(|_| is_other) else { return true };
+        let (mut seen, mut open) = (avoided.chain([self.me.tag(), a]).collect::<BTreeSet<_>>(), vec![first]);
+        while let Some(record) = open.pop() {
+            for link in
+                record.links.iter().filter(|it| !it.is_silent && it.kind.purpose != LinkPurpose::Scoped)
+            {
+                if link.peer == b {
+                    return true;
+                }
+                if seen.insert(link.peer) {
+                    open.extend(self.members.latest_of_tag(link.peer));
+                }
+            }
+        }
+        false
+    }
+
     pub(crate) fn sites(&self) -> &SiteMap {
         &self.sites
     }

@@ -9,6 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use rand::{Rng, RngExt};
 
+use super::hub_search::HubSearch;
 use super::peers::Peers;
 use super::presence::Presence;
 use crate::id::{ConnId, EndpointId};
@@ -87,6 +88,7 @@ impl Uplink {
         peers: &mut Peers,
         sessions: &BTreeMap<ConnId, Session>,
         presence: &Presence,
+        search: &HubSearch,
         rng: &mut impl Rng,
     ) {
         let is_content = has_fine_hub(now_ms, sessions, presence);
@@ -114,7 +116,7 @@ impl Uplink {
         } else if !is_content && self.step_ms.is_none() {
             let mut hubs = hubs(peers);
             hubs.retain(|hub| !self.dialed.contains(hub));
-            hubs.sort_by_key(|hub| (Some(*hub) == self.last) != self.has_slept);
+            hubs.sort_by_key(|hub| (search.has_tried(*hub), (Some(*hub) == self.last) != self.has_slept));
             self.dialed.extend(hubs.first().filter(|_| is_due));
             self.step_ms = hubs.first().map(|_| now_ms + if is_due { NEXT_HUB_MS } else { LISTING_MS });
         }
@@ -141,8 +143,12 @@ fn return_ms(now_ms: u64, rng: &mut impl Rng) -> u64 {
 }
 
 pub(crate) fn has_fine_hub(now_ms: u64, sessions: &BTreeMap<ConnId, Session>, presence: &Presence) -> bool {
-    let is_stalled =
-        |session: &Session| now_ms >= session.since_ms + STALLED_STAY_MS && session.is_peer_stalled();
+    let is_stalled = |session: &Session| {
+        // A hub that is full says so itself, whereas a failed commit can be a single mishap.
+        (session.share.waits_for_store || now_ms >= session.since_ms + STALLED_STAY_MS)
+            && session.is_hub_refusing()
+            && !session.peer_store.is_tolerated
+    };
     sessions.iter().any(|(conn, session)| {
         session.scope.is_settled() && presence.silent_since_ms(*conn).is_none() && !is_stalled(session)
     })

@@ -13,9 +13,9 @@ use super::shares::log;
 use super::{has, hubs, rights, settle, truck};
 
 const MINUTE_MS: u64 = 60_000;
-const INTERVAL_MS: u64 = 15 * MINUTE_MS;
+pub(super) const INTERVAL_MS: u64 = 15 * MINUTE_MS;
 /// The longest sleep, and the time for a sync.
-const ROUND_MS: u64 = INTERVAL_MS * 11 / 10 + 10_000;
+pub(super) const ROUND_MS: u64 = INTERVAL_MS * 11 / 10 + 10_000;
 
 /// Returns hubs and `truck-7`, which has just fallen asleep.
 fn sleeper(hubs_count: usize) -> (FleetWorld, Site, Site) {
@@ -28,7 +28,7 @@ fn sleeper(hubs_count: usize) -> (FleetWorld, Site, Site) {
 
 /// Runs until the next sync has ended. Returns how long that took.
 #[track_caller]
-fn next_sync(fleet: &mut FleetWorld, leaf: Site, limit_ms: u64) -> u64 {
+pub(super) fn next_sync(fleet: &mut FleetWorld, leaf: Site, limit_ms: u64) -> u64 {
     let since_ms = fleet.world.now_ms();
     while !fleet.world.has_synced_since(leaf, since_ms) {
         assert!(
