@@ -10,8 +10,10 @@ mod ipv6;
 mod lan_of_five;
 mod moving;
 mod one_way;
+mod outage;
 mod partition;
 mod relay_fallback;
+mod second_line;
 mod sleeper;
 mod slow_link;
 mod small_packets;
@@ -41,6 +43,8 @@ const SCENARIOS: &[Scenario] = &[
     ("night", partition::nodes_reconnect_after_all_mdns_records_have_expired),
     ("relay-fallback", relay_fallback::leaf_uses_the_relay_only_without_a_direct_path),
     ("data-usage", data_usage::count_of_a_leaf_matches_its_interface),
+    ("outage", outage::sleeping_leaf_without_a_hub_is_quiet_but_connects_when_needed),
+    ("second-line", second_line::site_reconnects_although_its_router_keeps_dead_nat_entries),
     ("flapping", flapping::a_flapping_link_loses_no_write),
     ("partition", partition::edits_on_both_sides_of_a_partition_are_merged),
     ("one-way", one_way::one_way_loss_loses_no_write),

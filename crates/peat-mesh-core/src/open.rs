@@ -54,6 +54,8 @@ pub struct NodeSetup {
     pub leaves_count_max: usize,
     /// The sync interval of a leaf, in milliseconds. With 0, it stays connected. With `None`, its group decides.
     pub sync_interval_ms: Option<u64>,
+    /// What [`Engine::interval_note`] returned at the end of the last run.
+    pub interval_note: Vec<u8>,
     /// The fewest writes in a keyspace that a leaf sends as a backlog. Simulations have fewer documents than real nodes.
     pub backlog_count_min: u64,
     /// The fewest frames of leaves in a second from which a hub coalesces their writes. Simulations have fewer writes, too.
@@ -106,6 +108,7 @@ impl NodeSetup {
             kept: BTreeSet::new(),
             leaves_count_max: limits::LEAVES_COUNT_DEFAULT,
             sync_interval_ms: None,
+            interval_note: Vec::new(),
             backlog_count_min: crate::read::BACKLOG_COUNT_MIN,
             coalescing_count_min: crate::sync::COALESCING_FRAMES_COUNT_MIN,
             take: Take::ALL,
@@ -232,6 +235,7 @@ pub fn open<C, G>(
         engine.set_standing(standing);
     }
     engine.set_sync_interval(setup.sync_interval_ms);
+    engine.interval_told(&setup.interval_note);
     // After the rights, because a leaf waits for other things than a hub.
     if let Some((now_ms, options)) = setup.catch_up {
         engine.begin_catch_up(now_ms, options);

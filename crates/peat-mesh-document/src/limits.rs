@@ -236,6 +236,8 @@ pub const PEER_ADDRESSES_COUNT_MAX: usize = 16;
 pub const DIAL_RETRY_MS_MIN: u64 = 200;
 /// Longest wait before a peer is dialed again, in milliseconds.
 pub const DIAL_RETRY_MS_MAX: u64 = 15_000;
+/// Longest pause before anything that keeps failing is tried again, in milliseconds.
+pub const BACKOFF_MS_MAX: u64 = 1_800_000;
 /// Longest wait before a recently connected peer is dialed again, in milliseconds.
 pub const DIAL_RETRY_RECENT_MS_MAX: u64 = 2_000;
 /// How long a peer counts as recently connected, in milliseconds.

@@ -20,6 +20,7 @@ mod fleet;
 mod fleet_files;
 mod folder;
 mod health;
+mod interval_file;
 mod member_file;
 mod network;
 mod opening;

@@ -58,6 +58,20 @@ impl SleepHandle {
         let _ = self.watch().wait_for(|view| view.as_ref().is_some_and(|view| view.is_asleep)).await;
     }
 
+    pub(crate) fn is_backing_off(&self) -> bool {
+        self.0.view.borrow().as_ref().is_some_and(|view| view.is_backing_off)
+    }
+
+    /// Waits until this node may look up a host name: never while it sleeps, and once per search while it is backing off. `last` is
+    /// the result of the previous call for that name.
+    pub(crate) async fn until_may_look_up(&self, last: Option<u64>) -> Option<u64> {
+        let allows =
+            |view: &SleepView| !view.is_asleep && (!view.is_backing_off || Some(view.searches_count) != last);
+        let mut views = self.watch();
+        let view = views.wait_for(|view| view.as_ref().is_none_or(allows)).await.ok()?;
+        view.as_ref().map(|view| view.searches_count)
+    }
+
     /// Returns `None` unless this node is a leaf. The need also counts without a sync interval, because that of a group arrives only
     /// with the first connection after a start.
     pub(crate) fn need_hub(&self) -> Option<HubNeed> {
@@ -70,8 +84,9 @@ impl SleepHandle {
     /// Works like [`SleepHandle::need_hub`], and waits until a hub has accepted this leaf or all have failed.
     pub(crate) async fn connect(&self, timeout: Duration) -> Option<HubNeed> {
         let need = (!timeout.is_zero()).then(|| self.need_hub()).flatten()?;
-        let is_settled =
-            |view: &Option<SleepView>| view.as_ref().is_none_or(|it| !it.is_asleep && !it.is_connecting);
+        let is_settled = |view: &Option<SleepView>| {
+            view.as_ref().is_none_or(|it| !it.is_asleep && !it.is_backing_off && !it.is_connecting)
+        };
         let _ = tokio::time::timeout(timeout, self.watch().wait_for(is_settled)).await;
         Some(need)
     }

@@ -7,10 +7,12 @@
 mod absence;
 mod accept;
 mod addresses;
+mod attempts;
 mod backlog;
 pub(crate) mod closing;
 mod congestion;
 mod connections;
+mod detours;
 mod dial;
 mod distance;
 mod endpoint;
@@ -31,6 +33,7 @@ mod relays;
 mod renewal;
 mod resolver;
 mod slots;
+mod sparing;
 mod strangers;
 pub(crate) mod tls;
 mod traffic;
@@ -158,6 +161,8 @@ struct TransportState {
     locality: Locality,
     absences: absence::Absences,
     first_dials: first_dials::FirstDials,
+    searches: sparing::Searches,
+    detours: detours::Detours,
     far_attempts: closing::FarAttempts,
     /// When this node has last detected a new address of its own.
     gained_at: watch::Receiver<Option<Instant>>,
@@ -201,6 +206,7 @@ impl Transport {
         let behind_node_ports = settings.locality.outside_cluster.iter().flatten().filter(|_| !has_relays);
         let first_dials = first_dials::FirstDials::new(Instant::now(), behind_node_ports.copied());
         let absences = absence::Absences::new(settings.identity.keys.rights().is_leaf());
+        let (detour_opened, new_detours) = mpsc::channel(detours::DETOURS_COUNT_MAX);
         let (gains, gained_at) = watch::channel(None);
         let shared = Arc::new(TransportState {
             endpoint: quiet::EndpointSlot::new(endpoint),
@@ -219,6 +225,8 @@ impl Transport {
             locality: settings.locality.clone(),
             absences,
             first_dials,
+            searches: sparing::Searches::new(has_relays),
+            detours: detours::Detours::new(&settings, detour_opened),
             far_attempts: closing::FarAttempts::default(),
             gained_at,
             renewed,
@@ -233,6 +241,7 @@ impl Transport {
             seen
         });
         tasks.spawn(renewal::run(Arc::clone(&shared), replacements, cancel.clone()));
+        tasks.spawn(detours::run(Arc::clone(&shared), new_detours, cancel.clone()));
         let (resolved, external) = watch::channel(Default::default());
         if !settings.external.is_empty() {
             let (shared, stop) = (Arc::clone(&shared), cancel.clone());

@@ -20,11 +20,12 @@ pub struct Nat {
 }
 
 impl Nat {
-    /// Both networks come with the address of the router there, and its prefix length.
+    /// Both networks come with the address of the router there, and its prefix length. In the outer network, the router can have
+    /// several addresses, separated by spaces.
     pub fn new(home: (&Lan, &str), world: (&Lan, &str), ports: Ports) -> Self {
         let router = Arc::new(Space::new("router"));
         let inside = home.0.plug(&router, &[home.1]).interface;
-        let outside = world.0.plug(&router, &[world.1]).interface;
+        let outside = world.0.plug(&router, &Vec::from_iter(world.1.split(' '))).interface;
         router.set("ipv4/ip_forward", "1");
         let random = if ports == Ports::Random { " --random-fully" } else { "" };
         for rule in [
@@ -38,6 +39,19 @@ impl Nat {
             router.exec(&format!("iptables -w {rule}"));
         }
         Self { router }
+    }
+
+    /// Switches to another internet line, whose address the router must have already. The router keeps translating existing UDP flows
+    /// to the address of the `dead` line until they have been silent for five minutes.
+    pub fn switch_line(&self, dead: &str, address: &str) {
+        self.router.set("netfilter/nf_conntrack_udp_timeout", "300");
+        self.router.set("netfilter/nf_conntrack_udp_timeout_stream", "300");
+        for rule in [
+            format!("-t nat -I POSTROUTING -p udp -j SNAT --to-source {address}"),
+            format!("-I FORWARD -m conntrack --ctrepldst {dead} -j DROP"),
+        ] {
+            self.router.exec(&format!("iptables -w {rule}"));
+        }
     }
 
     /// Forwards a UDP port of the router to an address in the home network, like a NodePort.

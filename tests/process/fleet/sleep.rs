@@ -229,3 +229,26 @@ mod relayed {
         sync_once(&setup.set(SECRET, &lines).serve(), 3);
     }
 }
+
+#[test]
+fn leaf_knows_the_interval_of_its_group_after_a_restart_without_a_hub() {
+    let fleet = Fleet::new();
+    let hub_setup = fleet.hub("hub");
+    let hub = hub_setup.serve();
+    command(&hub, &format!("group set vans --own orders --sync-interval 1h --peer {}", hub.entry()));
+    let setup = with_line(&fleet, "van", "van", &command(&hub, "invite van --group vans"));
+    let file = fleet.0.path().join("van").join("sync-interval");
+    let van = setup.listen();
+    until_asleep(&van);
+    until("the stored interval", || file.exists());
+    van.stop();
+    let stored = std::fs::read(&file).unwrap();
+    command(&hub, "group set vans --sync-interval off");
+    hub.stop();
+
+    let van = setup.listen();
+    van.until_answer("/api/v1/sync", |sync| sync["schedule"]["interval"] == "1h");
+    let _hub = hub_setup.serve();
+    van.until_answer("/api/v1/sync", |sync| sync["schedule"].is_null() && sync["in_sync"] == true);
+    until("the new setting on disk", || std::fs::read(&file).is_ok_and(|bytes| bytes != stored));
+}

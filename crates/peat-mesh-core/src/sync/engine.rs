@@ -236,6 +236,7 @@ impl Engine {
             Input::Located { peer, distance } => self.peers.located(now_ms, peer, distance),
             Input::Online => {
                 self.peers.online(now_ms);
+                self.sleep.retries.network_changed();
                 self.neighbors.bridges.start_over(now_ms);
             }
             Input::Forgotten { peer } => self.peers.gone(peer),

@@ -9,6 +9,7 @@ pub(super) mod peers;
 pub(super) mod presence;
 pub(super) mod reporter;
 pub(super) mod reports;
+pub(super) mod retries;
 pub(super) mod roster;
 pub(super) mod sleep;
 pub(super) mod standby;

@@ -350,6 +350,11 @@ impl Driver {
         let effects = self.engine.handle(now_ms, input);
         self.probes.set_connections_count(self.engine.connections_count());
         self.parting.sleep.publish(self.engine.sleep());
+        if let Some(keeper) = &self.keeper
+            && *keeper.interval_note.borrow() != self.engine.interval_note()
+        {
+            keeper.interval_note.send_replace(self.engine.interval_note().to_vec());
+        }
         if effects.iter().any(|effect| matches!(effect, Effect::Notify(_))) {
             // Update the topology before the events are sent, so that subscribers see the new state.
             self.renew_topology(state);

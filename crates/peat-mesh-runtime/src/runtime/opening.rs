@@ -101,6 +101,7 @@ pub(super) fn open(
         kept: sources::kept(config, identity),
         leaves_count_max: config.max_leaves,
         sync_interval_ms: config.own_interval_ms(),
+        interval_note: kept.map(|_| super::interval_file::read(folder)).unwrap_or_default(),
         take: config.take.clone(),
         catch_up: Some((0, StartOptions { start_alone: config.start_alone, is_pod: config.is_pod() })),
         cache_bytes: config.cache_bytes,

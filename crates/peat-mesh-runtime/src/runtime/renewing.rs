@@ -114,6 +114,8 @@ pub(super) struct KeeperOrders {
     pub(super) questions: mpsc::Sender<(EndpointId, Vec<SocketAddr>)>,
     /// The last hub that has passed a handshake, and its address; `None` over a relay.
     pub(super) reached: watch::Sender<Option<(NodeName, Option<SocketAddr>)>>,
+    /// The note with the sync interval of the group.
+    pub(super) interval_note: watch::Sender<Vec<u8>>,
 }
 
 pub(super) struct MembershipKeeper {
@@ -129,8 +131,8 @@ pub(super) struct MembershipKeeper {
     host: Option<HostName>,
     news: watch::Sender<LeafNews>,
     last_refusal: Option<LeafRefusal>,
-    /// The key that has answered for each hub at which this leaf is pending. After a change of the secret, finding it takes two handshakes.
-    pending_keys: BTreeMap<EndpointId, EndpointId>,
+    /// The key that has answered for each hub that has rejected the last question. After a change of the secret, finding it takes two handshakes.
+    refusing_keys: BTreeMap<EndpointId, EndpointId>,
     /// Whether the last write has failed.
     has_failed: bool,
 }
@@ -155,7 +157,7 @@ impl MembershipKeeper {
             host: config.host_name.clone(),
             news,
             last_refusal: None,
-            pending_keys: BTreeMap::new(),
+            refusing_keys: BTreeMap::new(),
             has_failed: false,
         }
     }
@@ -168,9 +170,12 @@ impl MembershipKeeper {
     pub(super) fn start(
         mut self,
         mut peers: watch::Receiver<Arc<Vec<PeerView>>>,
-    ) -> (KeeperOrders, impl Future<Output = ()>) {
+        stored_note: &[u8],
+    ) -> (KeeperOrders, impl Future<Output = ()> + use<>) {
         let (questions, mut asked) = mpsc::channel(1);
         let (reached, mut has_reached) = watch::channel(None);
+        let (interval_note, notes) = watch::channel(stored_note.to_vec());
+        let storing = super::interval_file::keep(self.folder.clone(), notes);
         let task = async move {
             let (mut need, mut is_offline) = (RestartNeed::Never, self.asker.watch_offline());
             loop {
@@ -204,7 +209,7 @@ impl MembershipKeeper {
                 }
             }
         };
-        (KeeperOrders { questions, reached }, task)
+        (KeeperOrders { questions, reached, interval_note }, async { _ = tokio::join!(task, storing) })
     }
 
     fn restart_need(&self) -> RestartNeed {
@@ -222,12 +227,12 @@ impl MembershipKeeper {
 
     /// Returns an answer only when it is on disk.
     async fn ask(&mut self, hub: EndpointId, addresses: Vec<SocketAddr>) -> Result<LeafStanding, DialError> {
-        let expected = self.pending_keys.remove(&hub).unwrap_or(hub);
+        let expected = self.refusing_keys.remove(&hub).unwrap_or(hub);
         let question = self.kept.question_from(self.host.clone());
         let (key, address, answer) = self.asker.ask(expected, addresses, &question).await?;
         let answered = self.kept.answered(key, &answer);
         let refusal = answered.as_ref().err().copied();
-        self.pending_keys.extend((refusal == Some(LeafRefusal::Pending)).then_some((hub, key)));
+        self.refusing_keys.extend(refusal.map(|_| (hub, key)));
         if std::mem::replace(&mut self.last_refusal, refusal) != refusal
             && refusal == Some(LeafRefusal::Pending)
         {

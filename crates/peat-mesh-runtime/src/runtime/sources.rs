@@ -1,8 +1,8 @@
 //! Creates the discovery sources of a configuration.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, PoisonError};
 
 use futures_util::future::BoxFuture;
 use peat_mesh_core::EndpointId;
@@ -16,14 +16,21 @@ use crate::identity::Identity;
 use crate::sleep::SleepHandle;
 use crate::transport::Locality;
 
-/// The resolver of the system. A lookup waits while this node sleeps.
-struct AwakeResolver(SleepHandle);
+/// The resolver of the system. A lookup waits while this node sleeps or is backing off.
+struct AwakeResolver {
+    sleep: SleepHandle,
+    /// The search in which each host was last looked up.
+    searches: Arc<Mutex<BTreeMap<HostPort, Option<u64>>>>,
+}
 
 impl Resolve for AwakeResolver {
     fn resolve(&self, host: HostPort) -> BoxFuture<'static, std::io::Result<Vec<SocketAddr>>> {
-        let sleep = self.0.clone();
+        let (sleep, searches) = (self.sleep.clone(), Arc::clone(&self.searches));
         Box::pin(async move {
-            sleep.until_awake().await;
+            let searches = || searches.lock().unwrap_or_else(PoisonError::into_inner);
+            let last = searches().get(&host).copied().flatten();
+            let search = sleep.until_may_look_up(last).await;
+            searches().insert(host.clone(), search);
             SystemResolver.resolve(host).await
         })
     }
@@ -98,7 +105,7 @@ pub(super) fn make(
             peers,
             identity.endpoint_id(),
             &endpoint_of,
-            Arc::new(AwakeResolver(sleep.clone())),
+            Arc::new(AwakeResolver { sleep: sleep.clone(), searches: Arc::default() }),
         );
         sources.push(Box::new(if config.relays.is_empty() { list } else { list.relayed() }));
     }

@@ -113,7 +113,8 @@ pub(super) async fn start(
     let keeper =
         leaf.map(|leaf| renewing::MembershipKeeper::new(leaf, &config, folder.clone(), network.asker()));
     let news = keeper.as_ref().map_or_else(|| watch::channel(Default::default()).1, |keeper| keeper.news());
-    let (keeper, keeping) = keeper.map(|keeper| keeper.start(peers_seen.clone())).unzip();
+    let (keeper, keeping) =
+        keeper.map(|keeper| keeper.start(peers_seen.clone(), engine.interval_note())).unzip();
     let shared = Arc::new(Shared {
         members: MemberHandle {
             secret: config.secret.clone(),

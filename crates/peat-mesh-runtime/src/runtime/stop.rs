@@ -87,7 +87,11 @@ async fn save_usage(node: Node) {
 async fn last_sync(node: &Node) {
     let sleep = &node.shared().sleep;
     // On a slow link, a stop often finds the leaf awake, but still dialing.
-    let lacks_hub = |view: SleepView| view.has_unsent && (view.is_asleep || view.is_connecting);
+    let lacks_hub = |view: SleepView| {
+        // A leaf that hasn't synced since its start may still have writes from its last run.
+        view.has_unsent && (view.is_asleep || view.is_connecting || view.is_backing_off)
+            || view.is_backing_off && view.last_ms.is_none()
+    };
     if !sleep.view().is_some_and(lacks_hub) || !node.is_online() {
         return;
     }

@@ -121,7 +121,8 @@ impl Absences {
                 && ways == absence.ways
                 && (absence.distance == Distance::Far
                     || absence.distance == Distance::Unknown && !seems_near());
-            if is_off && now < last + brief_every * (ways.addresses.len() + ways.relays_count) as u32 {
+            let pause = brief_every * (ways.addresses.len() + ways.relays_count) as u32;
+            if is_off && now < last + pause.min(Duration::from_millis(limits::BACKOFF_MS_MAX)) {
                 return Effort::Knock;
             }
             (absence.dials, absence.ways) = (Some((first, now)), ways);

@@ -1,5 +1,6 @@
 //! Accepts incoming connections, at the pace of the [`Backlog`], and owns their tasks.
 
+use std::net::SocketAddr;
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -30,6 +31,8 @@ const LOG_EVERY: Duration = Duration::from_secs(60);
 
 struct QuicAcceptor {
     shared: Arc<TransportState>,
+    /// The addresses of the endpoint.
+    sockets: Vec<SocketAddr>,
     reception: Reception,
     backlog: Backlog<(Incoming, OfferedAlpns)>,
     slots: Slots,
@@ -45,6 +48,7 @@ struct QuicAcceptor {
 pub(super) async fn run(shared: Arc<TransportState>, endpoint: &Endpoint, cancel: CancellationToken) {
     let mut acceptor = QuicAcceptor {
         shared: Arc::clone(&shared),
+        sockets: endpoint.bound_sockets(),
         reception: Reception::new(endpoint, shared.protocols.alpns()),
         backlog: Backlog::new(),
         slots: Slots::default(),
@@ -144,6 +148,7 @@ impl QuicAcceptor {
         let shared = Arc::clone(&self.shared);
         match accepted {
             AcceptedConnection::Peer(connection, proven) => {
+                shared.detours.accepted(&self.sockets, &connection);
                 self.connections
                     .spawn(async move { peer::run(&shared, connection, proven, false, &cancel).await });
             }

@@ -24,7 +24,7 @@ pub(crate) const RELEASE_MAX: Duration = Duration::from_secs(4);
 /// Pause between two checks in this time.
 const CHECK_EVERY: Duration = Duration::from_millis(5);
 /// Time for the packets that close the connections of an endpoint that is replaced.
-const LAST_PACKETS: Duration = Duration::from_millis(200);
+pub(super) const LAST_PACKETS: Duration = Duration::from_millis(200);
 
 /// The attempts to connect to far peers, for as long as QUIC has their connections.
 ///
@@ -41,6 +41,27 @@ impl FarAttempts {
         let mut attempts = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         attempts.retain(|attempt| attempt.upgrade().is_some_and(|attempt| !attempt.is_answered()));
         attempts
+    }
+}
+
+/// An endpoint that ends when it is dropped, without waiting for its connections.
+#[derive(Debug)]
+pub(super) struct Abortable(Option<Endpoint>);
+
+impl Abortable {
+    pub(super) fn new(endpoint: Endpoint) -> Self {
+        Self(Some(endpoint))
+    }
+
+    /// Returns `None` only during the drop.
+    pub(super) fn get(&self) -> Option<&Endpoint> {
+        self.0.as_ref()
+    }
+}
+
+impl Drop for Abortable {
+    fn drop(&mut self) {
+        drop_endpoint(self.0.take(), true);
     }
 }
 

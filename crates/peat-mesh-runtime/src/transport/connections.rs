@@ -300,6 +300,11 @@ impl Connections {
         self.until(|table| table.newest_id(peer).is_some_and(|conn| conn.0 > last)).await;
     }
 
+    /// Returns the newest connection of a peer.
+    pub(super) fn connection(&self, peer: EndpointId) -> Option<Connection> {
+        self.with(|table| Some(table.newest(peer)?.connection.clone()))
+    }
+
     /// Returns the address at which a peer is connected; `None` over a relay.
     pub(super) fn address(&self, peer: EndpointId) -> Option<SocketAddr> {
         self.with(|table| table.newest(peer)?.measure.address)

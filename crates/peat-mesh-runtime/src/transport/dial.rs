@@ -5,35 +5,31 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use iroh::endpoint::{ConnectOptions, Connection};
-use iroh::{Endpoint, EndpointAddr, TransportAddr, Watcher};
+use iroh::endpoint::Connection;
+use iroh::{EndpointAddr, Watcher};
+use peat_mesh_core::sync::SleepView;
 use peat_mesh_core::sync::io::{DialError, Distance};
-use peat_mesh_core::wire::ALPN;
 use peat_mesh_core::{EndpointId, NodeName};
 use tokio::time::{sleep, timeout};
 
 use super::absence::{Effort, Ways};
-use super::congestion::{Attempt, Shaper};
-use super::endpoint::FAR_HINT;
-use super::handshake::{self, ALPN_WITH_CAPABILITIES, ALPN_WITH_DISTANCE, Authenticated};
+use super::attempts::{self, BRIEF, Dial};
+use super::handshake::{self, Authenticated};
 use super::relays::Missing;
-use super::{
-    DIAL_MS_MAX, TrafficMeter, TransportState, endpoint, handshake_timeout, key_query, knock, n0_chain, peer,
-    ways_to,
-};
+use super::sparing::{self, DialPlan};
+use super::{DIAL_MS_MAX, TransportState, handshake_timeout, key_query, knock, peer, ways_to};
 
-/// How long a brief dial or a single knock waits for an answer.
-const BRIEF: Duration = Duration::from_secs(3);
 /// How long the single knock of a leaf waits. A mobile link can delay it by seconds.
 const LEAF_KNOCK: Duration = Duration::from_secs(6);
-/// When a far peer gets a second attempt. With [`endpoint::FAR_RTT`], QUIC repeats its first packet only after 4.5 s.
-const RETRY_AFTER: Duration = Duration::from_secs(1);
-/// How long each further attempt waits for an answer.
-const RETRY: Duration = Duration::from_secs(2);
-/// How long the larger id waits for the dial of a far peer.
-const YIELD: Duration = Duration::from_millis(300);
 /// Interval of the knocks at a far peer during a dial or a silence.
 pub(super) const KNOCK_EVERY: Duration = Duration::from_secs(1);
+
+/// How a dial opens its QUIC connection.
+#[derive(Debug, Clone, Copy)]
+enum Approach {
+    Ordinary(Effort),
+    Sparing(DialPlan),
+}
 
 /// Dials a peer. If another key answers at the addresses, dials that key, and accepts it if it has the name.
 pub(super) async fn by_name(
@@ -42,6 +38,14 @@ pub(super) async fn by_name(
     name: Option<&NodeName>,
     addresses: Vec<SocketAddr>,
 ) -> Result<(Connection, Authenticated), DialError> {
+    let is_current =
+        |(_, address): &(_, SocketAddr)| addresses.contains(address) && shared.sleep.view().is_some();
+    if let Some(other) = shared.searches.take_rejecting(peer).filter(is_current) {
+        // Finding that key again would cost two more handshakes.
+        if let Ok(dialed) = other_key(shared, peer, name, other).await {
+            return dialed;
+        }
+    }
     let dialed = paced(shared, peer, name, addresses.clone()).await;
     if name.is_none() || !matches!(dialed, Err(DialError::OtherFormation)) {
         return dialed;
@@ -60,7 +64,18 @@ pub(super) async fn by_name(
         // The engine knows the name of this key, and has replaced `peer` if the name is the same.
         return dialed;
     }
-    with_effort(shared, key, name, vec![address], Effort::Full).await
+    other_key(shared, peer, name, (key, address)).await?
+}
+
+/// Dials the key that has answered in the place of `peer`. The outer error means that this key was not reached.
+async fn other_key(
+    shared: &TransportState,
+    peer: EndpointId,
+    name: Option<&NodeName>,
+    (key, address): (EndpointId, SocketAddr),
+) -> Result<Result<(Connection, Authenticated), DialError>, DialError> {
+    let opened = open(shared, key, vec![address], Approach::Ordinary(Effort::Full)).await?;
+    Ok(opened.prove(name).await.inspect_err(|_| shared.searches.set_rejecting(peer, (key, address))))
 }
 
 /// Dials a peer, unless [`FirstDials`](super::first_dials::FirstDials) asks for silence.
@@ -75,12 +90,7 @@ async fn paced(
     let Some(usable) = usable.filter(|_| first_dials.has(peer) && shared.live.is_online()) else {
         return thrifty(shared, peer, name, addresses).await;
     };
-    let is_answered = timeout(
-        BRIEF,
-        knock::until_answered(&shared.endpoint.get().await, &shared.meter, &usable, KNOCK_EVERY),
-    )
-    .await
-    .is_ok();
+    let is_answered = timeout(BRIEF, knock::until_answered(shared, &usable, KNOCK_EVERY)).await.is_ok();
     if !first_dials.allows(Instant::now(), peer, is_answered) {
         return Err(DialError::NoAnswer);
     }
@@ -100,6 +110,12 @@ async fn thrifty(
     name: Option<&NodeName>,
     addresses: Vec<SocketAddr>,
 ) -> Result<(Connection, Authenticated), DialError> {
+    let plan = |view: SleepView| {
+        shared.searches.plan(peer, addresses.len(), view.searches_count, view.is_backing_off)
+    };
+    if let Some(plan) = shared.sleep.view().and_then(plan) {
+        return open(shared, peer, addresses, Approach::Sparing(plan)).await?.prove(name).await;
+    }
     let endpoint = &shared.endpoint.get().await;
     let has_relay = shared.relays.is_on_standby()
         || endpoint.home_relay_status().get().iter().any(|relay| relay.is_connected());
@@ -128,6 +144,22 @@ pub(super) async fn with_effort(
     addresses: Vec<SocketAddr>,
     effort: Effort,
 ) -> Result<(Connection, Authenticated), DialError> {
+    open(shared, peer, addresses, Approach::Ordinary(effort)).await?.prove(name).await
+}
+
+/// A QUIC connection whose peer has not proved its membership yet.
+struct Opened<'a> {
+    dial: Dial<'a>,
+    connection: Connection,
+    started: Instant,
+}
+
+async fn open(
+    shared: &TransportState,
+    peer: EndpointId,
+    addresses: Vec<SocketAddr>,
+    approach: Approach,
+) -> Result<Opened<'_>, DialError> {
     if !shared.live.is_online() {
         return Err(DialError::Other("an admin has switched off the network of this node".to_owned()));
     }
@@ -139,11 +171,14 @@ pub(super) async fn with_effort(
         known => known == Distance::Far,
     };
     let address = ways_to(&shared.relays.urls, peer, addresses).map_err(DialError::Other)?;
-    let (shaper, started) = (Arc::new(Shaper::default()), Instant::now());
+    let (dial, started) = (Dial { shared, shaper: Arc::default(), is_far }, Instant::now());
     let reaching = async {
-        match shared.relays.is_on_demand {
-            true => Box::pin(reach_directly_first(shared, &address, &shaper, effort, is_far)).await,
-            false => reach(shared, &address, &shaper, effort, is_far).await,
+        match approach {
+            Approach::Sparing(plan) => Box::pin(sparing::reach(&dial, &address, plan)).await,
+            Approach::Ordinary(effort) if shared.relays.is_on_demand => {
+                Box::pin(reach_directly_first(&dial, &address, effort)).await
+            }
+            Approach::Ordinary(effort) => Box::pin(reach(&dial, &address, effort)).await,
         }
     };
     let connection = tokio::select! {
@@ -152,15 +187,22 @@ pub(super) async fn with_effort(
         // connection that the peer has opened, and frames on that one would be lost.
         () = shared.live.until_connected_anew(peer) => return Err(DialError::InUse),
     };
-    let left = Duration::from_millis(DIAL_MS_MAX).saturating_sub(started.elapsed());
-    let left = left.max(handshake_timeout(is_far));
-    match timeout(left, handshake::dial(shared, &connection, name, shaper)).await {
-        Ok(Ok(proven)) => Ok((connection, proven)),
-        Ok(Err(error)) => {
-            peer::close(&connection, error.close_code(), error.close_reason());
-            Err(error.into())
+    Ok(Opened { dial, connection, started })
+}
+
+impl Opened<'_> {
+    async fn prove(self, name: Option<&NodeName>) -> Result<(Connection, Authenticated), DialError> {
+        let Self { dial: Dial { shared, shaper, is_far }, connection, started } = self;
+        let left = Duration::from_millis(DIAL_MS_MAX).saturating_sub(started.elapsed());
+        let left = left.max(handshake_timeout(is_far));
+        match timeout(left, Box::pin(handshake::dial(shared, &connection, name, shaper))).await {
+            Ok(Ok(proven)) => Ok((connection, proven)),
+            Ok(Err(error)) => {
+                peer::close(&connection, error.close_code(), error.close_reason());
+                Err(error.into())
+            }
+            Err(_) => Err(DialError::NoAnswer),
         }
-        Err(_) => Err(DialError::NoAnswer),
     }
 }
 
@@ -169,18 +211,16 @@ pub(super) async fn with_effort(
 /// iroh keeps a path over each relay that a dial has named, which triples the idle traffic. It forgets the relay only after a
 /// minute without a connection. So neither a dead zone nor a restart of the peer may lead to such a dial.
 async fn reach_directly_first(
-    shared: &TransportState,
+    dial: &Dial<'_>,
     address: &EndpointAddr,
-    shaper: &Arc<Shaper>,
     effort: Effort,
-    is_far: bool,
 ) -> Result<Connection, DialError> {
-    let endpoint = &shared.endpoint.get().await;
+    let shared = dial.shared;
     let addresses: Vec<SocketAddr> = address.ip_addrs().copied().collect();
-    let direct = EndpointAddr::from_parts(address.id, addresses.iter().copied().map(TransportAddr::Ip));
-    let mut directly = Box::pin(reach(shared, &direct, shaper, effort, is_far));
+    let direct = attempts::direct(address);
+    let mut directly = Box::pin(reach(dial, &direct, effort));
     // Never brief, because the login at the relay is part of it.
-    let relayed = Box::pin(reach(shared, address, shaper, Effort::Full, is_far));
+    let relayed = Box::pin(dial.fully(address));
     if effort == Effort::Knock {
         return directly.await;
     }
@@ -188,10 +228,7 @@ async fn reach_directly_first(
         return relayed.await;
     }
     let mut fallback = pin!(async {
-        if timeout(BRIEF, knock::until_answered(endpoint, &shared.meter, &addresses, KNOCK_EVERY))
-            .await
-            .is_ok()
-        {
+        if timeout(BRIEF, knock::until_answered(shared, &addresses, KNOCK_EVERY)).await.is_ok() {
             // On a thin link, the direct dial needs all its time.
             sleep(Duration::from_millis(DIAL_MS_MAX)).await;
         }
@@ -199,7 +236,7 @@ async fn reach_directly_first(
             return Err(DialError::NoAnswer);
         }
         // The peer or the network may have returned just now.
-        match Box::pin(reach(shared, &direct, shaper, Effort::Brief, is_far)).await {
+        match Box::pin(dial.briefly(&direct)).await {
             answered @ (Ok(_) | Err(DialError::Busy)) => answered,
             Err(_) => relayed.await,
         }
@@ -224,90 +261,24 @@ async fn is_at_relay(shared: &TransportState, id: iroh::EndpointId) -> bool {
     if !shared.absences.may_search(Instant::now(), peer) {
         return false;
     }
-    let found = shared.relays.find(id).await;
+    let found = shared.relays.find(&[id]).await;
     if found == Err(Missing::Peer) {
         shared.absences.missed(Instant::now(), peer);
     }
     found.is_ok()
 }
 
-/// Opens the QUIC connection.
-async fn reach(
-    shared: &TransportState,
-    address: &EndpointAddr,
-    shaper: &Arc<Shaper>,
-    effort: Effort,
-    is_far: bool,
-) -> Result<Connection, DialError> {
-    let endpoint = &shared.endpoint.get().await;
-    let addresses: Vec<SocketAddr> = address.ip_addrs().copied().collect();
-    let is_leaf = shared.identity.keys.rights().is_leaf();
-    if effort == Effort::Knock {
-        let time = if is_leaf { LEAF_KNOCK } else { BRIEF };
-        let knocking = knock::until_answered(endpoint, &shared.meter, &addresses, 2 * time);
-        timeout(time, knocking).await.map_err(|_| DialError::NoAnswer)?;
-    }
-    let has_relay = address.relay_urls().next().is_some();
-    if is_far && effort == Effort::Full && !has_relay && endpoint.id().as_bytes() > address.id.as_bytes() {
-        // The dial of the smaller id wins, so this one must not take the link from it.
-        sleep(YIELD).await;
-        let _ = timeout(BRIEF, until_link_is_free(endpoint, &shared.meter, &addresses)).await;
-    }
-    let is_brief = effort == Effort::Brief;
-    let time = if is_brief { BRIEF } else { Duration::from_millis(DIAL_MS_MAX) };
-    let attempt = || Attempt::new(Arc::clone(shaper));
-    let connect = |attempt: Arc<Attempt>| async move {
-        let (mut config, mut alpns) =
-            (endpoint::transport(1, shaper), vec![ALPN_WITH_DISTANCE.to_vec(), ALPN.to_vec()]);
-        if is_far || is_brief {
-            config = endpoint::far(config);
-            if is_leaf {
-                config = config.initial_rtt(endpoint::LEAF_RTT);
-            }
-            alpns.push(FAR_HINT.to_vec());
-            shared.far_attempts.add(&attempt);
+/// Opens the QUIC connection with this effort.
+async fn reach(dial: &Dial<'_>, address: &EndpointAddr, effort: Effort) -> Result<Connection, DialError> {
+    match effort {
+        Effort::Brief => return Box::pin(dial.briefly(address)).await,
+        Effort::Knock => {
+            let addresses: Vec<SocketAddr> = address.ip_addrs().copied().collect();
+            let time = if dial.shared.identity.keys.rights().is_leaf() { LEAF_KNOCK } else { BRIEF };
+            let knocking = knock::until_answered(dial.shared, &addresses, 2 * time);
+            timeout(time, knocking).await.map_err(|_| DialError::NoAnswer)?;
         }
-        let config = config.congestion_controller_factory(Arc::<Attempt>::clone(&attempt));
-        let options =
-            ConnectOptions::new().with_transport_config(config.build()).with_additional_alpns(alpns);
-        let connecting = endpoint.connect_with_opts(address.clone(), ALPN_WITH_CAPABILITIES, options).await;
-        let connecting = connecting.map_err(|error| DialError::Other(n0_chain(&error)))?;
-        connecting
-            .await
-            .inspect_err(|_| attempt.failed())
-            .map_err(|error| handshake::connecting_error(&error))
-    };
-    let again = async {
-        sleep(RETRY_AFTER).await;
-        loop {
-            // A relay can let a dial pass although no knock arrives.
-            if !has_relay {
-                until_link_is_free(endpoint, &shared.meter, &addresses).await;
-            }
-            if let Ok(result) = timeout(RETRY, connect(attempt())).await {
-                break result;
-            }
-            if has_relay {
-                let _ = timeout(BRIEF, until_link_is_free(endpoint, &shared.meter, &addresses)).await;
-            }
-        }
-    };
-    let first = attempt();
-    let giving_up = async {
-        sleep(time).await;
-        if is_brief {
-            // The packet that closes would double the cost.
-            first.failed();
-        }
-    };
-    tokio::select! {
-        connection = connect(Arc::clone(&first)) => connection,
-        connection = again, if is_far && !is_brief => connection,
-        () = giving_up => Err(DialError::NoAnswer),
+        Effort::Full => {}
     }
-}
-
-/// Waits until a knock is answered within [`KNOCK_EVERY`]. On a full link, each further handshake makes the others time out.
-async fn until_link_is_free(endpoint: &Endpoint, meter: &TrafficMeter, addresses: &[SocketAddr]) {
-    while timeout(KNOCK_EVERY, knock::until_answered(endpoint, meter, addresses, BRIEF)).await.is_err() {}
+    Box::pin(dial.fully(address)).await
 }

@@ -62,12 +62,28 @@ pub enum BindError {
 }
 
 pub(super) async fn bind(settings: &TransportSettings, relays: &RelayClient) -> Result<Endpoint, BindError> {
+    bind_with(settings, relays, !relays.urls.is_empty()).await
+}
+
+/// Binds the endpoint of a [detour](super::detours), which uses no relays.
+pub(super) async fn bind_detour(
+    settings: &TransportSettings,
+    relays: &RelayClient,
+) -> Result<Endpoint, BindError> {
+    bind_with(settings, relays, false).await
+}
+
+async fn bind_with(
+    settings: &TransportSettings,
+    relays: &RelayClient,
+    uses_relays: bool,
+) -> Result<Endpoint, BindError> {
     let port = settings.port;
     let wrong = |reason: String| BindError::Port { port, reason };
-    let keeps_relay = !relays.urls.is_empty() && !relays.is_on_demand;
-    let relay_mode = match relays.urls.is_empty() {
-        true => RelayMode::Disabled,
-        false => RelayMode::Custom(relays.configs(keeps_relay).into_iter().collect()),
+    let keeps_relay = uses_relays && !relays.is_on_demand;
+    let relay_mode = match uses_relays {
+        true => RelayMode::Custom(relays.configs(keeps_relay).into_iter().collect()),
+        false => RelayMode::Disabled,
     };
     // The endpoint stays connected to the relay that answers its probes first. Without probes, it connects only to send.
     let mut probes = NetReportConfig::minimal();

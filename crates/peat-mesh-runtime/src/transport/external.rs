@@ -31,7 +31,7 @@ pub(super) async fn run(
 /// Resolves `places` periodically. A name that stops resolving keeps its last addresses.
 async fn resolve(shared: &TransportState, places: &[String], resolved: &watch::Sender<BTreeSet<SocketAddr>>) {
     let mut known: Vec<Vec<SocketAddr>> = vec![Vec::new(); places.len()];
-    let mut is_first = true;
+    let (mut is_first, mut search) = (true, None);
     loop {
         for (index, place) in places.iter().enumerate() {
             match tokio::net::lookup_host(place).await {
@@ -43,7 +43,7 @@ async fn resolve(shared: &TransportState, places: &[String], resolved: &watch::S
         }
         is_first = false;
         sleep(LOOKUP_EVERY).await;
-        shared.sleep.until_awake().await;
+        search = shared.sleep.until_may_look_up(search).await;
     }
 }
 

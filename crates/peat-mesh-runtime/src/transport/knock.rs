@@ -10,6 +10,10 @@ use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use iroh::Endpoint;
 use tokio::net::UdpSocket;
+use tokio::time::{Instant, sleep_until, timeout};
+
+use super::TransportState;
+use super::dial::KNOCK_EVERY;
 
 use super::TrafficMeter;
 
@@ -18,27 +22,46 @@ const HEADER: [u8; 6] = [0xc0, 0x1a, 0x2a, 0x3a, 0x4a, 8];
 /// Interval of the knocks of a node at its own socket.
 const OWN_KNOCK_EVERY: Duration = Duration::from_millis(500);
 
-/// Knocks at all addresses until one answers. Never returns without an answer.
+/// Knocks at all addresses until one answers, and returns that address. Never returns without an answer.
 pub(super) async fn until_answered(
-    endpoint: &Endpoint,
-    meter: &TrafficMeter,
+    shared: &TransportState,
     addresses: &[SocketAddr],
     every: Duration,
-) {
+) -> SocketAddr {
     let mut knocks = FuturesUnordered::new();
-    for own in endpoint.bound_sockets() {
-        for to in addresses {
-            if to.is_ipv4() == own.is_ipv4() {
-                knocks.push(knock(meter, own, *to, every));
-            }
+    for own in shared.endpoint.get().await.bound_sockets() {
+        for to in addresses.iter().copied().filter(|to| to.is_ipv4() == own.is_ipv4()) {
+            knocks.push(async move { knock(&shared.meter, own, to, every).await.map(|()| to) });
         }
     }
     while let Some(result) = knocks.next().await {
-        if result.is_ok() {
-            return;
+        if let Ok(address) = result {
+            return address;
         }
     }
     std::future::pending().await
+}
+
+/// Knocks every [`KNOCK_EVERY`] until a knock is answered within `rtt_max`. Returns its round-trip time.
+pub(super) async fn until_answered_within(
+    shared: &TransportState,
+    addresses: &[SocketAddr],
+    rtt_max: Duration,
+) -> Duration {
+    let (mut knocks, mut next) = (FuturesUnordered::new(), Instant::now());
+    loop {
+        tokio::select! {
+            () = sleep_until(next) => {
+                let sent = Instant::now();
+                let answered = timeout(rtt_max, until_answered(shared, addresses, 2 * rtt_max));
+                knocks.push(async move { answered.await.map(|_| sent.elapsed()) });
+                next = sent + KNOCK_EVERY;
+            }
+            Some(result) = knocks.next() => if let Ok(rtt) = result {
+                return rtt;
+            }
+        }
+    }
 }
 
 /// Waits until this node has read the packets that are in its socket now: its own knock queues behind them. The QUIC library
@@ -77,7 +100,7 @@ async fn knock(
         if let Ok(bytes) = socket.send_to(&packet, to).await {
             meter.sent(to, bytes);
         }
-        let next = tokio::time::Instant::now() + every;
+        let next = Instant::now() + every;
         while let Ok(received) = tokio::time::timeout_at(next, socket.recv_from(&mut answer)).await {
             let (bytes, from) = received?;
             meter.received(from, bytes);

@@ -80,6 +80,7 @@ pub(super) async fn run(
     let address = liveness::path(&connection).address;
     shared.absences.connected(peer, distance, address.is_none());
     shared.first_dials.reached(peer);
+    shared.searches.connected();
     if !shared.live.is_online() {
         // The network was switched off during the handshake.
         close(&connection, OFFLINE, GONE_OFFLINE);

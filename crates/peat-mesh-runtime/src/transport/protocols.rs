@@ -17,7 +17,7 @@ use tokio_util::sync::CancellationToken;
 use super::congestion::{Payload, Shaper};
 use super::connections::{ConnectedLeaf, Connections};
 use super::handshake::HandshakeError;
-use super::{DIAL_MS_MAX, TransportState, endpoint, handshake, peer};
+use super::{DIAL_MS_MAX, TransportState, detours, endpoint, handshake, peer};
 use crate::patience::allowance;
 
 /// Most connections of other protocols from one peer. A further one replaces the oldest, which may be left over from a
@@ -238,9 +238,11 @@ impl ProtocolDialer {
         let options =
             ConnectOptions::new().with_transport_config(config.build()).with_additional_alpns(hints);
         let opening = async {
-            let connecting = shared.endpoint.get().await.connect_with_opts(address, alpn, options).await;
+            let outlet = detours::for_protocol(&shared, &address).await;
+            let connecting = outlet.connect(&address, alpn, options).await;
             let connecting = connecting.map_err(|error| super::n0_chain(&error))?;
-            connecting.await.map_err(|error| handshake::connecting_error(&error).to_string())
+            let connected = connecting.await.inspect(|connection| outlet.keep_for(connection));
+            connected.map_err(|error| handshake::connecting_error(&error).to_string())
         };
         let connection =
             tokio::time::timeout(time, opening).await.map_err(|_| "no answer in time".to_owned())??;

@@ -171,9 +171,11 @@ impl HubAsker {
         let config = config.congestion_controller_factory(Arc::<Attempt>::clone(&attempt)).build();
         let options = ConnectOptions::new().with_transport_config(config).with_additional_alpns(hints);
         let connecting = async {
-            let connecting = self.0.endpoint.get().await.connect_with_opts(address, ALPN, options).await;
+            let outlet = super::detours::for_protocol(&self.0, &address).await;
+            let connecting = outlet.connect(&address, ALPN, options).await;
             let connecting = connecting.map_err(|error| DialError::Other(n0_chain(&error)))?;
-            connecting.await.map_err(|error| match handshake::connecting_error(&error) {
+            let connected = connecting.await.inspect(|connection| outlet.keep_for(connection));
+            connected.map_err(|error| match handshake::connecting_error(&error) {
                 // An older hub does not know the protocol. The failed handshake has said all that there is.
                 DialError::Unsuitable(reason) => DialError::Other(reason),
                 other => other,

@@ -11,7 +11,6 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use iroh::Endpoint;
 use iroh::endpoint::Connection;
 use peat_mesh_core::sync::io::Distance;
 use peat_mesh_core::{ConnId, EndpointId, NodeName};
@@ -24,7 +23,7 @@ use tracing::debug;
 use super::absence::Effort;
 use super::distance::Terms;
 use super::handshake::Authenticated;
-use super::{TrafficMeter, TransportState, dial, knock, liveness, peer};
+use super::{TransportState, dial, knock, liveness, peer};
 
 /// Most new connections that wait for their task.
 pub(super) const WAITING_COUNT_MAX: usize = 16;
@@ -88,11 +87,7 @@ pub(super) async fn watch(
             && (address.is_some() || gained_at.is_none_or(|at| at.elapsed() >= RELAYED_MAX[side] + PAUSE));
         let lacks_address = address.is_none()
             && gained_at.is_some_and(|gained_at| may_lack_address(began, gained_at, Instant::now(), side));
-        if has_moved
-            || lacks_address
-            || is_silent
-                && Box::pin(is_stuck(&shared.endpoint.get().await, &shared.meter, connection, &addresses))
-                    .await
+        if has_moved || lacks_address || is_silent && Box::pin(is_stuck(shared, connection, &addresses)).await
         {
             debug!(peer = %name, has_moved, lacks_address, "Replacing the connection");
             if let Ok(new) = Box::pin(dial::with_effort(shared, peer, None, addresses, Effort::Full)).await {
@@ -113,16 +108,11 @@ fn may_lack_address(began: Instant, gained_at: Instant, now: Instant, side: usiz
 }
 
 /// Waits until a silent peer answers. Returns whether it answers only knocks.
-async fn is_stuck(
-    endpoint: &Endpoint,
-    meter: &TrafficMeter,
-    connection: &Connection,
-    addresses: &[SocketAddr],
-) -> bool {
+async fn is_stuck(shared: &TransportState, connection: &Connection, addresses: &[SocketAddr]) -> bool {
     let received = || connection.stats().udp_rx.datagrams;
     let before = received();
     let answered = async {
-        knock::until_answered(endpoint, meter, addresses, dial::KNOCK_EVERY).await;
+        knock::until_answered(shared, addresses, dial::KNOCK_EVERY).await;
         // Several pings, because a link can lose some.
         for _ in 0..3 {
             liveness::ping(connection);

@@ -8,6 +8,7 @@ mod groups;
 mod health;
 mod hubs;
 mod lost_settings;
+mod outages;
 mod pending;
 mod purges;
 mod readings;

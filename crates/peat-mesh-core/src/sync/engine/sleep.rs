@@ -13,6 +13,8 @@ use crate::sync::io::{Disconnect, Effect};
 use crate::sync::session::Session;
 use crate::sync::session::full_store::waiting_complaint;
 use crate::sync::session::parting::{PartingOrder, PartingState};
+use crate::sync::topology::peers::Thrift;
+use crate::sync::topology::retries::{Retry, search_pause_ms_max};
 use crate::sync::topology::sleep::SleepView;
 use crate::sync::topology::uplink::has_fine_hub;
 use crate::sync::view::PeerView;
@@ -41,9 +43,20 @@ impl Engine {
     #[must_use]
     pub fn sleep(&self) -> Option<SleepView> {
         self.sleep.interval_ms()?;
-        let has_hub = self.sessions.values().any(|session| session.scope.is_settled());
         let has_hope = self.peers.reachable().any(|hub| self.peers.failures(hub) == 0);
-        self.sleep.view(!self.sleep.is_asleep() && !has_hub && has_hope)
+        self.sleep.view(!self.sleep.is_asleep() && !self.is_accepted() && has_hope)
+    }
+
+    /// Returns whether a hub has accepted this leaf.
+    fn is_accepted(&self) -> bool {
+        self.sessions.values().any(|session| session.scope.is_settled())
+    }
+
+    /// Returns the note with the sync interval of this leaf's group, or no bytes if there is none. A leaf stores the note, because it
+    /// must know its interval even if it cannot reach a hub after a restart.
+    #[must_use]
+    pub fn interval_note(&self) -> &[u8] {
+        self.sleep.note.as_ref().map_or(&[], |note| note.bytes())
     }
 
     pub(super) fn sleep_wakeup(&self) -> Option<u64> {
@@ -76,6 +89,7 @@ impl Engine {
             }
             uplink.wake(now_ms, &mut self.rng);
         }
+        self.run_retries(now_ms);
         if self.sleep.interval_ms().is_none() && !self.sessions.values().any(|it| it.parting.is_announced()) {
             return;
         }
@@ -83,6 +97,23 @@ impl Engine {
             while let Some(order) = self.next_parting_order(now_ms, conn) {
                 self.obey_parting(now_ms, conn, order);
             }
+        }
+    }
+
+    /// Lengthens the pauses between dials while a sync keeps failing, and ends a pause when that is due.
+    fn run_retries(&mut self, now_ms: u64) {
+        let (has_hub, searches_count) = (self.is_accepted(), self.sleep.retries.searches_count);
+        let retry = self.sleep.retry(now_ms, has_hub, &mut self.rng);
+        self.peers.thrift = self.sleep.interval_ms().and_then(|interval_ms| {
+            let pause_ms = self.sleep.retries.pause_ms(now_ms, interval_ms)?;
+            Some(Thrift { pause_ms, refused_ms_max: search_pause_ms_max(interval_ms) })
+        });
+        match retry {
+            Some(Retry::Search) => self.peers.end_pauses(now_ms),
+            Some(Retry::Early) => {
+                self.peers.dial_early(now_ms, self.sleep.retries.searches_count > searches_count)
+            }
+            None => {}
         }
     }
 
@@ -176,7 +207,7 @@ impl Engine {
         }
     }
 
-    pub(super) fn interval_told(&mut self, bytes: &[u8]) {
+    pub(crate) fn interval_told(&mut self, bytes: &[u8]) {
         self.sleep.note = interval_note(bytes);
     }
 }

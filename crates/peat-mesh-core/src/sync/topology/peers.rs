@@ -2,8 +2,8 @@
 //!
 //! Both nodes of a pair can dial. The node with the smaller id dials immediately, the other one after
 //! [`limits::DIAL_GRACE_MS`], so usually there is only one connection. Failed dials are repeated forever, with random
-//! waits that grow to [`limits::DIAL_RETRY_MS_MAX`], or to an hour if this node is revoked.
-//! A leaf also waits longer for hubs that refuse it.
+//! waits that grow to [`limits::DIAL_RETRY_MS_MAX`], or to [`limits::BACKOFF_MS_MAX`] if this node is revoked.
+//! A leaf also waits longer for hubs that refuse it, and while its sync keeps failing.
 //! A peer that only other nodes have reached gets a few dials.
 
 mod backoff;
@@ -14,6 +14,7 @@ mod refusals;
 mod switching;
 #[cfg(test)]
 mod tests;
+mod thrift;
 mod wanted;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -21,6 +22,7 @@ use std::net::SocketAddr;
 
 use backoff::Backoff;
 use rand::Rng;
+pub(crate) use thrift::Thrift;
 
 use super::identity::Duplicate;
 use crate::id::{ConnId, Distance, EndpointId, NodeName};
@@ -132,6 +134,8 @@ pub(crate) struct Peers {
     new_dials: dialing::DialRate,
     /// `None` unless this node is a leaf.
     turns: Option<refusals::HubTurns>,
+    /// `None` unless this node is a leaf that is backing off.
+    pub(crate) thrift: Option<Thrift>,
     /// The hubs of this leaf's group, which it dials before others.
     pub(crate) preferred: BTreeSet<NodeName>,
     /// Peers whose other connection is expected: until when, and the peer's name.
@@ -159,6 +163,7 @@ impl Peers {
             all_count_max: usize::MAX,
             new_dials: dialing::DialRate::default(),
             turns: None,
+            thrift: None,
             preferred: BTreeSet::new(),
             switching: BTreeMap::new(),
             violations: ViolationCounts::default(),
@@ -282,7 +287,7 @@ impl Peers {
             && peer.status == DialState::Dialing
         {
             peer.backoff.dial_failed(now_ms, &error);
-            peer.back_off(now_ms, rng);
+            peer.back_off(now_ms, self.thrift, rng);
             peer.last_error = Some(error.to_string());
             let is_lasting = error.is_lasting();
             peer.dial_error = Some(error);
@@ -348,10 +353,13 @@ impl Peers {
             peer.addresses.try_last();
         }
         peer.dial_anew_at_ms = None;
-        peer.back_off(now_ms, rng);
+        // These two causes ask for a new connection, and are no failures.
+        let thrift =
+            self.thrift.filter(|_| !matches!(why, Disconnect::OtherCollections | Disconnect::Duplicate));
+        peer.back_off(now_ms, thrift, rng);
         if was_steady {
             self.was_accepted();
-        } else if let Disconnect::Unavailable(_) = why {
+        } else if matches!(why, Disconnect::Unavailable(_)) || thrift.is_some() && self.is_frugal() {
             self.was_unavailable(now_ms, id, rng);
         }
     }
@@ -422,8 +430,8 @@ impl Peer {
         self.addresses.introduced.is_some() && !self.was_connected
     }
 
-    fn back_off(&mut self, now_ms: u64, rng: &mut impl Rng) {
-        let wait_ms = self.backoff.next_ms(now_ms, rng);
+    fn back_off(&mut self, now_ms: u64, thrift: Option<Thrift>, rng: &mut impl Rng) {
+        let wait_ms = self.backoff.next_ms(now_ms, rng).max(thrift.map_or(0, |thrift| thrift.wait_ms(rng)));
         let is_vain = self.is_unconfirmed() && self.backoff.failures >= UNCONFIRMED_DIALS_COUNT;
         self.status = DialState::Idle { dial_at_ms: if is_vain { NEVER_MS } else { now_ms + wait_ms } };
         self.since_ms = now_ms;

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use rand::{Rng, RngExt};
 
+use super::retries::{AwakeLeaf, Retries, Retry};
 use crate::limits::{SYNC_INTERVAL_MS_MAX, SYNC_INTERVAL_MS_MIN};
 use crate::membership::GroupRecord;
 use crate::sync::view::PeerView;
@@ -53,6 +54,10 @@ pub struct SleepView {
     pub is_asleep: bool,
     /// Whether it is awake, has no hub yet, and can still reach one that has not failed.
     pub is_connecting: bool,
+    /// Whether its sync keeps failing, so that it dials rarely and saves bytes. False while a client is waiting for a hub.
+    pub is_backing_off: bool,
+    /// Grows whenever a leaf whose sync keeps failing may do the expensive parts of a dial once more.
+    pub searches_count: u64,
     /// Whether a client has written since the hub last confirmed all writes.
     pub has_unsent: bool,
     /// When it last hung up. Negative if the machine was suspended since.
@@ -77,6 +82,9 @@ pub(crate) struct Sleep {
     due_ms: Option<u64>,
     /// When a write that no hub has confirmed must leave.
     urgent_ms: Option<u64>,
+    /// The same for the write that has the most time. It takes the place of `urgent_ms` if no hub can be reached then.
+    last_urgent_ms: Option<u64>,
+    pub(crate) retries: Retries,
     pub(crate) has_unsent: bool,
     pub(crate) unfinished: Option<Arc<PeerView>>,
     last_ms: Option<i64>,
@@ -120,7 +128,9 @@ impl Sleep {
         }
         self.lead_ms = Some(lead_ms);
         self.last_ms = self.last_ms.map(|at_ms| at_ms - paused_ms);
-        for at_ms in [&mut self.due_ms, &mut self.urgent_ms, &mut self.overdue_ms].into_iter().flatten() {
+        self.retries.suspended(paused_ms.unsigned_abs());
+        let times = [&mut self.due_ms, &mut self.urgent_ms, &mut self.last_urgent_ms, &mut self.overdue_ms];
+        for at_ms in times.into_iter().flatten() {
             *at_ms = at_ms.saturating_sub(paused_ms.unsigned_abs());
         }
     }
@@ -136,7 +146,26 @@ impl Sleep {
     }
 
     pub(crate) fn next_wakeup(&self) -> Option<u64> {
-        self.next_ms().into_iter().chain(self.linger_ms).chain(self.search_ms).min()
+        let urgent_ms = self.urgent_ms.filter(|_| self.retries.is_backing_off());
+        let times = [self.next_ms(), self.linger_ms, self.search_ms, self.retries.next_wakeup(), urgent_ms];
+        times.into_iter().flatten().min()
+    }
+
+    /// Backs off while a sync keeps failing. Returns a reason if the leaf must dial its hubs now.
+    pub(crate) fn retry(&mut self, now_ms: u64, has_hub: bool, rng: &mut impl Rng) -> Option<Retry> {
+        let Some(interval_ms) = self.interval_ms().filter(|_| !self.is_asleep()) else {
+            self.retries.end();
+            return None;
+        };
+        let is_urgent = !has_hub && self.urgent_ms.is_some_and(|at_ms| at_ms <= now_ms);
+        if is_urgent {
+            self.urgent_ms = self.last_urgent_ms.take().filter(|at_ms| *at_ms > now_ms);
+        }
+        self.retries.step(
+            now_ms,
+            AwakeLeaf { interval_ms, has_hub, is_needed: self.is_needed(), is_urgent },
+            rng,
+        )
     }
 
     /// Records that the present hub cannot store what it gets. Returns whether to give up until the next sync. Otherwise, a
@@ -151,6 +180,7 @@ impl Sleep {
     /// Makes the next sync begin at this time at the latest.
     pub(crate) fn hurry(&mut self, at_ms: u64) {
         self.urgent_ms = Some(self.urgent_ms.map_or(at_ms, |urgent_ms| urgent_ms.min(at_ms)));
+        self.last_urgent_ms = self.last_urgent_ms.max(Some(at_ms));
     }
 
     /// Records that a client has written a document with this ttl.
@@ -167,13 +197,14 @@ impl Sleep {
 
     /// Returns the length of the next sleep, in milliseconds. The caller then asks the hub to confirm all writes so far.
     pub(crate) fn plan(&mut self, interval_ms: u64, rng: &mut impl Rng) -> u64 {
-        (self.urgent_ms, self.has_unsent) = (None, false);
+        (self.urgent_ms, self.last_urgent_ms, self.has_unsent) = (None, None, false);
         let jitter_ms = interval_ms / JITTER_PARTS;
         rng.random_range(interval_ms - jitter_ms..=interval_ms + jitter_ms)
     }
 
     pub(crate) fn begin(&mut self, now_ms: u64, sleep_ms: u64) {
         self.last_ms = Some(now_ms.cast_signed());
+        self.retries.end();
         (self.search_ms, self.has_searched) = (None, false);
         self.due_ms = Some(now_ms + sleep_ms);
         self.overdue_ms = Some(now_ms + sleep_ms + sleep_grace_ms(sleep_ms));
@@ -196,6 +227,8 @@ impl Sleep {
             is_own: self.own_ms.is_some(),
             is_asleep: self.is_asleep(),
             is_connecting,
+            is_backing_off: self.retries.is_backing_off(),
+            searches_count: self.retries.searches_count,
             has_unsent: self.has_unsent,
             unfinished: self.unfinished.clone(),
             last_ms: self.last_ms,

@@ -1,11 +1,12 @@
 //! When a leaf tries the addresses of its group: when its hub orders that, and ever more rarely while one fails.
 
+use crate::limits::BACKOFF_MS_MAX;
 use crate::membership::{TrialOrder, TrialResult};
 
 /// Shortest wait between two trials of the same addresses, in milliseconds.
 const WAIT_MS_MIN: u64 = 5_000;
 /// Longest wait while no address works, in milliseconds. An admin who has opened a firewall waits for the next trial.
-const WAIT_MS_MAX: u64 = 3_600_000;
+const WAIT_MS_MAX: u64 = BACKOFF_MS_MAX;
 /// Longest wait while another address works, in milliseconds.
 const SPARE_WAIT_MS_MAX: u64 = 24 * 3_600_000;
 

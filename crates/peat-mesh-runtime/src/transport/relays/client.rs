@@ -144,31 +144,44 @@ impl RelayClient {
         Err(failure)
     }
 
-    /// Knocks at a peer over all relays.
-    pub(crate) async fn find(&self, peer: iroh::EndpointId) -> Result<(), Missing> {
-        let attempts = self.urls.iter().map(|url| Box::pin(self.knock(url, peer)));
-        select_ok(attempts).await.map(drop)
+    /// Knocks at these peers over all relays. Returns those that have answered at the first relay where any has.
+    pub(crate) async fn find(&self, peers: &[iroh::EndpointId]) -> Result<Vec<iroh::EndpointId>, Missing> {
+        let attempts = self.urls.iter().map(|url| Box::pin(self.knock(url, peers)));
+        select_ok(attempts).await.map(|(found, _)| found)
     }
 
-    async fn knock(&self, url: &RelayUrl, peer: iroh::EndpointId) -> Result<(), Missing> {
-        let mut client = self.log_in(url, self.proxy.as_ref()).await.map_err(|_| Missing::Relay)?;
+    async fn knock(
+        &self,
+        url: &RelayUrl,
+        peers: &[iroh::EndpointId],
+    ) -> Result<Vec<iroh::EndpointId>, Missing> {
+        let mut client = self.reach(url, self.proxy.as_ref()).await.map_err(|_| Missing::Relay)?;
+        self.set_failure(None);
+        let mut found = Vec::new();
         for _ in 0..KNOCKS_COUNT {
-            let packet = knock::packet(rand::random());
-            self.meter.relayed(RelayEvent::sent(packet.len()));
-            let datagrams = packet.into();
             let answered = async {
-                let message = ClientToRelayMsg::Datagrams { dst_endpoint_id: peer, datagrams };
-                client.send(message).await.map_err(drop)?;
-                while let Some(Ok(message)) = client.next().await {
-                    // Only this peer knows the key of the connection.
-                    if matches!(message, RelayToClientMsg::Datagrams { .. }) {
-                        return Ok(());
+                for peer in peers {
+                    let packet = knock::packet(rand::random());
+                    self.meter.relayed(RelayEvent::sent(packet.len()));
+                    let datagrams = packet.into();
+                    let message = ClientToRelayMsg::Datagrams { dst_endpoint_id: *peer, datagrams };
+                    client.send(message).await.ok()?;
+                }
+                while !peers.iter().all(|peer| found.contains(peer)) {
+                    // Only these peers know the key of the connection.
+                    if let RelayToClientMsg::Datagrams { remote_endpoint_id, .. } =
+                        client.next().await?.ok()?
+                    {
+                        found.push(remote_endpoint_id);
                     }
                 }
-                Err(())
+                Some(())
             };
-            if let Ok(result) = timeout(KNOCK_EVERY, answered).await {
-                return result.map_err(|()| Missing::Relay);
+            let has_ended = timeout(KNOCK_EVERY, answered).await == Ok(None);
+            if !found.is_empty() {
+                return Ok(found);
+            } else if has_ended {
+                return Err(Missing::Relay);
             }
         }
         Err(Missing::Peer)
@@ -180,14 +193,14 @@ impl RelayClient {
         first.map_err(|_| LoginFailure::timed_out())?.map(drop)
     }
 
-    async fn reach(&self, url: &RelayUrl, proxy: Option<&Url>) -> Result<(), LoginFailure> {
+    async fn reach(&self, url: &RelayUrl, proxy: Option<&Url>) -> Result<Client, LoginFailure> {
         // The login gives a name server only 3 s, but the resolver remembers this answer.
         let host: &Url = proxy.unwrap_or(url);
         if self.resolver.resolve_host(host, false, TEST_MAX).await.is_err() {
             let cause = format!("cannot resolve {}", host.host_str().unwrap_or_default());
             return Err(LoginFailure { cause, is_unreachable: true });
         }
-        self.log_in(url, proxy).await.map(drop)
+        self.log_in(url, proxy).await
     }
 
     async fn log_in(&self, url: &RelayUrl, proxy: Option<&Url>) -> Result<Client, LoginFailure> {

@@ -78,7 +78,9 @@ async fn test(shared: &TransportState, status: &watch::Sender<RelayStatus>) {
         if std::mem::replace(&mut was_needed, is_needed) != is_needed || is_connected {
             due = Instant::now() + TEST_AFTER;
         }
-        if Instant::now() < due || has_worked && !is_needed || !shared.live.is_online() {
+        // A leaf that is backing off logs in only for its searches.
+        let is_quiet = !shared.live.is_online() || shared.sleep.is_backing_off();
+        if Instant::now() < due || has_worked && !is_needed || is_quiet {
             continue;
         }
         let failure = tokio::select! {

@@ -12,13 +12,13 @@ use super::groups::{edit, one_truck};
 use super::shares::log;
 use super::{has, hubs, rights, settle, truck};
 
-const MINUTE_MS: u64 = 60_000;
+pub(super) const MINUTE_MS: u64 = 60_000;
 pub(super) const INTERVAL_MS: u64 = 15 * MINUTE_MS;
 /// The longest sleep, and the time for a sync.
 pub(super) const ROUND_MS: u64 = INTERVAL_MS * 11 / 10 + 10_000;
 
 /// Returns hubs and `truck-7`, which has just fallen asleep.
-fn sleeper(hubs_count: usize) -> (FleetWorld, Site, Site) {
+pub(super) fn sleeper(hubs_count: usize) -> (FleetWorld, Site, Site) {
     let mut fleet = hubs(1, hubs_count);
     let (hub, leaf) = (fleet.hubs[0], fleet.add([truck(7)])[0]);
     fleet.world.set_sync_interval(leaf, Some(INTERVAL_MS));

@@ -5,8 +5,6 @@ use rand::{Rng, RngExt};
 use crate::limits;
 use crate::sync::io::DialError;
 
-/// Longest wait between two dials of a peer that has refused this node as revoked, in milliseconds.
-const REVOKED_WAIT_MS_MAX: u64 = 3_600_000;
 /// Mean wait after the first refusal by a busy peer, in milliseconds.
 const BUSY_WAIT_MS_MIN: u64 = 1_000;
 
@@ -44,7 +42,7 @@ impl Backoff {
         };
         if *error == DialError::Revoked || self.revoked_wait_ms > 0 {
             self.revoked_wait_ms =
-                (2 * self.revoked_wait_ms).clamp(limits::DIAL_RETRY_MS_MAX, REVOKED_WAIT_MS_MAX);
+                (2 * self.revoked_wait_ms).clamp(limits::DIAL_RETRY_MS_MAX, limits::BACKOFF_MS_MAX);
             self.revoked_until_ms = now_ms + self.revoked_wait_ms;
         }
     }

@@ -22,6 +22,11 @@ const GROWTH: u64 = 4;
 /// How many times a hub can be unavailable before that counts as a refusal: about 10 minutes of dials. A hub that is full or cannot
 /// write often recovers sooner, and an older hub gives the same answer while it starts.
 const UNAVAILABLE_COUNT_MAX: u32 = 48;
+/// The same for a leaf with a long sync interval that is backing off. Its quick retries are over, and each further one costs a handshake.
+const THRIFTY_UNAVAILABLE_COUNT_MAX: u32 = 8;
+/// Shortest time between two early connections that skip the turns, in milliseconds. An application that keeps asking for a hub would
+/// otherwise cause a handshake with each request.
+const SKIP_GAP_MS: u64 = 300_000;
 /// For how many waits between questions the answer "pending" prevents dials. So a single lost question leads to no dial.
 const PENDING_WAITS_COUNT: u64 = 3;
 
@@ -31,6 +36,8 @@ pub(super) struct HubTurns {
     wait_ms: u64,
     /// The time of the latest turn that a hub has been given.
     last_ms: u64,
+    /// No early connection skips the turns before this time.
+    skip_ms: u64,
 }
 
 /// The refusals of one hub.
@@ -49,6 +56,12 @@ impl Peers {
     /// Makes the peers that refuse this node wait for their turn.
     pub(crate) fn ration_refused_dials(&mut self) {
         self.turns = Some(HubTurns::default());
+    }
+
+    /// Returns whether this leaf is backing off, and has such a long sync interval that it waits longer than other leaves for hubs
+    /// that reject it.
+    pub(crate) fn is_frugal(&self) -> bool {
+        self.thrift.is_some_and(|thrift| thrift.refused_ms_max > WAIT_MS_MAX)
     }
 
     /// Returns where a hub can be asked. Empty if only a relay reaches it.
@@ -93,19 +106,33 @@ impl Peers {
 
     pub(super) fn refused(&mut self, now_ms: u64, id: EndpointId, rng: &mut impl Rng) {
         let (Some(turns), Some(peer)) = (&mut self.turns, self.peers.get_mut(&id)) else { return };
-        turns.wait_ms = (GROWTH * turns.wait_ms).clamp(WAIT_MS_MIN, WAIT_MS_MAX);
+        let wait_ms_max = self.thrift.map_or(WAIT_MS_MAX, |thrift| thrift.refused_ms_max.max(WAIT_MS_MAX));
+        turns.wait_ms = (GROWTH * turns.wait_ms).clamp(WAIT_MS_MIN, wait_ms_max);
         // A fleet is refused at one moment.
-        turns.last_ms = turns.last_ms.max(now_ms) + rng.random_range(turns.wait_ms * 3 / 4..=turns.wait_ms);
+        let jitter_ms = turns.wait_ms.min(WAIT_MS_MAX) / 4;
+        turns.last_ms =
+            turns.last_ms.max(now_ms) + rng.random_range(turns.wait_ms - jitter_ms..=turns.wait_ms);
         peer.refusals.turn_ms = turns.last_ms;
     }
 
     /// Records that a hub has ended a connection right after the handshake.
     pub(super) fn was_unavailable(&mut self, now_ms: u64, id: EndpointId, rng: &mut impl Rng) {
+        let is_frugal = self.is_frugal();
         let Some(peer) = self.peers.get_mut(&id) else { return };
-        if peer.refusals.unavailable_count < UNAVAILABLE_COUNT_MAX {
+        let count_max = if is_frugal { THRIFTY_UNAVAILABLE_COUNT_MAX } else { UNAVAILABLE_COUNT_MAX };
+        if peer.refusals.unavailable_count < count_max {
             peer.refusals.unavailable_count += 1;
         } else {
             self.refused(now_ms, id, rng);
+        }
+    }
+
+    /// Lets an early connection dial the hubs that have rejected this leaf. A hub at which the leaf is pending still gets only questions.
+    pub(super) fn skip_turns(&mut self, now_ms: u64) {
+        let Some(turns) = self.turns.as_mut().filter(|turns| now_ms >= turns.skip_ms) else { return };
+        (turns.last_ms, turns.skip_ms) = (now_ms, now_ms + SKIP_GAP_MS);
+        for peer in self.peers.values_mut().filter(|peer| peer.refusals.ask_ms.is_none()) {
+            peer.refusals.turn_ms = 0;
         }
     }
 

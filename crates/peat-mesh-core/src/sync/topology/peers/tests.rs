@@ -77,13 +77,13 @@ fn full_table_drops_fake_peers_before_members() {
 }
 
 #[test]
-fn revoked_node_backs_off_to_one_dial_an_hour_until_it_is_accepted() {
+fn revoked_node_backs_off_to_one_dial_in_30_minutes_until_it_is_accepted() {
     let mut table = Peers::new(ME);
     let mut rng = StdRng::seed_from_u64(1);
     see(&mut table, 0, 1);
     let mut now_ms = table.next_wakeup().unwrap();
     let errors = [DialError::Revoked, DialError::NoAnswer].into_iter().cycle();
-    for (wait_secs, error) in [15, 30, 60, 120, 240, 480, 960, 1_920, 3_600, 3_600].into_iter().zip(errors) {
+    for (wait_secs, error) in [15, 30, 60, 120, 240, 480, 960, 1_800, 1_800].into_iter().zip(errors) {
         assert_eq!(dial(&mut table, now_ms), [id(1)]);
         table.dial_failed(now_ms, id(1), error, &mut rng);
         table.online(now_ms);
