@@ -6,12 +6,14 @@ use serde_json::json;
 
 use super::Lab;
 use super::second_line::invitation;
-use crate::node::{Machine, QUIC_PORT};
+use crate::node::{Machine, QUIC_PORT, until};
 
-/// Time for the quick retries and the first three searches.
-const SETTLING: Duration = Duration::from_secs(92);
-/// Ends before the fourth search.
+/// Time for the quick retries and the first two searches.
+const SETTLING: Duration = Duration::from_secs(70);
+/// Shorter than the pause after the third search.
 const QUIET: Duration = Duration::from_secs(25);
+/// Smallest size of the first packet of a dial, in bytes.
+const DIAL_BYTES_MIN: u64 = 1_200;
 const DAY_BYTES_MAX: u64 = 1_000_000;
 
 /// Returns how many IP bytes a machine has sent to other machines.
@@ -42,6 +44,10 @@ pub fn sleeping_leaf_without_a_hub_is_quiet_but_connects_when_needed(lab: &Lab) 
     let path = "/api/v1/documents/notes/van:last";
     assert_eq!(stopping.http().unwrap().request("PUT", path, Some(&json!({}))).unwrap().0, 201);
     lab.timeline.pass(SETTLING);
+    let settled_bytes = sent_bytes(&truck);
+    until("the next search", || {
+        (sent_bytes(&truck) >= settled_bytes + DIAL_BYTES_MIN).then_some(()).ok_or_else(|| alarming.log())
+    });
     let before = sent_bytes(&truck);
     lab.timeline.pass(QUIET);
     let day_bytes = (sent_bytes(&truck) - before) * 86_400 / QUIET.as_secs();

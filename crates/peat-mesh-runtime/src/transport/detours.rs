@@ -7,6 +7,7 @@
 //! no relays, where it would displace the main endpoint. It closes after its last connection.
 
 use std::collections::{BTreeSet, HashMap};
+use std::convert::Infallible;
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
@@ -16,11 +17,14 @@ use iroh::{Endpoint, EndpointAddr};
 use peat_mesh_core::EndpointId;
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
-use tokio::time::sleep;
+use tokio::time::{sleep, sleep_until, timeout};
 use tokio_util::sync::CancellationToken;
 use tracing::debug;
 
-use super::{TransportSettings, TransportState, accept, attempts, closing, endpoint};
+use super::{
+    DIAL_MS_MAX, TransportSettings, TransportState, accept, attempts, closing, endpoint, liveness, peer,
+    question,
+};
 
 /// Most detours at the same time. All peers share one, until the router switches again.
 pub(super) const DETOURS_COUNT_MAX: usize = 8;
@@ -28,6 +32,10 @@ pub(super) const DETOURS_COUNT_MAX: usize = 8;
 const STALE_FOR: Duration = Duration::from_secs(6 * 60);
 /// Interval between two checks whether a detour is still in use.
 const CHECK_EVERY: Duration = Duration::from_secs(2);
+
+/// When a peer is made to choose its path again, counted from the start of a session on a detour. By the first time, it has closed the
+/// replaced session. By the second, its old connections for files have timed out.
+const RESELECT_AFTER: [Duration; 2] = [Duration::from_secs(4), Duration::from_secs(25)];
 
 /// The open detours, and the addresses that need one.
 #[derive(Debug)]
@@ -94,6 +102,14 @@ impl Detours {
         accepting.for_each(|detour| detour.add(connection));
     }
 
+    /// Returns the detour of a connection, or `None` if it uses the main endpoint.
+    fn carrying(&self, connection: &Connection) -> Option<Arc<Detour>> {
+        let carries = |detour: &&Arc<Detour>| {
+            detour.connections().iter().any(|it| it.stable_id() == connection.stable_id())
+        };
+        locked(&self.open).iter().find(carries).cloned()
+    }
+
     /// Removes a detour that has no connection and no running dial. Returns whether it did.
     fn remove_if_unused(&self, detour: &Arc<Detour>) -> bool {
         let mut open = locked(&self.open);
@@ -150,7 +166,7 @@ pub(super) async fn open(shared: &TransportState, peer: EndpointId) -> Outlet {
     if let Some(detour) = unused() {
         return Outlet::of(shared, Some(detour)).await;
     }
-    let bound = Box::pin(endpoint::bind_detour(&detours.settings, &shared.relays)).await;
+    let bound = endpoint::bind_detour(&detours.settings, &shared.relays).await;
     let endpoint = bound.inspect_err(|cause| debug!(%cause, "Cannot open an additional port")).ok();
     let endpoint = endpoint.map(closing::Abortable::new);
     // After a switch of the router, all peers need a detour at the same moment.
@@ -176,10 +192,32 @@ pub(super) async fn for_protocol(shared: &TransportState, address: &EndpointAddr
     let Some(session) = shared.live.connection(peer).filter(|_| !addresses.is_empty()) else {
         return for_dial(shared, peer, &addresses).await;
     };
-    let carries =
-        |detour: &&Arc<Detour>| detour.connections().iter().any(|it| it.stable_id() == session.stable_id());
-    let detour = locked(&shared.detours.open).iter().find(carries).cloned();
-    Outlet::of(shared, detour).await
+    Outlet::of(shared, shared.detours.carrying(&session)).await
+}
+
+/// Makes the peer of a session on a detour stop using the dead path. Never returns.
+///
+/// iroh sends the first packet of a new connection only over the path that it has selected for a peer. It selects again when a
+/// connection opens, but not when one closes, so the peer could no longer open connections for files. A short connection ends that.
+pub(super) async fn reselect_path(shared: &TransportState, session: &Connection) -> Infallible {
+    if let Some(detour) = shared.detours.carrying(session) {
+        let began = tokio::time::Instant::now();
+        for after in RESELECT_AFTER {
+            sleep_until(began + after).await;
+            let _ = timeout(Duration::from_millis(DIAL_MS_MAX), Box::pin(visit(&detour, session))).await;
+        }
+    }
+    std::future::pending().await
+}
+
+/// Opens a connection to the peer of a session, and closes it without sending anything.
+async fn visit(detour: &Detour, session: &Connection) -> Option<()> {
+    let address = EndpointAddr::new(session.remote_id()).with_ip_addr(liveness::path(session).address?);
+    let connection = detour.endpoint.get()?.connect(address, question::ALPN).await.ok()?;
+    // The peer finishes its handshake later than this end.
+    sleep(CHECK_EVERY).await;
+    peer::close(&connection, peer::GOODBYE, "goodbye");
+    Some(())
 }
 
 /// Accepts connections on all detours, and closes those that are no longer used. Runs until `cancel` is canceled.

@@ -7,6 +7,7 @@ use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use futures_util::future::BoxFuture;
 use iroh::endpoint::{
     BindOpts, IdleTimeout, Incoming, QuicTransportConfig, QuicTransportConfigBuilder, ServerConfig,
     ServerConfigBuilder, VarInt, presets,
@@ -65,12 +66,13 @@ pub(super) async fn bind(settings: &TransportSettings, relays: &RelayClient) -> 
     bind_with(settings, relays, !relays.urls.is_empty()).await
 }
 
-/// Binds the endpoint of a [detour](super::detours), which uses no relays.
-pub(super) async fn bind_detour(
-    settings: &TransportSettings,
-    relays: &RelayClient,
-) -> Result<Endpoint, BindError> {
-    bind_with(settings, relays, false).await
+/// Binds the endpoint of a [detour](super::detours), which uses no relays. The future is boxed, because its type is nested too deeply
+/// for the compiler to check it as part of a dial.
+pub(super) fn bind_detour<'a>(
+    settings: &'a TransportSettings,
+    relays: &'a RelayClient,
+) -> BoxFuture<'a, Result<Endpoint, BindError>> {
+    Box::pin(bind_with(settings, relays, false))
 }
 
 async fn bind_with(

@@ -97,6 +97,7 @@ pub(super) async fn run(
             end = write(shared, conn, send, frames, &signals) => end,
             never = liveness::watch(shared, (conn, &connection), distance, pace, &signals) => match never {},
             never = renewal::watch(shared, (conn, &connection), (peer, &name), terms, &signals) => match never {},
+            never = super::detours::reselect_path(shared, &connection) => match never {},
             _ = connection.closed() => ConnectionEnd::Closed,
             () = cancel.cancelled() => ConnectionEnd::Goodbye,
         };
