@@ -21,7 +21,12 @@ impl BlobSafety {
         // The hub has the documents now.
         self.fetcher.responses.release();
         let finishing = async {
-            tokio::join!(self.try_fetches(peer), self.until_offered((peer, conn), Instant::now()));
+            let offering = self.until_offered((peer, conn), Instant::now());
+            let (has_fetched, ()) = tokio::join!(self.try_fetches(peer), offering);
+            if has_fetched {
+                // Offering the downloads now takes one packet. The next sync would need a new connection for it.
+                self.until_offered((peer, conn), Instant::now()).await;
+            }
             self.make_headroom().await;
             // The hub can also fetch a file that it has rejected earlier, or that one of its clients reads.
             self.fetcher.responses.until_none_runs().await;
@@ -40,7 +45,8 @@ impl BlobSafety {
         }
     }
 
-    async fn try_fetches(&self, hub: EndpointId) {
+    /// Returns whether there was anything to fetch.
+    async fn try_fetches(&self, hub: EndpointId) -> bool {
         let (jobs, mut tried) = (&self.fetcher.jobs, BTreeSet::new());
         loop {
             self.references.until_looked().await;
@@ -50,7 +56,7 @@ impl BlobSafety {
                 (!is_paused || jobs.is_coming(job.hash)) && tried.insert(job.hash)
             });
             if running.is_empty() {
-                return;
+                return !tried.is_empty();
             }
             join_all(running.iter().map(|job| job.try_again())).await;
         }
