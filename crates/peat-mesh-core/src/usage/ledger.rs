@@ -62,8 +62,15 @@ impl UsageLedger {
     }
 
     /// Writes down the real days of the entries that are dated in the near future, or not at all. Otherwise, a wrong date would
-    /// look right when that day comes. Entries that are years ahead stay as they are, because the clock may be behind instead.
+    /// look right when that day comes. The clock may be behind instead, so such entries remain as they are if they are years
+    /// ahead, or cover more days than the present date has lasted.
     fn close_day(&mut self, day: u32) {
+        let is_ahead =
+            |entry: &&Entry| entry.day.is_some_and(|dated| (day + 1..=day + JUMP_DAYS_MAX).contains(&dated));
+        let lasted_count = self.entries.iter().rev().take_while(|entry| !is_ahead(entry)).count();
+        if self.entries.iter().filter(is_ahead).count() > lasted_count {
+            return;
+        }
         let real_days = self.real_days(day);
         for (entry, real_day) in self.entries.iter_mut().zip(real_days) {
             if entry.day.is_none_or(|dated| dated.saturating_sub(day) <= JUMP_DAYS_MAX && dated >= real_day) {

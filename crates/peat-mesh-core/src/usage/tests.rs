@@ -63,6 +63,16 @@ fn correcting_a_clock_that_looked_right_restores_the_count() {
 }
 
 #[test]
+fn clock_that_is_set_back_for_some_days_keeps_the_count_of_the_month() {
+    let mut ledger = ledger(&[10; 20]);
+    for days_back in [41, 40, 39] {
+        ledger.add(NodeTime { now_ms: on(20).now_ms - days_back * DAY_MS, ..on(20) }, sent(1));
+    }
+    ledger.add(on(22), sent(1));
+    assert_eq!(counts(&ledger, on(22)), [1, 204]);
+}
+
+#[test]
 fn rate_needs_three_days_and_ignores_one_large_transfer() {
     let rate = |days: &[u64]| ledger(days).report(on(days.len() as u64 + 1)).daily_bytes;
     assert_eq!(rate(&[70, 70]), None);
