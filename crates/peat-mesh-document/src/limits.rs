@@ -333,8 +333,8 @@ pub const PARTITION_SETTLE_MS: u64 = 500;
 /// Most nodes named in one partition or healed event. The event also has the total number.
 pub const PARTITION_NAMES_MAX: usize = 64;
 
-/// Before a shutdown, a peer that requests nothing for this long has everything, in milliseconds. This is more than a
-/// few round trips on a bad link.
+/// Before a shutdown, a peer that requests nothing for this long has everything, in milliseconds. A few round trips are
+/// added.
 pub const LEAVE_QUIET_MS: u64 = 2_000;
 /// Default size of the cache for loaded documents, in bytes (estimated).
 pub const DOCUMENT_CACHE_BYTES_MAX: usize = 32 * 1024 * 1024;
