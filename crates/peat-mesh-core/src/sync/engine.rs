@@ -424,7 +424,8 @@ impl Engine {
         self.leaves.wake_due(now_ms, self.intake.is_writing(), &mut self.sessions);
         self.neighbors.follow_sites(now_ms, &mut self.peers, &mut self.presence, &self.fingerprints);
         if let Some(uplink) = self.uplink.as_mut().filter(|_| !self.sleep.is_asleep()) {
-            uplink.is_patient = self.sleep.interval_ms().is_some();
+            // A client or a stop cannot wait until the dial of a hub that is down has failed.
+            uplink.is_patient = self.sleep.interval_ms().is_some() && !self.sleep.is_needed();
             uplink.choose_hubs(
                 now_ms,
                 &mut self.peers,

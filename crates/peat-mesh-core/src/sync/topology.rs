@@ -15,3 +15,4 @@ pub(super) mod sleep;
 pub(super) mod standby;
 pub(super) mod trying;
 pub(super) mod uplink;
+mod urgency;

@@ -113,12 +113,14 @@ impl Searches {
         if !is_backing_off {
             (hub.vain_direct_count, hub.vain_relayed_count) = (0, 0);
         }
+        let may_knock = hub.vain_direct_count < VAIN_DIALS_COUNT_MAX;
         let trusts_relay =
             hub.vain_relayed_count < VAIN_DIALS_COUNT_MAX || search.is_multiple_of(VAIN_RELAY_SEARCHES_COUNT);
         (is_backing_off || is_search).then_some(DialPlan {
             is_needed: !is_backing_off,
-            may_knock: hub.vain_direct_count < VAIN_DIALS_COUNT_MAX,
-            may_dial_briefly: is_search && has_turn,
+            may_knock,
+            // A hub that gets no knocks would otherwise hear nothing from this leaf between its turns.
+            may_dial_briefly: is_search && (has_turn || !may_knock),
             relay_search: (is_search && trusts_relay).then_some(search),
         })
     }

@@ -20,7 +20,7 @@ impl Engine {
     pub(super) fn take_changed(&mut self, now_ms: u64, order: TakeOrder) {
         if self.set_take(order) {
             // Only a hub can bring the new collections, and confirm the old ones.
-            self.sleep.hurry(now_ms);
+            self.sleep.hurry(now_ms, now_ms);
             self.connect_again(now_ms);
         }
     }

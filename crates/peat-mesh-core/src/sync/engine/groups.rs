@@ -200,7 +200,7 @@ impl Engine {
             }
             _ => None,
         };
-        if let Some(hub) = hub.filter(|hub| refresh.begin_refused(now_ms, *hub, self.peers.is_frugal())) {
+        if let Some(hub) = hub.filter(|hub| refresh.begin_refused(now_ms, *hub)) {
             self.effects.push(Effect::Ask { hub, addresses: self.peers.addresses_of(hub) });
         }
     }

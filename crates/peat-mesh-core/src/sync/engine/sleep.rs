@@ -73,7 +73,7 @@ impl Engine {
         self.sleep.has_unsent = true;
         self.sessions.values_mut().for_each(|session| session.parting.written_count += 1);
         let Some(half_life_ms) = written.half_life_ms else { return };
-        self.sleep.hurry(now_ms.saturating_add(half_life_ms.saturating_sub(self.clocks.now_ms())));
+        self.sleep.hurry(now_ms, now_ms.saturating_add(half_life_ms.saturating_sub(self.clocks.now_ms())));
         if let Some(ttl_ms) = Lifetime::read(&written.new).and_then(Lifetime::ttl_ms) {
             self.sleep.note_ttl(now_ms, doc.collection(), ttl_ms);
         }
@@ -111,6 +111,7 @@ impl Engine {
         match retry {
             Some(Retry::Search) => self.peers.end_pauses(now_ms),
             Some(Retry::Early) => {
+                self.groups.refresh.iter_mut().for_each(|refresh| refresh.end_pauses(now_ms));
                 self.peers.dial_early(now_ms, self.sleep.retries.searches_count > searches_count)
             }
             None => {}

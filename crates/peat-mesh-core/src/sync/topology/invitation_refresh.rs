@@ -16,9 +16,8 @@ const RETRY_MS_MIN: u64 = 1_000;
 const AWAITED_RETRY_MS_MAX: u64 = 16_000;
 /// Longest wait between two questions that bring nothing, in milliseconds.
 const WAIT_MS_MAX: u64 = BACKOFF_MS_MAX;
-/// The mean wait between the questions of a frugal leaf to all hubs that reject it, in milliseconds. It still dials one every 30
-/// minutes, but a question after each dial would exceed its 1 MB a day.
-const FRUGAL_WAIT_MS: u64 = 2 * 3_600_000;
+/// The same for a hub that rejects the leaf. The question follows the next dial after that wait, which can take ten more minutes.
+const REFUSED_WAIT_MS_MAX: u64 = BACKOFF_MS_MAX - 600_000;
 /// For how long after its first question a pending leaf asks often, in milliseconds. The person who has installed it may be waiting.
 const EARLY_MS: u64 = 3_600_000;
 /// Wait between two questions of a pending leaf in that time, in milliseconds. With its restart, an approved leaf joins within 45 s.
@@ -84,16 +83,19 @@ impl InvitationRefresh {
     }
 
     /// Returns whether a question for a hub that has just refused this leaf begins now. Each wait is as long as all before it.
-    pub(crate) fn begin_refused(&mut self, now_ms: u64, hub: EndpointId, is_frugal: bool) -> bool {
-        let wait_ms_max =
-            if is_frugal { FRUGAL_WAIT_MS * self.refusing.len().max(1) as u64 } else { WAIT_MS_MAX };
+    pub(crate) fn begin_refused(&mut self, now_ms: u64, hub: EndpointId) -> bool {
         let (first_ms, next_ms) = self.refusing.entry(hub).or_insert((now_ms, now_ms));
         if self.is_running || now_ms < *next_ms {
             return false;
         }
-        *next_ms = now_ms + (now_ms - *first_ms).min(wait_ms_max);
+        *next_ms = now_ms + (now_ms - *first_ms).min(REFUSED_WAIT_MS_MAX);
         self.is_running = true;
         true
+    }
+
+    /// Lets a question follow the next rejection, because the application needs a hub.
+    pub(crate) fn end_pauses(&mut self, now_ms: u64) {
+        self.refusing.values_mut().for_each(|(_, next_ms)| *next_ms = now_ms);
     }
 
     /// Returns a hub at which this leaf is pending, if a question for it begins now.

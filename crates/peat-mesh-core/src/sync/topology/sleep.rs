@@ -7,6 +7,7 @@ use std::sync::Arc;
 use rand::{Rng, RngExt};
 
 use super::retries::{AwakeLeaf, Retries, Retry};
+use super::urgency::UrgentWrites;
 use crate::limits::{SYNC_INTERVAL_MS_MAX, SYNC_INTERVAL_MS_MIN};
 use crate::membership::GroupRecord;
 use crate::sync::view::PeerView;
@@ -80,10 +81,8 @@ pub(crate) struct Sleep {
     pub(crate) note: Option<GroupRecord>,
     /// The planned end of the present sleep; `None` while awake.
     due_ms: Option<u64>,
-    /// When a write that no hub has confirmed must leave.
-    urgent_ms: Option<u64>,
-    /// The same for the write that has the most time. It takes the place of `urgent_ms` if no hub can be reached then.
-    last_urgent_ms: Option<u64>,
+    /// When the writes that no hub has confirmed must leave.
+    urgent: UrgentWrites,
     pub(crate) retries: Retries,
     pub(crate) has_unsent: bool,
     pub(crate) unfinished: Option<Arc<PeerView>>,
@@ -116,7 +115,7 @@ impl Sleep {
 
     /// Returns when the present sleep ends.
     pub(crate) fn next_ms(&self) -> Option<u64> {
-        self.due_ms.map(|due_ms| due_ms.min(self.urgent_ms.unwrap_or(due_ms)))
+        self.due_ms.map(|due_ms| due_ms.min(self.urgent.next_ms().unwrap_or(due_ms)))
     }
 
     /// Counts the time for which the machine was suspended. `running_ms` includes that time, and `now_ms` does not.
@@ -129,8 +128,8 @@ impl Sleep {
         self.lead_ms = Some(lead_ms);
         self.last_ms = self.last_ms.map(|at_ms| at_ms - paused_ms);
         self.retries.suspended(paused_ms.unsigned_abs());
-        let times = [&mut self.due_ms, &mut self.urgent_ms, &mut self.last_urgent_ms, &mut self.overdue_ms];
-        for at_ms in times.into_iter().flatten() {
+        let times = [&mut self.due_ms, &mut self.overdue_ms];
+        for at_ms in times.into_iter().flatten().chain(self.urgent.times_mut()) {
             *at_ms = at_ms.saturating_sub(paused_ms.unsigned_abs());
         }
     }
@@ -146,7 +145,7 @@ impl Sleep {
     }
 
     pub(crate) fn next_wakeup(&self) -> Option<u64> {
-        let urgent_ms = self.urgent_ms.filter(|_| self.retries.is_backing_off());
+        let urgent_ms = self.urgent.next_ms().filter(|_| self.retries.is_backing_off());
         let times = [self.next_ms(), self.linger_ms, self.search_ms, self.retries.next_wakeup(), urgent_ms];
         times.into_iter().flatten().min()
     }
@@ -157,10 +156,7 @@ impl Sleep {
             self.retries.end();
             return None;
         };
-        let is_urgent = !has_hub && self.urgent_ms.is_some_and(|at_ms| at_ms <= now_ms);
-        if is_urgent {
-            self.urgent_ms = self.last_urgent_ms.take().filter(|at_ms| *at_ms > now_ms);
-        }
+        let is_urgent = !has_hub && self.urgent.take_due(now_ms);
         self.retries.step(
             now_ms,
             AwakeLeaf { interval_ms, has_hub, is_needed: self.is_needed(), is_urgent },
@@ -178,9 +174,8 @@ impl Sleep {
     }
 
     /// Makes the next sync begin at this time at the latest.
-    pub(crate) fn hurry(&mut self, at_ms: u64) {
-        self.urgent_ms = Some(self.urgent_ms.map_or(at_ms, |urgent_ms| urgent_ms.min(at_ms)));
-        self.last_urgent_ms = self.last_urgent_ms.max(Some(at_ms));
+    pub(crate) fn hurry(&mut self, now_ms: u64, at_ms: u64) {
+        self.urgent.add(now_ms, at_ms);
     }
 
     /// Records that a client has written a document with this ttl.
@@ -197,7 +192,7 @@ impl Sleep {
 
     /// Returns the length of the next sleep, in milliseconds. The caller then asks the hub to confirm all writes so far.
     pub(crate) fn plan(&mut self, interval_ms: u64, rng: &mut impl Rng) -> u64 {
-        (self.urgent_ms, self.last_urgent_ms, self.has_unsent) = (None, None, false);
+        (self.urgent, self.has_unsent) = (UrgentWrites::default(), false);
         let jitter_ms = interval_ms / JITTER_PARTS;
         rng.random_range(interval_ms - jitter_ms..=interval_ms + jitter_ms)
     }

@@ -3,7 +3,7 @@
 //! Each leaf has its own order of the hubs, so that they share the load. It dials the first one, and a further one every few seconds
 //! until one has accepted it. It keeps a hub that is silent or cannot commit until another one has accepted it.
 //!
-//! A leaf with a sync interval dials its last hub first, and a further one only after that dial has failed.
+//! A leaf with a sync interval dials its last hub first, and a further one only after that dial has failed, unless a client is waiting.
 
 use std::collections::{BTreeMap, BTreeSet};
 

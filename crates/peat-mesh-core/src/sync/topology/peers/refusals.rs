@@ -60,7 +60,7 @@ impl Peers {
 
     /// Returns whether this leaf is backing off, and has such a long sync interval that it waits longer than other leaves for hubs
     /// that reject it.
-    pub(crate) fn is_frugal(&self) -> bool {
+    pub(super) fn is_frugal(&self) -> bool {
         self.thrift.is_some_and(|thrift| thrift.refused_ms_max > WAIT_MS_MAX)
     }
 
