@@ -14,6 +14,11 @@ use tokio::time::{Instant, timeout};
 const ROUND_TRIPS_COUNT: u32 = 16;
 /// Most time that round trips add, because a peer can make them look longer than they are.
 const ADDED_MAX: Duration = Duration::from_secs(60);
+/// How long a stream on a LAN waits for its turn while the other streams of its connection receive data.
+const TURN: Duration = Duration::from_secs(30);
+/// Round trips that are added to that. A piece for each of 16 streams fills about 224 packets, and each round trip carries some.
+const TURN_ROUND_TRIPS_COUNT: u32 = 512;
+const TURN_MAX: Duration = Duration::from_secs(10 * 60);
 /// Longest time between two looks at the progress of a wait.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 
@@ -39,6 +44,13 @@ impl LinkProgress {
     /// Counts the data that arrives on any stream of a connection, because on a thin link each stream waits for the others.
     pub(crate) fn received(connection: &Connection) -> Self {
         Self { rtt: round_trip(connection), count: connection.stats().frame_rx.stream }
+    }
+
+    /// Stops counting once a stream has waited too long for its turn. Otherwise, any trickle on its connection would keep a stream
+    /// alive that is stuck.
+    pub(crate) fn until_overdue(self, waited: Duration) -> Self {
+        let turn = (TURN + self.rtt.saturating_mul(TURN_ROUND_TRIPS_COUNT)).min(TURN_MAX);
+        if waited < turn { self } else { Self::unknown(self.rtt) }
     }
 
     /// Counts the data that leaves on any stream of a connection.
@@ -121,5 +133,16 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn progress_restarts_the_wait() {
         assert!((601_500..602_500).contains(&stalls_after_ms(0, 600).await));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn trickle_on_the_connection_does_not_keep_a_stream_alive() {
+        for (rtt_ms, secs) in [(0, 30..35), (700, 400..405), (3_600_000, 660..665)] {
+            let (start, rtt) = (Instant::now(), Duration::from_millis(rtt_ms));
+            let link =
+                || LinkProgress { rtt, count: start.elapsed().as_secs() }.until_overdue(start.elapsed());
+            assert_eq!(unless_stalled(BASE, link, tokio::time::sleep(2 * TURN_MAX)).await, None);
+            assert!(secs.contains(&start.elapsed().as_secs()), "{:?}", start.elapsed());
+        }
     }
 }

@@ -194,8 +194,10 @@ impl ProviderConnections {
             opened.get_or_init(|| connection);
             exchange(send, recv).await
         };
+        let begun = tokio::time::Instant::now();
         let link = || {
-            opened.get().map_or_else(|| LinkProgress::unknown(self.round_trip(peer)), LinkProgress::received)
+            let unknown = || LinkProgress::unknown(self.round_trip(peer));
+            opened.get().map_or_else(unknown, LinkProgress::received).until_overdue(begun.elapsed())
         };
         unless_stalled(base, link, asking).await.unwrap_or_else(|| {
             self.forget(peer);

@@ -131,6 +131,7 @@ impl ServedBlobs {
             drop(send.reset(VarInt::from_u32(NOT_TO_BE_HAD)));
             return Ok(());
         }
+        let first_chunk = first_run(&chunks, 0).map_or(0, |run| run.start);
         let responding = async {
             let busy = Busy::new(&self);
             self.send(&connection, hash, chunks, &mut send).await?;
@@ -139,7 +140,7 @@ impl ServedBlobs {
             unless_stalled(STALL, || LinkProgress::sent(&connection), send.stopped()).await;
             Ok(())
         };
-        let responded = self.fetcher.responses.run(responding).await;
+        let responded = self.fetcher.responses.run(hash, first_chunk, responding).await;
         match responded.unwrap_or_else(|| Err("documents go first during a stop".to_owned())) {
             Ok(()) => {
                 if access.is_none() && self.fetcher.holders.of(hash).is_none() {

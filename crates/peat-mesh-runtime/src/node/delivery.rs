@@ -20,6 +20,7 @@ impl Node {
     }
 
     /// Waits like [`Node::wait_in_sync`]. A leaf then waits until none of its [blobs](Node::undelivered_blobs) is pending.
+    /// Unless `timeout` is zero, it first offers the blobs again that its hub has rejected.
     ///
     /// # Errors
     /// When that takes longer than `timeout`. The status in the error is that of the documents, which can be in sync.
@@ -28,6 +29,9 @@ impl Node {
         let _need = (!timeout.is_zero()).then(|| self.shared.sleep.need_hub());
         let status = self.wait_in_sync(timeout).await?;
         let Some(safety) = &self.shared.blob_safety else { return Ok(status) };
+        if !timeout.is_zero() {
+            safety.offer_rejected(begun);
+        }
         let delivered = timeout_at(begun + timeout, safety.until_delivered(begun));
         match self.shared.stopping.run_until_cancelled(delivered).await {
             Some(Ok(())) => Ok(status),

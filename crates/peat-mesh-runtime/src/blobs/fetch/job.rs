@@ -3,7 +3,7 @@
 
 use std::collections::HashMap;
 use std::ops::Range;
-use std::sync::atomic::AtomicBool;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use tokio::sync::{Notify, mpsc, watch};
@@ -129,6 +129,7 @@ pub(in crate::blobs) struct BlobFetch {
     pub(in crate::blobs) hash: BlobHash,
     wants: Mutex<FetchReasons>,
     site_role: Mutex<SiteRole>,
+    is_queued_for_leaf: AtomicBool,
     pub(super) changed: Notify,
     pub(in crate::blobs) here: watch::Sender<Here>,
     /// Why the last attempt failed, if the fetch is retried.
@@ -144,6 +145,7 @@ impl BlobFetch {
             hash,
             wants: Mutex::default(),
             site_role: Mutex::default(),
+            is_queued_for_leaf: AtomicBool::new(false),
             changed: Notify::new(),
             here: watch::Sender::default(),
             failed: watch::Sender::default(),
@@ -157,6 +159,15 @@ impl BlobFetch {
 
     pub(super) fn set_site_role(&self, role: SiteRole) {
         *self.site_role.lock().unwrap_or_else(PoisonError::into_inner) = role;
+    }
+
+    pub(in crate::blobs) fn set_queued_for_leaf(&self, is_queued: bool) {
+        self.is_queued_for_leaf.store(is_queued, Ordering::Relaxed);
+    }
+
+    /// Returns whether the fetch has found the blob on a leaf, and waits for other transfers from leaves to end.
+    pub(in crate::blobs) fn is_queued_for_leaf(&self) -> bool {
+        self.is_queued_for_leaf.load(Ordering::Relaxed)
     }
 
     /// Returns `None` if the fetch has ended.

@@ -13,15 +13,25 @@ const FETCHES_COUNT_MAX: usize = 8;
 const SLOW_FETCHES_COUNT_MAX: usize = 32;
 /// Transfers from one slow leaf. More would only wait for its link.
 const LEAF_FETCHES_COUNT_MAX: usize = 4;
+/// Transfers from all near leaves together. Each leaf gets up to [`FETCHES_COUNT_MAX`], so it can't take them all.
+const NEAR_FETCHES_COUNT_MAX: usize = 12;
 
 /// The queue in which a fetch waits for its permit.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(super) enum PermitQueue {
     General,
     /// A replica or a write waits for the blob.
     Replica,
     /// Only leaves on slow links have the blob, such as this one.
     SlowLeaf(EndpointId),
+    /// Only leaves have the blob, such as this one, and not all of them are slow.
+    NearLeaf(EndpointId),
+}
+
+impl PermitQueue {
+    pub(super) fn is_for_leaf(self) -> bool {
+        matches!(self, Self::SlowLeaf(_) | Self::NearLeaf(_))
+    }
 }
 
 /// Allows a fetch to receive data until it is dropped.
@@ -39,22 +49,27 @@ pub(super) struct FetchPermits {
     general: Arc<Semaphore>,
     replicas: Arc<Semaphore>,
     slow_leaves: Arc<Semaphore>,
+    near_leaves: Arc<Semaphore>,
     /// The leaves for which a fetch has a permit, or waits for one.
-    by_leaf: Mutex<HashMap<EndpointId, Weak<Semaphore>>>,
+    by_leaf: Mutex<HashMap<PermitQueue, Weak<Semaphore>>>,
 }
 
 impl FetchPermits {
     pub(super) fn new() -> Self {
-        let [general, replicas, slow_leaves] = [FETCHES_COUNT_MAX, FETCHES_COUNT_MAX, SLOW_FETCHES_COUNT_MAX]
-            .map(|count| Arc::new(Semaphore::new(count)));
-        Self { general, replicas, slow_leaves, by_leaf: Mutex::default() }
+        let [general, replicas, slow_leaves, near_leaves] =
+            [FETCHES_COUNT_MAX, FETCHES_COUNT_MAX, SLOW_FETCHES_COUNT_MAX, NEAR_FETCHES_COUNT_MAX]
+                .map(|count| Arc::new(Semaphore::new(count)));
+        Self { general, replicas, slow_leaves, near_leaves, by_leaf: Mutex::default() }
     }
 
     pub(super) fn acquire(&self, queue: PermitQueue) -> PendingPermit {
         let (of_leaf, of_node) = match queue {
             PermitQueue::General => (None, &self.general),
             PermitQueue::Replica => (None, &self.replicas),
-            PermitQueue::SlowLeaf(leaf) => (Some(self.of_leaf(leaf)), &self.slow_leaves),
+            PermitQueue::SlowLeaf(_) => {
+                (Some(self.of_leaf(queue, LEAF_FETCHES_COUNT_MAX)), &self.slow_leaves)
+            }
+            PermitQueue::NearLeaf(_) => (Some(self.of_leaf(queue, FETCHES_COUNT_MAX)), &self.near_leaves),
         };
         let of_node = Arc::clone(of_node);
         Box::pin(async move {
@@ -66,12 +81,12 @@ impl FetchPermits {
         })
     }
 
-    fn of_leaf(&self, leaf: EndpointId) -> Arc<Semaphore> {
+    fn of_leaf(&self, queue: PermitQueue, count: usize) -> Arc<Semaphore> {
         let mut by_leaf = self.by_leaf.lock().unwrap_or_else(PoisonError::into_inner);
         by_leaf.retain(|_, permits| permits.strong_count() > 0);
-        by_leaf.get(&leaf).and_then(Weak::upgrade).unwrap_or_else(|| {
-            let permits = Arc::new(Semaphore::new(LEAF_FETCHES_COUNT_MAX));
-            by_leaf.insert(leaf, Arc::downgrade(&permits));
+        by_leaf.get(&queue).and_then(Weak::upgrade).unwrap_or_else(|| {
+            let permits = Arc::new(Semaphore::new(count));
+            by_leaf.insert(queue, Arc::downgrade(&permits));
             permits
         })
     }
@@ -84,14 +99,19 @@ mod tests {
     use super::*;
 
     #[test]
-    fn slow_leaf_with_many_files_leaves_permits_for_all_others() {
+    fn leaf_with_many_files_leaves_permits_for_all_others() {
         let permits = FetchPermits::new();
         let take = |queue| permits.acquire(queue).now_or_never().flatten();
-        let [first, second] = [1, 2].map(|byte| PermitQueue::SlowLeaf(EndpointId([byte; 32])));
-        let taken = Vec::from_iter((0..100).filter_map(|_| take(first)));
-        assert_eq!(taken.len(), LEAF_FETCHES_COUNT_MAX);
-        assert!(take(second).is_some() && take(PermitQueue::General).is_some());
-        drop(taken);
-        assert!(take(first).is_some());
+        let leaves = [1, 2].map(|byte| EndpointId([byte; 32]));
+        for ([first, second], count) in [
+            (leaves.map(PermitQueue::SlowLeaf), LEAF_FETCHES_COUNT_MAX),
+            (leaves.map(PermitQueue::NearLeaf), FETCHES_COUNT_MAX),
+        ] {
+            let taken = Vec::from_iter((0..100).filter_map(|_| take(first)));
+            assert_eq!(taken.len(), count);
+            assert!(take(second).is_some() && take(PermitQueue::General).is_some());
+            drop(taken);
+            assert!(take(first).is_some());
+        }
     }
 }

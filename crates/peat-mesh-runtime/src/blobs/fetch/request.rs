@@ -2,7 +2,7 @@
 
 use std::convert::Infallible;
 use std::ops::Range;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -74,6 +74,8 @@ pub(super) struct PartRequest {
 struct PartMeter<'a> {
     request: &'a PartRequest,
     fetcher: &'a Fetcher,
+    /// Set whenever verified data arrives.
+    has_data: &'a AtomicBool,
     came: mpsc::Sender<PartProgress>,
     bytes: u64,
     reported: u64,
@@ -84,9 +86,11 @@ struct PartMeter<'a> {
 impl PartRequest {
     pub(super) async fn run(self, fetcher: Arc<Fetcher>, came: mpsc::Sender<PartProgress>) -> PartDone {
         let start = Instant::now();
+        let has_data = AtomicBool::new(false);
         let mut progress = PartMeter {
             request: &self,
             fetcher: &fetcher,
+            has_data: &has_data,
             came,
             bytes: 0,
             reported: 0,
@@ -96,7 +100,7 @@ impl PartRequest {
         let opened = OnceLock::new();
         let outcome = tokio::select! {
             outcome = self.ask(&mut progress, &opened) => outcome.unwrap_or_else(PartOutcome::Failed),
-            never = self.watch_link(&fetcher, &opened) => match never {},
+            never = self.watch_link(&fetcher, &opened, &has_data) => match never {},
         };
         progress.tell().await;
         let bytes = progress.bytes;
@@ -105,16 +109,25 @@ impl PartRequest {
     }
 
     /// Keeps [`PartRequest::flow`] up to date.
-    async fn watch_link(&self, fetcher: &Fetcher, opened: &OnceLock<Connection>) -> Infallible {
+    async fn watch_link(
+        &self,
+        fetcher: &Fetcher,
+        opened: &OnceLock<Connection>,
+        has_data: &AtomicBool,
+    ) -> Infallible {
         // The plan has the limits for a LAN, so this timer only adds the round trips.
         let mut timer = StallTimer::start(Duration::ZERO);
+        let mut data_at = Instant::now();
         loop {
             tokio::time::sleep(LOOK_EVERY).await;
+            if has_data.swap(false, Ordering::Relaxed) {
+                data_at = Instant::now();
+            }
             let link = match opened.get() {
                 Some(connection) => LinkProgress::received(connection),
                 None => LinkProgress::unknown(fetcher.providers.round_trip(self.provider)),
             };
-            if timer.time_left(link).is_some() {
+            if timer.time_left(link.until_overdue(data_at.elapsed())).is_some() {
                 self.flow.store(true, Ordering::Relaxed);
             }
         }
@@ -179,6 +192,7 @@ impl PartRequest {
 impl PartMeter<'_> {
     async fn more(&mut self, bytes: u64) -> Result<(), BlobError> {
         self.bytes += bytes;
+        self.has_data.store(true, Ordering::Relaxed);
         if self.bytes >= self.looked_at + LOOK_EVERY_BYTES {
             self.looked_at = self.bytes;
             self.fetcher.stored.space.check(0)?;

@@ -28,12 +28,22 @@ fn pause(failures: usize) -> Duration {
     Duration::from_secs(FIRST_PAUSES_SECS[index] << doublings).min(PAUSE_MAX)
 }
 
+/// What a leaf has last heard about a blob that it has offered since its first failure.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum OfferState {
+    NotOffered,
+    Accepted,
+    Rejected,
+    /// An attempt has received nothing after the rejection. A leaf that sleeps doesn't wait for such an attempt, so it must not
+    /// cost the leaf its next offer.
+    Missed,
+}
+
 #[derive(Debug)]
 struct PeerBackoff {
     failures: usize,
     retry_at: Instant,
-    /// Whether the peer is a leaf that has offered the blob since its first failure.
-    has_offered: bool,
+    offer: OfferState,
 }
 
 #[derive(Debug)]
@@ -76,6 +86,8 @@ impl FetchRetries {
     /// again and again.
     pub(super) fn failed(&mut self, hash: BlobHash, attempt: FailedAttempt, now: Instant) {
         let FailedAttempt { end, peers, stored_chunks, holder } = attempt;
+        let is_empty =
+            stored_chunks == 0 && matches!(end, FetchEnd::NotFound { .. } | FetchEnd::Interrupted { .. });
         let before = self.take(hash).filter(|blob| stored_chunks <= blob.stored_chunks);
         let stored_chunks = before.as_ref().map_or(stored_chunks, |blob| blob.stored_chunks);
         let mut backoffs = BTreeMap::from_iter(before.into_iter().flat_map(|blob| blob.peers));
@@ -83,10 +95,13 @@ impl FetchRetries {
             let backoff = backoffs.entry(peer).or_insert(PeerBackoff {
                 failures: 0,
                 retry_at: now,
-                has_offered: false,
+                offer: OfferState::NotOffered,
             });
             backoff.failures += 1;
             backoff.retry_at = now + pause(backoff.failures);
+            if matches!(backoff.offer, OfferState::Rejected | OfferState::Missed) {
+                backoff.offer = if is_empty { OfferState::Missed } else { OfferState::Rejected };
+            }
         }
         if backoffs.is_empty() {
             return;
@@ -160,11 +175,15 @@ impl FetchRetries {
     pub(in crate::blobs) fn offered(&mut self, hash: BlobHash, leaf: EndpointId, now: Instant) -> bool {
         let mut backoffs = self.blobs.get_mut(&hash).into_iter().flat_map(|blob| &mut blob.peers);
         let Some((_, backoff)) = backoffs.find(|(known, _)| *known == leaf) else { return true };
-        // The leaf may not have had the blob during the earlier attempts.
-        if !backoff.has_offered {
-            *backoff = PeerBackoff { failures: 0, retry_at: now, has_offered: true };
+        match backoff.offer {
+            // The leaf may not have had the blob during the earlier attempts.
+            OfferState::NotOffered => (backoff.failures, backoff.retry_at) = (0, now),
+            OfferState::Missed => backoff.retry_at = now,
+            OfferState::Accepted | OfferState::Rejected => {}
         }
-        backoff.failures < REJECTED_AFTER_COUNT || backoff.retry_at <= now
+        let is_accepted = backoff.failures < REJECTED_AFTER_COUNT || backoff.retry_at <= now;
+        backoff.offer = if is_accepted { OfferState::Accepted } else { OfferState::Rejected };
+        is_accepted
     }
 }
 
@@ -214,7 +233,7 @@ mod tests {
     }
 
     #[test]
-    fn only_the_first_offer_of_a_leaf_ends_its_pause() {
+    fn first_offer_of_a_leaf_starts_its_pauses_over() {
         let (mut retries, now) = (FetchRetries::default(), Instant::now());
         (0..20).for_each(|_| retries.failed(HASH, attempt(0), now));
         for pause_secs in [1, 2, 4] {
@@ -225,6 +244,27 @@ mod tests {
         assert!(
             retries.offered(HASH, OTHER, now) && retries.offered(HASH, PEER, now + Duration::from_secs(4))
         );
+    }
+
+    #[test]
+    fn attempt_that_a_rejected_leaf_has_missed_does_not_cost_it_the_next_offer() {
+        let (mut retries, now) = (FetchRetries::default(), Instant::now());
+        let unstored = || FailedAttempt { end: FetchEnd::Store("broken".to_owned()), ..attempt(0) };
+        retries.failed(HASH, unstored(), now);
+        assert!(retries.offered(HASH, PEER, now));
+        for _ in 0..20 {
+            retries.failed(HASH, unstored(), now);
+        }
+        assert!(!retries.offered(HASH, PEER, now));
+        retries.failed(HASH, unstored(), now);
+        assert!(!retries.offered(HASH, PEER, now));
+
+        retries.failed(HASH, attempt(0), now);
+        assert!(!retries.is_due(HASH, PEER, None, now));
+        assert!(retries.offered(HASH, PEER, now) && retries.is_due(HASH, PEER, None, now));
+        // The leaf has waited for this attempt.
+        retries.failed(HASH, attempt(0), now);
+        assert!(!retries.offered(HASH, PEER, now));
     }
 
     #[test]

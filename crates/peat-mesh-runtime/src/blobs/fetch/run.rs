@@ -262,6 +262,7 @@ impl<'a> FetchAttempt<'a> {
             Err(FetchEnd::NotWanted) if self.task.is_whole().await == Ok(true) => Ok(()),
             received => received,
         };
+        self.task.job.set_queued_for_leaf(false);
         let (stored, hash) = (&self.task.fetcher.stored, self.task.job.hash);
         let settled = self.charge.settle(&self.transfer).await.map_err(FetchEnd::of);
         let end = match received.and(settled) {
@@ -301,6 +302,7 @@ impl<'a> FetchAttempt<'a> {
         let mut round: Option<TurnRound> = None;
         loop {
             self.request_parts(&mut queued)?;
+            self.task.job.set_queued_for_leaf(queued.is_some() && self.queue.is_for_leaf());
             self.seek_turn(&mut round);
             self.publish();
             if self.transfer.plan().is_some_and(FetchPlan::is_complete) {
@@ -376,12 +378,12 @@ impl<'a> FetchAttempt<'a> {
     /// Returns the queue for the permit of this attempt.
     fn permit_queue(&self) -> PermitQueue {
         let (providers, peers) = (self.transfer.providers(), &self.task.fetcher.providers.providers);
-        let is_slow_leaf = |provider: &ProviderState| {
-            provider.distance() >= SLOW_LEAF_RTT && peers.writing_leaf(provider.peer()).is_some()
-        };
+        let are_leaves = providers.keys().all(|peer| peers.writing_leaf(*peer).is_some());
+        let are_slow = providers.values().all(|provider| provider.distance() >= SLOW_LEAF_RTT);
         match providers.keys().next() {
             _ if self.task.job.is_for_replica() => PermitQueue::Replica,
-            Some(leaf) if providers.values().all(is_slow_leaf) => PermitQueue::SlowLeaf(*leaf),
+            Some(leaf) if are_leaves && are_slow => PermitQueue::SlowLeaf(*leaf),
+            Some(leaf) if are_leaves => PermitQueue::NearLeaf(*leaf),
             _ => PermitQueue::General,
         }
     }

@@ -19,6 +19,9 @@ use crate::blobs::stored::PINNED;
 
 /// Blobs that are fetched at a time because documents want them. More wait.
 const FETCHES_COUNT_MAX: usize = 64;
+/// Fetches that take no room while they are queued for a leaf, so that the backlog of one leaf doesn't hold up all other blobs.
+/// They cause no traffic, whereas setting them aside would repeat their queries on a metered link.
+const QUEUED_COUNT_MAX: usize = 512;
 /// While blobs wait, this is how often the collector checks whether a fetch without a provider must make room.
 const LOOK_EVERY: Duration = Duration::from_millis(500);
 
@@ -53,7 +56,9 @@ impl Fetches {
     }
 
     fn has_room(&self) -> bool {
-        self.live.len() + usize::from(self.leaving.is_some()) < FETCHES_COUNT_MAX
+        let queued = self.live.values().filter(|fetch| fetch.job.is_queued_for_leaf()).count();
+        self.live.len() + usize::from(self.leaving.is_some())
+            < FETCHES_COUNT_MAX + queued.min(QUEUED_COUNT_MAX)
     }
 
     /// Returns the fetch that has been waiting for a provider for the longest time.
@@ -258,5 +263,27 @@ impl CollectorTask {
             .live
             .insert(hash, BackgroundFetch { job: Arc::clone(&joined.job), bytes_max, waits_since: None });
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::blobs::fetch::Jobs;
+
+    #[tokio::test]
+    async fn fetches_that_are_queued_for_a_leaf_take_no_room_up_to_a_limit() {
+        for (is_queued, count) in [(false, FETCHES_COUNT_MAX), (true, FETCHES_COUNT_MAX + QUEUED_COUNT_MAX)] {
+            let ((jobs, mut started), mut fetches) = (Jobs::new(), Fetches::new());
+            for number in 0..count {
+                assert!(fetches.has_room());
+                let hash = BlobHash(*blake3::hash(&number.to_be_bytes()).as_bytes());
+                jobs.join(hash, FetchReason::Document { bytes_max: 1 }).await.unwrap();
+                let job = started.recv().await.unwrap();
+                job.set_queued_for_leaf(is_queued);
+                fetches.live.insert(hash, BackgroundFetch { job, bytes_max: 1, waits_since: None });
+            }
+            assert!(!fetches.has_room());
+        }
     }
 }

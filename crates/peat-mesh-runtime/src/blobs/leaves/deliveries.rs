@@ -223,8 +223,23 @@ impl DeliveryLedger {
         for hash in Vec::from_iter(due.filter(|(at, _)| *at <= now).flat_map(|(_, hashes)| hashes)) {
             self.blobs.entry(hash).and_modify(|blob| blob.run = None);
         }
-        let stalled = self.stalled.as_ref().filter(|it| it.hub == hub && now < it.since + it.pause);
-        self.blobs.keys().copied().filter(|hash| stalled.is_none_or(|it| !it.blobs.contains(hash))).collect()
+        self.blobs.keys().copied().filter(|hash| !self.is_stalled(*hash, hub, now)).collect()
+    }
+
+    /// Returns whether the leaf hangs up on this hub without waiting for a blob.
+    pub(in crate::blobs) fn is_stalled(&self, hash: BlobHash, hub: EndpointId, now: Instant) -> bool {
+        let stalled = self.stalled.as_ref();
+        stalled.is_some_and(|it| it.hub == hub && now < it.since + it.pause && it.blobs.contains(&hash))
+    }
+
+    /// Ends the pause of the newest blobs that the hub has rejected before `begun`.
+    pub(in crate::blobs) fn offer_rejected(&mut self, begun: Instant) {
+        let rejected = self.hub.and_then(|(_, run)| self.repeated(HubAnswer::CannotStore, run));
+        for hash in rejected.into_iter().flat_map(|(_, hashes)| hashes) {
+            if let Some(blob) = self.blobs.get_mut(&hash).filter(|blob| blob.answered_at < begun) {
+                blob.run = None;
+            }
+        }
     }
 
     /// Records that the leaf has given up waiting for these blobs. The pause doubles if one of the earlier ones is still undelivered.

@@ -63,6 +63,19 @@ impl BlobSafety {
         }
     }
 
+    /// Makes the next [`BlobSafety::until_delivered`] ask again for blobs that the hub has rejected before `begun`.
+    pub(crate) fn offer_rejected(&self, begun: Instant) {
+        if let Some(deliveries) = self.references.deliveries.get() {
+            deliveries.ledger().offer_rejected(begun);
+        }
+    }
+
+    /// Returns whether this leaf has given up waiting for a hub to fetch a blob.
+    pub(super) fn is_stalled(&self, hash: BlobHash, hub: EndpointId) -> bool {
+        let deliveries = self.references.deliveries.get();
+        deliveries.is_some_and(|deliveries| deliveries.ledger().is_stalled(hash, hub, Instant::now()))
+    }
+
     /// Waits until the hub has or refuses each blob. It must have the documents that were written before `begun`.
     pub(crate) async fn until_delivered(&self, begun: Instant) {
         let Some(deliveries) = self.references.deliveries.get() else { return };
@@ -113,7 +126,7 @@ impl BlobSafety {
                 let ledger = deliveries.ledger();
                 open.retain(|hash| !ledger.is_answered(*hash, conn));
             }
-            // A response that stalls ends by itself.
+            // A response that stalls ends by itself, and one that repeats an earlier one doesn't count.
             count += u64::from(open.len() < open_count || self.fetcher.responses.is_any_running());
             let link = LinkProgress { rtt: self.fetcher.providers.round_trip(hub), count };
             if open.is_empty() || timer.time_left(link).is_none() {
@@ -145,6 +158,7 @@ impl BlobSafety {
             }
             if let Some((peer, _)) = current {
                 self.fetcher.providers.forget(peer);
+                self.fetcher.responses.forget_requests();
             }
         }
     }

@@ -29,7 +29,7 @@ impl BlobSafety {
             }
             self.make_headroom().await;
             // The hub can also fetch a file that it has rejected earlier, or that one of its clients reads.
-            self.fetcher.responses.until_none_runs().await;
+            self.fetcher.responses.until_none_runs(|hash| self.is_stalled(hash, peer)).await;
         };
         tokio::select! {
             () = finishing => {}

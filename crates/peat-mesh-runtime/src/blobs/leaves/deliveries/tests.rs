@@ -116,3 +116,15 @@ fn refusal_of_an_offer_from_before_the_sync_ends_no_wait() {
     leaf.ledger.record(leaf.conn, &offer, &reply, true, leaf.now);
     assert!(!leaf.ledger.is_done(Some(leaf.conn)));
 }
+
+#[test]
+fn wait_for_the_delivery_offers_a_rejected_blob_once_more() {
+    let mut leaf = TestLeaf::new(1);
+    leaf.day(7, HubAnswer::CannotStore);
+    let begun = leaf.now + Duration::from_millis(1);
+    leaf.ledger.offer_rejected(begun);
+    assert!(!leaf.ledger.is_done(Some(leaf.conn)));
+    leaf.day(7, HubAnswer::CannotStore);
+    leaf.ledger.offer_rejected(begun);
+    assert!(leaf.ledger.is_done(Some(leaf.conn)));
+}
