@@ -8,7 +8,7 @@ use peat_mesh_core::wire::{Frame, HEADER_BYTES, HubFrame, ShareState};
 use crate::fuzz::input::Input;
 
 /// The kinds of all frames are below this number.
-pub(super) const KINDS_COUNT: u8 = 64;
+pub(super) const KINDS_COUNT: u8 = 76;
 /// The largest number, in LEB128.
 const LARGEST_NUMBER: [u8; 10] = [0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 1];
 
