@@ -4,6 +4,7 @@ use peat_mesh_testing::{FakeClock, Process, content, unset_offset};
 use serde_json::{Value, json};
 
 use super::health::metrics;
+use super::managing::with_line;
 use super::{ACKS, Fleet, command, put};
 
 const PAGE: &str = "/api/v1/fleet/devices/truck-7";
@@ -35,10 +36,10 @@ fn usage_survives_restarts_reaches_all_hubs_and_only_warns_over_the_budget() {
     let own = fleet.hub("own").serve();
     let other_setup = fleet.hub("other").peers(&[own.entry()]);
     let other = other_setup.serve();
-    command(&own, "group set trucks --own orders --data-budget 0.05MB");
-    let setup = fleet.invite("truck-7", "--own orders", &[&own]).set("PEAT_SYNC_INTERVAL", "10s");
+    command(&own, &format!("group set trucks --own orders --data-budget 0.05MB --peer {}", own.entry()));
+    let line = command(&own, "invite truck-7 --group trucks");
+    let setup = with_line(&fleet, "truck-7", "truck-7", &line).set("PEAT_SYNC_INTERVAL", "10s");
     fleet.invite("truck-1", "--own orders", &[&own]);
-    command(&own, "group add trucks truck-7");
     let truck = setup.serve();
     send_scan(&truck, 1);
     let used_bytes = own_month_bytes(&truck);
@@ -64,6 +65,7 @@ fn usage_survives_restarts_reaches_all_hubs_and_only_warns_over_the_budget() {
     assert_eq!(listed["devices"][1].get("usage_month"), Some(&Value::Null));
     assert!(command(&other, "device truck-1").contains("data today    unknown"));
     assert!(metrics(&other).contains(r#"peat_fleet_budget_warning{device="truck-7",cause="over_budget"} 1"#));
+    assert!(command(&other, "fleet over_budget").contains("truck-7"));
     command(&other, "group set trucks --data-budget off");
     assert!(!needs_attention(&other.get(PAGE).1, "over_budget"));
 }

@@ -429,7 +429,11 @@ impl Node {
                 lost_settings: reported.filter(|setting| lost.contains(setting)).cloned().collect(),
                 bytes_sent: report.map_or(0, |report| report.sent_bytes),
                 bytes_received: report.map_or(0, |report| report.received_bytes),
-                data_usage: health.and_then(|it| it.usage).map(|usage| usage.at(moment.now_ms)),
+                // A leaf that reports has used some data, so a count of zero is from before its first dial.
+                data_usage: health
+                    .and_then(|it| it.usage)
+                    .filter(|usage| usage.month.total() > 0)
+                    .map(|usage| usage.at(moment.now_ms)),
                 data_budget: list.place(key).and_then(|place| *budgets.get(&place.group)?),
                 version: version.next().filter(|version| !version.is_empty()).map(str::to_owned),
                 features: version.map(str::to_owned).collect(),

@@ -40,7 +40,7 @@ pub(super) struct Dial<'a> {
 impl Dial<'_> {
     /// Sends the first packet only once. The dial ends after [`BRIEF`] unless the peer has answered.
     pub(super) async fn briefly(&self, address: &EndpointAddr) -> Result<Connection, DialError> {
-        let attempts = Attempts { is_far: true, ..Attempts::new(self, address) };
+        let attempts = DialAttempts { is_far: true, ..DialAttempts::new(self, address) };
         let first = attempts.add();
         let giving_up = async {
             attempts.until_hopeless(BRIEF).await;
@@ -55,7 +55,7 @@ impl Dial<'_> {
 
     /// Keeps trying until the dial times out.
     pub(super) async fn fully(&self, address: &EndpointAddr) -> Result<Connection, DialError> {
-        let attempts = Attempts::new(self, address);
+        let attempts = DialAttempts::new(self, address);
         let is_larger = self.shared.identity.endpoint_id() > attempts.peer();
         // The dial of the smaller id wins, so this one must not take the link from it. No hub dials a leaf.
         if self.is_far && is_larger && !attempts.has_relay() && !attempts.is_leaf() {
@@ -79,7 +79,7 @@ pub(super) fn direct(address: &EndpointAddr) -> EndpointAddr {
     EndpointAddr::from_parts(address.id, address.ip_addrs().copied().map(TransportAddr::Ip))
 }
 
-struct Attempts<'a> {
+struct DialAttempts<'a> {
     shared: &'a TransportState,
     shaper: &'a Arc<Shaper>,
     is_far: bool,
@@ -89,7 +89,7 @@ struct Attempts<'a> {
     all: Mutex<Vec<Arc<Attempt>>>,
 }
 
-impl<'a> Attempts<'a> {
+impl<'a> DialAttempts<'a> {
     fn new(dial: &'a Dial<'_>, address: &'a EndpointAddr) -> Self {
         Self {
             shared: dial.shared,

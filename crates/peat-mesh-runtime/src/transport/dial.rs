@@ -148,7 +148,7 @@ pub(super) async fn with_effort(
 }
 
 /// A QUIC connection whose peer has not proved its membership yet.
-struct Opened<'a> {
+struct OpenedDial<'a> {
     dial: Dial<'a>,
     connection: Connection,
     started: Instant,
@@ -159,7 +159,7 @@ async fn open(
     peer: EndpointId,
     addresses: Vec<SocketAddr>,
     approach: Approach,
-) -> Result<Opened<'_>, DialError> {
+) -> Result<OpenedDial<'_>, DialError> {
     if !shared.live.is_online() {
         return Err(DialError::Other("an admin has switched off the network of this node".to_owned()));
     }
@@ -187,10 +187,10 @@ async fn open(
         // connection that the peer has opened, and frames on that one would be lost.
         () = shared.live.until_connected_anew(peer) => return Err(DialError::InUse),
     };
-    Ok(Opened { dial, connection, started })
+    Ok(OpenedDial { dial, connection, started })
 }
 
-impl Opened<'_> {
+impl OpenedDial<'_> {
     async fn prove(self, name: Option<&NodeName>) -> Result<(Connection, Authenticated), DialError> {
         let Self { dial: Dial { shared, shaper, is_far }, connection, started } = self;
         let left = Duration::from_millis(DIAL_MS_MAX).saturating_sub(started.elapsed());

@@ -168,6 +168,7 @@ impl FleetChoice {
                 && leaf.address.is_some_and(|address| address.to_string().starts_with(text))
             || warning_names(leaf).any(|warning| warning == text)
             || ["pending", "asleep"].contains(&text) && leaf.state().as_str() == text
+            || attention::budget_reason(leaf) == Some(text)
             || text == "files_missing" && leaf.has_missing_files
             || text.len() >= KEY_DIGITS_MIN && leaf.key.to_string().contains(text)
     }
