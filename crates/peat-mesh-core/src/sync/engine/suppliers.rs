@@ -15,7 +15,6 @@ use crate::index::fingerprints::IdHash;
 use crate::membership::Capabilities;
 use crate::sync::session::Session;
 use crate::sync::session::reconcile::{self, ReconcileReply};
-use crate::sync::session::supply::SupplyWait;
 use crate::wire::Frame;
 
 /// A peer has stalled after this time without progress, plus a few round trips, in milliseconds.
@@ -89,8 +88,7 @@ impl Engine {
             if may_ask {
                 supply.ask(now_ms, needs_turn);
             } else {
-                let wait = SupplyWait { since_ms: now_ms, needs_turn, checked_ms: now_ms, wakeup_ms: now_ms };
-                supply.wait.get_or_insert(wait).needs_turn = needs_turn;
+                supply.defer(now_ms, needs_turn);
             }
         }
         may_ask

@@ -15,6 +15,9 @@ const BULK_BYTES_MIN: usize = 16 * 1024;
 /// After this many probes without a backlog, further frames no longer count as progress. Two nodes that write all the time are
 /// never equal, and would otherwise keep the other peers waiting.
 const IDLE_PROBES_COUNT: u32 = 4;
+/// After this many waits in a row, a session only waits for a backlog that is actually arriving. The earlier peers didn't have its
+/// documents, so each peer probably has a few of its own, as in a star, and taking turns would only delay them all.
+const WAITS_COUNT_MAX: u32 = 3;
 
 #[derive(Debug, Default)]
 pub(crate) struct Supply {
@@ -42,6 +45,8 @@ pub(crate) struct Supply {
     bytes: usize,
     probes_count: u32,
     pub(crate) wait: Option<SupplyWait>,
+    /// How often this session has had to wait since this node last asked its peer.
+    waits_count: u32,
     /// Whether this session goes ahead although another one is delivering.
     pub(crate) is_exempt: bool,
 }
@@ -72,7 +77,7 @@ impl Supply {
 
     /// Returns whether a reply can bring a backlog. The first difference of a session can be a few documents of any size.
     pub(crate) fn needs_turn(&self, is_large: bool) -> bool {
-        is_large || !self.has_had_turn
+        (is_large || !self.has_had_turn) && self.waits_count < WAITS_COUNT_MAX
     }
 
     /// Records that this node asks the peer for documents.
@@ -84,6 +89,14 @@ impl Supply {
             }
         }
         (self.is_asked, self.is_dismissed, self.wait) = (true, false, None);
+        self.waits_count = 0;
+    }
+
+    /// Records that another peer goes first.
+    pub(crate) fn defer(&mut self, now_ms: u64, needs_turn: bool) {
+        self.waits_count = self.waits_count.saturating_add(self.wait.is_none().into());
+        let wait = SupplyWait { since_ms: now_ms, needs_turn, checked_ms: now_ms, wakeup_ms: now_ms };
+        self.wait.get_or_insert(wait).needs_turn = needs_turn;
     }
 
     /// Records that nothing is missing.
