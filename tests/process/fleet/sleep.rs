@@ -138,12 +138,12 @@ fn overdue_leaf_is_off_also_after_a_kill_of_its_hub() {
     hub.kill();
     let hub = setup.serve();
     let silent = || hub.http().exchange("GET", "/metrics", "", b"").unwrap().body;
-    assert!(!String::from_utf8_lossy(&silent()).contains(r#"device="van""#));
+    assert!(!String::from_utf8_lossy(&silent()).contains(r#"silent_seconds{device="van""#));
     // The sleep and its grace take 31 s at most.
     until_within(PATIENCE + Duration::from_secs(31), "the overdue leaf", || {
         hub.get("/api/v1/fleet").1["devices"][0]["state"] == "off"
     });
-    assert!(String::from_utf8_lossy(&silent()).contains(r#"device="van""#));
+    assert!(String::from_utf8_lossy(&silent()).contains(r#"silent_seconds{device="van""#));
 
     let van = van_setup.listen();
     until_asleep(&van);
