@@ -16,6 +16,14 @@ pub(super) fn is_due(request: &WriteRequest, outcome: &WriteOutcome) -> bool {
     is_refused(outcome) && request.is_essential()
 }
 
+/// Reports a write that has failed in the second commit with the error of the first one. The write may have depended on one that is
+/// gone now, but peers may already have both, so its client must not be told that it had no effect.
+pub(super) fn blame_disk(outcome: &mut WriteOutcome, first: &StoreError) {
+    if outcome.result.is_err() {
+        outcome.result = Err(WriteError::Store(first.clone()));
+    }
+}
+
 fn is_refused(outcome: &WriteOutcome) -> bool {
     matches!(&outcome.result, Err(WriteError::Store(StoreError::Full { .. })))
 }

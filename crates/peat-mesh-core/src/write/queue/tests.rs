@@ -228,6 +228,18 @@ fn a_second_commit_does_not_end_the_problem_of_the_first() {
 }
 
 #[test]
+fn a_delete_of_what_a_full_disk_has_just_rejected_reports_the_disk() {
+    let mut rig = Rig::new();
+    rig.store.fill_before_next_commit();
+    rig.queue.push(put("c/new"), 1);
+    rig.queue.push(request("c/new", WriteOp::Delete), 2);
+    let reports = std::iter::from_fn(|| rig.queue.step(&rig.store, (&rig.clock, READING), &mut rig.early));
+    let answers = reports.flat_map(|report| report.answers);
+    let is_unknown = answers.map(|(caller, it)| (caller, matches!(it.result, Err(WriteError::Store(_)))));
+    assert_eq!(Vec::from_iter(is_unknown), [(1, true), (2, true)]);
+}
+
+#[test]
 fn the_pause_after_a_failed_expiry_begins_when_the_disk_has_answered() {
     let mut rig = Rig::new();
     let options = WriteOptions { expiry: Some(RowExpiry::After(1_000)), ..WriteOptions::default() };
