@@ -80,6 +80,24 @@ fn sleeping_leaf_explains_itself_and_connects_for_whatever_needs_the_hub() {
 }
 
 #[test]
+#[ignore = "extended: waits for the dial of a second hub"]
+fn stop_delivers_to_the_second_hub_while_the_first_is_silent() {
+    let fleet = Fleet::new();
+    let one = fleet.hub("one").serve();
+    let two = fleet.hub("two").peers(&[one.entry()]).serve();
+    let setup = fleet.invite("van", "--own orders", &[&one, &two]).set(INTERVAL, "1h");
+    for (number, (silent, other)) in [(&one, &two), (&two, &one)].into_iter().enumerate() {
+        let (van, order) = (setup.listen(), format!("orders/van:{number}"));
+        until_asleep(&van);
+        silent.freeze();
+        put(&van, &order, &json!({}));
+        van.stop();
+        assert!(other.document(&order).is_some(), "{order}");
+        silent.signal("CONT");
+    }
+}
+
+#[test]
 fn interval_of_a_group_comes_from_a_file_and_outlasts_other_edits_and_a_restore() {
     let fleet = Fleet::new();
     let [file, backup] =

@@ -5,7 +5,7 @@ use std::time::Duration;
 use peat_mesh_core::document::MarkerKind;
 use peat_mesh_core::membership::{Capabilities, GroupEdit};
 use peat_mesh_core::sync::io::Event;
-use peat_mesh_sim::{FleetWorld, Site, Weather};
+use peat_mesh_sim::{FleetWorld, Site};
 use serde_json::json;
 
 use super::groups::{edit, one_truck};
@@ -151,7 +151,7 @@ fn leaf_stays_for_a_comparison_that_takes_long_on_a_slow_link() {
     let (mut fleet, hub, leaf) = sleeper(1);
     (0..2_000).for_each(|number| _ = fleet.world.put(hub, &format!("maps/{number}"), json!({})));
     next_sync(&mut fleet, leaf, ROUND_MS + MINUTE_MS);
-    fleet.world.set_thin_links(1, 750);
+    fleet.world.set_thin_links(8, 2_400);
     let changed: Vec<String> = (0..2_000).step_by(10).map(|number| format!("maps/{number}")).collect();
     changed.iter().for_each(|doc| _ = fleet.world.put(hub, doc, json!({"is_new": true})));
     next_sync(&mut fleet, leaf, 2 * INTERVAL_MS);
@@ -215,21 +215,6 @@ fn failed_sync_is_repeated_at_the_next_hub_or_when_the_link_returns() {
     assert!(!sleep.is_asleep && sleep.overdue_ms.unwrap() < fleet.world.now_ms());
     fleet.world.heal_all();
     next_sync(&mut fleet, leaf, 2 * MINUTE_MS);
-}
-
-#[test]
-fn client_reaches_the_second_hub_within_the_time_of_a_stop() {
-    let (mut fleet, _, leaf) = sleeper(2);
-    fleet.world.set_weather(Weather { silence_ms: 10_000..=10_000, ..Weather::calm() });
-    for (down, up) in [(0, 1), (1, 0)].map(|(down, up)| (fleet.hubs[down], fleet.hubs[up])) {
-        fleet.world.disconnect(leaf, down);
-        fleet.world.set_hub_needed(leaf, true);
-        fleet.world.run_for(5_000);
-        assert_eq!(fleet.uplink(leaf).map(|(hub, _)| hub), Some(up));
-        fleet.world.set_hub_needed(leaf, false);
-        next_sync(&mut fleet, leaf, MINUTE_MS);
-        fleet.world.heal(leaf, down);
-    }
 }
 
 #[test]
