@@ -124,7 +124,7 @@ def forward(ends: tuple[int, int], link: Link) -> None:
     parent = os.getppid()
     waiting: list[tuple[float, int, int, bytes]] = []
     numbers = itertools.count()
-    # When each flow has sent its queue. The ports tell the devices and the directions apart, because all share one address.
+    # When each flow has sent its queue. All devices share one address, so the ports tell the flows apart.
     free_at: dict[bytes, float] = {}
     while os.getppid() == parent:
         timeout = max(0.0, waiting[0][0] - time.monotonic()) if waiting else 1.0
