@@ -25,6 +25,9 @@ pub(crate) struct FleetArguments {
     /// Show and search the host name that each device claims, and its last address
     #[arg(long)]
     hosts: bool,
+    /// Show each device's data usage; sorting by the usage does that too
+    #[arg(long)]
+    usage: bool,
     /// Field of the JSON output to sort by; a minus sign reverses the order: -last_contact_secs, -usage_month
     #[arg(long, value_name = "FIELD", default_value = "name", allow_hyphen_values = true)]
     order: String,
@@ -37,8 +40,9 @@ pub(crate) async fn run(
     strings: &dyn Strings,
     stop: impl Future<Output = ()>,
 ) -> ExitCode {
-    let FleetArguments { search, state, attention, hosts, order, options: Options { node, output } } =
+    let FleetArguments { search, state, attention, hosts, usage, order, options: Options { node, output } } =
         arguments;
+    let usage = usage || order.trim_start_matches('-').starts_with("usage_");
     let query = [("search", search.unwrap_or_default()), ("order", order)];
     // Older hubs refuse these parameters.
     let filters = [
@@ -48,7 +52,13 @@ pub(crate) async fn run(
     ];
     let filters = filters.into_iter().filter_map(|(name, value)| Some((name, value?)));
     let query = Url::parse_with_params("http://localhost", query.into_iter().chain(filters)).ok();
-    let unasked = [("claimed host", hosts), ("address", hosts), ("attention", attention)];
+    let unasked = [
+        ("claimed host", hosts),
+        ("address", hosts),
+        ("data today", usage),
+        ("data this month", usage),
+        ("attention", attention),
+    ];
     let hidden =
         Vec::from_iter(unasked.into_iter().filter_map(|(head, is_asked)| (!is_asked).then_some(head)));
     let path = format!("/fleet?{}", query.as_ref().and_then(Url::query).unwrap_or_default());
