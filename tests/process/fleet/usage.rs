@@ -48,6 +48,7 @@ fn usage_survives_restarts_reaches_all_hubs_and_only_warns_over_the_budget() {
 
     let truck = setup.serve();
     assert!(own_month_bytes(&truck) >= used_bytes);
+    truck.until_ready();
     assert!(command(&truck, "status").contains(" kB this month"));
     assert!(metrics(&truck).contains(r#"peat_data_usage_bytes{period="month",direction="sent"} "#));
     other.until_answer(PAGE, |page| month_bytes(page) >= used_bytes);
