@@ -127,6 +127,31 @@ fn undone_delete_is_listed_until_it_is_resolved() {
 }
 
 #[test]
+fn delete_that_the_same_write_of_another_node_undoes_is_listed() {
+    let mut deleted = with(1, r#"{"price":10}"#);
+    deleted.delete(1_500);
+    for before in [None, Some(with(1, r#"{"price":10}"#)), Some(deleted)] {
+        for json in [r#"{"price":12}"#, r#"{"price":12,"sizes":[4]}"#] {
+            let [mut office, mut truck] = [2, 3].map(|node| match &before {
+                Some(before) => {
+                    let mut doc = copy(before, node);
+                    put(&mut doc, json);
+                    doc
+                }
+                None => with(node, json),
+            });
+            office.delete(2_000);
+            meet(&mut office, &mut truck);
+            check_reads(&office, json);
+            assert_eq!([listed(&office), listed(&truck)], [["deleted doc=null"]; 2]);
+            resolve(&mut truck, true);
+            meet(&mut office, &mut truck);
+            assert!(office.is_deleted());
+        }
+    }
+}
+
+#[test]
 fn item_that_two_moves_have_doubled_is_listed() {
     let items: [fn(char) -> Value; 2] = [|id| json!({"id": id}), |id| json!(id)];
     for item in items {

@@ -34,7 +34,8 @@ pub(super) fn undone(op_set: &OpSet, ancestry: &Ancestry) -> (Vec<Conflict>, Vec
     let is_open = |tombstone: &u32| {
         !is_deleted
             && !ancestry.any_knows(&resolving, *tombstone)
-            && lives.iter().all(|life| ancestry.knows(*tombstone, *life))
+            // Two nodes can create the document again concurrently. A delete that knows one of them is undone by the other.
+            && (lives.is_empty() || lives.iter().any(|life| ancestry.knows(*tombstone, *life)))
     };
     let open = ancestry.newest(all().filter(is_tombstone).collect()).into_iter().filter(is_open);
     let conflict = open.max_by_key(|at| (change(*at).seconds, change(*at).hash)).map(|at| Conflict {
