@@ -120,6 +120,8 @@ export interface components {
             erasures?: string[];
             error?: string | null;
             markers?: string[];
+            moved_to?: string | null;
+            notes?: string[];
             status: number;
             version?: string | null;
             violations?: components["schemas"]["SchemaViolation"][] | null;

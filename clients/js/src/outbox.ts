@@ -163,6 +163,7 @@ export class Outbox {
     await store((address) => !latest.has(split(address)[0])).catch(() => store(() => false));
     for (const [address, all] of sent) {
       await confirmFiles(this.link, address, all.flatMap(({ operation, result }) => (result.version ? (operation.document ?? operation.patch) : [])));
+      for (const note of new Set(all.flatMap(({ result }) => result.notes ?? []))) console.warn(`peat-mesh: ${note}`);
       const { operation, result: { status, error } } = all.find(({ result }) => result.error) ?? all[0]!;
       if (status === 409) this.#pause(address, error, operation.based_on || operation.seen ? 'version' : 'part');
       else if (!NODE_STATUSES.includes(status)) this.#paused.delete(address);

@@ -130,6 +130,21 @@ test('waiting puts of version 0.5 merge, also after that version has fetched the
   for (const id of 'ab') assert.deepEqual(await office.get(`released/${id}`), { closed: true, hours: 6 });
 });
 
+test('put to the old id of a moved document warns, and names the new id', async (t) => {
+  await office.put('jobs/a', { task: 'pump' });
+  await move('jobs/a', 'b');
+  const anna = await start(t, 'jobs');
+  const warn = t.mock.method(console, 'warn', () => {});
+  for (const id of ['c', 'a']) await anna.docs.put(id, { task: 'oven' });
+  await until(() => warn.mock.callCount() > 0);
+  assert.equal(warn.mock.callCount(), 1);
+  assert.match(warn.mock.calls[0].arguments[0], /jobs\/a has moved to b.*delete the old document/);
+
+  await anna.docs.remove('a');
+  await anna.docs.put('a', { task: 'oven' });
+  await becomes(() => office.get('jobs/a'), { task: 'oven' });
+});
+
 test('old id of a moved document takes a put as late work and no claim, unlike a moved_to of the app', async (t) => {
   await office.put('forms/a', { log: ['created'], n: { $counter: 1 } });
   await move('forms/a', 'b');

@@ -53,6 +53,18 @@ def test_work_for_the_old_id_is_a_conflict_after_a_move(mesh: Client, ships: str
     assert mesh.get(ships, "oslo:ada") == {"knots": 2}
 
 
+def test_put_to_the_old_id_says_where_the_document_has_moved(
+    mesh: Client, ships: str, caplog: pytest.LogCaptureFixture
+) -> None:
+    assert mesh.put(ships, "kiel:current", {"cargo": "salt"}).moved_to is None
+    mesh.move(ships, "kiel:current", "oslo:current")
+    assert mesh.put(ships, "kiel:current", {"cargo": "tea"}).moved_to == "oslo:current"
+    [warning] = caplog.messages
+    assert "has moved to oslo:current" in warning and "delete the old document" in warning
+    mesh.delete(ships, "kiel:current")
+    assert mesh.put(ships, "kiel:current", {"cargo": "tea"}).moved_to is None
+
+
 def test_history_has_all_pages(mesh: Client, ships: str) -> None:
     versions = [mesh.put(ships, "ada", {"knots": knots}).version for knots in range(110)]
     changes = list(mesh.history(ships, "ada"))

@@ -177,10 +177,10 @@ impl<'a> LinkedDocuments<'a> {
         Ok(conflicts)
     }
 
-    /// Returns whether the field `moved_to` of the document is that of a move, and not one that a client has written.
+    /// Returns the field `moved_to` of the document if a move has written it; `None` if a client has.
     #[must_use]
-    pub fn has_moved(&self) -> bool {
-        self.trail.link().is_some()
+    pub fn moved_to(&self) -> Option<String> {
+        self.trail.link().and(self.trail.moved_to.as_ref())?.as_str().map(str::to_owned)
     }
 
     /// Returns the ids that have the content now, if the document has moved. Only a race of two moves leads to several.

@@ -5,6 +5,7 @@ mod delivery;
 mod described;
 mod dropped;
 mod live;
+mod moved;
 mod peers;
 mod queries;
 mod sleep;
@@ -29,6 +30,7 @@ pub(super) use self::blobs::{
 pub(super) use self::delivery::{Delivery, StrandedCollection};
 pub(super) use self::described::{Found, IndexDefinition, PatchStep, StoredDocument};
 pub(super) use self::live::LiveChange;
+pub(super) use self::moved::{MovedLines, write_notes};
 pub(super) use self::peers::{Peer, Peers};
 pub(super) use self::queries::{
     Aggregated, BatchResults, Conflict, Conflicts, Deleted, History, Import, Index, Indexes, Late,
@@ -144,6 +146,10 @@ pub(super) struct Written<'a> {
     pub(super) version: &'a str,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) expires_at: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) moved_to: Option<&'a str>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(super) notes: Vec<String>,
 }
 
 /// Prints the deadline of a document.
@@ -168,8 +174,14 @@ pub(super) fn document(
     flag: ConflictFlag,
     text: &str,
 ) -> Vec<u8> {
-    let head =
-        Written { collection: doc.collection(), id: doc.key(), version, expires_at: deadline(expires_at) };
+    let head = Written {
+        collection: doc.collection(),
+        id: doc.key(),
+        version,
+        expires_at: deadline(expires_at),
+        moved_to: None,
+        notes: Vec::new(),
+    };
     let mut json = open_object(&head, text.len() + 16);
     flag_member(&mut json, flag);
     member(&mut json, "document", text);

@@ -264,6 +264,9 @@ async fn write(
                 _ => changed!("updated {document}"),
             }
             let answer: Value = answer.json().await?;
+            for note in answer["notes"].as_array().into_iter().flatten().filter_map(Value::as_str) {
+                say!("warning: {note}");
+            }
             let version = || format!("{document} {}\n", answer["version"].as_str().unwrap_or_default());
             print(output.text(&answer, version).as_bytes())
         };

@@ -190,3 +190,62 @@ fn put_does_not_reveal_the_late_work_in_a_hidden_document() {
     let unfit = put(r#"{"driver":7}"#);
     assert_eq!((unfit.status, unfit.json().to_string().contains("secret")), (422, false));
 }
+
+#[test]
+fn every_kind_of_write_to_an_old_id_names_the_move_until_the_id_is_reused() {
+    let pair = Pair::new();
+    let node = pair.alice.serve();
+    node.put("p/a", &job());
+    let before = version(&node, "a");
+    assert_eq!(move_to(&node, "a", "b", 201).get("moved_to"), None);
+    let next = json!({"customer": "Bakery"});
+    let operations = json!({"operations": [{"op": "put", "collection": "p", "id": "a", "document": next}]});
+    let [body, operations] = [&next, &operations].map(Value::to_string);
+    let merge_patch = "content-type: application/merge-patch+json\r\n";
+    for response in [
+        check(&node, "PUT documents/p/a", &body, 200),
+        check(&node, "PUT documents/p/a?acks=1", &body, 200),
+        check(&node, &format!("PUT documents/p/a?based_on={before}"), &body, 200),
+        send(&node, "PATCH documents/p/a", merge_patch, r#"{"task":"oven"}"#).json(),
+        check(&node, "POST batch", &operations, 200)["results"][0].clone(),
+        check(&node, "POST edits", &operations, 200)["results"][0].clone(),
+    ] {
+        assert_eq!(response["moved_to"], "b", "{response}");
+        let note = response["notes"][0].as_str().unwrap();
+        assert!(note.contains("p/a has moved to b") && note.contains("delete the old document"), "{note}");
+    }
+    let line = json!({"collection": "p", "id": "a", "document": next}).to_string();
+    for (query, content, line) in
+        [("", line.as_str(), 1), ("?collection=p", "id,customer\nz,Mill\na,Bakery\n", 3)]
+    {
+        let report =
+            send(&node, &format!("POST import{query}"), "content-type: text/plain\r\n", content).json();
+        assert!(report["notes"].to_string().contains(&format!("line {line} has moved to b.")), "{report}");
+    }
+
+    resolve(&node, "b", "discard");
+    check(&node, "DELETE documents/p/a", "", 204);
+    for status in [201, 200] {
+        let response = check(&node, "PUT documents/p/a", &body, status);
+        assert_eq!((response.get("moved_to"), response.get("notes")), (None, None));
+    }
+    assert_eq!((node.document("p/a"), listed(&node, "b")), (Some(next), vec![]));
+}
+
+#[test]
+fn response_names_no_move_for_a_field_of_the_app_or_to_a_caller_that_may_not_read() {
+    let pair = Pair::new();
+    let node = pair.alice.serve();
+    node.put("p/own", &json!({"moved_to": "a"}));
+    node.put("p/a", &job());
+    move_to(&node, "a", "b", 201);
+    let own =
+        send(&node, "PATCH documents/p/own", "content-type: application/merge-patch+json\r\n", r#"{"n":1}"#);
+    let blind = send(&node, "PUT documents/p/a", &login("sensor", "write=p".parse().unwrap()), "{}");
+    for response in [own, blind] {
+        assert_eq!(
+            (response.status, response.json().get("moved_to"), response.json().get("notes")),
+            (200, None, None)
+        );
+    }
+}

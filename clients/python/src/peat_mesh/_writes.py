@@ -1,7 +1,7 @@
 """Writes documents. Each write has an idempotency key, and says whether a second node can get it."""
 
 from collections.abc import Iterable, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any, Literal, TypedDict
 from uuid import uuid4
 
@@ -10,7 +10,7 @@ from ._json import Content, adds_up, encode, without_none
 from ._limits import ACKS_TIMEOUT_SECS
 from ._nodes import Nodes, Request, path_of
 from ._prefixes import prefix_for
-from ._retry import call
+from ._retry import call, log
 from ._steps import Steps
 
 if TYPE_CHECKING:
@@ -57,10 +57,14 @@ class Operation(_Address, total=False):
 class Written:
     id: str
     version: str
+    moved_to: str | None = field(default=None, compare=False)
+    """The id to which the document has moved, if the write has reached its old id and counts as late work."""
 
 
 def _written(result: dict[str, Any]) -> Written:
-    return Written(result["id"], result["version"])
+    for note in result.get("notes", ()):
+        log.warning("%s", note)
+    return Written(result["id"], result["version"], result.get("moved_to"))
 
 
 def _request(method: str, path: str, body: object, options: Mapping[str, Any]) -> Request:

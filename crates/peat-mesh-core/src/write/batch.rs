@@ -329,6 +329,7 @@ impl<'a> CommitDraft<'a> {
             fate: WriteFate::Applied,
             deadline_ms: None,
             half_life_ms: None,
+            may_have_moved: false,
             purge: None,
         })
     }
@@ -386,7 +387,7 @@ impl<'a> CommitDraft<'a> {
     ) -> Result<Committed, WriteError> {
         let refused = |error: DocumentError| request.refused(&error);
         let is_first = loaded.heads.is_empty();
-        let mut fate = WriteFate::Applied;
+        let (mut fate, mut may_have_moved) = (WriteFate::Applied, false);
         let Merged { new, is_whole, missing, is_repair, mut purged } = match &request.work {
             WriteOp::Merge(chunks) | WriteOp::MergeParsed { chunks, .. } => {
                 let merged = loaded.document.merge(&self.host(request), rest.unwrap_or(chunks))?;
@@ -401,6 +402,7 @@ impl<'a> CommitDraft<'a> {
             | WriteOp::Delete
             | WriteOp::Expire => {
                 let edit = ClientEdit::new(self, request);
+                may_have_moved = edit.may_meet_move(loaded)?;
                 let new;
                 (new, fate) = match edit.earlier(loaded)? {
                     Some(version) => (Bytes::new(), WriteFate::Repeated(version)),
@@ -427,6 +429,7 @@ impl<'a> CommitDraft<'a> {
                 fate,
                 deadline_ms: None,
                 half_life_ms: None,
+                may_have_moved,
                 purge,
             });
         }
@@ -491,6 +494,7 @@ impl<'a> CommitDraft<'a> {
             fate,
             deadline_ms: None,
             half_life_ms: None,
+            may_have_moved,
             purge,
         })
     }

@@ -62,6 +62,9 @@ pub struct Committed {
     pub deadline_ms: Option<u64>,
     /// When half the lifetime of this version has passed, or of the one before it, in milliseconds since 1970. `None` if neither expires.
     pub half_life_ms: Option<u64>,
+    /// Whether the document had a field `moved_to` that the client did not send. Only its history tells whether a move wrote that
+    /// field or an app did, and reading the history here would hold up other writes.
+    pub may_have_moved: bool,
     /// What purge markers have done; `None` if nothing.
     pub purge: Option<Box<PurgeOutcome>>,
 }

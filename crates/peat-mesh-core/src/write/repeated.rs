@@ -110,6 +110,7 @@ pub(super) fn unchanged(heads: Heads, is_deleted: bool) -> Committed {
         fate: WriteFate::Applied,
         deadline_ms: None,
         half_life_ms: None,
+        may_have_moved: false,
         purge: None,
     }
 }

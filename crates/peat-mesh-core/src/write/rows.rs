@@ -46,6 +46,7 @@ impl RowBefore<'_> {
             fate: WriteFate::Applied,
             deadline_ms: self.row.newest.deadline_ms,
             half_life_ms: None,
+            may_have_moved: false,
             purge: None,
         }
     }
@@ -387,6 +388,7 @@ impl CommitDraft<'_> {
             fate: WriteFate::Applied,
             deadline_ms,
             half_life_ms,
+            may_have_moved: false,
             purge: None,
         }
     }

@@ -188,6 +188,13 @@ pub(crate) struct OperationResult {
     version: String,
     /// Whether the document did not exist before.
     created: bool,
+    /// The id to which the document has moved, if the write has reached its old id and counts as late work. Missing otherwise.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    moved_to: Option<String>,
+    /// With `moved_to`: what has become of the write, and how to reuse the id. Missing otherwise.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    #[schema(required = false)]
+    notes: Vec<String>,
     /// After a timeout: blobs that nodes with the document lack.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     missing_blobs: Vec<MissingBlobJson>,
@@ -200,6 +207,8 @@ impl OperationResult {
             id: doc.key().to_owned(),
             version: receipt.version.to_string(),
             created: receipt.created,
+            moved_to: receipt.moved_to.as_deref().map(str::to_owned),
+            notes: super::write_notes(doc, receipt),
             missing_blobs: MissingBlobJson::all(receipt),
         }
     }
@@ -226,7 +235,7 @@ pub(crate) struct Import {
     pub(crate) deleted: Option<u64>,
     /// The first lines that failed.
     pub(super) errors: Vec<ImportError>,
-    /// Decisions about a table, and warnings of lost deadlines or purge markers. Missing if there are none.
+    /// Decisions about a table, and warnings of moved ids, lost deadlines or purge markers. Missing if there are none.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(crate) notes: Vec<String>,
 }

@@ -505,7 +505,7 @@ impl Replicas {
     }
 }
 
-/// A document after a write. The fields after `version` are only there if the request has `acks`.
+/// A document after a write. The fields about nodes are only there if the request has `acks`.
 #[derive(Debug, Serialize, ToSchema)]
 #[schema(as = Written)]
 pub(crate) struct Acknowledged {
@@ -519,6 +519,13 @@ pub(crate) struct Acknowledged {
     /// When the document expires (RFC 3339). Missing if it stays.
     #[serde(skip_serializing_if = "Option::is_none")]
     expires_at: Option<String>,
+    /// The id to which the document has moved, if the write has reached its old id and counts as late work. Missing otherwise.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    moved_to: Option<String>,
+    /// With `moved_to`: what has become of the write, and how to reuse the id. Missing otherwise.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    #[schema(required = false)]
+    notes: Vec<String>,
     /// Number of nodes that have the write on disk.
     #[schema(required = false)]
     acks: usize,
@@ -542,6 +549,8 @@ impl Acknowledged {
             id: doc.key().to_owned(),
             version: receipt.version.to_string(),
             expires_at: super::deadline(receipt.expires_at),
+            moved_to: receipt.moved_to.as_deref().map(str::to_owned),
+            notes: super::write_notes(doc, receipt),
             acks: receipt.replicas.len(),
             nodes: receipt.replicas.iter().map(NodeName::to_string).collect(),
             acks_required,

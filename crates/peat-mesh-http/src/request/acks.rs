@@ -68,6 +68,8 @@ impl WriteConcern {
             id: doc.key(),
             version: tag.version(),
             expires_at: json::deadline(receipt.expires_at),
+            moved_to: receipt.moved_to.as_deref(),
+            notes: json::write_notes(doc, receipt),
         })
         .into_response();
         (success, tag.into_header(), unchanged, body).into_response()

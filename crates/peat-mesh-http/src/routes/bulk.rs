@@ -235,12 +235,15 @@ pub(crate) fn permit(app: &AppState) -> Result<Permit, ApiError> {
     app.bulk.take(app.node.client().unwrap_or_default()).ok_or(BUSY)
 }
 
+/// The number of a line, and its result: the id to which its document has moved, if it has.
+type LineResult = (u64, Result<Option<String>, ApiError>);
+
 /// Writes a group of lines. Returns the result of each, and the group without its lines.
 async fn commit(
     node: Node,
     deadline: DeadlineParams,
     group: Result<LineGroup, ApiError>,
-) -> Result<(Vec<(u64, Result<(), ApiError>)>, LineGroup), ApiError> {
+) -> Result<(Vec<LineResult>, LineGroup), ApiError> {
     let (mut numbers, mut writes, mut results) = (Vec::new(), Vec::new(), Vec::new());
     let mut group = group?;
     for PendingLine { number: line, write, .. } in std::mem::take(&mut group.lines) {
@@ -253,7 +256,13 @@ async fn commit(
         }
     }
     let written = node.batch(writes).independent().await.into_iter();
-    results.extend(numbers.into_iter().zip(written.map(|result| result.map(drop).map_err(ApiError::from))));
+    results.extend(
+        numbers.into_iter().zip(
+            written.map(|result| {
+                result.map(|receipt| receipt.moved_to.map(String::from)).map_err(ApiError::from)
+            }),
+        ),
+    );
     Ok((results, group))
 }
 
@@ -310,6 +319,7 @@ async fn commit_all(
     let mut commits = std::pin::pin!(commits.buffered(GROUPS_COUNT_MAX));
     // All lines before `next` are done. The failures of a sorted run wait for its end, so that the report has the first ones.
     let (mut report, mut next, mut failures) = (json::Import::default(), 1, Vec::new());
+    let mut moved = json::MovedLines::default();
     loop {
         let results = tokio::select! {
             biased;
@@ -328,7 +338,10 @@ async fn commit_all(
         for (line, result) in results {
             next = next.max(line + 1);
             match result {
-                Ok(()) => report.imported += 1,
+                Ok(moved_to) => {
+                    report.imported += 1;
+                    moved_to.into_iter().for_each(|to| moved.add(line, to));
+                }
                 // Nothing more can be written, so the client needs the line at which to continue.
                 Err(error @ (ApiError::Store(_) | ApiError::Stopping)) => {
                     return Err(ApiError::Import {
@@ -349,5 +362,6 @@ async fn commit_all(
             failures.drain(..).for_each(|(line, error)| report.fail(line, &error));
         }
     }
+    report.notes.extend(moved.note());
     Ok(report)
 }

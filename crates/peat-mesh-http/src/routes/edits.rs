@@ -17,6 +17,7 @@ use super::bulk::{BatchRequest, Operation, operations};
 use super::documents::BASED_BODY_BYTES_MAX;
 use crate::auth::rejections;
 use crate::error::ApiError;
+use crate::json;
 use crate::request::{Params, read_text_up_to};
 use crate::response::annotations::Fails;
 use crate::state::AppState;
@@ -46,6 +47,13 @@ struct EditResult {
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[schema(required = false)]
     markers: Vec<String>,
+    /// The id to which the document has moved, if the write has reached its old id and counts as late work. Missing otherwise.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    moved_to: Option<String>,
+    /// With `moved_to`: what has become of the write, and how to reuse the id. Missing otherwise.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    #[schema(required = false)]
+    notes: Vec<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     error: Option<String>,
     /// The fields that do not fit the schema of the collection. Missing after other errors.
@@ -60,6 +68,8 @@ impl EditResult {
             version: None,
             erasures: Vec::new(),
             markers: Vec::new(),
+            moved_to: None,
+            notes: Vec::new(),
             error: Some(error),
             violations: None,
         }
@@ -92,13 +102,13 @@ pub(crate) async fn write(
         // A receipt includes concurrent changes. A repeated write changes nothing, and returns the version of the write alone.
         round.retain(|at| edits[*at].key.is_some());
         round.retain(
-            |at| matches!(outcomes.get(at), Some(Ok(receipt)) if receipt.version.changes_count() > 1),
+            |at| matches!(outcomes.get(at), Some(Ok((_, receipt))) if receipt.version.changes_count() > 1),
         );
         outcomes.extend(commit(&app.node, &edits, &round).await);
         round.clear();
         for (at, outcome) in outcomes {
             results[at] = match outcome {
-                Ok(receipt) => {
+                Ok((doc, receipt)) => {
                     let version = Some(receipt.version.to_string());
                     let ErasureTrace { erasures, markers, .. } = erasures.remove(&at).unwrap_or_default();
                     if let Some(&next) = successors.get(&at) {
@@ -112,6 +122,8 @@ pub(crate) async fn write(
                         version,
                         erasures,
                         markers,
+                        notes: json::write_notes(&doc, &receipt),
+                        moved_to: receipt.moved_to.map(String::from),
                         error: None,
                         violations: None,
                     }
@@ -176,12 +188,12 @@ async fn commit(
     node: &Node,
     edits: &[Operation<'_>],
     round: &[usize],
-) -> HashMap<usize, Result<Receipt, ApiError>> {
+) -> HashMap<usize, Result<(DocId, Receipt), ApiError>> {
     let (mut outcomes, mut valid, mut writes) = (HashMap::new(), Vec::new(), Vec::new());
     for &at in round {
         match edits[at].prepare(node).await {
-            Ok((_, write)) => {
-                valid.push(at);
+            Ok((doc, write)) => {
+                valid.push((at, doc));
                 writes.push(write);
             }
             Err(error) => _ = outcomes.insert(at, Err(error)),
@@ -189,8 +201,9 @@ async fn commit(
     }
     if !writes.is_empty() {
         let results = node.batch(writes).independent().await;
-        outcomes
-            .extend(valid.into_iter().zip(results.into_iter().map(|result| result.map_err(ApiError::from))));
+        for ((at, doc), result) in valid.into_iter().zip(results) {
+            outcomes.insert(at, result.map(|receipt| (doc, receipt)).map_err(ApiError::from));
+        }
     }
     outcomes
 }

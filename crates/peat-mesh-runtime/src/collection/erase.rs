@@ -229,6 +229,7 @@ impl Erase {
             created: false,
             changed,
             expires_at: None,
+            moved_to: None,
             replicas: vec![node.name().clone()],
             missing_blobs: Vec::new(),
         };

@@ -102,7 +102,7 @@ impl<T> Collection<T> {
         found: &Document<String>,
         since: Option<Cursor>,
     ) -> Result<Option<DocumentDetails>, ReadError> {
-        let has_moved = found.value.contains(MOVED_TO) && self.has_moved(found.id()).await?;
+        let has_moved = found.value.contains(MOVED_TO) && self.moved_to(found.id()).await?.is_some();
         let doc = self.address(found.id())?;
         let (record, last_seq) =
             self.node.read(move |store| Ok((store.record(&doc)?, store.last_seq()?))).await?;

@@ -76,22 +76,29 @@ impl<T> Collection<T> {
     /// # Errors
     /// When one of the documents cannot be read.
     pub async fn other_ids(&self, id: &str) -> Result<Vec<String>, ReadError> {
-        let doc = DocId::new(&self.name, id)?;
-        self.node.readable(&self.name)?;
-        // Most documents have never moved, and this read needs far less time and memory.
-        let found = in_time(&self.node, move |store, _| Ok(read::conflicts(store, &doc, 0))).await?;
-        if self.has_rows() || found.is_ok_and(|found| found.is_none_or(|found| !found.has_moves)) {
+        if !self.may_have_moves(id).await? {
             return Ok(Vec::new());
         }
         let found = self.past(id, |document, reader| reader.linked(document, |all| all.other_ids()), |_| 0);
         Ok(found.await?.unwrap_or_default())
     }
 
-    /// Returns whether a move has written the field `moved_to` that a document has.
-    pub(super) async fn has_moved(&self, id: &str) -> Result<bool, ReadError> {
+    /// Returns the field `moved_to` of a document, if a move has written it and the caller may read the document.
+    pub(super) async fn moved_to(&self, id: &str) -> Result<Option<String>, ReadError> {
+        if !self.may_have_moves(id).await? {
+            return Ok(None);
+        }
         let found =
-            self.past(id, |document, reader| reader.linked(document, |all| Ok(all.has_moved())), |_| 0);
-        Ok(!self.has_rows() && found.await?.unwrap_or_default())
+            self.past(id, |document, reader| reader.linked(document, |all| Ok(all.moved_to())), |_| 0);
+        Ok(found.await?.flatten())
+    }
+
+    /// Returns `false` if a document has never moved. That holds for most, and takes far less time and memory than loading the history.
+    async fn may_have_moves(&self, id: &str) -> Result<bool, ReadError> {
+        let doc = DocId::new(&self.name, id)?;
+        self.node.readable(&self.name)?;
+        let found = in_time(&self.node, move |store, _| Ok(read::conflicts(store, &doc, 0))).await?;
+        Ok(!self.has_rows() && !found.is_ok_and(|found| found.is_none_or(|found| !found.has_moves)))
     }
 
     /// Returns the ids that have the content of a moved document now. The caller may be unable to read them.

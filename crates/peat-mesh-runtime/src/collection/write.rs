@@ -381,6 +381,7 @@ pub(super) async fn unchanged(
         created: false,
         changed: false,
         expires_at: None,
+        moved_to: None,
         replicas,
         missing_blobs: Vec::new(),
     };
@@ -403,6 +404,7 @@ fn present_state(node: &Node, doc: &DocId) -> Result<Committed, WriteError> {
         fate: WriteFate::Applied,
         deadline_ms: row.and_then(|row| Lifetime::read(&row.bytes)?.deadline_ms),
         half_life_ms: None,
+        may_have_moved: false,
         purge: None,
     })
 }
@@ -419,15 +421,22 @@ async fn receipt(
     required: usize,
     until: Instant,
 ) -> Result<Receipt, WriteError> {
+    let moved_to = if committed.may_have_moved { Box::pin(destination(node, &doc)).await } else { None };
     let receipt = Receipt {
         version: committed.version(),
         created: committed.created,
         changed: committed.seq.is_some(),
         expires_at: committed.deadline_ms.map(moment),
+        moved_to,
         replicas: vec![node.name().clone()],
         missing_blobs: Vec::new(),
     };
     until_confirmed(node, doc, committed.heads, receipt, required, until).await
+}
+
+/// Returns the id to which a document has moved. The write is already on disk, so a failed or forbidden read only omits the id.
+async fn destination(node: &Node, doc: &DocId) -> Option<Box<str>> {
+    node.collection::<()>(doc.collection()).ok()?.moved_to(doc.key()).await.ok()?.map(Box::from)
 }
 
 /// Waits until enough nodes have these heads, and adds them to the receipt.
@@ -469,6 +478,11 @@ pub struct Receipt {
     pub changed: bool,
     /// When the document expires; `None` if it stays.
     pub expires_at: Option<SystemTime>,
+    /// The id to which the document has [moved](crate::Collection::move_to), if a put or patch has reached its old id. The write then
+    /// counts as late work for the new document. To reuse the old id for another document, delete it first.
+    ///
+    /// It is `None` if the put contains `moved_to` itself, or if the caller may not read the document.
+    pub moved_to: Option<Box<str>>,
     /// The nodes that are known to have the write on disk, this one first. See [`Write::replicas`] for blobs.
     pub replicas: Vec<NodeName>,
     /// After [`WriteError::Unreplicated`]: blobs that nodes with the document lack, up to 32 for each node.

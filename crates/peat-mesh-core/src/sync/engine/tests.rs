@@ -70,6 +70,7 @@ fn written(doc: &str, number: u8, source: Source, bytes: usize) -> WriteOutcome 
         fate: crate::write::WriteFate::Applied,
         deadline_ms: None,
         half_life_ms: None,
+        may_have_moved: false,
         purge: None,
     };
     WriteOutcome { doc: doc.parse().unwrap(), source, result: Ok(written) }

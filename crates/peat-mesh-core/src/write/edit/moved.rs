@@ -47,6 +47,19 @@ impl ClientEdit<'_> {
         loaded.document.put(&self.draft.host(self.request), &after, &intent).map(Some)
     }
 
+    /// Returns whether this put or patch meets a `moved_to` that it does not contain itself. Call it before the write.
+    pub(in crate::write) fn may_meet_move(&self, loaded: &Loaded) -> Result<bool, WriteError> {
+        let is_unaware = match self.op {
+            WriteOp::Put(object) => !object.get(MOVED_TO).is_some_and(Value::is_string),
+            WriteOp::PutPrepared(prepared) => !prepared.json.as_deref().is_some_and(may_have_link),
+            WriteOp::Patch(_) => self.intent.moved.is_none(),
+            _ => false,
+        };
+        Ok(is_unaware
+            && loaded.document.may_have_field(MOVED_TO)
+            && self.draft.json(&self.request.doc)?.as_deref().is_some_and(may_have_link))
+    }
+
     /// Returns the content after a put that names no content on which it was made.
     fn merged_put(
         &self,
@@ -68,7 +81,7 @@ impl ClientEdit<'_> {
 
     fn missed_move(&self, loaded: &mut Loaded) -> Result<Option<MissedMove>, WriteError> {
         let doc = &self.request.doc;
-        if !self.present(loaded)?.is_some_and(|json| json.contains(&format!("\"{MOVED_TO}\":\""))) {
+        if !self.present(loaded)?.as_deref().is_some_and(may_have_link) {
             return Ok(None);
         }
         let is_long = loaded.document.changes_count() > QUICK_CHANGES_COUNT_MAX;
@@ -96,4 +109,9 @@ impl ClientEdit<'_> {
             false => Ok(()),
         }
     }
+}
+
+/// Returns `false` if the stored JSON text has no `moved_to` whose value is a string.
+fn may_have_link(json: &str) -> bool {
+    json.contains(&format!("\"{MOVED_TO}\":\""))
 }

@@ -302,7 +302,7 @@ pub(super) async fn import(
         (!group.lines.is_empty()).then_some(Ok(group))
     });
     let mut report = commit_all(&app.node, &permit, deadline, stream::iter(groups)).await?;
-    report.notes.clone_from(&table.facts.notes);
+    report.notes.splice(..0, table.facts.notes.iter().cloned());
     // After the other rows, because the file can also have an older or a newer revision of the same document.
     if !table.tombstones().is_empty() {
         delete_older(app, &permit, &documents, &table, &mut report).await?;

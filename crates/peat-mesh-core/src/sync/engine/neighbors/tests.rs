@@ -192,6 +192,7 @@ fn committed(number: u8) -> Input {
             fate: crate::write::WriteFate::Applied,
             deadline_ms: None,
             half_life_ms: None,
+            may_have_moved: false,
             purge: None,
         }),
     };

@@ -48,6 +48,7 @@ fn written(doc: &str, number: u8) -> Input {
         fate: crate::write::WriteFate::Applied,
         deadline_ms: None,
         half_life_ms: None,
+        may_have_moved: false,
         purge: None,
     };
     Input::Committed(vec![WriteOutcome {

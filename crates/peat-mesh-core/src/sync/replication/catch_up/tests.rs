@@ -204,6 +204,7 @@ fn change(start: &mut StartingNode, now_ms: u64, number: u64, repair: bool) {
         fate: crate::write::WriteFate::Applied,
         deadline_ms: None,
         half_life_ms: None,
+        may_have_moved: false,
         purge: None,
     };
     start.engine.handle(now_ms, Input::Committed(vec![WriteOutcome { doc, source, result: Ok(written) }]));

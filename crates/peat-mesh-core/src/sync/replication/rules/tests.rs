@@ -50,6 +50,7 @@ fn commits(text: &str, number: u8) -> Input {
         fate: crate::write::WriteFate::Applied,
         deadline_ms: None,
         half_life_ms: None,
+        may_have_moved: false,
         purge: None,
     };
     Input::Committed(vec![WriteOutcome { doc: doc(text), source: Source::Client, result: Ok(written) }])
