@@ -30,6 +30,7 @@ use crate::client::{
     print,
 };
 use crate::env::Strings;
+use crate::output_name;
 use crate::secret::NodeSecrets;
 
 /// A part of the documents ends when it has this many bytes of JSON.
@@ -44,6 +45,9 @@ pub(crate) const DOCUMENTS: &str = "documents/";
 pub(crate) const BLOBS: &str = "blobs/";
 /// The last file in the archive.
 pub(crate) const SUMMARY: &str = "backup.json";
+/// The remedy for a name that promises another format.
+const OTHER_NAMES: &str =
+    "use a name that ends with .tar; to compress or encrypt the file, write to - and use a pipe";
 
 /// The arguments of `backup`.
 #[derive(Debug, Args)]
@@ -122,6 +126,9 @@ pub(crate) async fn run(
     stop: impl Future<Output = ()>,
 ) -> ExitCode {
     let BackupArguments { node, file, ahead } = arguments;
+    if let Err(mistake) = output_name::check(&file, output_name::TAR, OTHER_NAMES) {
+        return client::misused(mistake);
+    }
     client::run(node, strings, async |client| {
         let is_output = file == Path::new("-");
         let name = file.display().to_string();

@@ -14,6 +14,11 @@ use crate::client::{
 };
 use crate::env::Strings;
 use crate::import::{has_extension, knows_deadlines};
+use crate::output_name;
+
+/// The remedy for a name that promises another format.
+const OTHER_NAMES: &str = "use a name that ends with .ndjson or .csv, or set --format, as in `--format csv --delimiter tab`; \
+    to compress or encrypt the file, write to - and use a pipe";
 
 /// The arguments of `export`.
 #[derive(Debug, Args)]
@@ -47,7 +52,13 @@ pub(crate) async fn run(
     stop: impl Future<Output = ()>,
 ) -> ExitCode {
     let ExportArguments { node, file, collection, filter, format, delimiter, excel } = arguments;
-    let is_csv = format.map_or(has_extension(&file, "csv"), |format| format == "csv");
+    let is_csv = format.as_ref().map_or(has_extension(&file, "csv"), |format| format == "csv");
+    if format.is_none()
+        && !is_csv
+        && let Err(mistake) = output_name::check(&file, output_name::NDJSON, OTHER_NAMES)
+    {
+        return client::misused(mistake);
+    }
     let query = query([
         ("collection", collection.clone()),
         ("filter", filter),

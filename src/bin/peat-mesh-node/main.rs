@@ -37,6 +37,7 @@ mod index;
 mod log;
 mod members;
 mod open_files;
+mod output_name;
 mod overview;
 mod parent;
 #[cfg(all(test, feature = "relay"))]
@@ -420,6 +421,10 @@ fn invitation() -> ExitCode {
 }
 
 fn relay_keys(file: &Path) -> ExitCode {
+    if let Err(mistake) = output_name::check(file, "plain text", "use a name such as relay.keys") {
+        say!("{mistake}");
+        return ExitCode::from(STATUS_USAGE);
+    }
     let keys = match env::derived_relay_keys(&Environment) {
         Ok(keys) => keys.to_text(),
         Err(mistakes) => return wrong_environment(&mistakes),
