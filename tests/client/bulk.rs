@@ -183,6 +183,53 @@ fn refused_requests_leave_no_file() {
 }
 
 #[test]
+fn output_name_that_promises_another_format_is_rejected_before_a_file_is_touched() {
+    let (_data, node) = node();
+    let folder = tempfile::tempdir().unwrap();
+    let run = |words: &[&str]| run(node.broker(), folder.path(), words);
+    node.put("notes/a", &json!({}));
+    for (command, name, status) in [
+        ("export", "notes.XLSX", 2),
+        ("export", "notes.tsv", 2),
+        ("export", "notes.csv.gz", 2),
+        ("export", "notes.tar", 2),
+        ("backup", "all.tar.gz", 2),
+        ("backup", "all.tar.age", 2),
+        ("backup", "all.ndjson", 2),
+        ("relay-keys", "keys.yaml", 64),
+    ] {
+        let file = folder.path().join(name);
+        fs::write(&file, "old").unwrap();
+        assert!(run(&[command, name]).failed(status).contains("promises"), "{command} {name}");
+        assert_eq!(fs::read_to_string(&file).unwrap(), "old");
+        fs::remove_file(file).unwrap();
+    }
+    assert_eq!(fs::read_dir(folder.path()).unwrap().count(), 0);
+    for name in ["a.json", "a.txt", "a.2026-03-01", "a.db"] {
+        run(&["backup", name]).well();
+        run(&["export", name]).well();
+    }
+    run(&["export", "a.jsonl"]).well();
+    run(&["export", "a.xlsx", "--format", "ndjson"]).well();
+    run(&["export", "a.tsv", "--format", "csv", "--delimiter", "tab", "--collection", "notes"]).well();
+}
+
+#[test]
+fn missing_values_can_begin_with_a_dash_but_cannot_be_an_option() {
+    let (_data, node) = node();
+    let folder = tempfile::tempdir().unwrap();
+    let run = |words: &[&str]| {
+        run(node.broker(), folder.path(), &[&["import", "in.csv", "--collection", "c"], words].concat())
+    };
+    fs::write(folder.path().join("in.csv"), "id,x,y,z\na,1,2,3\nb,-,-999,\\N\n").unwrap();
+    assert!(run(&["--missing", "--preview"]).failed(2).contains("expected values"));
+    let done = run(&["--missing", "-", "--missing", "-999,\\N"]);
+    assert!(done.code == Some(0) && done.err.contains("cells that count as empty"), "{}", done.err);
+    assert_eq!(node.document("c/a"), Some(json!({"x": 1, "y": 2, "z": 3})));
+    assert_eq!(node.document("c/b"), Some(json!({})));
+}
+
+#[test]
 fn tables_are_previewed_imported_and_exported() {
     let (_data, node) = node();
     let folder = tempfile::tempdir().unwrap();

@@ -54,6 +54,12 @@ def tables(browser):
         confirm("1 row")
         assert office.document("parts/beam")["kg"] == 1234
 
+        upload(page, "Choose a file", "depths.csv", b"id,m\nwell,4\npit,NA\n")
+        field(page, "Missing values").fill("NA")
+        expect(field(page, "Type of m")).to_have_value("number")
+        confirm("2 rows")
+        assert office.document("parts/pit") == {}
+
         upload(page, "Choose a file", "stock.xlsx", workbook())
         field(page, "Sheet").select_option("Stock")
         confirm("2 rows")

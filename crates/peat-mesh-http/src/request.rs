@@ -211,6 +211,11 @@ impl Params {
         self.take_prefixed("args.").into_iter().map(|(name, text)| (name, value(text))).collect()
     }
 
+    /// Removes a parameter that can be repeated, and returns its values.
+    pub(super) fn take_all(&mut self, wanted: &str) -> Vec<String> {
+        self.0.extract_if(.., |(name, _)| name == wanted).map(|(_, value)| value).collect()
+    }
+
     /// Removes the parameters whose names have a prefix, and returns them without it.
     pub(super) fn take_prefixed(&mut self, prefix: &str) -> Vec<(String, String)> {
         let taken = self.0.extract_if(.., |(name, _)| name.starts_with(prefix));

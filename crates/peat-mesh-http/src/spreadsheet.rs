@@ -1,9 +1,9 @@
 //! Tables as documents. In: a file and the choices of a person. Out: an id and JSON for each row, and what was decided.
 //!
 //! 1. `delimited` (CSV), `workbook` (Excel) or `objects` (JSON, GeoJSON) fills a `grid` of cells. `mongo` converts Extended JSON,
-//!    and `couch` takes out the deleted documents of CouchDB.
+//!    and `couch` takes out the deleted documents of CouchDB. `foreign` rejects other formats.
 //! 2. `layout` finds the header below the `preamble`, and the rows with data between the `units` and the `footer`.
-//!    `sample` tells what the first records look like.
+//!    `sample` tells what the first records look like. `missing` empties cells such as `NA`, and `labels` marks the words in a first row.
 //! 3. `columns` gives each column one type, with `numbers` and `dates`. A column stays text unless all its cells fit.
 //!    `collisions` finds different cells that get the same value. `fitting` corrects the types that break a schema.
 //! 4. `rows` makes the documents.
@@ -19,9 +19,12 @@ mod delimited;
 mod export;
 mod fitting;
 mod footer;
+mod foreign;
 mod grid;
+mod labels;
 mod layout;
 mod marks;
+mod missing;
 mod mongo;
 mod numbers;
 mod objects;
@@ -47,8 +50,10 @@ use self::columns::TableColumn;
 use self::couch::{CouchTombstone, CouchTombstones};
 pub(super) use self::dates::DateOrder;
 pub(super) use self::export::CsvWriter;
+pub(super) use self::foreign::{READABLE_FORMATS, binary_format};
 pub(super) use self::grid::GRID_BYTES_MAX;
 use self::grid::{Grid, LineCounter};
+pub(super) use self::missing::MissingValues;
 pub(super) use self::rows::RowDocuments;
 
 /// Most lines that a note lists.
@@ -109,6 +114,7 @@ pub(super) struct TableChoices {
     pub(super) dates: Option<DateOrder>,
     pub(super) encoding: Option<&'static Encoding>,
     pub(super) types: Vec<(String, ColumnType)>,
+    pub(super) missing: MissingValues,
 }
 
 /// The kind of a file.
@@ -182,6 +188,7 @@ impl ImportTable {
         } else {
             let text = text(file, choices, &mut facts)?;
             let text = without_fence(without_end_mark(&text, &mut facts));
+            foreign::check_text(text, choices)?;
             if objects::is_json(text) {
                 names = Some(objects::read(text, &mut grid, &mut facts, &mut tombstones)?);
             } else {
@@ -190,8 +197,13 @@ impl ImportTable {
         }
         let (names, rows) = match names {
             Some(names) => (names, 0..grid.rows_count()),
-            None => layout::find(&grid, choices, &mut facts)?,
+            None => layout::find(&grid, choices, &names_of_numbers(choices, schema), &mut facts)?,
         };
+        choices.missing.remove(&mut grid, &rows, &mut facts);
+        // Other formats name the types of their cells, and an export has no units.
+        if facts.format == TableFormat::Csv && !facts.is_csv_export() {
+            labels::mark(&mut grid, &rows, &mut facts);
+        }
         let id = match choices.id.as_deref() {
             Some(CONTENT_IDS) => None,
             Some(_) if names.is_empty() => None,
@@ -232,17 +244,24 @@ impl ImportTable {
     }
 }
 
+/// Returns the names of the columns that must have numbers, by a person's choice or by the schema.
+fn names_of_numbers(choices: &TableChoices, schema: Option<&CompiledSchema>) -> Vec<String> {
+    let chosen =
+        choices.types.iter().filter(|(_, kind)| kind.is_numeric()).map(|(name, _)| name.trim().to_owned());
+    let fields = schema.map(CompiledSchema::fields).into_iter().flatten().filter(|field| {
+        let allows = |wanted: &str| field.types.iter().any(|name| name == wanted);
+        (allows("number") || allows("integer")) && !allows("string")
+    });
+    chosen.chain(fields.map(|field| field.name.clone())).collect()
+}
+
 /// Returns the text of a file. Without a choice, text that is not Unicode is Windows-1252, as Excel saves it in the West.
 fn text<'a>(
     file: &'a [u8],
     choices: &TableChoices,
     facts: &mut TableFacts,
 ) -> Result<Cow<'a, str>, TableError> {
-    if file.starts_with(&[0xd0, 0xcf, 0x11, 0xe0]) {
-        return invalid(
-            "this is an old Excel file (.xls), or it has a password; save it as .xlsx or CSV, without a password",
-        );
-    }
+    foreign::check_bytes(file)?;
     let has_mark = Encoding::for_bom(file).is_some();
     let (text, encoding) = match (choices.encoding.filter(|_| !has_mark), decode_text(file)) {
         (Some(encoding), _) => match encoding.decode_without_bom_handling_and_without_replacement(file) {
@@ -271,14 +290,6 @@ fn text<'a>(
         }
     };
     facts.encoding = Some(encoding);
-    let start = text.trim_start();
-    let first_line = start.split(['\r', '\n']).next().unwrap_or_default();
-    let is_markup = ["<?", "<!", "<html", "<table", "%PDF"].iter().any(|mark| start.starts_with(mark));
-    if is_markup || first_line.bytes().any(|byte| byte < b'\t') {
-        return invalid(
-            "the file is not CSV, Excel (.xlsx), GeoJSON or JSON; of compressed files, only gzip is unpacked",
-        );
-    }
     if text.len() > FILE_BYTES_MAX { Err(FILE_TOO_LARGE) } else { Ok(text) }
 }
 

@@ -35,7 +35,8 @@ function Reading({ preview, chosen, choose }) {
     ${["csv", "xlsx"].includes(format) && [html`<${Input} label="Line of the header" type="number" min="0" placeholder=${`${preview?.header ?? 0} (0 is none)`} value=${chosen.header ?? ""} set=${restart("header")} />`,
       html`<${Input} label="First line with data" type="number" min="1" placeholder="automatic" value=${chosen.start ?? ""} set=${keep("start")} />`,
       html`<${Input} label="First line of the footer" type="number" min="0" placeholder="automatic (0 is none)" value=${chosen.footer ?? ""} set=${keep("footer")} />`,
-      select("Numbers", "decimal", [AUTOMATIC, [".", "1,234.5"], [",", "1.234,5"]], keep), select("Dates", "dates", [AUTOMATIC, ["dmy", "day first"], ["mdy", "month first"], ["ymd", "year first"]], keep)]}`;
+      select("Numbers", "decimal", [AUTOMATIC, [".", "1,234.5"], [",", "1.234,5"]], keep), select("Dates", "dates", [AUTOMATIC, ["dmy", "day first"], ["mdy", "month first"], ["ymd", "year first"]], keep)]}
+    ${format !== "export" && html`<${Input} label="Missing values" placeholder="such as NA, NULL" value=${chosen.missing ?? ""} set=${keep("missing")} />`}`;
 }
 
 function Columns({ preview, chosen, choose }) {

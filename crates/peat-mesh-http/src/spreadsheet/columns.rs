@@ -38,7 +38,7 @@ pub(crate) enum ColumnType {
 }
 
 impl ColumnType {
-    fn is_numeric(self) -> bool {
+    pub(super) fn is_numeric(self) -> bool {
         matches!(self, Self::Number | Self::Counter)
     }
 }
@@ -65,7 +65,8 @@ impl TableColumn {
         let number = || numbers::parse(text, if cell.kind == CellKind::Json { '.' } else { self.decimal });
         let (json, expected) = match (self.kind, cell.kind) {
             (_, CellKind::Json) if !self.is_chosen || text == "null" => return Ok(text.to_owned()),
-            (ColumnType::Text, CellKind::Untyped) if !self.is_chosen || self.is_fitted => {
+            (_, CellKind::Label) if !self.is_chosen => return Ok(quoted(text)),
+            (ColumnType::Text, CellKind::Untyped | CellKind::Label) if !self.is_chosen || self.is_fitted => {
                 return Ok(quoted(text));
             }
             (ColumnType::Text | ColumnType::Skip, _) => return Ok(quoted(cell.text)),
@@ -106,7 +107,7 @@ fn truth_among(pairs: &[[&str; 2]], text: &str) -> Option<bool> {
     pairs.iter().flatten().position(|word| word.eq_ignore_ascii_case(text)).map(|index| index % 2 == 1)
 }
 
-fn is_json(text: &str) -> bool {
+pub(super) fn is_json(text: &str) -> bool {
     serde_json::from_str::<IgnoredAny>(text).is_ok()
 }
 
@@ -186,6 +187,9 @@ struct ColumnProfile<'a> {
 
 impl<'a> ColumnProfile<'a> {
     fn add(&mut self, line: u32, cell: GridCell<'a>, choices: &TableChoices, has_commas: bool) {
+        if cell.kind == CellKind::Label {
+            return;
+        }
         let example @ (_, text) = (line, cell.text.trim());
         let read = if self.chosen.is_some() { numbers::parse } else { numbers::guess };
         let mut is_exact = true;

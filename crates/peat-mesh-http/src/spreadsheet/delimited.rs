@@ -38,18 +38,25 @@ pub(super) fn read(
     let (mut reader, mut record, mut lines) =
         (reader(&text, delimiter, has_quotes), StringRecord::new(), LineCounter::default());
     while reader.read_record(&mut record).or_else(|error| invalid(error.to_string()))? {
-        let mut fields = record.iter().enumerate().filter(|(_, field)| !field.trim().is_empty()).peekable();
-        if fields.peek().is_some() {
-            let line = lines.line_at(&text, start(&text, record.position()));
+        let mut field_start = start(&text, record.position());
+        if record.iter().any(|field| !field.trim().is_empty()) {
+            let line = lines.line_at(&text, field_start);
             grid.begin_row(line, record.len())?;
             let is_last = reader.position().byte() as usize == text.len();
             facts.unended_line = (is_last && !text.last().is_some_and(is_line_end)).then_some(line);
         }
-        for (column, field) in fields {
+        for (column, field) in record.iter().enumerate() {
+            // The parser does not say which fields had quotes. It has removed the outer two, and one of each inner pair.
+            let is_quoted = has_quotes && text.get(field_start) == Some(&b'"');
+            field_start += field.len() + 1 + if is_quoted { 2 + field.matches('"').count() } else { 0 };
+            if field.trim().is_empty() {
+                continue;
+            }
             match unmarked(field) {
                 Some(text) => grid.push(column, CellKind::Text, &text)?,
                 None => grid.push(column, CellKind::Untyped, field)?,
             }
+            grid.set_quoted(is_quoted);
         }
     }
     Ok(())

@@ -1,5 +1,7 @@
 //! The cells of a table in memory. Empty cells need none, and all others count towards one limit.
 
+use std::ops::Range;
+
 use super::TableError;
 
 /// Most memory of one table, in bytes: its texts, 8 bytes for each cell, and 12 for each row.
@@ -15,6 +17,8 @@ pub(super) const TOO_WIDE: TableError = TableError::TooLarge { limit: COLUMNS_CO
 pub(super) enum CellKind {
     /// Nothing, as in CSV.
     Untyped,
+    /// A word of CSV in a first row without numbers. It says nothing about the type of its column.
+    Label,
     Text,
     /// A date of Excel in ISO 8601.
     Date,
@@ -26,13 +30,17 @@ pub(super) enum CellKind {
 pub(super) struct GridCell<'a> {
     pub(super) column: usize,
     pub(super) kind: CellKind,
+    /// Whether quotes enclose this field of CSV.
+    pub(super) is_quoted: bool,
     pub(super) text: &'a str,
 }
 
+#[derive(Clone, Copy)]
 struct PackedCell {
     text_start: u32,
     column: u16,
     kind: CellKind,
+    is_quoted: bool,
 }
 
 struct PackedRow {
@@ -74,9 +82,58 @@ impl Grid {
         if self.bytes() + text.len() > GRID_BYTES_MAX {
             return Err(TableError::TooLarge { limit: GRID_BYTES_MAX, unit: "bytes in its cells" });
         }
-        self.cells.push(PackedCell { text_start: self.text.len() as u32, column: column as u16, kind });
+        let text_start = self.text.len() as u32;
+        self.cells.push(PackedCell { text_start, column: column as u16, kind, is_quoted: false });
         self.text.push_str(text);
         Ok(())
+    }
+
+    /// Records whether quotes enclose the last cell.
+    pub(super) fn set_quoted(&mut self, is_quoted: bool) {
+        if let Some(cell) = self.cells.last_mut() {
+            cell.is_quoted = is_quoted;
+        }
+    }
+
+    /// Gives the selected cells of a row another kind.
+    pub(super) fn set_kind(&mut self, row: usize, kind: CellKind, is_selected: fn(GridCell<'_>) -> bool) {
+        for index in self.indexes(row) {
+            if is_selected(self.unpacked(index)) {
+                self.cells[index].kind = kind;
+            }
+        }
+    }
+
+    /// Empties the selected cells of these rows. Works in place, because a copy of the grid would exceed its limit.
+    pub(super) fn remove_cells(
+        &mut self,
+        rows: &Range<usize>,
+        mut is_selected: impl FnMut(GridCell<'_>) -> bool,
+    ) {
+        // One bit for each byte of the text.
+        let mut removed_bytes = vec![0_u8; self.text.len().div_ceil(8)];
+        let (mut cells_count, mut text_bytes) = (0, 0);
+        for row in 0..self.rows.len() {
+            let indexes = self.indexes(row);
+            self.rows[row].first_cell = cells_count as u32;
+            for index in indexes {
+                let (packed, cell) = (self.cells[index], self.unpacked(index));
+                let (start, bytes) = (packed.text_start as usize, cell.text.len());
+                if rows.contains(&row) && is_selected(cell) {
+                    (start..start + bytes).for_each(|at| removed_bytes[at / 8] |= 1 << (at % 8));
+                } else {
+                    self.cells[cells_count] = PackedCell { text_start: text_bytes as u32, ..packed };
+                    (cells_count, text_bytes) = (cells_count + 1, text_bytes + bytes);
+                }
+            }
+        }
+        self.cells.truncate(cells_count);
+        let mut next = 0;
+        self.text.retain(|character| {
+            let at = next;
+            next += character.len_utf8();
+            removed_bytes[at / 8] & (1 << (at % 8)) == 0
+        });
     }
 
     pub(super) fn bytes(&self) -> usize {
@@ -110,7 +167,7 @@ impl Grid {
         found.ok().map(|index| self.unpacked(indexes.start + index))
     }
 
-    fn indexes(&self, row: usize) -> std::ops::Range<usize> {
+    fn indexes(&self, row: usize) -> Range<usize> {
         self.rows[row].first_cell as usize
             ..self.rows.get(row + 1).map_or(self.cells.len(), |next| next.first_cell as usize)
     }
@@ -121,6 +178,7 @@ impl Grid {
         GridCell {
             column: cell.column.into(),
             kind: cell.kind,
+            is_quoted: cell.is_quoted,
             text: &self.text[cell.text_start as usize..end],
         }
     }

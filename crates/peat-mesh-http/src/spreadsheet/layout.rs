@@ -17,10 +17,11 @@ const NAME_BYTES_MAX: usize = 1024;
 /// Numbers that are usual as names of columns.
 const YEARS: Range<u16> = 1900..2100;
 
-/// Returns the names of the columns, and the rows with data.
+/// Returns the names of the columns, and the rows with data. `numeric` names the columns that must have numbers.
 pub(super) fn find(
     grid: &Grid,
     choices: &TableChoices,
+    numeric: &[String],
     facts: &mut TableFacts,
 ) -> Result<(Vec<String>, Range<usize>), TableError> {
     if grid.rows_count() == 0 {
@@ -42,7 +43,7 @@ pub(super) fn find(
     };
     facts.header = Some(header.map_or(0, |row| grid.line(row)));
     let mut rows = header.map_or(0, |row| row + 1)..grid.rows_count();
-    rows.start = units::data_start(grid, &rows, choices, facts)?;
+    rows.start = units::data_start(grid, &rows, choices, numeric, facts)?;
     rows.end = footer::start(grid, &rows, choices, facts)?;
     let width = match header {
         // A longer row has a delimiter in a text, which has shifted its values.

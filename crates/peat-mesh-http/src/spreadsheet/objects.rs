@@ -11,7 +11,7 @@ use super::couch::CouchTombstones;
 use super::grid::{COLUMNS_COUNT_MAX, CellKind, Grid, LineCounter, TOO_WIDE};
 use super::mongo::ExtendedJson;
 use super::rows::is_id_name;
-use super::{TableError, TableFacts, TableFormat, invalid, shortened};
+use super::{READABLE_FORMATS, TableError, TableFacts, TableFormat, invalid, shortened};
 
 /// Precedes each text of a sequence of JSON (RFC 7464) or GeoJSON (RFC 8142).
 const RECORD_SEPARATOR: char = '\u{1e}';
@@ -53,7 +53,7 @@ pub(super) fn read(
             let value = value.or_else(|error| {
                 let within = if start > 1 { format!(" of the record that begins on line {start}") } else { String::new() };
                 invalid(format!(
-                    "the file is not valid JSON, which has no comments, NaN or commas at the end: {error}{within}"
+                    "the file is not valid JSON, which has no comments, NaN or commas at the end: {error}{within}; {READABLE_FORMATS}"
                 ))
             })?;
             for object in elements(value.get()) {

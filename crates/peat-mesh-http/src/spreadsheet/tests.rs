@@ -3,6 +3,8 @@
 mod conversions;
 mod exports;
 mod first_lines;
+mod formats;
+mod missing_values;
 
 use proptest::prelude::*;
 use proptest::sample::select;

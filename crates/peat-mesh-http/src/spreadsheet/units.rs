@@ -35,6 +35,7 @@ pub(super) fn data_start(
     grid: &Grid,
     rows: &Range<usize>,
     choices: &TableChoices,
+    numeric: &[String],
     facts: &mut TableFacts,
 ) -> Result<usize, TableError> {
     if let Some(line) = choices.start {
@@ -49,7 +50,7 @@ pub(super) fn data_start(
     let has_ids =
         |name: &str| choices.id.as_ref().map_or(is_id_name(name), |id| id.eq_ignore_ascii_case(name));
     let id = grid.cells(header).find(|name| has_ids(name.text.trim())).map(|name| name.column);
-    let head = TableHead { grid, header, id, below: ColumnSample::new(grid, values) };
+    let head = TableHead { grid, header, id, numeric, below: ColumnSample::new(grid, values) };
     // Programs set `header` to import such a line.
     let keeps_all = choices.header.is_some() && head.has_only_words_above_numbers(rows.start);
     let has_units = |row: usize| head.has_units_by_format(row) || row < values && head.has_units(row);
@@ -64,7 +65,9 @@ pub(super) fn data_start(
             ),
         });
     }
-    if start < values && grid.cells(start).any(|cell| head.below.has_values(cell.column)) {
+    let is_word =
+        |cell: GridCell<'_>| head.below.has_values(cell.column) && !choices.missing.contains(cell.text);
+    if start < values && grid.cells(start).any(is_word) {
         let (line, next) = (grid.line(start), grid.line(values));
         facts.notes.push(format!(
             "line {line} is imported, but has no number or time, and may have units; set start to {next} to leave out all lines above line {next}"
@@ -84,6 +87,8 @@ struct TableHead<'a> {
     header: usize,
     /// The column with the ids.
     id: Option<usize>,
+    /// The names of the columns that must have numbers.
+    numeric: &'a [String],
     below: ColumnSample,
 }
 
@@ -131,6 +136,8 @@ impl TableHead<'_> {
         let is_clear = |cell: GridCell<'_>| {
             let is_for_times = has_several && self.has_times(cell.column);
             match single_letter(cell) {
+                // As a record, the row would fail.
+                _ if is_known_unit(cell) && self.must_have_numbers(cell.column) => true,
                 Some(letter) => cases.len() > 1 || is_for_times || lacks_first && !SIZES.contains(&letter),
                 None if is_one_of(&EVERYDAY_WORDS, cell) => row > self.header + 1,
                 None => is_known_unit(cell) || (is_for_times || lacks_first) && cell.text.starts_with('['),
@@ -152,6 +159,11 @@ impl TableHead<'_> {
         self.grid.cells(row).any(|cell| {
             is_value(cell) || is_formula_error(cell) || !has_scales && is_reading(cell) || self.is_name(cell)
         })
+    }
+
+    fn must_have_numbers(&self, column: usize) -> bool {
+        let name = self.grid.cell(self.header, column).map_or("", |name| name.text.trim());
+        self.numeric.iter().any(|numeric| numeric.eq_ignore_ascii_case(name))
     }
 
     /// Returns whether a column has times, also as a number of seconds.
@@ -201,7 +213,7 @@ fn is_one_of(words: &[&str], cell: GridCell<'_>) -> bool {
     words.iter().any(|word| word.eq_ignore_ascii_case(cell.text.trim()))
 }
 
-fn is_trade_unit(cell: GridCell<'_>) -> bool {
+pub(super) fn is_trade_unit(cell: GridCell<'_>) -> bool {
     is_one_of(&TRADE_UNITS, cell) || cell.text.trim().strip_prefix(numbers::CURRENCIES) == Some("")
 }
 
@@ -212,11 +224,11 @@ pub(super) fn is_mostly_units<'a>(cells: impl Iterator<Item = GridCell<'a>>) -> 
 }
 
 /// Returns whether a cell is like `m/s`, `%` or `[anything]`.
-fn is_unit(cell: GridCell<'_>) -> bool {
+pub(super) fn is_unit(cell: GridCell<'_>) -> bool {
     is_known_unit(cell) || is_enclosed(cell.text.trim()) && cell.text.contains(char::is_alphabetic)
 }
 
-fn is_known_unit(cell: GridCell<'_>) -> bool {
+pub(super) fn is_known_unit(cell: GridCell<'_>) -> bool {
     let text = cell.text.to_lowercase();
     let mut words = text.split(|mark: char| !mark.is_alphabetic()).filter(|word| !word.is_empty());
     text.contains(|mark: char| mark.is_alphabetic() || "%‰°".contains(mark))
@@ -228,7 +240,7 @@ fn is_enclosed(text: &str) -> bool {
 }
 
 /// Returns the letter of a cell such as `M` or `M3`.
-fn single_letter(cell: GridCell<'_>) -> Option<u8> {
+pub(super) fn single_letter(cell: GridCell<'_>) -> Option<u8> {
     let (letter, rest) = cell.text.trim().as_bytes().split_first()?;
     (letter.is_ascii_alphabetic() && rest.iter().all(u8::is_ascii_digit)).then_some(*letter)
 }

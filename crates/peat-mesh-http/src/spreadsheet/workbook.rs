@@ -11,7 +11,7 @@ use zip::{ZipArchive, ZipWriter};
 
 use super::dates::SERIAL_DAYS_MAX;
 use super::grid::{CellKind, Grid};
-use super::{TableChoices, TableError, TableFacts, TableFormat, numbers, position};
+use super::{READABLE_FORMATS, TableChoices, TableError, TableFacts, TableFormat, numbers, position};
 
 /// Most files in the archive.
 const PARTS_COUNT_MAX: usize = 10_000;
@@ -27,9 +27,7 @@ const FORMAT_CODE_BYTES_MAX: usize = 255;
 const BLANK_BYTES_MAX: usize = 1024;
 
 fn unreadable(error: impl Display) -> TableError {
-    TableError::Invalid(format!(
-        "the zip archive is no readable Excel file ({error}); save the table as .xlsx or CSV"
-    ))
+    TableError::Invalid(format!("the zip archive is no readable Excel file ({error}); {READABLE_FORMATS}"))
 }
 
 fn check(count: usize, limit: usize, unit: &'static str) -> Result<(), TableError> {

@@ -161,6 +161,52 @@ async fn unclear_files_are_refused_with_the_cause() {
 }
 
 #[tokio::test]
+async fn other_formats_are_rejected_by_each_route() {
+    let rig = Rig::new();
+    let record = r#"{"collection":"c","id":"a","document":{}}"#;
+    let archive = format!("{:\0<257}{:\0<255}{record}\n{record}\n", "export.ndjson", "ustar");
+    for (route, file) in [
+        ("import?collection=c", "- id: north\n  city: Kiel\n"),
+        ("import/preview", "- id: north\n  city: Kiel\n"),
+        ("import", &archive),
+    ] {
+        let reply = post(&rig, route, file).await;
+        assert!(reply.status == 422 && reply.text.contains("CSV, Excel (.xlsx), GeoJSON"), "{reply:?}");
+    }
+    assert_eq!(documents(&rig).await, json!({}));
+}
+
+#[tokio::test]
+async fn missing_values_are_empty_cells_in_csv_and_excel() {
+    let wanted = json!({"a": {}, "b": {"x": 2}, "c": {}});
+    assert_eq!(imported("missing=NA,-&missing=-999", "id,x\na,NA\nb,2\nc,-999\n").await, wanted);
+    let cells = [
+        ("id", text("x")),
+        ("a", text("NA")),
+        ("b", "<c><v>2</v></c>".to_owned()),
+        ("c", "<c><v>-999</v></c>".to_owned()),
+    ];
+    let rows = cells.map(|(id, x)| format!("<row>{}{x}</row>", text(id))).concat();
+    assert_eq!(imported("missing=NA,-999", workbook(&rows, "")).await, wanted);
+}
+
+#[tokio::test]
+async fn units_and_missing_values_do_not_break_a_schema() {
+    let rig = Rig::new();
+    let schema = json!({"required": ["y"], "properties": {"x": {"type": "number"}, "y": {"type": ["number", "null"]}}});
+    let reply = rig
+        .send(
+            Request::put("/api/v1/schemas/c").header("content-type", "application/json"),
+            schema.to_string().into_bytes(),
+        )
+        .await;
+    assert!(reply.status.is_success(), "{reply:?}");
+    let report = post(&rig, "import?collection=c&id=x&missing=NA", "x,y\nV,A\n1,NA\n2,3\n").await.json();
+    assert_eq!(report["failed"], 0, "{report}");
+    assert_eq!(documents(&rig).await, json!({"1": {"x": 1, "y": null}, "2": {"x": 2, "y": 3}}));
+}
+
+#[tokio::test]
 async fn values_that_may_mean_more_get_a_note() {
     for (file, note) in [
         ("id,x\na,1\nb,n/a", "on line 3, so the column stays text"),

@@ -21,6 +21,9 @@ pub(super) struct TableOptions {
     /// The type of a column: text, number, counter, boolean, date, time, json or skip; can be repeated
     #[arg(long = "type", value_name = "COLUMN=TYPE", value_parser = column_type)]
     types: Vec<(String, String)>,
+    /// Values that mean "missing", such as NA,NULL,-; their cells count as empty; can be repeated
+    #[arg(long, value_name = "VALUES", allow_hyphen_values = true, value_parser = missing_values)]
+    missing: Vec<String>,
     /// The sheet of an Excel file [the first]
     #[arg(long, value_name = "NAME")]
     sheet: Option<String>,
@@ -56,6 +59,14 @@ fn column_type(text: &str) -> Result<(String, String), &'static str> {
     Ok((format!("type.{column}"), kind.to_owned()))
 }
 
+/// Allows `-` and `-999`, but no option. Otherwise, `--missing --preview` would write the documents.
+fn missing_values(text: &str) -> Result<String, &'static str> {
+    match text.strip_prefix("--") {
+        Some(name) if name.starts_with(char::is_alphabetic) => Err("expected values such as NA,NULL"),
+        _ => Ok(text.to_owned()),
+    }
+}
+
 impl TableOptions {
     /// Returns the route with its query.
     pub(super) fn route(self) -> String {
@@ -73,8 +84,9 @@ impl TableOptions {
             ("encoding", self.encoding),
         ];
         let types = self.types.iter().map(|(name, kind)| (name.as_str(), Some(kind.clone())));
+        let missing = self.missing.into_iter().map(|values| ("missing", Some(values)));
         let route = if self.preview { "/import/preview" } else { "/import" };
-        format!("{route}{}", query(parameters.into_iter().chain(types)))
+        format!("{route}{}", query(parameters.into_iter().chain(types).chain(missing)))
     }
 }
 

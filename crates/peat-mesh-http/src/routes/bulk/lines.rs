@@ -22,6 +22,7 @@ use crate::clients::repeats::BulkKey;
 use crate::error::ApiError;
 use crate::limits::BODY_STALL_SECS_MAX;
 use crate::request::deadlines::parse_time;
+use crate::spreadsheet::{READABLE_FORMATS, binary_format};
 
 /// How long a line waits for more lines before its commit begins, in milliseconds.
 const GROUP_WAIT_MS: u64 = 500;
@@ -29,6 +30,8 @@ const GROUP_WAIT_MS: u64 = 500;
 const LINE_REST_BYTES_MAX: usize = 1024;
 /// How long an import continues after the node has begun to stop, in seconds. Short imports can finish in this time.
 const STOPPING_SECS: u64 = 2;
+/// The remedy for a table that was sent as lines.
+const TABLE: &str = "for CSV, Excel, GeoJSON or plain objects, set collection (--collection NAME)";
 
 /// A line of an import or export.
 #[derive(Deserialize, ToSchema)]
@@ -105,6 +108,16 @@ impl Lines {
         // When the commit begins, even if more lines would fit. `None` without lines.
         let mut due = None;
         loop {
+            // An archive can contain an export, of which only some lines would arrive.
+            if self.number == 1
+                && !self.is_too_long
+                && let Some(format) = binary_format(&self.text)
+            {
+                (self.text, self.searched, self.end) = (Vec::new(), 0, Some(Ok(())));
+                return Some(Err(ApiError::Refused(format!(
+                    "the file is {format}; {READABLE_FORMATS}; {TABLE}"
+                ))));
+            }
             self.move_lines(&mut group);
             if !group.is_empty() {
                 let due = *due.get_or_insert_with(|| Instant::now() + Duration::from_millis(GROUP_WAIT_MS));
@@ -243,7 +256,6 @@ impl Lines {
 /// Returns the error for a line that is no record, with the likely cause.
 fn malformed(line: &[u8], error: &serde_json::Error) -> ApiError {
     const FORM: &str = r#"a line is {"collection":"notes","id":"a","document":{}}"#;
-    const TABLE: &str = "for CSV, Excel, GeoJSON or plain objects, set collection (--collection NAME)";
     ApiError::Malformed(match (std::str::from_utf8(line), line.trim_ascii_start().starts_with(b"{")) {
         (Err(_), true) => "the line is not valid UTF-8; save the file with this encoding".to_owned(),
         (Err(_), false) => format!("the line is no text in UTF-8, and only gzip is unpacked; {TABLE}"),

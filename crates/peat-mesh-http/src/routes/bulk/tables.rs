@@ -28,8 +28,8 @@ use crate::request::decoding::{charset, check_compression, unpacked};
 use crate::request::{Params, number};
 use crate::response::annotations::Fails;
 use crate::spreadsheet::{
-    DateOrder, FILE_BYTES_MAX, FILE_TOO_LARGE, GRID_BYTES_MAX, ImportTable, RowDocuments, TableChoices,
-    TableFormat,
+    DateOrder, FILE_BYTES_MAX, FILE_TOO_LARGE, GRID_BYTES_MAX, ImportTable, MissingValues, RowDocuments,
+    TableChoices, TableFormat,
 };
 use crate::state::AppState;
 
@@ -63,6 +63,8 @@ pub(super) struct TableParams {
     dates: Option<String>,
     /// The encoding of a file that is neither Unicode nor Windows-1252, such as `windows-1250`.
     encoding: Option<String>,
+    /// The values that mean "missing", separated by commas, such as `NA,NULL`. Cells with them count as empty. Can be repeated.
+    missing: Option<String>,
 }
 
 /// Parses a parameter that can be missing.
@@ -93,7 +95,9 @@ fn choices(mut params: Params, headers: &HeaderMap) -> Result<(Option<String>, T
                 Err(error) => Err(ApiError::Malformed(format!("the type of column {column:?}: {error}"))),
             }
         });
-    let [collection, id, sheet, header, start, footer, between, quotes, decimal, dates, encoding] = params
+    let missing = MissingValues::new(&params.take_all("missing"));
+    // `missing` is listed again for the message about an unknown parameter.
+    let [collection, id, sheet, header, start, footer, between, quotes, decimal, dates, encoding, _] = params
         .only([
             "collection",
             "id",
@@ -106,6 +110,7 @@ fn choices(mut params: Params, headers: &HeaderMap) -> Result<(Option<String>, T
             "decimal",
             "dates",
             "encoding",
+            "missing",
         ])?;
     let encoding = choice("encoding", encoding, "a name such as windows-1250", |label| {
         Encoding::for_label_no_replacement(label.as_bytes())
@@ -133,6 +138,7 @@ fn choices(mut params: Params, headers: &HeaderMap) -> Result<(Option<String>, T
         // Many clients claim UTF-8 for any file.
         encoding: encoding.or(charset(headers).filter(|charset| *charset != UTF_8)),
         types: types.collect::<Result<_, _>>()?,
+        missing,
     };
     Ok((collection, choices))
 }

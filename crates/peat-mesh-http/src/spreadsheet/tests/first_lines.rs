@@ -2,7 +2,7 @@
 
 use serde_json::json;
 
-use super::{ImportedFile, TableChoices, read, read_with};
+use super::{ColumnType, ImportTable, ImportedFile, RowDocuments, TableChoices, read, read_with};
 
 fn lines(found: &ImportedFile) -> Vec<u64> {
     assert!(found.questions.is_empty() && found.errors.is_empty(), "{found:?}");
@@ -49,6 +49,77 @@ fn first_line_that_can_be_a_record_is_imported_with_a_note() {
             assert!(found.notes.contains("set start to 3"), "{file}: {found:?}");
         }
     }
+}
+
+#[test]
+fn first_row_without_numbers_is_imported_and_leaves_the_numbers_below_it() {
+    for (head, first) in [
+        ("x,y,z\nV,A,W", "V"),
+        ("x,y,z\n-,m,m", "-"),
+        ("x,y,z\n Grad ,Stück,", "Grad"),
+        ("x,y,z\ng/100ml Saft,Stück/m2,Stück", "g/100ml Saft"),
+        ("x,y,z\nmmH2O,V,Stück", "mmH2O"),
+        ("x,y,z\n#DIV/0!,#N/A,", "#DIV/0!"),
+        ("x,y,z\nSpannung,Strom,Leistung\nV,A,W", "Spannung"),
+    ] {
+        for header in [None, Some(1)] {
+            let file = format!("{head}\n1.5,2,3\n4,5,6\n7,8,9\n");
+            let found = read_with(&file, &TableChoices { header, ..TableChoices::default() }).unwrap();
+            assert_eq!(lines(&found), Vec::from_iter(2..=file.lines().count() as u64), "{file}");
+            let xs = found.xs().as_array().unwrap().clone();
+            assert_eq!((&xs[0], &xs[xs.len() - 3..]), (&json!(first), &[json!(1.5), json!(4), json!(7)][..]));
+            assert!(found.notes.contains("do not change the type"), "{file}: {found:?}");
+        }
+    }
+}
+
+#[test]
+fn rows_below_units_get_the_same_ids_as_without_them() {
+    let ids = |units: &str| {
+        let file = format!("at;on;x;y\n{units}14.03.2026 10:00;true;1,5;2\n15.03.2026 10:00;false;2,5;3\n");
+        let table = ImportTable::read(file.as_bytes(), &TableChoices::default(), None).unwrap();
+        Vec::from_iter(RowDocuments::new(&table).map(|(_, row)| row.unwrap().0))
+    };
+    assert_eq!(ids("Time;Switch;V;A\n")[1..], ids(""));
+}
+
+#[test]
+fn values_in_a_first_row_without_numbers_are_converted() {
+    let found = read("at,on,x\n14.03.2026,true,offline\n15.03.2026,false,2\n");
+    assert_eq!(found.documents[0].1, json!({"at": "2026-03-14", "on": true, "x": "offline"}));
+    assert_eq!(found.xs(), json!(["offline", 2]));
+}
+
+#[test]
+fn record_with_a_code_keeps_its_column_as_text() {
+    for head in [
+        "name,x,y\na,0123,",
+        "name,x,y\na,0123,kg",
+        "name,x,y\na,SW1A 1AA,n/a",
+        "name,x,y\na,A1,",
+        "name,x,y\na,12/b,",
+        "name,x,y\na,5 kg,",
+        "name,x,y\na,none,7",
+        "name,x,y\na,S,\nb,M,",
+    ] {
+        let found = read(&format!("{head}\nc,10115,1\nd,80331,2\ne,24103,3\n"));
+        assert!(found.xs().as_array().unwrap().iter().all(|x| x.is_string()), "{head}: {found:?}");
+    }
+    assert_eq!(read("id,x\n1,ABC\n2,10\n3,20\n").xs(), json!(["ABC", "10", "20"]));
+    assert_eq!(read("x,y\nV,A\n0123,1\n10115,2\n").xs(), json!(["V", "0123", "10115"]));
+}
+
+#[test]
+fn chosen_type_wins_over_a_first_row_without_numbers() {
+    let with = |kind, file| {
+        read_with(file, &TableChoices { types: vec![("x".to_owned(), kind)], ..TableChoices::default() })
+            .unwrap()
+    };
+    assert_eq!(with(ColumnType::Text, "x,y\nV,A\n1,2\n3,4\n").xs(), json!(["V", "1", "3"]));
+    let units = with(ColumnType::Number, "x,y\nV,A\n1,2\n3,4\n");
+    assert!(lines(&units) == [3, 4] && units.notes.contains("line 2 has units"), "{units:?}");
+    let record = with(ColumnType::Number, "name,x\nshirt,M\nshoe,42\nboot,44\n");
+    assert_eq!((record.xs(), record.errors[0].0), (json!([42, 44]), 2));
 }
 
 #[test]
