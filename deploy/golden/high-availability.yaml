@@ -360,6 +360,60 @@ data:
           ],
           "title": "Memory",
           "type": "timeseries"
+        },
+        {
+          "datasource": {
+            "type": "prometheus",
+            "uid": "${source}"
+          },
+          "fieldConfig": {
+            "defaults": {
+              "min": 0,
+              "unit": "percentunit"
+            }
+          },
+          "gridPos": {
+            "h": 8,
+            "w": 12,
+            "x": 0,
+            "y": 48
+          },
+          "targets": [
+            {
+              "expr": "peat_space_used_bytes{namespace=\"default\", pod=~\"peat-mesh-[0-9]+\"} / peat_space_max_bytes{namespace=\"default\", pod=~\"peat-mesh-[0-9]+\"} or peat_space_used_inodes{namespace=\"default\", pod=~\"peat-mesh-[0-9]+\"} / peat_space_max_inodes{namespace=\"default\", pod=~\"peat-mesh-[0-9]+\"}",
+              "legendFormat": "{{pod}}: {{resource}}",
+              "refId": "A"
+            }
+          ],
+          "title": "Space used",
+          "type": "timeseries"
+        },
+        {
+          "datasource": {
+            "type": "prometheus",
+            "uid": "${source}"
+          },
+          "fieldConfig": {
+            "defaults": {
+              "min": 0,
+              "unit": "s"
+            }
+          },
+          "gridPos": {
+            "h": 8,
+            "w": 12,
+            "x": 12,
+            "y": 48
+          },
+          "targets": [
+            {
+              "expr": "peat_space_full_in_seconds{namespace=\"default\", pod=~\"peat-mesh-[0-9]+\"} \u003c 30 * 86400",
+              "legendFormat": "{{pod}}: {{resource}}",
+              "refId": "A"
+            }
+          ],
+          "title": "Time until full, if within 30 days",
+          "type": "timeseries"
         }
       ],
       "refresh": "30s",
@@ -544,7 +598,7 @@ spec:
           for: 15m
           labels: {severity: warning}
           annotations:
-            summary: 'The {{ $labels.resource }} of {{ $labels.pod }} is filling up. `peat-mesh-node status` names the remedy.'
+            summary: '{{ $labels.pod }} is running out of space ({{ $labels.resource }}). `peat-mesh-node status` names the remedy.'
         - alert: PeatMeshDeviceOverShare
           expr: max by (namespace, device) (peat_fleet_over_share{namespace="default", pod=~"peat-mesh-[0-9]+"}) > 0
           for: 5m

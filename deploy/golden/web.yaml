@@ -465,7 +465,7 @@ spec:
           for: 15m
           labels: {severity: warning}
           annotations:
-            summary: 'The {{ $labels.resource }} of {{ $labels.pod }} is filling up. `peat-mesh-node status` names the remedy.'
+            summary: '{{ $labels.pod }} is running out of space ({{ $labels.resource }}). `peat-mesh-node status` names the remedy.'
         - alert: PeatMeshDeviceOverShare
           expr: max by (namespace, device) (peat_fleet_over_share{namespace="default", pod=~"peat-mesh-[0-9]+"}) > 0
           for: 5m

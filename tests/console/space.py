@@ -8,7 +8,7 @@ def space(browser: Browser) -> None:
     with node("hub", PEAT_STORE_MAX_BYTES="16MB") as hub:
         hub.call("PUT", "/collections/logs", {"history": "latest"})
         count = 0
-        while not hub.call("GET", "/space")["resources"][-1]["warning"]:
+        while not any(one["warning"] for one in hub.call("GET", "/space")["resources"] if one["name"] == "store"):
             count += 1
             hub.call("PUT", f"/documents/logs/{count}", {"text": "x" * 200_000})
         page = browser.open(f"{hub.url}/#token={hub.admin}")

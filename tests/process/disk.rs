@@ -142,19 +142,19 @@ fn node_with_a_full_disk_refuses_writes_and_recovers() {
 }
 
 #[track_caller]
-fn send(node: &Process, method: &str, path: &str, body: Option<Value>) -> Value {
+pub(crate) fn send(node: &Process, method: &str, path: &str, body: Option<Value>) -> Value {
     let (status, answer) = node.http().request(method, &format!("/api/v1/{path}"), body.as_ref()).unwrap();
     assert!(status < 300, "{path}: {answer}");
     answer
 }
 
 /// Returns a document of about this size that cannot be compressed much.
-fn padded(seed: u64, bytes: usize) -> Value {
+pub(crate) fn padded(seed: u64, bytes: usize) -> Value {
     json!({"pad": content(seed, bytes).iter().map(|byte| char::from(b'a' + byte % 26)).collect::<String>()})
 }
 
 /// Starts a node on a disk of its own; `None` if the test must be skipped.
-fn on_disk(setup: Setup, folder: &Path, size: &str) -> Option<Process> {
+pub(crate) fn on_disk(setup: Setup, folder: &Path, size: &str) -> Option<Process> {
     if let Err(reason) = can_have_a_disk(folder) {
         skip(&format!("cannot mount: {reason}"));
         return None;

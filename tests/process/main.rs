@@ -35,6 +35,8 @@ mod readers;
 mod ready;
 mod relay_proxy;
 mod small_files;
+#[cfg(target_os = "linux")]
+mod space;
 mod starting;
 mod stopping;
 mod sync;

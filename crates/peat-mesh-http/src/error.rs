@@ -10,8 +10,8 @@ use peat_mesh_core::limits;
 use peat_mesh_runtime::for_http::UploadError;
 use peat_mesh_runtime::{
     AheadError, BlobError, BlobHash, Denial, DocId, ExpressionError, GroupError, MemberError, MoveError,
-    NameError, ParseError, PatchError, QueryError, ReadError, RightsError, SignError, StoreError, TokenError,
-    Version, WriteError,
+    NameError, ParseError, PatchError, QueryError, ReadError, RightsError, SignError, SpaceResource,
+    StoreError, TokenError, Version, WriteError,
 };
 use serde::Serialize;
 use utoipa::ToSchema;
@@ -280,7 +280,9 @@ impl ApiError {
             Self::ContentType(_) => StatusCode::UNSUPPORTED_MEDIA_TYPE,
             Self::NotAWebSocket(_) => StatusCode::UPGRADE_REQUIRED,
             Self::Corrupt(_) => StatusCode::INTERNAL_SERVER_ERROR,
-            Self::Store(error) if error.is_full() => StatusCode::INSUFFICIENT_STORAGE,
+            Self::Store(error) if !SpaceResource::of_store_error(error).is_empty() => {
+                StatusCode::INSUFFICIENT_STORAGE
+            }
             Self::Store(_)
             | Self::Busy { .. }
             | Self::AwaitsApply

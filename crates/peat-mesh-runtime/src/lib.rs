@@ -11,6 +11,7 @@
 
 mod access;
 mod blobs;
+mod capacity;
 mod changes;
 mod collection;
 mod config;
@@ -65,6 +66,7 @@ pub use crate::blobs::api::{
     Blob, BlobCounts, BlobError, BlobHash, BlobHashError, BlobPage, BlobProvider, BlobReader, BlobRisk,
     BlobRisks, BlobState, Blobs, Content, FetchStep, Fetching, MissingBlob, Retention, UndeliveredBlobs,
 };
+pub use crate::capacity::{SpaceResource, SpaceUnit};
 pub use crate::changes::{
     Change, Changes, ChangesRequest, Cursor, CursorError, Live, LiveDocument, LiveEvent, LiveRequest,
 };
@@ -86,7 +88,7 @@ pub use crate::files::text::{TextError, decode_text};
 pub use crate::identity::{FormationSecret, Identity, RelayKeys, RelayKeysError};
 pub use crate::node::compaction::{Compaction, CompactionPhase, CompactionStatus};
 pub use crate::node::erasures::{DroppedWriteInfo, DroppedWrites};
-pub use crate::node::space::{CollectionSpace, ResourceSpace, SpaceResource, SpaceStatus};
+pub use crate::node::space::{CollectionSpace, ResourceSpace, SpaceStatus};
 pub use crate::node::take::TakeStatus;
 pub use crate::node::{
     AffectedEnrollment, ChosenDevice, ClockStatus, DeviceChoice, DeviceConnection, DeviceStatus,

@@ -164,7 +164,7 @@ pub(crate) struct Shared {
     pub(crate) changes: Arc<Publisher>,
     pub(crate) live: Arc<Dispatcher>,
     pub(crate) turns: Turns,
-    pub(crate) growth: Mutex<space::SpaceGrowth>,
+    pub(crate) space: space::SpaceMeter,
     pub(crate) retention: retention::RetentionState,
     /// Whether this node has caught up with a hub that sends all collections, at any time since its start.
     pub(crate) has_met_hub: AtomicBool,

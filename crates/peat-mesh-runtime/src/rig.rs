@@ -232,7 +232,7 @@ impl Rig {
             changes,
             live: Arc::default(),
             turns: Default::default(),
-            growth: Mutex::default(),
+            space: Default::default(),
             retention: Default::default(),
             has_met_hub: Default::default(),
             reads: Arc::default(),

@@ -94,4 +94,5 @@ mod view;
 pub use self::error::OpenError;
 pub use self::progress::StartupProgress;
 pub use self::redb::RedbStore;
+pub(crate) use self::redb::StoreFootprint;
 pub(crate) use self::space::disk_use;

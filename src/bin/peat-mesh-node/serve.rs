@@ -6,6 +6,8 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use peat_mesh::{Error, HttpListener, HttpServer, KeptPort, LogTail, Node, StartupProgress};
+use rustix::process::Signal;
+use tokio::signal::unix::{SignalKind, signal};
 use tokio::time::{Instant, sleep, sleep_until};
 use tracing::{error, info, warn};
 
@@ -41,6 +43,7 @@ pub(crate) async fn run(
         info!("Standard input is closed: shutting down");
         ExitCode::SUCCESS
     });
+    survive_large_files();
     let mut starter =
         NodeStarter { settings: &settings, strings, log, port: None, progress: StartupProgress::default() };
     let (mut node, mut server) = match starter.start().await {
@@ -100,6 +103,15 @@ pub(crate) async fn run(
             Ok(running) => running,
             Err(status) => return status,
         };
+    }
+}
+
+/// Makes a write beyond `ulimit -f` fail like one to a full disk. By default, the system kills the process instead, so a single large
+/// upload would be enough to stop the node.
+fn survive_large_files() {
+    // The handler stays in place when its stream is dropped.
+    if let Err(error) = signal(SignalKind::from_raw(Signal::XFSZ.as_raw())) {
+        warn!("Cannot catch SIGXFSZ, so a file that exceeds `ulimit -f` stops this node: {error}");
     }
 }
 

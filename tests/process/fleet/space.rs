@@ -1,7 +1,7 @@
 //! What an operator sees of a hub that fills up.
 
-use peat_mesh_testing::{Process, content};
-use serde_json::json;
+use peat_mesh_testing::{Process, content, until};
+use serde_json::{Value, json};
 
 use super::{ACKS, Fleet, command, put};
 use crate::latest::check;
@@ -34,6 +34,41 @@ fn hub_warns_before_its_store_refuses_a_write_and_names_the_collection() {
     );
     let public = metrics(&hub, "X-Forwarded-For: 192.0.2.7\r\n");
     assert!(public.contains("peat_collection_stored_bytes{collection=\"*\"}") && !public.contains("logs"));
+}
+
+#[test]
+fn leaf_warns_only_about_files_that_it_cannot_drop() {
+    let fleet = Fleet::new();
+    let hub = fleet.hub("hub").serve();
+    let van = fleet.invite("van", "--own photos", &[&hub]).set("PEAT_BLOB_MAX_BYTES", "2MB").listen();
+    van.until_ready();
+    let files = || {
+        let space = check(&van, "GET space", "", 200);
+        space["resources"].as_array().unwrap().iter().find(|it| it["name"] == "files").unwrap().clone()
+    };
+    let attach = |seed: u64| {
+        let answer = van.http().exchange("POST", "/api/v1/blobs", "", &content(seed, 40_000)).unwrap();
+        let hash = serde_json::from_slice::<Value>(&answer.body).unwrap()["hash"].take();
+        if answer.status < 300 {
+            put(&van, &format!("photos/van:{seed}"), &json!({"photo": {"$blob": hash, "size": 40_000}}));
+        }
+        answer.status < 300
+    };
+    assert!((0..40).all(attach));
+    until("the hub has all files", || files()["droppable_bytes"] == 40 * 40_960);
+    assert_eq!((&files()["bytes"], &files()["warning"]), (&json!(40 * 40_960), &Value::Null));
+
+    // Without its hub, the leaf drops nothing, so only the rest of its space is left for new files.
+    check(&van, "PUT network", r#"{"online":false}"#, 200);
+    let mut warning = Value::Null;
+    let rejected = (40..60).find(|seed| {
+        warning = files()["warning"].take();
+        !attach(*seed)
+    });
+    assert!(
+        rejected.is_some() && warning.to_string().contains("deliver its files"),
+        "{rejected:?} {warning}"
+    );
 }
 
 fn hex(seed: u64) -> String {

@@ -5,8 +5,9 @@ import { call, documentLink } from "./api.js";
 import { conflictPages } from "./conflicts.js";
 import { fleetLink, fleetPath } from "./filters.js";
 import { usePoll } from "./hooks.js";
-import { Command, Meter, Problem, count, size, span } from "./parts.js";
+import { Command, Meter, Problem, count, span } from "./parts.js";
 import { risks } from "./risks.js";
+import { amounts } from "./space.js";
 import { DeviceName, DeviceState, STATES, State, Warnings, ago, stateCount, stateDetail, warningName } from "./states.js";
 
 /**
@@ -98,7 +99,7 @@ function Conflicts({ conflicts, error }) {
 
 /** @param {{ resources: Resource[], low: number }} properties `low` counts the devices that are low on space. */
 const Space = ({ resources, low }) => html`<${Card} title="Space" number=${low + resources.filter(one => one.warning).length} link="#/node" more="Space of this hub">
-  <dl>${resources.map(one => html`<dt>${one.name}</dt><dd class=${one.warning ? "behind" : ""}><${Meter} label=${`Used ${one.name}`} used=${one} /> ${size(one.bytes)} of ${size(one.bytes_max)}
+  <dl>${resources.map(one => html`<dt>${one.name}</dt><dd class=${one.warning ? "behind" : ""}><${Meter} label=${`Used ${one.name}`} used=${one} /> ${amounts(one)}
     ${one.warning && one.full_in_secs !== null && `, full in ${span(one.full_in_secs)}`}</dd>`)}</dl>
   <p><a href=${fleetLink({ order: "-used_percent" })}>${low > 0 ? `${subject(low, "device is", "devices are")} low on space` : "Space of the devices"}</a></p><//>`;
 

@@ -1,7 +1,7 @@
 //! The route and the metrics that say how full this node is.
 
 use axum::Json;
-use peat_mesh_runtime::{CollectionSpace, ResourceSpace, SpaceStatus};
+use peat_mesh_runtime::{CollectionSpace, ResourceSpace, SpaceStatus, SpaceUnit};
 use prometheus_client::encoding::EncodeLabelSet;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
@@ -27,13 +27,19 @@ pub(crate) struct NodeSpace {
 
 #[derive(Serialize, ToSchema)]
 struct ListedResource {
-    /// `memory`, `disk`, or with `PEAT_STORE_MAX_BYTES` also `store`.
+    /// `memory`, `disk`, `store`, `files`, `files_disk`, `folder`, `inodes` or `file_size`. Only the limits that apply to this node are
+    /// listed, and later versions can add others.
     name: &'static str,
+    /// What `bytes` and `bytes_max` count: `bytes`, or `inodes` for the resource of that name.
+    unit: &'static str,
     /// What this node uses.
     bytes: u64,
     /// The most that it can use.
     bytes_max: u64,
-    /// About when the rest is used up. Null if the data does not grow, and for 20 minutes after the start.
+    /// The part of `bytes` that causes no warning, because this leaf drops these files when it needs their space.
+    droppable_bytes: u64,
+    /// About when the rest is used up. Null if the data does not grow, if expiry will stop its growth in time, and for 20 minutes after
+    /// the start.
     full_in_secs: Option<u64>,
     /// Why an operator should act now, and the remedy.
     warning: Option<String>,
@@ -57,7 +63,7 @@ struct CollectionLabel {
     collection: String,
 }
 
-/// Reports how full the memory and the disk of this node are, and the size of each collection.
+/// Reports how close this node is to each limit of its memory and its disk, and the size of each collection.
 #[utoipa::path(
     get, path = "/api/v1/space", tag = "Status", operation_id = "get_space",
     responses((status = 200, description = "The use of space", body = NodeSpace)),
@@ -65,10 +71,12 @@ struct CollectionLabel {
 pub(crate) async fn read(Caller(node): Caller, params: Params) -> Result<Json<NodeSpace>, ApiError> {
     let [] = params.only([])?;
     let space = node.space().await?;
-    let resource = |ResourceSpace { resource, bytes, bytes_max, full_in, warning, .. }| {
-        let full_in_secs = full_in.map(|time| time.as_secs());
-        ListedResource { name: resource.as_str(), bytes, bytes_max, full_in_secs, warning }
-    };
+    let resource =
+        |ResourceSpace { resource, bytes, bytes_max, droppable_bytes, full_in, warning, .. }| {
+            let full_in_secs = full_in.map(|time| time.as_secs());
+            let (name, unit) = (resource.as_str(), resource.unit().as_str());
+            ListedResource { name, unit, bytes, bytes_max, droppable_bytes, full_in_secs, warning }
+        };
     let collection =
         |CollectionSpace { name, documents, bytes, .. }| CollectionSize { name, documents, bytes };
     Ok(Json(NodeSpace {
@@ -80,9 +88,15 @@ pub(crate) async fn read(Caller(node): Caller, params: Params) -> Result<Json<No
 /// Adds the metrics. Unless `is_trusted`, they name no collection.
 pub(super) fn register(space: &SpaceStatus, is_trusted: bool, registry: &mut Registry) {
     let gauge = |number: u64| i64::try_from(number).unwrap_or(i64::MAX);
-    let [used, max, full_in, warned]: [Family<ResourceLabel, Gauge>; 4] = Default::default();
+    let [used, max, used_inodes, max_inodes, full_in, warned]: [Family<ResourceLabel, Gauge>; 6] =
+        Default::default();
     for one in &space.resources {
         let label = ResourceLabel { resource: one.resource.as_str() };
+        let (used, max) = if one.resource.unit() == SpaceUnit::Inodes {
+            (&used_inodes, &max_inodes)
+        } else {
+            (&used, &max)
+        };
         used.get_or_create(&label).set(gauge(one.bytes));
         max.get_or_create(&label).set(gauge(one.bytes_max));
         warned.get_or_create(&label).set(one.warning.is_some().into());
@@ -90,6 +104,8 @@ pub(super) fn register(space: &SpaceStatus, is_trusted: bool, registry: &mut Reg
     }
     registry.register_with_unit("space_used", "Memory or disk space that this node uses", Unit::Bytes, used);
     registry.register_with_unit("space_max", "Most memory or disk space that it can use", Unit::Bytes, max);
+    registry.register("space_used_inodes", "Inodes that this node uses", used_inodes);
+    registry.register("space_max_inodes", "Most inodes that it can use", max_inodes);
     registry.register_with_unit(
         "space_full_in",
         "Time until growing data has used it up",

@@ -274,7 +274,8 @@ pub enum BlobError {
     },
     /// The disk is full.
     #[error(
-        "no space left for blobs: the last {} MiB of the disk are reserved for documents; delete blobs, or free some space",
+        "no space left for blobs: the last {} MiB of the disk are reserved for documents; delete blobs, or free some space. \
+         If the disk has space left, it has run out of inodes",
         reserve_bytes / (1024 * 1024)
     )]
     Full {

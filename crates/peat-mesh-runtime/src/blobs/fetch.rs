@@ -48,6 +48,7 @@ use super::providers::{ProviderConnections, Providers};
 use super::sending::RunningResponses;
 use super::stored::{PINNED, StoredBlobs, WANTED, tag};
 use super::throttle::Throttle;
+use crate::capacity::SpaceResource;
 use crate::sleep::SleepHandle;
 
 /// With this many running and waiting fetches, a write cannot start another one.
@@ -149,9 +150,8 @@ impl Fetcher {
         match self.try_copy(hash, order).await {
             Ok(state) => state,
             Err(BlobError::NotFound { .. } | BlobError::Interrupted { .. }) => CopyState::NotFound,
-            Err(BlobError::Full { .. } | BlobError::Quota { .. } | BlobError::OverShare) => {
-                CopyState::NoSpace
-            }
+            Err(BlobError::OverShare) => CopyState::NoSpace,
+            Err(error) if !SpaceResource::of_blob_error(&error).is_empty() => CopyState::NoSpace,
             Err(_) => CopyState::Failed,
         }
     }

@@ -11,7 +11,7 @@ use tokio::sync::Notify;
 use crate::blobs::api::{BlobCounts, BlobError, BlobHash};
 
 /// Disk space that blobs leave free, in bytes.
-const RESERVE_BYTES: u64 = 32 * 1024 * 1024;
+pub(super) const RESERVE_BYTES: u64 = 32 * 1024 * 1024;
 /// Free disk space is checked again after this many bytes of a transfer.
 pub(super) const LOOK_EVERY_BYTES: u64 = 1024 * 1024;
 /// Most changes that wait for [`Quota::take_changes`].
@@ -159,6 +159,11 @@ impl Quota {
         on_disk.max(
             taken.bytes.saturating_add(taken.reserved).saturating_add(in_blocks(bytes)).saturating_sub(max),
         )
+    }
+
+    /// Returns the space that the stored blobs take in whole blocks, in bytes.
+    pub(super) fn taken_bytes(&self) -> u64 {
+        self.taken().bytes
     }
 
     /// Returns the space that unfinished uploads have reserved, in bytes.

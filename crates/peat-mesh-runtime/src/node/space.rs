@@ -1,23 +1,30 @@
-//! How full the memory and the disk of a node are, and what fills them.
+//! How full a node is, and what fills it.
+//!
+//! For each [`SpaceResource`], `reading` measures the use and the limit, `growth` estimates when the rest is used up, and `warning`
+//! decides whether an operator must act.
 
 mod growth;
+mod reading;
 #[cfg(test)]
 mod tests;
+mod volume;
 mod warning;
 
-use std::cmp::Reverse;
 use std::collections::BTreeMap;
-use std::sync::{MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::{Duration, Instant};
 
-use peat_mesh_core::id::collection_of;
-use peat_mesh_core::store::StoreSizes;
 use tracing::warn;
 
-pub(crate) use self::growth::SpaceGrowth;
-use self::growth::{SAMPLE_EVERY, StoredAmounts};
-use super::{Node, process_memory};
+use self::growth::{SAMPLE_EVERY, SpaceGrowth};
+use self::reading::SpaceReading;
+use self::volume::Volume;
+use super::Node;
+use super::process_memory::MemoryUse;
+use crate::blobs::BlobFootprint;
+use crate::capacity::SpaceResource;
 use crate::error::ReadError;
+use crate::store::RedbStore;
 
 /// Shortest time between two log lines about one resource.
 const LOG_EVERY: Duration = Duration::from_secs(6 * 60 * 60);
@@ -32,31 +39,7 @@ pub struct SpaceStatus {
     pub collections: Vec<CollectionSpace>,
 }
 
-/// Something that the documents of a node can use up.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-#[non_exhaustive]
-pub enum SpaceResource {
-    /// The memory of the process, up to the limit of its container or systemd unit, or to what the machine has left.
-    Memory,
-    /// Documents and blobs, up to what their disk has left.
-    Disk,
-    /// The store of the documents, up to the size at which its configured limit refuses writes.
-    Store,
-}
-
-impl SpaceResource {
-    /// Returns the name in the HTTP API and in metrics.
-    #[must_use]
-    pub fn as_str(self) -> &'static str {
-        match self {
-            Self::Memory => "memory",
-            Self::Disk => "disk",
-            Self::Store => "store",
-        }
-    }
-}
-
-/// What a node uses of one resource.
+/// What a node uses of one resource. The amounts are in the [unit](SpaceResource::unit) of the resource, which is not always bytes.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct ResourceSpace {
@@ -66,7 +49,10 @@ pub struct ResourceSpace {
     pub bytes: u64,
     /// The most that it can use.
     pub bytes_max: u64,
-    /// About when the rest is used up if the data keeps growing. `None` if the data does not grow, and for 20 minutes after the start.
+    /// The part of `bytes` that causes no warning, because this leaf drops these files when it needs their space.
+    pub droppable_bytes: u64,
+    /// About when the rest is used up if the data keeps growing. `None` if the data does not grow, if expiry will stop its growth in
+    /// time, and for 20 minutes after the start.
     pub full_in: Option<Duration>,
     /// Why an operator should act now, and the remedy.
     pub warning: Option<String>,
@@ -84,70 +70,41 @@ pub struct CollectionSpace {
     pub bytes: u64,
 }
 
-/// What the store and the system say at one moment.
+/// What a node needs to measure its space.
 #[derive(Debug, Default)]
-struct SpaceReading {
-    sizes: StoreSizes,
-    blobs_bytes: u64,
-    /// The used bytes, and the most.
-    memory: Option<(u64, u64)>,
+pub(crate) struct SpaceMeter {
+    /// Weak, so that the folder can be opened again after a shutdown.
+    database: Weak<RedbStore>,
+    growth: Mutex<SpaceGrowth>,
 }
 
-impl SpaceReading {
-    fn new(sizes: StoreSizes, blobs_bytes: u64) -> Self {
-        let memory = process_memory::used_bytes().and_then(|bytes| {
-            let of_machine = process_memory::available_bytes().map(|left| bytes + left);
-            Some((bytes, of_machine.into_iter().chain(process_memory::limit_bytes()).min()?))
+impl SpaceMeter {
+    pub(crate) fn new(database: &Arc<RedbStore>) -> Self {
+        Self { database: Arc::downgrade(database), growth: Mutex::default() }
+    }
+}
+
+impl SpaceStatus {
+    fn new(reading: &SpaceReading, growth: &SpaceGrowth) -> Self {
+        let collections = reading.collections();
+        let resources = SpaceResource::ALL.iter().filter_map(|&resource| {
+            let gauge = reading.gauge(resource)?;
+            let full_in = growth.time_for(gauge.costs, gauge.left());
+            Some(ResourceSpace {
+                resource,
+                bytes: gauge.used,
+                bytes_max: gauge.max,
+                droppable_bytes: gauge.droppable,
+                full_in,
+                warning: warning::of(resource, &gauge, full_in, (reading, &collections)),
+            })
         });
-        Self { sizes, blobs_bytes, memory }
-    }
-
-    fn amounts(&self) -> StoredAmounts {
-        let sum = |all: &[(String, u64)]| all.iter().map(|(_, number)| number).sum();
-        StoredAmounts {
-            documents_count: sum(&self.sizes.counts),
-            documents_bytes: sum(&self.sizes.keyspaces),
-            blobs_bytes: self.blobs_bytes,
-        }
-    }
-
-    fn collections(&self) -> Vec<CollectionSpace> {
-        let mut all = BTreeMap::<&str, CollectionSpace>::new();
-        for (keyspace, count) in &self.sizes.counts {
-            all.entry(collection_of(keyspace)).or_default().documents += count;
-        }
-        for (keyspace, bytes) in &self.sizes.keyspaces {
-            all.entry(collection_of(keyspace)).or_default().bytes += bytes;
-        }
-        all.retain(|name, _| !name.starts_with('_'));
-        let mut all =
-            Vec::from_iter(all.into_iter().map(|(name, it)| CollectionSpace { name: name.to_owned(), ..it }));
-        all.sort_by_key(|collection| Reverse(collection.bytes));
-        all
-    }
-
-    fn status(&self, growth: &SpaceGrowth) -> SpaceStatus {
-        let (collections, own_bytes) = (self.collections(), self.sizes.bytes + self.blobs_bytes);
-        let limits = [
-            (SpaceResource::Memory, self.memory),
-            (
-                SpaceResource::Disk,
-                self.sizes.free_bytes.map(|free| (own_bytes, own_bytes.saturating_add(free))),
-            ),
-            (SpaceResource::Store, self.sizes.bytes_max.map(|max| (self.sizes.bytes, max))),
-        ];
-        let resources = limits.into_iter().filter_map(|(resource, limit)| {
-            let (bytes, bytes_max) = limit?;
-            let full_in = growth.time_for(resource, bytes_max.saturating_sub(bytes));
-            let space = ResourceSpace { resource, bytes, bytes_max, full_in, warning: None };
-            Some(ResourceSpace { warning: warning::of(&space, &collections, self.amounts()), ..space })
-        });
-        SpaceStatus { resources: resources.collect(), collections }
+        Self { resources: resources.collect(), collections }
     }
 }
 
 impl Node {
-    /// Returns how full the memory and the disk of this node are, when they will be full, and the size of each collection. This reads
+    /// Returns how close this node is to each of its limits, when it will reach them, and the size of each collection. This reads
     /// no document.
     ///
     /// # Errors
@@ -155,16 +112,37 @@ impl Node {
     pub async fn space(&self) -> Result<SpaceStatus, ReadError> {
         self.check_admin()?;
         let reading = self.read_space(false).await?;
-        Ok(reading.status(&self.growth()))
+        Ok(SpaceStatus::new(&reading, &self.growth()))
     }
 
     async fn read_space(&self, may_lag: bool) -> Result<SpaceReading, ReadError> {
-        let blobs_bytes = self.blobs().counts().bytes;
-        self.read(move |store| Ok(SpaceReading::new(store.sizes(may_lag)?, blobs_bytes))).await
+        let mut blobs = match &self.shared.blob_store {
+            Some(store) => store.footprint().await,
+            None => BlobFootprint::default(),
+        };
+        let ttls_ms = self.shared.changes.ttls().into_iter().collect();
+        let database = Weak::clone(&self.shared.space.database);
+        self.read(move |store| {
+            let sizes = store.sizes(may_lag)?;
+            let footprint = database.upgrade().map(|database| database.footprint(&blobs.folder));
+            let store = footprint.transpose()?.unwrap_or_default();
+            blobs.measure_files();
+            let (store_volume, blob_volume) = (Volume::of(&store.path), Volume::of(&blobs.folder));
+            Ok(SpaceReading {
+                sizes,
+                store,
+                blobs,
+                ttls_ms,
+                store_volume,
+                blob_volume,
+                memory: MemoryUse::read(),
+            })
+        })
+        .await
     }
 
     fn growth(&self) -> MutexGuard<'_, SpaceGrowth> {
-        self.shared.growth.lock().unwrap_or_else(PoisonError::into_inner)
+        self.shared.space.growth.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Measures the growth, and logs the warnings. Ends when the node stops.
@@ -173,9 +151,9 @@ impl Node {
         while self.shared.stopping.run_until_cancelled(tokio::time::sleep(SAMPLE_EVERY)).await.is_some() {
             // `/ready` reports a store that cannot be read.
             let Ok(reading) = self.read_space(true).await else { continue };
-            self.growth().add(reading.amounts());
+            self.growth().add(&reading);
             logged.retain(|_, at| at.elapsed() < LOG_EVERY);
-            let status = reading.status(&self.growth());
+            let status = SpaceStatus::new(&reading, &self.growth());
             for ResourceSpace { resource, warning, .. } in status.resources {
                 if let Some(warning) = warning.filter(|_| !logged.contains_key(&resource)) {
                     warn!("Running out of space: {warning}");

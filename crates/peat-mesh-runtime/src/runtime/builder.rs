@@ -389,7 +389,8 @@ impl NodeBuilder {
     }
 
     /// Limits the whole data folder during a compaction, which copies the documents, in bytes. A compaction that needs more fails as on
-    /// a full disk. For a limit that the file system does not report, such as that of an `emptyDir`. Default: no limit.
+    /// a full disk. For a limit that the file system does not report, such as that of an `emptyDir`. [`Node::space`] warns before the
+    /// folder reaches it. Default: no limit.
     pub fn compaction_bytes_max(mut self, bytes: u64) -> Self {
         self.config.compaction_bytes_max = Some(bytes);
         self

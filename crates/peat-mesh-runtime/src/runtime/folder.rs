@@ -1,6 +1,6 @@
 //! Creates the data folder, and checks that this process can write to it.
 
-use std::io;
+use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 
 use tracing::info;
@@ -45,6 +45,9 @@ fn make(path: &Path) -> io::Result<()> {
     private::create_folder(path)?;
     // An existing folder may be read-only.
     let probe = path.join(".peat-writable");
-    std::fs::write(&probe, b"")?;
-    std::fs::remove_file(&probe)
+    match std::fs::write(&probe, b"") {
+        // The folder is writable, but out of inodes. The node must start, so that it can serve reads and delete files.
+        Err(error) if matches!(error.kind(), ErrorKind::StorageFull | ErrorKind::QuotaExceeded) => Ok(()),
+        written => written.and_then(|()| std::fs::remove_file(&probe)),
+    }
 }

@@ -28,6 +28,7 @@ use crate::identity::Identity;
 use crate::node::compaction::CompactionHandle;
 use crate::node::names::KnownNames;
 use crate::node::publisher::Publisher;
+use crate::node::space::SpaceMeter;
 use crate::node::usage::UsageCounter;
 use crate::node::{ApplyGate, KnownRules, MemberHandle, Node, Running, Shared, StoredMembers};
 use crate::store::StartupProgress;
@@ -144,7 +145,7 @@ pub(super) async fn start(
         changes,
         live: Arc::default(),
         turns: Default::default(),
-        growth: Mutex::default(),
+        space: SpaceMeter::new(&database),
         retention: Default::default(),
         has_met_hub: Default::default(),
         reads: Arc::default(),

@@ -120,9 +120,9 @@ pub enum OpenError {
     },
 }
 
-/// Returns whether an I/O error means that the disk is full.
+/// Returns whether an I/O error means that the disk is full, or has no more space for this file.
 pub(super) fn is_full(error: &io::Error) -> bool {
-    matches!(error.kind(), ErrorKind::StorageFull | ErrorKind::QuotaExceeded)
+    matches!(error.kind(), ErrorKind::StorageFull | ErrorKind::QuotaExceeded | ErrorKind::FileTooLarge)
 }
 
 impl OpenError {

@@ -11,6 +11,7 @@ mod copy_space;
 mod expiries;
 mod fingerprints;
 mod fold;
+mod footprint;
 mod full_disk;
 mod health;
 mod limit;
@@ -43,6 +44,7 @@ use peat_mesh_core::store::{
     StoredDocument, StoredPage, StoredPlain, StoredRow,
 };
 
+pub(crate) use self::footprint::StoreFootprint;
 use self::health::corrupt;
 use super::checked_file;
 use super::durable::Durable;
@@ -76,6 +78,7 @@ pub struct RedbStore {
     reserve: Reserve,
     full_disk: full_disk::FullDisk,
     copy_limit: Option<copy_space::FolderLimit>,
+    index_growth: footprint::IndexGrowth,
     replaced: Mutex<ReplacedFile>,
     limit: Option<limit::SizeLimit>,
     /// Other threads than the writer hold this while they write, so that the copy misses nothing.
@@ -138,6 +141,7 @@ impl RedbStore {
             reserve: Reserve::new(folder),
             full_disk,
             copy_limit: None,
+            index_growth: Default::default(),
             replaced: Mutex::default(),
             limit,
             shrinking,

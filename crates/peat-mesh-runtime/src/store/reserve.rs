@@ -170,8 +170,10 @@ impl ReserveTurn<'_> {
             reserve.file().and_then(|file| space::punch_hole(&file, RESERVE_BYTES..2 * RESERVE_BYTES)).is_ok()
         };
         match reserve.grow(reserve.kept_bytes(purpose, disk)) {
-            // The free space of the disk does not show a quota, so no pages would be given back either.
-            Err(cause) if cause.kind() == io::ErrorKind::QuotaExceeded => Ok(()),
+            // The free space of the disk does not show these limits, so no pages would be given back either.
+            Err(cause) if matches!(cause.kind(), ErrorKind::QuotaExceeded | ErrorKind::FileTooLarge) => {
+                Ok(())
+            }
             Err(cause) if error::is_full(&cause) && has_holes() => Err(cause),
             _ => Ok(()),
         }

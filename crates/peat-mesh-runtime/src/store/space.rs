@@ -38,12 +38,17 @@ pub(crate) fn disk_use(path: &Path) -> SpaceUse {
 
 /// Returns the space that a file or a whole folder takes, as `du` counts it. Leaves out what cannot be read.
 pub(super) fn taken_bytes(path: &Path) -> u64 {
+    taken_bytes_without(path, Path::new(""))
+}
+
+/// Works like [`taken_bytes`], but leaves out the content of the folder `skipped`.
+pub(super) fn taken_bytes_without(path: &Path, skipped: &Path) -> u64 {
     let mut bytes = 0;
     let mut paths = vec![path.to_owned()];
     while let Some(path) = paths.pop() {
         let Ok(found) = fs::symlink_metadata(&path) else { continue };
         bytes += found.blocks() * 512;
-        if found.is_dir() {
+        if found.is_dir() && path != skipped {
             paths.extend(fs::read_dir(&path).into_iter().flatten().flatten().map(|entry| entry.path()));
         }
     }

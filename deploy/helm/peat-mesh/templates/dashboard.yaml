@@ -15,6 +15,8 @@
   (list "Blobs received" "Bps" "{{pod}}" "rate(peat_blob_received_bytes_total{PODS}[$__rate_interval])")
   (list "Corrupt blobs" "none" "{{pod}}" "peat_blob_corrupt{PODS}")
   (list "Memory" "bytes" "{{pod}}" "process_resident_memory_bytes{PODS}")
+  (list "Space used" "percentunit" "{{pod}}: {{resource}}" "peat_space_used_bytes{PODS} / peat_space_max_bytes{PODS} or peat_space_used_inodes{PODS} / peat_space_max_inodes{PODS}")
+  (list "Time until full, if within 30 days" "s" "{{pod}}: {{resource}}" "peat_space_full_in_seconds{PODS} < 30 * 86400")
 }}
 {{- $source := dict "type" "prometheus" "uid" "${source}" }}
 {{- $panels := list }}

@@ -15,6 +15,18 @@ fn size(value: &Value, name: &str) -> String {
     DecimalBytes(value[name].as_u64().unwrap_or_default()).to_string()
 }
 
+/// Says how much of a resource is in use. Nodes up to version 0.6 name no unit, and count only bytes.
+fn amounts(resource: &Value) -> String {
+    if resource["unit"].as_str().is_some_and(|unit| unit != "bytes") {
+        return format!("{} of {}", resource["bytes"], resource["bytes_max"]);
+    }
+    let used = format!("{} of {}", size(resource, "bytes"), size(resource, "bytes_max"));
+    match resource["droppable_bytes"].as_u64() {
+        Some(1..) => format!("{used}, of which {} can be dropped", size(resource, "droppable_bytes")),
+        _ => used,
+    }
+}
+
 /// Prints the answer of `/space`.
 pub(super) fn print_all(space: &Value) -> Result<(), ClientError> {
     let mut table = PrintedTable::new(["collection", "documents", "size"], Format::Table);
@@ -35,12 +47,7 @@ pub(super) fn print_all(space: &Value) -> Result<(), ClientError> {
         let full_in = one["full_in_secs"].as_u64().map(rounded_down);
         let full_in =
             full_in.map(|time| format!(", full in about {}", HumanDuration(time))).unwrap_or_default();
-        screen += &format!(
-            "{gap}{}: {} of {}{full_in}\n",
-            text(one, "name"),
-            size(one, "bytes"),
-            size(one, "bytes_max")
-        );
+        screen += &format!("{gap}{}: {}{full_in}\n", text(one, "name"), amounts(one));
     }
     for warning in list(space, "resources").filter_map(|one| one["warning"].as_str()) {
         screen += &format!("\nRunning out of space: {warning}\n");
@@ -60,6 +67,19 @@ fn rounded_down(secs: u64) -> Duration {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn amounts_are_in_the_unit_of_their_resource() {
+        let resources = [
+            json!({"bytes": 2_000, "bytes_max": 65_536}),
+            json!({"unit": "inodes", "bytes": 2_000, "bytes_max": 65_536}),
+            json!({"unit": "bytes", "bytes": 900, "bytes_max": 990, "droppable_bytes": 800}),
+        ];
+        assert_eq!(
+            resources.each_ref().map(amounts),
+            ["2.00 kB of 65.54 kB", "2000 of 65536", "900 B of 990 B, of which 800 B can be dropped"]
+        );
+    }
 
     #[test]
     fn time_until_full_is_that_of_the_warning() {

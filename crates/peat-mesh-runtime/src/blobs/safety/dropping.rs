@@ -124,6 +124,16 @@ impl BlobSafety {
             .is_ok_and(|views| views.is_ok())
     }
 
+    /// Returns whether this leaf has a hub whose word allows it to drop blobs.
+    pub(in crate::blobs) fn can_drop(&self) -> bool {
+        let views = self.views();
+        // The hub does not know the references in documents that wait here, and keeps only the blobs that this leaf has sent.
+        hub(&views).is_some()
+            && views
+                .iter()
+                .all(|view| !view.warnings.has(LeafWarning::OverShare) && view.lost_settings.is_empty())
+    }
+
     /// Drops blobs until a need can be met. Returns whether it can.
     async fn free(&self, need: SpaceNeed, cause: DropCause, denied: &mut Option<DeniedBlobs>) -> bool {
         if let Some((room, (hub, _))) = self.fetcher.stored.room.get().zip(hub(&self.views())) {
@@ -132,12 +142,7 @@ impl BlobSafety {
         let space = &self.fetcher.stored.space;
         let lacking = space.lacking_bytes(need);
         let Some((hub, conn)) = hub(&self.views()).filter(|_| lacking > 0) else { return lacking == 0 };
-        // The hub does not know the references in documents that wait here, and keeps only the blobs that this leaf has sent.
-        if self
-            .views()
-            .iter()
-            .any(|view| view.warnings.has(LeafWarning::OverShare) || !view.lost_settings.is_empty())
-        {
+        if !self.can_drop() {
             return false;
         }
         denied.take_if(|denied| denied.conn != conn || denied.since.elapsed() >= DENIED_FOR);

@@ -149,6 +149,12 @@ impl RecentRows {
         Ok(left.len().min(count_max))
     }
 
+    /// Returns how many added rows are not in the table yet.
+    pub(in crate::store) fn waiting_count(&self) -> usize {
+        let changes = self.lists.iter().flatten().chain(&self.moving[self.moved_count..]);
+        changes.filter(|(_, is_added)| *is_added).count()
+    }
+
     /// Returns the number of the next entry in the journal.
     pub(in crate::store) fn journal_end(&self) -> u64 {
         self.next

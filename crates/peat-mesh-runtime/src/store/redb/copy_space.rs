@@ -21,8 +21,8 @@ const SMALL_ROW_BYTES_MAX: u64 = 1024;
 /// The most space that a folder may take during a copy. Its file system does not report this limit.
 #[derive(Debug)]
 pub(super) struct FolderLimit {
-    folder: PathBuf,
-    bytes_max: u64,
+    pub(super) folder: PathBuf,
+    pub(super) bytes_max: u64,
 }
 
 /// The sizes of all tables together, in bytes.
@@ -62,7 +62,7 @@ impl RedbStore {
     }
 
     /// Returns the free space of the disk that commits do not need.
-    fn disk_room_bytes(&self) -> u64 {
+    pub(super) fn disk_room_bytes(&self) -> u64 {
         let disk = DiskSpace::of(&self.path);
         let spare_bytes = taken_bytes(&self.path).clamp(SPARE_BYTES_MIN, SPARE_BYTES_MAX);
         disk.free_bytes.saturating_sub(spare_bytes.min(disk.bytes / SPARE_PARTS))

@@ -42,6 +42,7 @@ impl RedbStore {
             opened.older_bytes_max.store(bytes_max, Ordering::Relaxed);
             opened.remove(removals, may_log)
         })
+        .inspect(|()| self.index_growth.add(removals.iter().map(|removal| (&removal.doc, &removal.index))))
     }
 
     /// Calls `attempt`, and again if its writes lack space that older changes have taken.

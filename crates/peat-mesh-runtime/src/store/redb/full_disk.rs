@@ -133,6 +133,7 @@ impl RedbStore {
         self.write_for(&|| format!("commit {} documents", writes.len()), need, &|opened, spare_bytes| {
             opened.commit(writes, may_log(opened, need, spare_bytes))
         })
+        .inspect(|()| self.index_growth.add(writes.iter().map(|write| (&write.doc, &write.index))))
     }
 
     /// Calls `work`, which changes this many rows, and gets whether the log may take that.
