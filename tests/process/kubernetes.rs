@@ -9,6 +9,8 @@ use peat_mesh_testing::cluster::{Cluster, slice};
 use peat_mesh_testing::{Process, Setup, is_root, skip};
 use serde_json::Value;
 
+use crate::absent_peers::{following, succeed, verdict};
+
 /// Puts the service account files where every pod has them, visible only to the node. Then starts the node.
 const POD: &str = "mount -t tmpfs tmpfs /var/run && folder=/var/run/secrets/kubernetes.io/serviceaccount && \
                    mkdir -p $folder && cp \"$0\"/* $folder/ && exec \"$@\"";
@@ -100,5 +102,39 @@ async fn pod_without_permission_serves_but_is_not_ready() {
         assert_eq!(node.put("c/x", &serde_json::json!({"n": 1})).0, 201);
         let log = node.stop().out;
         assert_eq!(log.matches("not allowed to watch").count(), 1, "{log}");
+    });
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "extended: needs root"]
+async fn last_pod_works_alone_after_a_restart_during_which_the_others_were_removed() {
+    let cluster = Cluster::start().await;
+    if let Err(reason) = can_be_a_pod(cluster.account()) {
+        skip(&format!("cannot mount: {reason}"));
+        return;
+    }
+    let (folder, names) = (tempfile::tempdir().unwrap(), ["peat-mesh-0", "peat-mesh-1", "peat-mesh-2"]);
+    let setups = names.map(|name| pod(name, &cluster, &folder.path().join(name)));
+    tokio::task::block_in_place(|| {
+        let [zero, one, two] = setups.each_ref().map(Setup::serve);
+        // Like a pod that terminates, the third one is not listed, and dials the others.
+        for node in [&zero, &one] {
+            cluster.put(slice(&node.name, &[(&node.name, "127.0.0.1")], node.quic().port()));
+        }
+        assert_eq!(zero.put("reports/today", &serde_json::json!({})).0, 201);
+        zero.until_answer("/api/v1/sync", |sync| sync["in_sync"] == true && sync["connected"] == 2);
+        for node in [zero, one, two] {
+            node.stop();
+        }
+        cluster.delete(names[1]);
+
+        let zero = setups[0].serve();
+        zero.until_ready();
+        assert_eq!(verdict(&zero), (200, vec![]));
+        assert_eq!(zero.get("/api/v1/sync").1["summary"], "no peer is known");
+        let printed = succeed(&zero, &["backup", folder.path().join("backup.tar").to_str().unwrap()]).all();
+        assert!(!printed.contains("caught up"), "{printed}");
+        assert_eq!(zero.get("/api/v1/collections/reports/sync").1["complete"], true);
+        drop(following(&zero, Setup::empty(), folder.path()));
     });
 }

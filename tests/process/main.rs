@@ -3,6 +3,7 @@
 #![cfg(feature = "node")]
 #![allow(unreachable_pub, clippy::unwrap_used)]
 
+mod absent_peers;
 mod access;
 mod bulk;
 mod child;

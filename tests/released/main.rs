@@ -6,6 +6,7 @@
 #![cfg(feature = "node")]
 #![allow(unreachable_pub, dead_code, clippy::unwrap_used)]
 
+mod absent_peers;
 mod and_back;
 mod api;
 mod authors;

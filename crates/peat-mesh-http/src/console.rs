@@ -36,7 +36,7 @@ static FILES: &[File] = &files! {
     "replaced.js"
     "move.js" "prefix.js" "schema.js" "device.js" "revoke.js" "space.js"
     "enrollment.js" "groups.js" "paged.js" "placing.js" "preview.js" "rights.js"
-    "bulk.js" "filters.js" "overview.js" "states.js"
+    "absent.js" "bulk.js" "filters.js" "overview.js" "states.js"
 };
 
 /// Changes with every file, so that browsers never mix two versions.

@@ -9,9 +9,9 @@ use axum::response::{IntoResponse, Response};
 use peat_mesh_core::limits;
 use peat_mesh_runtime::for_http::UploadError;
 use peat_mesh_runtime::{
-    AheadError, BlobError, BlobHash, Denial, DocId, ExpressionError, GroupError, MemberError, MoveError,
-    NameError, ParseError, PatchError, QueryError, ReadError, RightsError, SignError, SpaceResource,
-    StoreError, TokenError, Version, WriteError,
+    AheadError, BlobError, BlobHash, Denial, DocId, ExpressionError, ForgetError, GroupError, MemberError,
+    MoveError, NameError, ParseError, PatchError, QueryError, ReadError, RightsError, SignError,
+    SpaceResource, StoreError, TokenError, Version, WriteError,
 };
 use serde::Serialize;
 use utoipa::ToSchema;
@@ -121,6 +121,9 @@ pub(super) enum ApiError {
     /// The documents by which a leaf is ahead are unknown, or not the expected ones.
     #[error(transparent)]
     Ahead(AheadError),
+    /// A peer is unknown, or still present.
+    #[error(transparent)]
+    Forget(ForgetError),
     /// The history of a collection cannot change, the clock is not set, or an erasure is refused or has happened.
     #[error(transparent)]
     Lifecycle(WriteError),
@@ -266,6 +269,8 @@ impl ApiError {
             | Self::NoRule(_) => StatusCode::NOT_FOUND,
             Self::WrongMethod { .. } => StatusCode::METHOD_NOT_ALLOWED,
             Self::NoSuchRange { .. } => StatusCode::RANGE_NOT_SATISFIABLE,
+            Self::Forget(ForgetError::Unknown(_)) => StatusCode::NOT_FOUND,
+            Self::Forget(_) => StatusCode::CONFLICT,
             Self::Member(error) => member_status(error),
             Self::Blob(error)
             | Self::SpaceInUploads { cause: error, .. }
@@ -330,6 +335,16 @@ fn blob_status(error: &BlobError) -> StatusCode {
         BlobError::Interrupted { .. } => StatusCode::BAD_GATEWAY,
         BlobError::Store(_) => StatusCode::SERVICE_UNAVAILABLE,
         _ => StatusCode::INTERNAL_SERVER_ERROR,
+    }
+}
+
+impl From<ForgetError> for ApiError {
+    fn from(error: ForgetError) -> Self {
+        match error {
+            ForgetError::Denied(denial) => denial.into(),
+            ForgetError::Write(error) => error.into(),
+            error => Self::Forget(error),
+        }
     }
 }
 

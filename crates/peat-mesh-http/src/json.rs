@@ -1,5 +1,6 @@
 //! The JSON of the API. These structs change only together with `docs/reference/http.md`; all other types can change freely.
 
+mod absent_peers;
 mod blobs;
 mod delivery;
 mod described;

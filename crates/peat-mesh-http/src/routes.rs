@@ -61,7 +61,7 @@ pub(crate) fn all() -> OpenApiRouter<AppState> {
         .routes(routes!(status::ready))
         .routes(routes!(status::node))
         .routes(routes!(status::peers))
-        .routes(routes!(status::peer))
+        .routes(routes!(status::peer, status::forget))
         .routes(routes!(status::topology))
         .routes(routes!(nodes::list))
         .routes(routes!(formation::signs))

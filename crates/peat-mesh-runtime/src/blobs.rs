@@ -86,7 +86,7 @@ pub use gc::{GarbageCollector, MissingDocuments, WaitingLeaves};
 pub use health::BlobHealth;
 pub use open::{BlobOpenError, open};
 pub use providers::{LeafAccess, Provider, Providers};
-pub(crate) use safety::{BlobSafety, BlobStart, SafetyTask};
+pub(crate) use safety::{BlobSafety, BlobStart, SafetyTask, are_replicas};
 pub use serve::STREAMS_COUNT_MAX;
 
 use self::api::{

@@ -35,6 +35,9 @@ pub enum Error {
     /// The node is not in sync.
     #[error(transparent)]
     Sync(#[from] SyncError),
+    /// A peer was not forgotten.
+    #[error(transparent)]
+    Forget(#[from] crate::node::ForgetError),
     /// The documents by which a leaf is ahead were not saved or dropped.
     #[error(transparent)]
     Ahead(#[from] AheadError),

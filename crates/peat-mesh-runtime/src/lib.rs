@@ -86,6 +86,7 @@ pub use crate::error::HttpError;
 pub use crate::error::{Error, MoveError, ReadError, SyncError, WriteError};
 pub use crate::files::text::{TextError, decode_text};
 pub use crate::identity::{FormationSecret, Identity, RelayKeys, RelayKeysError};
+pub use crate::node::ForgetError;
 pub use crate::node::compaction::{Compaction, CompactionPhase, CompactionStatus};
 pub use crate::node::erasures::{DroppedWriteInfo, DroppedWrites};
 pub use crate::node::space::{CollectionSpace, ResourceSpace, SpaceStatus};
@@ -101,7 +102,8 @@ pub use crate::relay::{Relay, RelayError, RelaySettings};
 pub use crate::runtime::{Discovery, FolderError, InvalidSetting, NodeBuilder, Setting, StartError};
 pub use crate::status::lag::{Lag, NextDial};
 pub use crate::status::{
-    CheckName, Path, PeerDetails, PeerStatus, ReadinessCheck, Reconciliation, Replicas, Status, SyncStatus,
+    AbsentPeer, CheckName, Path, PeerDetails, PeerStatus, ReadinessCheck, Reconciliation, Replicas, Status,
+    SyncStatus,
 };
 pub use crate::store::{OpenError, StartupProgress};
 pub use crate::tokens::{Token, TokenError, TokenKey};

@@ -1,6 +1,7 @@
 //! [`Node`], the handle that programs and the HTTP server use, and the state that its clones share. The tasks behind it are
 //! in `runtime`.
 
+mod absent_peers;
 mod apply;
 mod blob_risks;
 mod blocking;
@@ -57,6 +58,8 @@ use tokio::sync::{broadcast, mpsc, oneshot, watch};
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
+pub use absent_peers::ForgetError;
+pub(crate) use absent_peers::{AbsentPeers, ForgetOrder};
 pub(crate) use apply::ApplyGate;
 pub use blocking::EarlierRevocation;
 pub use clock::ClockStatus;
@@ -154,6 +157,7 @@ pub(crate) struct Shared {
     /// The starts of the store, which positions in its changes refer to.
     pub(crate) lives: Lives,
     pub(crate) names: names::KnownNames,
+    pub(crate) absent_peers: AbsentPeers,
     pub(crate) blobs: Arc<dyn Blobs>,
     /// The store behind `blobs`. `None` in tests of a node without a runtime.
     pub(crate) blob_store: Option<BlobStore>,
@@ -355,7 +359,8 @@ impl Node {
         known.or_else(|| Some(self.member_list().invitation(peer)?.name().clone()))
     }
 
-    /// Returns the state of all known peers, apart from [leaves](Node::leaves).
+    /// Returns the state of all known peers, apart from [leaves](Node::leaves) and the [absent peers](Node::absent_peers) from before
+    /// the last restart.
     ///
     /// The node keeps the addresses that discovery finds, dials them, and reconnects by itself.
     #[must_use]

@@ -224,6 +224,7 @@ impl Rig {
             store: RwLock::new(Some(Arc::new(store.clone()))),
             lives: Lives::new(7),
             names: Default::default(),
+            absent_peers: Default::default(),
             blobs: Arc::clone(&blobs) as Arc<dyn Blobs>,
             blob_store: None,
             blob_safety: None,

@@ -4,7 +4,7 @@ pub(crate) mod lag;
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use peat_mesh_core::presence::PathStats;
 use peat_mesh_core::sync::io::Distance;
@@ -260,6 +260,23 @@ impl PeerStatus {
     }
 }
 
+/// A peer that this node expects, and that is not connected.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct AbsentPeer {
+    /// The name of the peer, or its endpoint id while the name is unknown.
+    pub name: String,
+    /// The id of the peer.
+    pub endpoint_id: EndpointId,
+    /// When both nodes last had the same documents, by the [clock](crate::Node::clock) of this node. `None` if that is not known.
+    /// After a crash, this time can be too early.
+    pub last_sync: Option<SystemTime>,
+    /// How long ago that was. `None` if that is not known, for example because the clock is not set or has gone back.
+    pub since_last_sync: Option<Duration>,
+    /// Whether discovery lists the peer. [`Node::forget_peer`](crate::Node::forget_peer) only accepts peers that it does not list.
+    pub is_listed: bool,
+}
+
 /// Whether this node and its peers have the same documents.
 #[derive(Debug, Clone)]
 #[non_exhaustive]
@@ -269,8 +286,10 @@ pub struct SyncStatus {
     /// Documents of this node, with tombstones. `None` if the engine did not answer because a commit takes very long; the
     /// status of the peers may be old then.
     pub documents: Option<u64>,
-    /// All known peers.
+    /// The peers that this node has known since its start.
     pub peers: Vec<PeerStatus>,
+    /// The expected peers that are not connected, including those from before the last restart.
+    pub absent_peers: Vec<AbsentPeer>,
 }
 
 /// Which nodes have the current version of a document on disk.

@@ -30,6 +30,7 @@ mod erase;
 mod export;
 mod fleet;
 mod follow;
+mod forget;
 mod group;
 mod help;
 mod import;
@@ -105,6 +106,8 @@ enum Command {
     Relay,
     #[command(flatten)]
     Overview(overview::OverviewCommand),
+    /// Make a node forget peers that are gone permanently, without revoking them
+    Forget(forget::ForgetArguments),
     /// List the devices of a fleet: their hub, their last contact, and whether they are in sync
     Fleet(fleet::FleetArguments),
     /// Show a device of a fleet: its rights, space and problems, and why its last connections ended
@@ -301,6 +304,7 @@ fn main() -> ExitCode {
         Command::Import(arguments) => until_signal(|stop| import::run(arguments, &Environment, stop)),
         Command::Export(arguments) => until_signal(|stop| export::run(arguments, &Environment, stop)),
         Command::Overview(command) => until_signal(|stop| overview::run(command, &Environment, stop)),
+        Command::Forget(arguments) => until_signal(|stop| forget::run(arguments, &Environment, stop)),
         Command::Device(arguments) => until_signal(|stop| device::run(arguments, &Environment, stop)),
         Command::Fleet(arguments) => until_signal(|stop| fleet::run(arguments, &Environment, stop)),
         Command::DropAhead(arguments) => until_signal(|stop| drop_ahead::run(arguments, &Environment, stop)),

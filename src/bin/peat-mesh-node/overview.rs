@@ -133,6 +133,7 @@ async fn status(client: &Client, output: Format) -> Result<(), ClientError> {
         print(b"\n")?;
         table.print()?;
     }
+    absent_peers(&sync, output)?;
     space::print_all(&space)?;
     if let Some(problem) = ready["relay_problem"].as_str() {
         // The text can quote a relay.
@@ -146,6 +147,26 @@ async fn status(client: &Client, output: Format) -> Result<(), ClientError> {
     }
     blobs(&sync["blobs"], output)?;
     if is_ready { Ok(()) } else { Err(ClientError::Told) }
+}
+
+/// Prints when each peer that is not connected last synced. Older nodes report none.
+fn absent_peers(sync: &Value, output: Format) -> Result<(), ClientError> {
+    if list(sync, "absent_peers").next().is_none() {
+        return Ok(());
+    }
+    let mut table = PrintedTable::new(["absent peer", "last sync"], output);
+    for peer in list(sync, "absent_peers") {
+        table.row([peer["name"].clone(), json!(last_sync(peer))]);
+    }
+    print(b"\n")?;
+    table.print()
+}
+
+/// Describes the last sync with a peer: `2026-03-02T17:04:11Z, 3 days ago`.
+fn last_sync(peer: &Value) -> String {
+    let age = peer["last_in_sync_secs"].as_u64().map(crate::fleet::ago);
+    let parts: Vec<_> = peer["last_sync"].as_str().map(str::to_owned).into_iter().chain(age).collect();
+    if parts.is_empty() { "unknown".to_owned() } else { parts.join(", ") }
 }
 
 /// Prints the blobs that are missing, or only on this node. Older nodes report none.

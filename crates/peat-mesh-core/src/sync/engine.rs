@@ -240,6 +240,7 @@ impl Engine {
                 self.neighbors.bridges.start_over(now_ms);
             }
             Input::Forgotten { peer } => self.peers.gone(peer),
+            Input::Dismissed { peer } => self.peers.dismiss(peer),
             Input::AddressLost => self.peers.address_lost(now_ms),
             Input::DialFailed { peer, error } => {
                 let is_lost = error != DialError::InUse && self.peers.conn(peer).is_none();
@@ -392,6 +393,7 @@ impl Engine {
             roster.closed(conn);
         }
         let session = self.sessions.remove(&conn)?;
+        self.peers.session_ended(session.peer, session.wholly_equal_at_ms());
         self.end_reports(conn, &session, why);
         self.groups.disconnected(conn);
         self.leaves.remove(conn, &session);

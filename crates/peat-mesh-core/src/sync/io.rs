@@ -61,6 +61,11 @@ pub enum Input {
         /// The peer that disappeared.
         peer: EndpointId,
     },
+    /// An admin has said that a peer is gone permanently. This has no effect while it is connected, or listed by discovery.
+    Dismissed {
+        /// The peer to drop.
+        peer: EndpointId,
+    },
     /// This node has lost one of its own addresses.
     ///
     /// The engine cannot know which connections used the address. It dials all connected peers, and the new connections

@@ -243,6 +243,11 @@ impl Session {
             || (!is_one_way || self.capabilities.has(Capabilities::MIRRORS)) && !self.scope.is_mixed()
     }
 
+    /// Returns when both ends were last found equal. `None` while that leaves out a paused collection.
+    pub(crate) fn wholly_equal_at_ms(&self) -> Option<u64> {
+        self.reconciler.equal_at_ms().filter(|_| !self.has_paused())
+    }
+
     pub(crate) fn describe(&self, pending: PendingChanges, view: &mut PeerView) {
         view.in_sync = self.reconciler.is_equal() && pending.is_empty() && !self.is_answering();
         self.describe_paused(view);
@@ -252,6 +257,7 @@ impl Session {
         view.has_dropped_settings = self.one_way.has_dropped_settings;
         view.has_failed_commit = self.full_store.has_failed;
         view.in_step_at_ms = self.reconciler.equal_at_ms();
+        view.last_in_step_ms = view.last_in_step_ms.max(self.wholly_equal_at_ms());
         view.why_unknown = match self.can_become_equal() {
             true => self.is_standby().then_some(WhyUnknown::Standby),
             false => Some(WhyUnknown::OneWay),

@@ -104,6 +104,10 @@ pub struct PeerView {
     pub in_sync: bool,
     /// Time at which both sides were last found equal, on the engine's clock.
     pub in_step_at_ms: Option<u64>,
+    /// The same over any connection since the start, while no collection was paused. It outlasts the connection.
+    pub last_in_step_ms: Option<u64>,
+    /// Whether the peer has been connected at any time since the start.
+    pub was_connected: bool,
     /// Between a hub and a leaf of version 0.4: the documents of which the leaf has more, and which it cannot send. Complete while
     /// the two are in sync.
     pub ahead: Option<Summary>,
@@ -215,6 +219,8 @@ impl PeerView {
             compared: Collections::All,
             in_sync: false,
             in_step_at_ms: None,
+            last_in_step_ms: None,
+            was_connected: false,
             ahead: None,
             ahead_documents: None,
             lost_settings: Arc::default(),

@@ -113,6 +113,7 @@ const ROUTES: &[(&str, &str, &str, &str, Needs)] = &[
     ("delete", "/api/v1/login", "", "", Nothing),
     ("get", "/api/v1/peers", "", "", Admin),
     ("get", "/api/v1/peers/{id}", "/api/v1/peers/x", "", Admin),
+    ("delete", "/api/v1/peers/{id}", "/api/v1/peers/x", "", Admin),
     ("get", "/api/v1/topology", "", "", Admin),
     ("get", "/api/v1/sync", "?wait_ms=0", "", Admin),
     ("get", "/api/v1/documents", "", "", AnyToken),

@@ -3,6 +3,7 @@ import { html, useMemo, useState } from "./preact.js";
 import { call } from "./api.js";
 import { usePoll } from "./hooks.js";
 import { Action, Command, Problem, count, moment, size, span, time } from "./parts.js";
+import { AbsentPeers } from "./absent.js";
 import { Risks } from "./risks.js";
 import { FleetLink } from "./fleet.js";
 import { layout } from "./layout.js";
@@ -171,6 +172,7 @@ export function Mesh({ state: sync }) {
     <${FleetLink} />
     <${Picture} nodes=${nodes} reasons=${reasons} chosen=${chosen} choose=${choose} />
     ${nodes.filter(node => node.node_id === chosen).map(node => html`<${Details} node=${node} />`)}
+    <${AbsentPeers} peers=${sync?.absent_peers ?? []} />
     <${Loads} peers=${sync?.peers ?? []} />
     <${Risks} blobs=${sync?.blobs} />
     <${Timeline} events=${past?.events ?? []} asOf=${topology.as_of} />

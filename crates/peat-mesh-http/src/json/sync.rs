@@ -11,6 +11,7 @@ use peat_mesh_runtime::{
 use serde::Serialize;
 use utoipa::ToSchema;
 
+use super::absent_peers::{self, AbsentPeer};
 use super::delivery::StrandedCollection;
 use super::dropped::DroppedWrites;
 use super::peers::{FarLoad, distance};
@@ -55,6 +56,8 @@ pub(crate) struct Sync {
     #[schema(required = false)]
     stranded: Vec<StrandedCollection>,
     peers: Vec<PeerSync>,
+    /// The expected peers that are not connected. Unlike `peers`, this includes those from before the last restart.
+    absent_peers: Vec<AbsentPeer>,
     quarantined: Vec<QuarantinedDocument>,
     /// Does not affect `in_sync`. Null if the store cannot be read.
     blobs: Option<BlobRisksJson>,
@@ -329,6 +332,7 @@ impl Sync {
             usage_month: usage.and_then(|it| it.month).map(Into::into),
             connected: status.peers.iter().filter(|peer| peer.is_connected()).count(),
             peers: status.peers.iter().map(|peer| PeerSync::new(node, peer)).collect(),
+            absent_peers: status.absent_peers.iter().map(AbsentPeer::new).collect(),
             dropped_writes: DroppedWrites::of(node),
             expired_writes,
             stranded: stranded.into_iter().map(Into::into).collect(),
@@ -374,7 +378,9 @@ fn summary(status: &SyncStatus, is_hub: bool) -> String {
         (true, 0) if status.peers.is_empty() && is_hub => "this node is the only hub of its fleet".to_owned(),
         (true, 0) if status.peers.is_empty() => "no peer is known".to_owned(),
         (true, 0) => "all other pods have left".to_owned(),
-        (_, 0) if status.peers.is_empty() => "no peer is known, and discovery has not finished".to_owned(),
+        (_, 0) if status.peers.is_empty() && status.absent_peers.is_empty() => {
+            "no peer is known, and discovery has not finished".to_owned()
+        }
         (_, 0) => "no peer is connected".to_owned(),
         (true, _) => format!("in sync with {}", count(connected, "connected peer")),
         (false, _) => match &behind[..] {
@@ -388,6 +394,7 @@ fn summary(status: &SyncStatus, is_hub: bool) -> String {
         [one] => summary.push_str(&format!("; {}", described(one))),
         many => summary.push_str(&format!("; {} peers not connected: {}", many.len(), listed(many))),
     }
+    summary.extend((connected == 0).then(|| absent_peers::advice(status)));
     summary
 }
 
@@ -400,7 +407,7 @@ fn listed(peers: &[&PeerStatus]) -> String {
 }
 
 /// Returns the first names of a list, and how many more there are.
-fn names(names: &[String]) -> String {
+pub(super) fn names(names: &[String]) -> String {
     const NAMES_MAX: usize = 5;
     let more = names.len().saturating_sub(NAMES_MAX);
     let first = names[..names.len() - more].join(", ");

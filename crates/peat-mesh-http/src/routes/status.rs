@@ -128,6 +128,18 @@ pub(crate) async fn peer(Caller(node): Caller, NodeKey(id): NodeKey) -> Result<J
     }
 }
 
+/// Makes this node forget a peer that is gone permanently, by its name or endpoint id.
+///
+/// The peer no longer keeps this node from being in sync. It is not revoked, so it can connect again.
+#[utoipa::path(
+    delete, path = "/api/v1/peers/{*id}", tag = "Status", operation_id = "forget_peer", params(NodeKey),
+    responses((status = 204, description = "This node has forgotten the peer"), Fails<404, 409, 507>),
+)]
+pub(crate) async fn forget(Caller(node): Caller, NodeKey(id): NodeKey) -> Result<StatusCode, ApiError> {
+    node.forget_peer(&id).await?;
+    Ok(StatusCode::NO_CONTENT)
+}
+
 /// Returns all nodes of the formation, as seen from this node.
 #[utoipa::path(
     get, path = "/api/v1/topology", tag = "Status", operation_id = "get_topology",
@@ -150,7 +162,8 @@ pub(crate) async fn sync(app: AppState, params: Params) -> Result<Response, ApiE
     let wait = WaitParams::new(&app.node, wait_ms)?;
     // Only a client that asks for it waits until a lost peer is back.
     let peers = app.node.peers();
-    let is_cut_off = !peers.is_empty() && !peers.iter().any(PeerStatus::is_connected);
+    let has_peers = !peers.is_empty() || !app.node.absent_peers().is_empty();
+    let is_cut_off = has_peers && !peers.iter().any(PeerStatus::is_connected);
     let timeout = if is_cut_off && !wait.is_requested { Duration::ZERO } else { wait.timeout };
     let waited = match wait.is_requested {
         true => app.wait(app.node.wait_delivered(timeout)).await?,

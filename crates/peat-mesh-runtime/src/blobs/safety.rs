@@ -174,7 +174,7 @@ impl BlobSafety {
 }
 
 /// Returns whether two names differ only in the number at their end.
-fn are_replicas(one: &NodeName, other: &NodeName) -> bool {
+pub(crate) fn are_replicas(one: &NodeName, other: &NodeName) -> bool {
     let [one, other] = [one, other].map(|name| {
         let stem = name.as_str().trim_end_matches(|letter: char| letter.is_ascii_digit());
         (stem.len() < name.as_str().len()).then_some(stem)

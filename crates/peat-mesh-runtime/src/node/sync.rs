@@ -160,8 +160,9 @@ impl Node {
     ///
     /// Sync needs no call: the node sends each change at once, and regularly compares its documents with those of each peer.
     ///
-    /// A node that knows of peers, or still looks for them, needs at least one connected peer. Pods that Kubernetes has removed
-    /// do not count. A leaf that sleeps connects for this, unless `timeout` is zero.
+    /// A node that knows of peers, or still looks for them, needs at least one connected peer. That includes the
+    /// [absent peers](Node::absent_peers) from before a restart, until you [forget](Node::forget_peer) them. Pods that Kubernetes
+    /// has removed do not count. A leaf that sleeps connects for this, unless `timeout` is zero.
     ///
     /// # Errors
     /// When that takes longer than `timeout`. The error has the status of each peer, with the reason.
@@ -181,7 +182,9 @@ impl Node {
         loop {
             let status = self.wait_for_connected(until).await?;
             if status.peers.iter().any(PeerStatus::is_connected)
-                || status.peers.iter().all(|peer| peer.has_left) && !self.looks_for_peers()
+                || status.peers.iter().all(|peer| peer.has_left)
+                    && status.absent_peers.is_empty()
+                    && !self.looks_for_peers()
             {
                 return Ok(status);
             }
@@ -233,10 +236,11 @@ impl Node {
                 is_in_sync: reply.is_enough,
                 documents: Some(reply.documents),
                 peers: reply.peers.iter().map(|(view, it)| peer(view, *it == ReplicaState::Yes)).collect(),
+                absent_peers: self.absent_among(&Vec::from_iter(reply.peers.iter().map(|(view, _)| view))),
             },
             None => {
                 let peers = self.shared.peers.borrow().iter().map(|view| peer(view, false)).collect();
-                SyncStatus { is_in_sync: false, documents: None, peers }
+                SyncStatus { is_in_sync: false, documents: None, peers, absent_peers: self.absent_peers() }
             }
         };
         if status.is_in_sync { Ok(status) } else { Err(SyncError::Late(status)) }

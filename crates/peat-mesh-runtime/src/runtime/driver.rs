@@ -39,7 +39,7 @@ use super::waits::Waits;
 use super::watchdog;
 use super::writer::WriterEvent;
 use crate::discovery::{DiscoveryEvent, PeerInfo, RunningSources};
-use crate::node::{ApplyGate, EngineQuery, NodeClock};
+use crate::node::{ApplyGate, EngineQuery, ForgetOrder, NodeClock};
 use crate::store::RedbStore;
 use crate::tasks::spawn_blocking;
 use crate::transport::{Transport, TransportEvent};
@@ -66,6 +66,7 @@ pub(super) struct Driver {
     /// The member list of the engine, for handshakes and the disk.
     pub(super) members: watch::Sender<Arc<MemberList>>,
     pub(super) added_members: mpsc::Receiver<Vec<ListRecord>>,
+    pub(super) forget_orders: mpsc::Receiver<ForgetOrder>,
     pub(super) pending: watch::Sender<Arc<PendingDevices>>,
     /// `None` unless this node is a leaf.
     pub(super) keeper: Option<KeeperOrders>,
@@ -190,6 +191,7 @@ impl Driver {
                 }
                 Some(event) = self.discovery.events.recv() => self.discovery_event(&mut state, event),
                 Some(records) = self.added_members.recv() => self.feed(&mut state, Input::Members(records), None),
+                Some(order) = self.forget_orders.recv() => self.forget(&mut state, order),
                 Ok(()) = self.waiting_files.changed() => {
                     let leaves = self.waiting_files.borrow_and_update().clone();
                     self.feed(&mut state, Input::Share(ShareNews::Files(leaves)), None);
@@ -290,6 +292,17 @@ impl Driver {
         if let Some(input) = state.waits.open(question, until_ms) {
             self.feed(state, input, None);
         }
+    }
+
+    fn forget(&mut self, state: &mut DriverState, (peers, reply): ForgetOrder) {
+        for peer in peers {
+            state.dial_failures.remove(&peer);
+            self.feed(state, Input::Dismissed { peer }, None);
+        }
+        state.view_due_ms = Some(0);
+        self.renew_view(state);
+        // The client may have disconnected.
+        let _ = reply.send(());
     }
 
     fn connection_event(&mut self, state: &mut DriverState, event: TransportEvent) {

@@ -30,7 +30,7 @@ use crate::node::names::KnownNames;
 use crate::node::publisher::Publisher;
 use crate::node::space::SpaceMeter;
 use crate::node::usage::UsageCounter;
-use crate::node::{ApplyGate, KnownRules, MemberHandle, Node, Running, Shared, StoredMembers};
+use crate::node::{AbsentPeers, ApplyGate, KnownRules, MemberHandle, Node, Running, Shared, StoredMembers};
 use crate::store::StartupProgress;
 use crate::transport::tls;
 
@@ -104,6 +104,7 @@ pub(super) async fn start(
     writer.on_indexed = Box::new(move |indexed| references.record_references(indexed));
     let writer = writer.spawn(channels.writes.clone(), Handle::current()).map_err(StartError::Thread)?;
     let (additions, added_members) = mpsc::channel(1);
+    let (forget, forget_orders) = mpsc::channel(1);
     let stored = watch::Sender::new(StoredMembers { list, failure: None });
     let pending = watch::Sender::new(Arc::clone(engine.pending_devices()));
     let (trials, orders) = watch::channel(None);
@@ -137,6 +138,7 @@ pub(super) async fn start(
         store: RwLock::new(Some(Arc::clone(&store))),
         lives,
         names: KnownNames::load(&folder.join("automerge")),
+        absent_peers: AbsentPeers::load(&*store, &config, identity.name(), forget),
         blobs: Arc::new(blob_store.clone()),
         blob_store: Some(blob_store.clone()),
         blob_safety: Some(Arc::clone(&safety)),
@@ -205,6 +207,7 @@ pub(super) async fn start(
         confirmation,
         members,
         added_members,
+        forget_orders,
         pending,
         keeper,
         trials,
@@ -250,6 +253,7 @@ pub(super) async fn start(
         node.add_server(async move { _ = stopping.run_until_cancelled(publishing).await });
     }
     node.add_server(node.clone().keep_names());
+    node.add_server(node.clone().remember_peers());
     node.add_server(node.clone().note_first_hub());
     node.add_server(node.clone().watch_space());
     node.add_server(node.clone().keep_retention());

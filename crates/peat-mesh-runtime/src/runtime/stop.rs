@@ -56,7 +56,8 @@ impl NodeTasks {
         };
         tokio::join!(drain(node, self.leave), handover);
         // The driver ends after the writer, so that peers get the last acknowledged writes.
-        if !self.writer.stop().await {
+        let has_writer_ended = self.writer.stop().await;
+        if !has_writer_ended {
             drop(self.stop_on_drop);
         }
         // The channel carries no message. It closes after the disconnect from all peers.
@@ -65,6 +66,10 @@ impl NodeTasks {
         // No peer can request blobs any more.
         self.blobs.shutdown().await;
         save_usage(node.clone()).await;
+        // Otherwise, the disk does not answer.
+        if has_writer_ended {
+            node.save_peers_at_stop().await;
+        }
         if let Some(store) = node.shared().take_store() {
             // Fails if closing panics, which the log reports.
             let _ = spawn_blocking(move || store.close()).await;

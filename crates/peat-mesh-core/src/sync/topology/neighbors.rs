@@ -143,7 +143,8 @@ impl Neighbors {
 
     /// Notes whether an input may have changed the number of known members.
     pub(crate) fn note(&mut self, input: &Input) {
-        self.has_other_peers |= matches!(input, Input::Discovered { .. } | Input::Forgotten { .. });
+        self.has_other_peers |=
+            matches!(input, Input::Discovered { .. } | Input::Forgotten { .. } | Input::Dismissed { .. });
         // Counting the members takes time for each peer.
         self.is_stale |= !matches!(
             input,

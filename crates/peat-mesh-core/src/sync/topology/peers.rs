@@ -60,6 +60,8 @@ struct Peer {
     is_member: bool,
     was_discovered: bool,
     was_connected: bool,
+    /// When a session that has ended last found both ends equal.
+    in_step_ms: Option<u64>,
     /// The distance of the last connection, or the expected one of the next.
     distance: Distance,
     /// Whether a chain of links leads to the peer.
@@ -201,6 +203,7 @@ impl Peers {
             is_member: false,
             was_discovered: false,
             was_connected: false,
+            in_step_ms: None,
             distance: Distance::Unknown,
             is_reached: false,
             is_spoke: false,
@@ -279,6 +282,20 @@ impl Peers {
         if let Some(peer) = self.peers.get_mut(&id) {
             peer.is_discovered = false;
             peer.addresses.discovered.clear();
+        }
+    }
+
+    /// Removes a peer, unless it is connected or discovery lists it.
+    pub(crate) fn dismiss(&mut self, id: EndpointId) {
+        if self.conn(id).is_none() && !self.is_discovered(id) {
+            self.peers.remove(&id);
+        }
+    }
+
+    /// Records when the session that ends now last found both ends equal.
+    pub(crate) fn session_ended(&mut self, id: EndpointId, in_step_ms: Option<u64>) {
+        if let Some(peer) = self.peers.get_mut(&id) {
+            peer.in_step_ms = peer.in_step_ms.max(in_step_ms);
         }
     }
 
@@ -451,6 +468,8 @@ impl Peer {
         PeerView {
             state,
             is_discovered: self.is_discovered,
+            was_connected: self.was_connected,
+            last_in_step_ms: self.in_step_ms,
             conn,
             addresses: self.addresses.known(),
             next_dial_ms,
