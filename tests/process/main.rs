@@ -17,6 +17,7 @@ mod dev;
 mod disk;
 mod environment;
 mod fleet;
+mod hangup;
 mod history;
 mod https;
 mod indexes;

@@ -51,6 +51,7 @@ mod rule;
 mod schema;
 mod secret;
 mod serve;
+mod signals;
 mod take;
 mod token;
 
@@ -61,11 +62,11 @@ use peat_mesh::{FormationSecret, Identity, LogTail};
 use rustix::fs::Mode;
 use rustix::process::umask;
 use tokio::runtime::Runtime;
-use tokio::signal::unix::{Signal, SignalKind, signal};
 use tracing::{error, info, warn};
 
 use crate::env::{ChildEnvironment, Environment, Strings};
 use crate::log::{LogConfig, LogStream};
+use crate::signals::StopSignals;
 
 /// Exit status for a mistake in the environment or on the command line (`EX_USAGE` in `sysexits.h`).
 const STATUS_USAGE: u8 = 64;
@@ -542,32 +543,6 @@ async fn until_stopped(signals: &mut StopSignals, broken: impl Future<Output = S
         reason = broken => {
             error!("{reason}");
             ExitCode::FAILURE
-        }
-    }
-}
-
-/// The signals that stop the program. Once watched, they no longer end the process immediately.
-struct StopSignals(io::Result<(Signal, Signal)>);
-
-impl StopSignals {
-    /// Starts to watch the signals. Must be called in the Tokio runtime, before anything starts that needs a clean stop.
-    fn watch() -> Self {
-        let both = signal(SignalKind::terminate())
-            .and_then(|terminate| Ok((terminate, signal(SignalKind::interrupt())?)));
-        if let Err(error) = &both {
-            error!("Cannot watch signals, stop this process with SIGKILL: {error}");
-        }
-        Self(both)
-    }
-
-    /// Waits for a signal and returns its name.
-    async fn next(&mut self) -> &'static str {
-        let Ok((terminate, interrupt)) = &mut self.0 else {
-            return std::future::pending().await;
-        };
-        tokio::select! {
-            _ = terminate.recv() => "SIGTERM",
-            _ = interrupt.recv() => "SIGINT",
         }
     }
 }

@@ -29,7 +29,7 @@ pub(crate) fn run() -> ExitCode {
     };
     crate::log_unknown_variables();
     on_runtime(async {
-        let mut signals = StopSignals::watch();
+        let mut signals = StopSignals::watch_as_server();
         let mut relay = match Relay::start(settings).await {
             Ok(relay) => relay,
             Err(error) => {

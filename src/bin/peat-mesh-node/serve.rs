@@ -30,7 +30,7 @@ pub(crate) async fn run(
     child: Option<&ChildEnvironment>,
     log: LogTail,
 ) -> ExitCode {
-    let mut signals = StopSignals::watch();
+    let mut signals = StopSignals::watch_as_server();
     let input = match child.map(|_| parent::watch()).transpose() {
         Ok(input) => input,
         Err(error) => return failed(format!("standard input cannot be watched: {error}")),
