@@ -1,6 +1,7 @@
 //! The JSON of the API. These structs change only together with `docs/reference/http.md`; all other types can change freely.
 
 mod absent_peers;
+mod acknowledged;
 mod blobs;
 mod delivery;
 mod described;
@@ -25,6 +26,7 @@ use peat_mesh_runtime::{
 use serde::Serialize;
 use utoipa::ToSchema;
 
+pub(super) use self::acknowledged::Acknowledged;
 pub(super) use self::blobs::{
     Blob, BlobInfo, BlobProvider, BlobRetention, BlobStatus, Blobs, Fetch, Progress,
 };
@@ -37,7 +39,7 @@ pub(super) use self::queries::{
     Aggregated, BatchResults, Conflict, Conflicts, Deleted, History, Import, Index, Indexes, Late,
     OperationResult, PastChange, export_line, saved_line,
 };
-pub(super) use self::sync::{Acknowledged, Replicas, Sync};
+pub(super) use self::sync::{Replicas, Sync};
 pub(super) use self::tables::ImportPreview;
 pub(super) use self::topology::{FormationEvent, Topology};
 pub(super) use self::usage::UsedData;

@@ -9,7 +9,7 @@ use serde::Serialize;
 use serde_json::Value;
 use utoipa::ToSchema;
 
-use super::sync::MissingBlobJson;
+use super::acknowledged::MissingBlobJson;
 use super::{Explanation, IndexDefinition, member, open_object};
 use crate::error::ApiError;
 use crate::violations::ViolationJson;
