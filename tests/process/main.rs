@@ -26,6 +26,7 @@ mod keys;
 mod kubernetes;
 mod latest;
 mod log;
+mod lost_folder;
 mod members;
 mod memory;
 mod model;

@@ -199,12 +199,12 @@ impl Indexes {
     ///
     /// # Errors
     /// When the store fails.
-    pub(crate) fn begin(&self, store: &dyn Store) -> Result<(), StoreError> {
+    pub fn begin(&self, store: &dyn Store) -> Result<(), StoreError> {
         build::begin(store, self)
     }
 
-    /// Does a small part of the work for all indexes. Returns `false` if nothing is left to do. The writer calls this between
-    /// two commits.
+    /// Does a small part of the work for all indexes. Returns `false` if nothing is left to do, or if the rest waits for
+    /// space. The writer calls this between two commits.
     ///
     /// # Errors
     /// When the store fails.

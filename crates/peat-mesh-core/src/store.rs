@@ -22,7 +22,9 @@ use bytes::Bytes;
 
 pub(crate) use clock::{read_clock, write_clock};
 pub use conformance::check as check_conformance;
-pub use index::{BuildProgress, BuildStep, IndexChanges, IndexKey, IndexRange, IndexRow, IndexState};
+pub use index::{
+    BuildAdmission, BuildProgress, BuildStep, IndexChanges, IndexKey, IndexRange, IndexRow, IndexState,
+};
 pub use memory::MemoryStore;
 pub(crate) use own_keys::{own_tags, remember_key};
 pub use range::{BatchSize, Direction, IdRange, StoredBatch};
@@ -313,6 +315,12 @@ pub enum StoreError {
         /// The part of the limit that only deletes and settings can use.
         reserve_bytes: u64,
     },
+    /// Someone has deleted or replaced files of the running node. Reads can still work, but writes fail until a restart.
+    #[error("{reason}")]
+    FolderLost {
+        /// The file, what has happened to it, and the remedy.
+        reason: String,
+    },
     /// Stored data is corrupt.
     #[error("the store is corrupt: {reason}")]
     Corrupt {
@@ -517,6 +525,14 @@ pub trait Store: Send + Sync + std::fmt::Debug {
     ) -> Result<Vec<IndexRow>, StoreError>;
     /// Returns the state of every index that the store has, ordered by name.
     fn index_states(&self) -> Result<Vec<IndexState>, StoreError>;
+    /// Checks that a step leaves space for writes, or works towards that. [`Store::build_index`] checks no limit.
+    fn admit_build(&self, _step: &BuildStep) -> Result<BuildAdmission, StoreError> {
+        Ok(BuildAdmission::Granted)
+    }
+    /// Returns why this version of an index was [denied](BuildAdmission::Denied), until the store has more space.
+    fn build_problem(&self, _index: &str, _version: u32) -> Option<String> {
+        None
+    }
     /// Writes one step of building an index, durably, or nothing of it.
     fn build_index(&self, step: &BuildStep) -> Result<(), StoreError>;
     /// Does work that commits have postponed, if there is enough of it. The writer calls this when it has nothing else to
@@ -544,6 +560,15 @@ pub trait Store: Send + Sync + std::fmt::Debug {
     }
     /// Returns why calls fail; `None` for a store that works, or whose state is not known at the moment.
     fn failure(&self) -> Option<String> {
+        None
+    }
+    /// Checks that the next start will find what the store has now. A commit does this itself, so call it before you confirm
+    /// something without one.
+    fn check_folder(&self) -> Result<(), StoreError> {
+        Ok(())
+    }
+    /// Returns the [`StoreError::FolderLost`] that an earlier call has found, without waiting for the disk.
+    fn folder_loss(&self) -> Option<StoreError> {
         None
     }
     /// Prepares the store for the next start. Later calls fail.

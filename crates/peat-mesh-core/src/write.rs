@@ -405,7 +405,7 @@ impl DocumentWriter {
             source: request.source.clone(),
             result,
         };
-        if let Err(error) = self.load_definitions(store) {
+        if let Some(error) = store.folder_loss().or_else(|| self.load_definitions(store).err()) {
             return (
                 requests.map(|request| outcome(request.borrow(), Err(error.clone().into()))).collect(),
                 None,
@@ -467,7 +467,7 @@ impl DocumentWriter {
             if space == CommitSpace::Waived { store.commit_essential(&writes) } else { store.commit(&writes) }
         };
         let committed = noted.and(kept).and_then(|()| match space {
-            _ if writes.is_empty() => Ok(()),
+            _ if writes.is_empty() => store.check_folder(),
             CommitSpace::Granted => commit(),
             CommitSpace::Due => store.admit(&writes, 0).and_then(|_| commit()),
             CommitSpace::Waived => {
@@ -506,9 +506,13 @@ impl DocumentWriter {
                 self.last_seq = self.last_seq.max(store.last_seq().unwrap_or(0));
                 // Peers may have its changes, and no actor may make other ones with the same numbers.
                 self.actor = next_actor(&self.actor);
+                // A client discards an edit that was rejected, although the next start may accept it.
+                let is_lost = matches!(error, StoreError::FolderLost { .. });
                 for outcome in outcomes {
                     // Requests that found nothing to do have seen changes that the batch did not write.
-                    if matches!(outcome.result, Ok(_) | Err(WriteError::NotFound { .. })) {
+                    if matches!(outcome.result, Ok(_) | Err(WriteError::NotFound { .. }))
+                        || is_lost && !outcome.is_deferred()
+                    {
                         outcome.result = Err(WriteError::Store(error.clone()));
                     }
                 }

@@ -84,7 +84,8 @@ pub use find::{FIND_ALPN, QUESTIONS_COUNT_MAX};
 pub(crate) use footprint::BlobFootprint;
 pub use gc::{GarbageCollector, MissingDocuments, WaitingLeaves};
 pub use health::BlobHealth;
-pub use open::{BlobOpenError, open};
+pub use open::BlobOpenError;
+pub(crate) use open::open;
 pub use providers::{LeafAccess, Provider, Providers};
 pub(crate) use safety::{BlobSafety, BlobStart, SafetyTask, are_replicas};
 pub use serve::STREAMS_COUNT_MAX;
@@ -376,6 +377,7 @@ impl Blobs for BlobStore {
 
     fn request(&self, hash: BlobHash) -> BoxFuture<'_, Result<BlobState, BlobError>> {
         Box::pin(async move {
+            self.stored.files.guard.check_async().await?;
             self.hidden.check(hash).await?;
             self.fetcher.request(hash).await
         })
@@ -423,6 +425,7 @@ impl Blobs for BlobStore {
 
     fn delete(&self, hash: BlobHash) -> BoxFuture<'_, Result<bool, BlobError>> {
         Box::pin(async move {
+            self.stored.files.guard.check_async().await?;
             let in_fetch = || BlobError::InFetch { hash };
             // Checked first, so that a refused DELETE cancels nothing.
             if self.fetcher.jobs.is_read(hash) {

@@ -89,7 +89,10 @@ impl SpaceResource {
         match error {
             StoreError::Full { .. } => &[Self::Disk, Self::Folder, Self::Inodes, Self::FileSize],
             StoreError::Limit { .. } => &[Self::Store],
-            StoreError::Io { .. } | StoreError::Corrupt { .. } | StoreError::OutOfOrder { .. } => &[],
+            StoreError::Io { .. }
+            | StoreError::FolderLost { .. }
+            | StoreError::Corrupt { .. }
+            | StoreError::OutOfOrder { .. } => &[],
             _ => &[],
         }
     }

@@ -345,6 +345,13 @@ impl Node {
         self.shared.diagnostics.stalled()
     }
 
+    /// Returns whether someone has deleted or replaced the data folder of this running node. The check `store` has the details.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn has_lost_folder(&self) -> bool {
+        self.shared.store().is_ok_and(|store| store.folder_loss().is_some())
+    }
+
     /// Returns the documents that this node refuses from peers.
     #[must_use]
     pub fn quarantined(&self) -> Vec<Quarantined> {

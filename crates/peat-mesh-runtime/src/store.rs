@@ -10,7 +10,7 @@
 //! - `opened`: the open database and its log: the way of a commit. `view`: what reads see.
 //! - `commit`: writes documents to the tables. `sizes`: the bytes of each collection.
 //! - `ended`: the changes of expired rows that stay for readers. `redb::expiries` decides how much space they get.
-//! - `index`: rows of indexes, read by ranges, and built in steps.
+//! - `index`: rows of indexes, read by ranges, and built in steps. `redb::build_space` keeps a build within the limit.
 //! - `tables`: the tables, and the bytes of their values.
 //! - `migrations`: changes files of older formats.
 //! - `open`: opens and creates the `file`; `error` reports why that fails.

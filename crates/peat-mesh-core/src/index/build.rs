@@ -9,10 +9,15 @@
 //!
 //! Documents can be written between two steps. Each write also writes the keys of its document in incomplete indexes, and the
 //! next steps write the same keys again.
+//!
+//! All outdated rows are cleared before any index is built, so that new rows can use their space. An index for which the store has no
+//! room returns to `Clearing`, and then waits at `Indexing(None)`.
 
 use super::{Index, IndexedDocument, Indexes, Keys, conflict_files};
 use crate::id::{DocId, collection_of};
-use crate::store::{BuildProgress, BuildStep, IndexRange, IndexRow, Store, StoreError, StoredDocument};
+use crate::store::{
+    BuildAdmission, BuildProgress, BuildStep, IndexRange, IndexRow, Store, StoreError, StoredDocument,
+};
 
 /// Most documents that are read at a time.
 const PAGE_DOCUMENTS_COUNT_MAX: usize = 1_000;
@@ -24,17 +29,19 @@ pub(super) struct StepSize {
     rows_count: usize,
     /// Most documents to index.
     documents_count: usize,
+    /// Whether the rows are added even beyond the limit of the store, because the node cannot start without them.
+    is_essential: bool,
 }
 
 impl StepSize {
     /// For a start, when nothing else uses the store.
-    pub(super) const LARGE: Self = Self { rows_count: 4_096, documents_count: 50_000 };
+    pub(super) const LARGE: Self = Self { rows_count: 4_096, documents_count: 50_000, is_essential: true };
     /// For a running node: writes wait for a few milliseconds.
-    pub(super) const SMALL: Self = Self { rows_count: 1_024, documents_count: 256 };
+    pub(super) const SMALL: Self = Self { rows_count: 1_024, documents_count: 256, is_essential: false };
 }
 
 /// Does one step for one of these indexes, or removes rows of an index that the node no longer has. Returns `false` if nothing
-/// is left to do.
+/// can be done for now.
 pub(super) fn step<'a>(
     store: &dyn Store,
     all: &Indexes,
@@ -43,24 +50,45 @@ pub(super) fn step<'a>(
 ) -> Result<bool, StoreError> {
     let states = store.index_states()?;
     if let Some(state) = states.iter().find(|state| !all.iter().any(|index| index.name() == state.name)) {
-        clear(store, &state.name, state.version, None, size)?;
-        return Ok(true);
+        return clear(store, &state.name, state.version, None, size);
     }
+    let mut unbuilt = Vec::new();
     for index in wanted {
         let state = states.iter().find(|state| state.name == index.name());
         match state.map(|state| (state.version == index.version(), &state.progress)) {
-            Some((true, BuildProgress::Complete)) => continue,
+            Some((true, BuildProgress::Complete)) => {}
             Some((true, BuildProgress::Indexing(last, count))) => {
-                add(store, index, last.as_ref(), *count, size)?
+                unbuilt.push((index, last.as_ref(), *count))
             }
             Some(_) => {
-                clear(store, index.name(), index.version(), Some(BuildProgress::Indexing(None, 0)), size)?
+                return clear(
+                    store,
+                    index.name(),
+                    index.version(),
+                    Some(BuildProgress::Indexing(None, 0)),
+                    size,
+                );
             }
-            None => add(store, index, None, 0, size)?,
+            None => unbuilt.push((index, None, 0)),
         }
-        return Ok(true);
     }
-    Ok(false)
+    let next =
+        unbuilt.into_iter().find(|(index, ..)| store.build_problem(index.name(), index.version()).is_none());
+    next.map_or(Ok(false), |(index, last, count)| add(store, index, last, count, size))
+}
+
+/// Writes a step if the store has room for it. Returns `false` if the build must pause.
+fn write_if_admitted(store: &dyn Store, step: &BuildStep) -> Result<bool, StoreError> {
+    match store.admit_build(step)? {
+        BuildAdmission::Granted => store.build_index(step)?,
+        BuildAdmission::Preparing => {}
+        BuildAdmission::Later => return Ok(false),
+        BuildAdmission::Denied => {
+            let state = step.state.as_ref().map(|(version, _)| (*version, BuildProgress::Clearing));
+            store.build_index(&BuildStep::new(&step.name, state))?;
+        }
+    }
+    Ok(true)
 }
 
 /// Prepares the store for writes that update only the rows of these indexes. An index that is defined again later must be built
@@ -88,14 +116,14 @@ fn clear(
     version: u32,
     then: Option<BuildProgress>,
     size: StepSize,
-) -> Result<(), StoreError> {
+) -> Result<bool, StoreError> {
     let removed = store.index_rows(name, &IndexRange::all(), size.rows_count)?;
     // The new version is written with the first step, so that no other version of the program takes the index for complete.
     let progress = if removed.len() < size.rows_count { then } else { Some(BuildProgress::Clearing) };
-    store.build_index(&BuildStep {
-        removed,
-        ..BuildStep::new(name, progress.map(|progress| (version, progress)))
-    })
+    write_if_admitted(
+        store,
+        &BuildStep { removed, ..BuildStep::new(name, progress.map(|progress| (version, progress))) },
+    )
 }
 
 /// Adds the keys of the documents after `last`, and completes the index if there are no more.
@@ -105,7 +133,7 @@ fn add(
     last: Option<&DocId>,
     mut documents_count: u64,
     size: StepSize,
-) -> Result<(), StoreError> {
+) -> Result<bool, StoreError> {
     let (mut added, mut left) = (Vec::new(), size.documents_count);
     let mut last_done = None;
     visit_documents(store, index.collection(), last, size.documents_count, &mut |document| {
@@ -120,7 +148,8 @@ fn add(
         Some(last) => BuildProgress::Indexing(Some(last), documents_count),
         None => BuildProgress::Complete,
     };
-    store.build_index(&BuildStep { added, ..BuildStep::new(index.name(), Some((index.version(), progress))) })
+    let step = BuildStep { added, ..BuildStep::new(index.name(), Some((index.version(), progress))) };
+    if size.is_essential { store.build_index(&step).map(|()| true) } else { write_if_admitted(store, &step) }
 }
 
 fn rows(

@@ -126,6 +126,21 @@ pub enum BuildProgress {
     Complete,
 }
 
+/// Whether a store has room for a [`BuildStep`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum BuildAdmission {
+    /// The step can be written.
+    Granted,
+    /// The store has done some work to make room. Compute the step again, because the rows of its index can have changed.
+    Preparing,
+    /// The store cannot make room right now. Ask again after a pause.
+    Later,
+    /// The index does not fit, and its rows must give their space back. [`Store::build_problem`] has the reason.
+    ///
+    /// [`Store::build_problem`]: super::Store::build_problem
+    Denied,
+}
+
 /// One step of building an index.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct BuildStep {

@@ -191,8 +191,13 @@ impl<C, G> WriteQueue<C, G> {
             self.writer.expiry_in_ms(clock.at(reading).now_ms).filter(|_| !self.frames.is_coalescing());
         let expiry_ms =
             expiry_ms.map(|ms| ms.min(expiry_ms_max).max(self.upkeep.pause_ms(reading.running_ms)));
-        let others = [self.health.next_wakeup(), self.writer.timeline.note_due_ms()].into_iter().flatten();
-        others.map(|at_ms| at_ms.saturating_sub(reading.running_ms)).chain(expiry_ms).min()
+        let others = [self.health.next_wakeup(), self.writer.timeline.note_due_ms(), self.upkeep.build_at_ms];
+        others
+            .into_iter()
+            .flatten()
+            .map(|at_ms| at_ms.saturating_sub(reading.running_ms))
+            .chain(expiry_ms)
+            .min()
     }
 
     /// Returns whether the next turn has writes to commit.

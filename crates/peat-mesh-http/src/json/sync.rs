@@ -316,6 +316,9 @@ impl Sync {
         summary.extend(stranded.iter().map(|writes| format!("; {writes}")));
         let expired_writes = Some(node.expired_writes_count()).filter(|count| *count > 0);
         summary.extend(expired_writes.map(|it| format!("; so far, {} expired unsent", count(it, "write"))));
+        if node.has_lost_folder() {
+            "not in sync, because this node has lost its data folder".clone_into(&mut summary);
+        }
         let failure = if status.is_in_sync { "blobs not delivered" } else { "not in sync" };
         let late = || Timeout::new(format!("{failure} after {waited_ms} ms: {summary}"));
         let quarantined = node.quarantined();

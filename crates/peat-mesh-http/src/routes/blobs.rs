@@ -75,7 +75,8 @@ pub(crate) fn failed(node: &Node, error: BlobError) -> ApiError {
     if node.stopping().is_cancelled() && matches!(error, BlobError::Store(_) | BlobError::NotFound { .. }) {
         return ApiError::Stopping;
     }
-    if let BlobError::Store(_) = error {
+    // A lost folder is logged once, although clients keep retrying.
+    if matches!(error, BlobError::Store(_)) && !node.has_lost_folder() {
         tracing::error!(%error, "Request for a blob failed");
     }
     match (error, upload_bytes(node)) {

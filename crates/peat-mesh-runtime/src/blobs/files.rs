@@ -35,6 +35,7 @@ use iroh_blobs::{Hash, HashAndFormat};
 
 use super::quota;
 use crate::blobs::api::{BlobError, BlobHash};
+use crate::files::guard::{FolderGuard, FolderLoss, HeldFile};
 use crate::tasks::spawn_blocking;
 
 pub(super) use bao_tree::{ChunkNum, ChunkRanges};
@@ -57,8 +58,13 @@ const PAUSE: Duration = Duration::from_millis(1);
 #[derive(Debug)]
 pub(super) struct BlobFiles {
     store: FsStore,
+    pub(super) guard: Arc<FolderGuard>,
+    /// These lead through `_folder`, so iroh-blobs never writes into a folder that has taken its place, and a backup still finds
+    /// the files after a move.
     paths: PathOptions,
+    _folder: Arc<HeldFile>,
     index: PathBuf,
+    held_index: Arc<HeldFile>,
     has_files_only: bool,
     inventory: inventory::InventoryWriter,
     syncs: durable::FailedSyncs,
@@ -118,21 +124,33 @@ impl BlobFiles {
     /// Opens the store in a folder. The garbage collection calls `next` before each run.
     pub(super) async fn open(
         folder: &Path,
+        guard: &Arc<FolderGuard>,
         next: impl Fn() -> NextRun + Send + Sync + 'static,
     ) -> Result<Self, BlobError> {
-        let mut options = Options::new(folder);
+        let held = Arc::new(HeldFile::open(folder).map_err(other)?);
+        let mut options = Options::new(&held.anchored_path());
         let paths = options.path.clone();
         options.inline = InlineOptions { max_data_inlined: 0, max_outboard_inlined: INDEXED_BYTES_MAX };
+        // The options own this callback, so their paths stay valid for as long as a task of iroh-blobs has them.
+        let owned = (Arc::clone(guard), Arc::clone(&held));
         let protect: ProtectCb = Arc::new(move |_| {
-            let next = next();
-            Box::pin(async move { if next.await { ProtectOutcome::Continue } else { ProtectOutcome::Abort } })
+            let (next, (guard, _)) = (next(), owned.clone());
+            Box::pin(async move {
+                let may_run = next.await && guard.check_async().await.is_ok();
+                if may_run { ProtectOutcome::Continue } else { ProtectOutcome::Abort }
+            })
         });
         options.gc = Some(GcConfig { interval: PAUSE, add_protected: Some(protect) });
         let store = FsStore::load_with_opts(folder.join(INDEX), options).await;
         let store = store.map_err(|error| BlobError::Store(format!("{error:#}")))?;
         let has_files_only = store.tags().get(FILES_ONLY).await.map_err(failed)?.is_some();
+        let [data, _] = folders(folder);
+        guard.hold(&data).map_err(other)?;
         Ok(Self {
             store,
+            guard: Arc::clone(guard),
+            _folder: held,
+            held_index: Arc::new(HeldFile::open(&folder.join(INDEX)).map_err(other)?),
             has_files_only,
             paths,
             index: folder.join(INDEX),
@@ -157,6 +175,7 @@ impl BlobFiles {
 
     /// Refuses a write that cannot reach the disk. After a failed write to its index, iroh-blobs refuses reads, too.
     fn check_writable(&self) -> Result<(), BlobError> {
+        self.guard.check()?;
         let remedy = match File::options().write(true).open(&self.index).map_err(|error| error.kind()) {
             Err(ErrorKind::ReadOnlyFilesystem) => {
                 "is on a read-only disk; repair the disk, and restart this node"
@@ -169,6 +188,10 @@ impl BlobFiles {
 
     /// Checks that the index answers and can be written, and syncs the inventory.
     pub(super) async fn check(&self) -> Result<(), BlobError> {
+        // The check `store` reports this.
+        if self.guard.check_async().await.is_err() {
+            return Ok(());
+        }
         self.check_writable()?;
         if self.tag(WHOLE).await.is_err() {
             let index = self.index.display();
@@ -185,8 +208,28 @@ impl BlobFiles {
     }
 
     pub(super) async fn close(&self) -> Result<(), BlobError> {
-        self.sync_inventory().await?;
+        if self.guard.check_async().await.is_ok() {
+            self.sync_inventory().await?;
+        } else {
+            let index = Arc::clone(&self.held_index);
+            if !spawn_blocking(move || index.is_detached()).await.map_err(other)? {
+                // Closing or dropping the store writes to the index, which may be the operator's copy by now.
+                std::mem::forget(self.store.clone());
+                return Ok(());
+            }
+        }
         self.store.shutdown().await.map_err(other)
+    }
+
+    /// Fails if a complete blob has vanished with the data folder. A backup can skip such a blob, but not one whose response breaks off.
+    pub(super) async fn check_readable(&self, hash: BlobHash, size: u64) -> Result<(), BlobError> {
+        let Err(loss) = self.guard.known() else { return Ok(()) };
+        let path = self.data_path(hash);
+        let has_file = move || std::fs::metadata(path).is_ok_and(|file| file.len() == size);
+        if !self.needs_file(size) || spawn_blocking(has_file).await.map_err(other)? {
+            return Ok(());
+        }
+        Err(loss.into())
     }
 
     /// Returns all blobs in the store, with or without a tag.
@@ -336,6 +379,12 @@ impl BlobFiles {
             })
         };
         items.filter_map(piece).boxed()
+    }
+}
+
+impl From<FolderLoss> for BlobError {
+    fn from(loss: FolderLoss) -> Self {
+        other(loss)
     }
 }
 

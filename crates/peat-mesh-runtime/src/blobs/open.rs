@@ -16,6 +16,7 @@ use super::stored::corruption::Corruption;
 use super::stored::{StoredBlobs, UNREFERENCED, leftovers};
 use super::{OpenedBlobs, files, recovery, uploads};
 use crate::config::{Attachments, BlobLimits};
+use crate::files::guard::FolderGuard;
 use crate::files::private;
 
 /// A grace period below this is logged, because the operator may have meant another unit; in seconds.
@@ -57,8 +58,9 @@ pub enum BlobOpenError {
 ///
 /// # Errors
 /// When the folder cannot be used, or the store cannot be opened.
-pub async fn open(
+pub(crate) async fn open(
     folder: &Path,
+    guard: &Arc<FolderGuard>,
     documents: Arc<dyn Store>,
     attachments: Attachments,
     limits: BlobLimits,
@@ -84,7 +86,7 @@ pub async fn open(
     let recover = move || recovery::run(&path, &*store).map_err(|error| BlobError::Store(error.to_string()));
     let was_outdated = blocking(recover).await.map_err(broken)?;
     let (corruption, repairs) = Corruption::new();
-    let stored = StoredBlobs::open(folder, limits.bytes_max, corruption).await.map_err(broken)?;
+    let stored = StoredBlobs::open(folder, guard, limits.bytes_max, corruption).await.map_err(broken)?;
     if was_outdated {
         // A blob may have been referenced since the index has started its grace period.
         stored.files.delete_tags(UNREFERENCED).await.map_err(broken)?;

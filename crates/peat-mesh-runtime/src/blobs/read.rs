@@ -39,8 +39,10 @@ impl Fetcher {
     /// Opens a blob, and starts to fetch it if it is not complete on this node.
     pub(super) async fn open(self: &Arc<Self>, hash: BlobHash) -> Result<BlobReader, BlobError> {
         if let BlobState::Complete { size } = self.stored.state(hash).await? {
+            self.stored.files.check_readable(hash, size).await?;
             return Ok(self.reading(Blob { hash, size }, None));
         }
+        self.stored.files.guard.known()?;
         let need = self.sleep.connect(CONNECT_WITHIN).await;
         let handle = self.jobs.join(hash, FetchReason::BlobReader).await?;
         handle.job.call_hub(need);
@@ -257,9 +259,15 @@ mod tests {
 
     async fn start(folder: &std::path::Path, peers: Arc<dyn Providers>) -> (BlobStore, BlobTasks) {
         let documents = Arc::new(MemoryStore::default());
-        let opened = crate::blobs::open(folder, documents, Attachments::default(), BlobLimits::default())
-            .await
-            .unwrap();
+        let opened = crate::blobs::open(
+            folder,
+            &crate::files::guard::FolderGuard::new(folder),
+            documents,
+            Attachments::default(),
+            BlobLimits::default(),
+        )
+        .await
+        .unwrap();
         opened.start(peers, mpsc::channel(1).1)
     }
 

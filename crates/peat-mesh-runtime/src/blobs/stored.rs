@@ -36,6 +36,7 @@ use super::chunks;
 use super::files::{self, BlobFiles, BlobPiece, BlobReadError, ChunkRanges, StoredAmount};
 use super::leaves::shares::{BlobShares, SHARE};
 use super::quota::{Quota, Reservation, io_failed};
+use crate::files::guard::FolderGuard;
 
 pub(super) use super::files::{PINNED, WHOLE};
 
@@ -79,11 +80,12 @@ impl StoredBlobs {
     /// Opens the store in a folder. `bytes_max` limits all blobs together.
     pub(super) async fn open(
         folder: &Path,
+        guard: &Arc<FolderGuard>,
         bytes_max: Option<u64>,
         corruption: Corruption,
     ) -> Result<Self, BlobError> {
         let (collector, next_run, tagging) = reclaim::pair();
-        let files = BlobFiles::open(folder, next_run).await?;
+        let files = BlobFiles::open(folder, guard, next_run).await?;
         let space = Arc::new(Quota::new(folder.to_owned(), bytes_max));
         for (prefix, is_whole) in [(WHOLE, true), (PARTIAL, false)] {
             for (hash, _) in files.tags(prefix).await? {
@@ -197,6 +199,7 @@ impl StoredBlobs {
         self.shares.end_wait(hash);
         self.files.sync_index().await?;
         self.unsynced().remove(&hash);
+        self.files.guard.check_async().await?;
         Ok((Blob { hash, size }, is_new))
     }
 
@@ -378,7 +381,10 @@ mod tests {
     #[tokio::test]
     async fn blobs_with_deleted_files_are_not_kept() {
         let folder = tempfile::tempdir().unwrap();
-        let stored = StoredBlobs::open(folder.path(), None, Corruption::new().0).await.unwrap();
+        let stored =
+            StoredBlobs::open(folder.path(), &FolderGuard::new(folder.path()), None, Corruption::new().0)
+                .await
+                .unwrap();
         let content = stream::once(ready(Ok(vec![7; 8 * 1024 * 1024].into())));
         let (hash, _held) = stored.files.add(content).await.unwrap();
         let [data, outboard] = ["data", "obao4"].map(|end| stored.files.data_path(hash).with_extension(end));

@@ -261,9 +261,13 @@ impl Uploads {
         &self,
         work: impl Future<Output = Result<T, UploadError>> + Send + 'static,
     ) -> Result<T, UploadError> {
+        let guard = &self.stored.files.guard;
+        guard.known().map_err(BlobError::from)?;
         let (reply, result) = oneshot::channel();
         // A job that is not taken drops its reply.
         let _ = self.jobs.send(work.map(|done| drop(reply.send(done))).boxed()).await;
-        result.await.map_err(|_| BlobError::Store("the store is closed".to_owned()))?
+        let result = result.await.map_err(|_| BlobError::Store("the store is closed".to_owned()))?;
+        guard.check_async().await.map_err(BlobError::from)?;
+        result
     }
 }

@@ -91,7 +91,9 @@ impl<T> Collection<T> {
                         definition: definition.to_json(),
                         is_complete: progress == Some(&BuildProgress::Complete),
                         progress: done,
-                        problem: is_beyond.then(beyond_limit),
+                        problem: is_beyond
+                            .then(beyond_limit)
+                            .or_else(|| store.build_problem(definition.name(), definition.version())),
                         warning: definition.warning(store)?,
                     })
                 };

@@ -5,6 +5,7 @@ use std::fs::{self, File};
 use std::io::{self, BufReader, BufWriter, Read, Seek, Write};
 use std::path::Path;
 
+use super::guard::FolderGuard;
 use super::private;
 
 const HASH_BYTES: usize = 32;
@@ -54,6 +55,7 @@ pub(crate) fn take(path: &Path) -> Option<Vec<u8>> {
 /// Works like [`take`] for a large copy.
 pub(crate) fn take_reader(path: &Path) -> Option<impl Read + use<>> {
     let mut file = File::open(path).ok()?;
+    FolderGuard::check_around(path).ok()?;
     fs::remove_file(path).ok()?;
     let content_bytes = file.metadata().ok()?.len().checked_sub(HASH_BYTES as u64)?;
     let (mut hasher, mut hash) = (blake3::Hasher::new(), [0; HASH_BYTES]);

@@ -233,7 +233,7 @@ impl Node {
         };
         let status = match reply {
             Some(reply) => SyncStatus {
-                is_in_sync: reply.is_enough,
+                is_in_sync: reply.is_enough && !self.has_lost_folder(),
                 documents: Some(reply.documents),
                 peers: reply.peers.iter().map(|(view, it)| peer(view, *it == ReplicaState::Yes)).collect(),
                 absent_peers: self.absent_among(&Vec::from_iter(reply.peers.iter().map(|(view, _)| view))),
@@ -288,7 +288,7 @@ impl Node {
         // A leaf that has hung up has asked no hub.
         let is_apart =
             self.shared.sleep.view().is_some() && !peers.iter().any(|(peer, _)| peer.is_connected());
-        let all_connected_have = all_connected_have && !is_apart;
+        let all_connected_have = all_connected_have && !is_apart && !self.has_lost_folder();
         let version = meta.heads.version();
         let blobs = self.blob_risks_of(&doc, &peers).await;
         Ok(Some(Replicas { version, is_deleted: meta.deleted, all_connected_have, peers, blobs }))

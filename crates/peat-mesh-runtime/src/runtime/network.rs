@@ -1,6 +1,5 @@
 //! The second step of a start: binds the sockets, and starts discovery and the blobs, which use them.
 
-use std::path::Path;
 use std::sync::Arc;
 
 use iroh::endpoint::Connection;
@@ -14,6 +13,7 @@ use super::{StartError, probes, providers, sources};
 use crate::blobs;
 use crate::config::{Config, LeafShare};
 use crate::discovery::{self, RunningSources};
+use crate::files::guard::FolderGuard;
 use crate::identity::Identity;
 use crate::sleep::SleepHandle;
 use crate::transport::{Protocol, TrafficMeter, Transport, TransportEvent, TransportSettings};
@@ -36,14 +36,15 @@ pub(super) async fn connect(
     config: &Config,
     identity: &Identity,
     incarnation: u64,
-    folder: &Path,
+    guard: &Arc<FolderGuard>,
     store: &Arc<dyn Store>,
     members: &watch::Sender<Arc<MemberList>>,
     stopping: &CancellationToken,
 ) -> Result<NetworkParts, StartError> {
-    let documents = Arc::clone(store);
+    let (folder, documents) = (guard.folder(), Arc::clone(store));
     let blobs =
-        blobs::open(&folder.join("blobs"), documents, config.attachments.clone(), config.blob_limits).await?;
+        blobs::open(&folder.join("blobs"), guard, documents, config.attachments.clone(), config.blob_limits)
+            .await?;
     if config.secret.can_sign() {
         blobs.fetch_from_devices(members.subscribe());
         blobs.limit_leaves(

@@ -17,6 +17,7 @@ use tracing::{debug, warn};
 
 use super::{StartError, member_file, presence, sources};
 use crate::config::Config;
+use crate::files::guard::FolderGuard;
 use crate::identity::Identity;
 use crate::node::lives::Lives;
 use crate::node::{NodeClock, process_memory};
@@ -62,10 +63,11 @@ impl StartFiles for StoreFiles<'_> {
 
 pub(super) fn open_store(
     config: &Config,
-    folder: &Path,
+    guard: &Arc<FolderGuard>,
     progress: &StartupProgress,
 ) -> Result<RedbStore, StartError> {
-    Ok(RedbStore::open_with(&folder.join(STORE_FOLDER), Some(progress))?
+    let folder = guard.folder();
+    Ok(RedbStore::open_with(&folder.join(STORE_FOLDER), Arc::clone(guard), Some(progress))?
         .with_bytes_max(config.store_bytes_max)
         .with_copy_limit(folder, config.compaction_bytes_max))
 }

@@ -134,7 +134,7 @@ impl PartStore for PartFolder {
     fn delete(&mut self, hash: PartHash) {
         if self.written.remove(&hash).is_some() {
             // The next start finds a file that stays.
-            let _ = std::fs::remove_file(self.file(hash));
+            let _ = private::remove_file(&self.file(hash));
         }
     }
 }

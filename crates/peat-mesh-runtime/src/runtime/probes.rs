@@ -234,7 +234,7 @@ impl Diagnostics for NodeProbes {
     }
 
     fn set_online(&self, is_online: bool) {
-        self.live.set_online(is_online);
+        self.live.set_online(is_online && self.store.folder_loss().is_none());
     }
 
     fn is_online(&self) -> bool {

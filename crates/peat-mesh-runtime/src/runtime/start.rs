@@ -51,10 +51,11 @@ pub(super) async fn start(
 ) -> Result<Node, StartError> {
     let started = Instant::now();
     tls::use_one_provider();
-    let folder = folder::prepare(&config.data_folder)?;
+    let guard = folder::prepare(&config.data_folder)?;
+    let folder = guard.folder().to_owned();
     progress.begin(config.secret.enrolled_name(&folder).as_ref().unwrap_or(&name).as_str());
     // The identity of a device depends on its writes. The lock of the store also keeps a second process from changing it.
-    let database = opening::open_store(&config, &folder, &progress)?;
+    let database = opening::open_store(&config, &guard, &progress)?;
     let leaf = renewing::begin(&folder, &database, &mut name, &mut config).map_err(StartError::Membership)?;
     progress.set_name(name.as_str());
     let identity = Identity::new(config.secret.clone(), name);
@@ -72,7 +73,7 @@ pub(super) async fn start(
     let members = watch::Sender::new(Arc::clone(&list));
     let stopping = CancellationToken::new();
     let NetworkParts { network, connection_events, discovery, probes, blob_store, blobs, sleep } =
-        network::connect(&config, &identity, incarnation, &folder, &store, &members, &stopping).await?;
+        network::connect(&config, &identity, incarnation, &guard, &store, &members, &stopping).await?;
     sleep.publish(engine.sleep());
     progress.end();
 
@@ -237,6 +238,7 @@ pub(super) async fn start(
         NodeTasks { writer, leave, parted, blobs, collector, safety, stop_on_drop: stop.drop_guard() };
     let node = Node::new(Arc::clone(&shared), None);
     node.add_server(compactor.run());
+    node.add_server(folder::watch(node.clone(), guard));
     if let Some(keeping) = keeping {
         let stopping = stopping.clone();
         node.add_server(async move { _ = stopping.run_until_cancelled(keeping).await });

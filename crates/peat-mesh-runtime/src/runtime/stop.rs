@@ -50,7 +50,7 @@ impl NodeTasks {
         self.collector.shutdown().await;
         self.safety.shutdown().await;
         let handover = async {
-            if let Some(safety) = &node.shared().blob_safety {
+            if let Some(safety) = node.shared().blob_safety.as_ref().filter(|_| !node.has_lost_folder()) {
                 safety.hand_over(begun).await;
             }
         };

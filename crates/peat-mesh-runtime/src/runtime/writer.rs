@@ -276,6 +276,10 @@ impl WriterThread {
         self.show_problem();
         self.changes.set_expired(self.queue.writer().expired_writes());
         self.slow.start(&mut self.queue, &self.store, &self.clock);
+        if !self.host.questions.is_empty() {
+            // The store records a loss, which the asking client then finds.
+            let _ = self.store.check_folder();
+        }
         for question in std::mem::take(&mut self.host.questions) {
             self.host.tell(WriterEvent::Asked(question));
         }

@@ -3,9 +3,9 @@
 //! redb can compact a file only while nothing reads or writes. Here, each step repeats the changes of rows that are copied already,
 //! and copies the next rows. The last step also copies the small tables, whose changes no [`Tally`](super::tally::Tally) notes.
 
-use std::fs;
 use std::ops::Bound;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use ::redb::backends::FileBackend;
 use ::redb::{
@@ -14,16 +14,19 @@ use ::redb::{
 };
 
 use super::checked_file::CheckedFile;
+use super::durable::Durable;
 use super::ended::ENDED;
 use super::fault::Fault;
 use super::opened::Opened;
 use super::purged_blobs::PURGED_BLOBS;
 use super::remains::{self, ERASED, ERASED_BLOBS};
 use super::rows::{DUE, SYNC_CHECKPOINTS};
+use super::staged_file::StagedFile;
 use super::tables::{
     CHANGES, CHUNKS, COLLECTIONS, DOCUMENTS, INDEX_CHANGES, INDEX_ROWS, INDEXES, JSON, META, PLAIN,
 };
 use super::tally;
+use crate::files::guard::FolderGuard;
 use crate::files::private;
 
 /// The name of the copy until it is complete.
@@ -133,11 +136,14 @@ pub(super) struct DenseCopy {
 
 impl DenseCopy {
     /// Creates an empty copy beside the database at this path.
-    pub(super) fn begin(original: &Path) -> Result<Self, Fault> {
+    pub(super) fn begin(original: &Path, guard: &Arc<FolderGuard>) -> Result<Self, Fault> {
         let path = original.with_file_name(FILE);
-        let file = private::create_file().read(true).truncate(true).open(&path).map_err(Fault::Disk)?;
+        let file = private::create_file().truncate(true).open(&path).map_err(Fault::Disk)?;
         let file = CheckedFile::over(FileBackend::new(file).map_err(Error::from)?, Vec::new());
-        let database = Builder::new().set_cache_size(CACHE_BYTES).create_with_backend(file.clone());
+        // redb writes when it closes an incomplete copy, which must not reach a lost folder.
+        let staged = StagedFile::over(file.clone(), Durable::new(guard));
+        staged.release().map_err(Fault::Disk)?;
+        let database = Builder::new().set_cache_size(CACHE_BYTES).create_with_backend(staged);
         Ok(Self {
             database: database.map_err(Error::from)?,
             file,
@@ -193,9 +199,9 @@ impl DenseCopy {
     }
 
     /// Closes a complete copy, and gives it the name of the database. Returns the checksums of its pages.
-    pub(super) fn replace(self, original: &Path) -> Result<CheckedFile, Fault> {
+    pub(super) fn replace(self, original: &Path, guard: &FolderGuard) -> Result<CheckedFile, Fault> {
         self.database.close().map_err(Error::from)?;
-        fs::rename(&self.path, original).map_err(Fault::Disk)?;
+        guard.replace(&self.path, original).map_err(Fault::Disk)?;
         Ok(self.file)
     }
 }

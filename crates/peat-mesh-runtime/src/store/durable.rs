@@ -10,24 +10,31 @@
 //! and redb continues after that commit. All pages that were written later are free then, and redb writes a free page before it
 //! reads it. The log has the commits that the database lacks.
 
-use std::fs::{self, File, OpenOptions};
+use std::fs::{File, OpenOptions};
 use std::io::{self, Read};
 use std::os::unix::fs::FileExt as _;
-use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use crate::files::guard::{FolderGuard, HeldFile};
 
 /// Size of the first block of the database, in bytes.
 const HEADER_BYTES: u64 = 4096;
 
 /// What is certainly on the disk.
 #[derive(Debug, Default)]
-pub(super) struct Durable(Mutex<DurableState>);
+pub(super) struct Durable {
+    state: Mutex<DurableState>,
+    /// `None` for a file that is not the store of a node.
+    guard: Option<Arc<FolderGuard>>,
+}
 
 #[derive(Debug, Default)]
 struct DurableState {
     /// Stays open for writing, because a disk that has turned read-only refuses to open it again.
     file: Option<Arc<File>>,
+    /// The same file as the guard holds it.
+    held: Option<Arc<HeldFile>>,
     /// The first block as it was written last.
     written: Box<[u8]>,
     /// The first block as of the last successful sync.
@@ -38,24 +45,45 @@ struct DurableState {
 }
 
 impl Durable {
+    pub(super) fn new(guard: &Arc<FolderGuard>) -> Arc<Self> {
+        Arc::new(Self { state: Mutex::default(), guard: Some(Arc::clone(guard)) })
+    }
+
+    pub(super) fn guard(&self) -> Option<&Arc<FolderGuard>> {
+        self.guard.as_ref()
+    }
+
+    /// Fails if the folder is no longer the store's own.
+    pub(super) fn check_folder(&self) -> io::Result<()> {
+        Ok(self.guard().map_or(Ok(()), |guard| guard.check())?)
+    }
+
+    /// The part of [`Durable::check_folder`] that must come before a write.
+    pub(super) fn check_content(&self) -> io::Result<()> {
+        Ok(self.guard().map_or(Ok(()), |guard| guard.check_content())?)
+    }
+
+    pub(super) fn is_lost(&self) -> bool {
+        self.guard().is_some_and(|guard| guard.is_lost())
+    }
+
     fn state(&self) -> MutexGuard<'_, DurableState> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Begins with a file. Returns the first block that must be written back; `None` if this process has not opened the file before.
     ///
     /// `was_killed`: whether the last process has not closed the file.
     pub(super) fn begin(&self, path: &Path, was_killed: bool) -> io::Result<Option<Box<[u8]>>> {
+        // The fingerprints and sync checkpoints in memory would claim documents that another file lacks.
+        self.check_folder()?;
         let known = self.state().file.clone();
         if let Some(file) = known {
-            // The fingerprints and sync checkpoints in memory would claim documents that another file lacks.
-            if number(&file.metadata()?) != number(&fs::metadata(path)?) {
-                return Err(io::Error::other("it was replaced while the node ran; start the node again"));
-            }
             drop_cached(&file);
             return Ok(Some(self.state().synced.clone()));
         }
         let file = open_writable(path)?;
+        let held = self.guard().map(|guard| guard.hold(path)).transpose()?;
         if was_killed {
             drop_cached(&file);
         }
@@ -63,12 +91,14 @@ impl Durable {
         (&file).take(HEADER_BYTES).read_to_end(&mut header)?;
         let synced = header.into_boxed_slice();
         let mut state = self.state();
+        state.held = held.inspect(|held| held.expect(0, &synced));
         (state.file, state.written, state.synced) = (Some(Arc::new(file)), synced.clone(), synced);
         Ok(None)
     }
 
-    /// Must be called when the store itself has replaced the file, before its first commit.
+    /// Must be called before a migration replaces the file, at the start of the node.
     pub(super) fn forget_file(&self) {
+        self.guard().inspect(|guard| guard.release());
         self.state().file = None;
     }
 
@@ -82,12 +112,8 @@ impl Durable {
     /// disk has the commit that was checked: after a failed sync, its first block can name a later one, which needs other pages.
     pub(super) fn open_checked(&self, path: &Path, is_written_back: bool) -> io::Result<File> {
         let file = self.open(path)?;
+        self.check_folder()?;
         let state = self.state();
-        if let Some(known) = &state.file
-            && number(&known.metadata()?) != number(&file.metadata()?)
-        {
-            return Err(io::Error::other("it was replaced while the node ran"));
-        }
         let mut header = vec![0; state.synced.len()];
         file.read_exact_at(&mut header, 0)?;
         if !is_written_back && header != *state.synced {
@@ -100,20 +126,26 @@ impl Durable {
     pub(super) fn write(&self, offset: u64, data: &[u8]) {
         if offset < HEADER_BYTES {
             let mut state = self.state();
+            state.held.iter().for_each(|held| held.expect_anything());
             let part = state.written.iter_mut().skip(offset as usize);
             part.zip(data).for_each(|(byte, new)| *byte = *new);
         }
     }
 
     /// Syncs the file. If this succeeds, the disk has everything that was written before.
+    ///
+    /// Also checks the folder. Only the guard records a loss, because redb would reject all reads after an error.
     pub(super) fn sync(&self, sync: impl FnOnce() -> io::Result<()>) -> io::Result<()> {
         let written = self.state().written.clone();
         let synced = sync();
         let mut state = self.state();
         match &synced {
             Ok(()) => {
+                state.held.iter().for_each(|held| held.expect(0, &written));
                 state.synced = written;
                 state.syncs_count += 1;
+                drop(state);
+                let _ = self.guard().map(|guard| guard.check_names());
             }
             Err(_) => {
                 let file = state.file.clone();
@@ -149,10 +181,6 @@ impl Durable {
     pub(super) fn amend(&self, number: u64) {
         self.state().amendment_number = Some(number);
     }
-}
-
-fn number(file: &fs::Metadata) -> (u64, u64) {
-    (file.dev(), file.ino())
 }
 
 fn open_writable(path: &Path) -> io::Result<File> {

@@ -9,6 +9,7 @@ use ::redb::ReadableTable;
 use peat_mesh_core::id::DocId;
 use peat_mesh_core::store::{BuildStep, Direction, IndexChanges, IndexKey, IndexRange, IndexRow, IndexState};
 
+use self::recent::JournalStrip;
 pub(super) use self::recent::RecentRows;
 use super::fault::Fault;
 use super::opened::Opened;
@@ -116,7 +117,8 @@ pub(super) fn build(opened: &Opened, step: &BuildStep) -> Result<(), Fault> {
     let name = step.name.as_str();
     opened.staged.release().map_err(Fault::Disk)?;
     let transaction = opened.transaction()?;
-    let changes = changes(step);
+    let removed = opened.recent().remove_from_table(&transaction, &opened.tally, name, &step.removed)?;
+    let changes = changes(name, &removed, &step.added);
     let changes = || changes.iter().map(|(doc, changes)| (doc, changes));
     let moved = opened.recent().write(&transaction, &opened.tally, changes())?;
     let mut states = transaction.open_table(INDEXES)?;
@@ -132,38 +134,43 @@ pub(super) fn build(opened: &Opened, step: &BuildStep) -> Result<(), Fault> {
         None => _ = states.remove(name)?,
     }
     drop(states);
+    opened.tally.save(&transaction)?;
     transaction.commit()?;
     opened.drop_view();
     opened.recent_mut().keep(moved, changes());
     Ok(())
 }
 
+/// Does one step towards a journal without the rows of an index. No commit may run meanwhile.
+pub(super) fn strip(opened: &Opened, strip: &JournalStrip) -> Result<(), Fault> {
+    let done = opened.change(|transaction| strip.step(transaction, &opened.tally))?;
+    opened.recent_mut().keep_strip(done);
+    Ok(())
+}
+
 /// Does one step towards a journal without the entries before `end`. Returns `true` when they are gone. No commit may run meanwhile.
-pub(super) fn drain(opened: &Opened, end: u64) -> Result<bool, Fault> {
+pub(super) fn drain(opened: &Opened, end: u64, rows_count_max: usize) -> Result<bool, Fault> {
     opened.database()?;
     opened.recent_mut().move_on(|recent| recent.is_needed_before(end));
-    let (moved, is_done) =
-        opened.change(|transaction| opened.recent().drain(transaction, &opened.tally, end))?;
+    let (moved, is_done) = opened
+        .change(|transaction| opened.recent().drain(transaction, &opened.tally, end, rows_count_max))?;
     opened.recent_mut().keep(moved, std::iter::empty());
     Ok(is_done)
 }
 
 /// Returns the changes of a step by document.
-fn changes(step: &BuildStep) -> Vec<(DocId, IndexChanges)> {
-    let index = step.name.as_str().into();
+fn changes(index: &str, removed: &[IndexRow], added: &[IndexRow]) -> Vec<(DocId, IndexChanges)> {
+    let index = index.into();
     let keys = |rows: &[IndexRow]| {
         let key = |row: &IndexRow| IndexKey { index: Arc::clone(&index), key: row.key.clone() };
         rows.iter().map(key).collect::<Vec<_>>()
     };
     let is_same = |one: &IndexRow, other: &IndexRow| one.doc == other.doc;
-    let removed = step
-        .removed
+    let removed = removed
         .chunk_by(is_same)
         .map(|rows| (rows, IndexChanges { removed: keys(rows), ..Default::default() }));
-    let added = step
-        .added
-        .chunk_by(is_same)
-        .map(|rows| (rows, IndexChanges { added: keys(rows), ..Default::default() }));
+    let added =
+        added.chunk_by(is_same).map(|rows| (rows, IndexChanges { added: keys(rows), ..Default::default() }));
     removed.chain(added).map(|(rows, changes)| (rows[0].doc.clone(), changes)).collect()
 }
 

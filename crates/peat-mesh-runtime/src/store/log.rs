@@ -34,7 +34,7 @@ use std::io::ErrorKind;
 use std::io::{self, Read};
 use std::ops::{Deref, DerefMut};
 use std::path::Path;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use peat_mesh_core::store::{DocWrite, check_order};
 
@@ -43,6 +43,7 @@ use self::synced_file::SyncedFile;
 use super::durable;
 use super::error::OpenError;
 use super::file;
+use crate::files::guard::FolderGuard;
 use crate::files::private;
 
 /// The name of the file in its folder.
@@ -190,6 +191,11 @@ impl Log {
         let amendments = (log.amendment_number > amended).then_some(amendments);
         log.is_closed |= amendments.is_some();
         Ok((log, Replay { commits: found, amendments }))
+    }
+
+    /// Lets a guard watch the file. Each write is followed by its check.
+    pub(super) fn add_to(&mut self, guard: &Arc<FolderGuard>) -> Result<(), OpenError> {
+        self.file.add_to(guard)
     }
 
     /// Creates an empty log in a folder. The file gets its name when it is complete and synced.

@@ -161,7 +161,12 @@ mod tests {
         };
         store.commit(&large(1..12_001)).unwrap();
         let (copy, progress) = (killed(&store), StartupProgress::default());
-        let reopened = RedbStore::open_with(copy.path(), Some(&progress)).unwrap();
+        let reopened = RedbStore::open_with(
+            copy.path(),
+            crate::files::guard::FolderGuard::new(copy.path()),
+            Some(&progress),
+        )
+        .unwrap();
         let (read_bytes, file_bytes) = (progress.read_bytes(), store.file_bytes());
         assert!(
             (36_000_000..file_bytes * 11 / 10).contains(&read_bytes),

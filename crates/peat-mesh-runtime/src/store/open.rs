@@ -52,8 +52,8 @@ pub(super) fn open(
     }
     match open_file(&path, IfLogMissing::Create, durable, progress) {
         Err(OpenError::OtherFormat { found: FORMAT_2, .. }) => {
-            format_2::replace(&path, progress)?;
             durable.forget_file();
+            format_2::replace(&path, progress)?;
             open_file(&path, IfLogMissing::Create, durable, progress)
         }
         opened => opened,
@@ -102,6 +102,10 @@ pub(super) fn open_file(
     }
     let opened = tried.map_err(|panic| OpenError::corrupt(path, &format!("redb panicked: {panic}")))??;
     if let Err(error) = staged.release() {
+        // The guard has logged a lost folder.
+        if durable.is_lost() {
+            return Ok(opened);
+        }
         tracing::warn!(file = %path.display(), cause = %error, "The disk refuses writes, the store can only be read");
     }
     Ok(opened)
@@ -124,8 +128,11 @@ fn take_log(
     let last_seq = last_seq(database).map_err(failed)?;
     let known = durable.last_seq();
     let amended = amended(database).map_err(|fault| OpenError::fault(path, fault))?;
-    let (log, mut replay) =
+    // The check of a large database takes long, and opening the log can write to it.
+    durable.check_folder().map_err(|source| OpenError::io(path, source))?;
+    let (mut log, mut replay) =
         Log::open(path.parent().unwrap_or(Path::new("")), store, (last_seq, amended), known)?;
+    durable.guard().map_or(Ok(()), |guard| log.add_to(guard))?;
     if let Some(known) = known.filter(|known| *known > log.last_seq) {
         let found = log.last_seq;
         return Err(OpenError::corrupt(path, &format!("it ends at change {found}, and {known} was written")));

@@ -233,7 +233,12 @@ impl Opened {
         if self.format.load(Ordering::Relaxed) < FORMAT_ROWS && writes.iter().any(rows::needs_format) {
             self.raise_format(&mut log, FORMAT_ROWS)?;
         }
-        if may_log && log.append(writes) {
+        let is_logged = may_log && log.append(writes);
+        // The log has just checked the folder. Readers must not see a commit that the next start won't find.
+        if !is_logged || self.durable.is_lost() {
+            self.durable.check_folder().map_err(Fault::Disk)?;
+        }
+        if is_logged {
             self.durable.commit(last_seq);
             self.keep(writes);
             return Ok(());
@@ -386,6 +391,8 @@ impl Opened {
     /// Begins a transaction. Pages that a view still shows could not be used again.
     fn begin_write(&self) -> Result<WriteTransaction, Fault> {
         self.drop_view();
+        // Reads begin transactions, too. After a loss, their pages stay in memory.
+        let _ = self.durable.check_content();
         Ok(self.database.begin_write()?)
     }
 

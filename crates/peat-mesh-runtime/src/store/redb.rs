@@ -6,11 +6,14 @@
 //! After a failed write, redb refuses all calls until the file is opened again. So a failure drops the database, and the
 //! next call opens the file, see `durable`. A node with a full disk can read at once, and write as soon as there is space.
 
+mod build_space;
 mod calls;
 mod copy_space;
 mod expiries;
 mod fingerprints;
 mod fold;
+#[cfg(test)]
+mod folder_tests;
 mod footprint;
 mod full_disk;
 mod health;
@@ -39,9 +42,9 @@ use peat_mesh_core::id::DocId;
 use peat_mesh_core::index::{blob_refs, conflict_files};
 use peat_mesh_core::limits;
 use peat_mesh_core::store::{
-    BatchSize, BuildStep, Direction, DocWrite, DocumentChange, DocumentMeta, ErasedBlob, IdRange, IndexRange,
-    IndexRow, IndexState, Purge, Removal, SavedDocument, Store, StoreError, StoreSizes, StoredBatch,
-    StoredDocument, StoredPage, StoredPlain, StoredRow,
+    BatchSize, BuildAdmission, BuildStep, Direction, DocWrite, DocumentChange, DocumentMeta, ErasedBlob,
+    IdRange, IndexRange, IndexRow, IndexState, Purge, Removal, SavedDocument, Store, StoreError, StoreSizes,
+    StoredBatch, StoredDocument, StoredPage, StoredPlain, StoredRow,
 };
 
 pub(crate) use self::footprint::StoreFootprint;
@@ -62,11 +65,13 @@ use super::rows;
 use super::sizes;
 use super::tables::{self, CHANGES, DOCUMENTS, JSON, META};
 use super::view::ViewDepth;
+use crate::files::guard::FolderGuard;
 
 /// A store of documents in a redb file.
 #[derive(Debug)]
 pub struct RedbStore {
     path: PathBuf,
+    guard: Arc<FolderGuard>,
     id: u64,
     current: Mutex<Current>,
     /// Notified when the last read of a failed database has ended.
@@ -81,6 +86,7 @@ pub struct RedbStore {
     index_growth: footprint::IndexGrowth,
     replaced: Mutex<ReplacedFile>,
     limit: Option<limit::SizeLimit>,
+    builds: Mutex<build_space::IndexBuilds>,
     /// Other threads than the writer hold this while they write, so that the copy misses nothing.
     shrinking: Mutex<shrink::Shrinking>,
     has_erased: tokio::sync::watch::Sender<bool>,
@@ -112,14 +118,19 @@ impl RedbStore {
     /// # Errors
     /// When the file is in use, corrupt or newer than this program, or the disk fails. A refused file stays as it is.
     pub fn open(folder: &Path) -> Result<Self, OpenError> {
-        Self::open_with(folder, None)
+        Self::open_with(folder, FolderGuard::new(folder), None)
     }
 
-    /// Works like [`RedbStore::open`], and reports each read of the file until the start has ended.
-    pub(crate) fn open_with(folder: &Path, progress: Option<&StartupProgress>) -> Result<Self, OpenError> {
+    /// Works like [`RedbStore::open`], and reports each read of the file until the start has ended. `guard` is
+    /// that of the data folder around the store.
+    pub(crate) fn open_with(
+        folder: &Path,
+        guard: Arc<FolderGuard>,
+        progress: Option<&StartupProgress>,
+    ) -> Result<Self, OpenError> {
         // redb changes the file when it opens it.
         let state = checked_file::state_in(folder);
-        let durable = Arc::default();
+        let durable = Durable::new(&guard);
         let opened = open::open(folder, &durable, progress)?;
         // Version 0.4 can have saved fingerprints with rows that an amendment has just removed.
         let saved = saved::SavedFiles::new(state.filter(|_| !opened.was_amended));
@@ -132,6 +143,7 @@ impl RedbStore {
         let is_renamed = AtomicBool::new(true);
         let store = Self {
             path,
+            guard,
             id,
             current,
             unused,
@@ -144,6 +156,7 @@ impl RedbStore {
             index_growth: Default::default(),
             replaced: Mutex::default(),
             limit,
+            builds: Mutex::default(),
             shrinking,
             has_erased: Default::default(),
             erased_hashes: Mutex::default(),
@@ -480,6 +493,14 @@ impl Store for RedbStore {
         self.read(&|| "read the states of the indexes".to_owned(), index::states)
     }
 
+    fn admit_build(&self, step: &BuildStep) -> Result<BuildAdmission, StoreError> {
+        self.make_room_for_build(step)
+    }
+
+    fn build_problem(&self, index: &str, version: u32) -> Option<String> {
+        self.why_postponed(index, version)
+    }
+
     fn build_index(&self, step: &BuildStep) -> Result<(), StoreError> {
         let operation = || format!("build index {:?}", step.name);
         let build = |opened: &Opened| {
@@ -489,8 +510,9 @@ impl Store for RedbStore {
             log.restart();
             Ok(())
         };
-        // A node cannot start without its own indexes, so they get the reserve of a full disk.
-        self.write(&operation, [blob_refs::NAME, conflict_files::NAME].contains(&step.name.as_str()), build)
+        // A node cannot start without its own indexes, so they get the reserve of a full disk. So does a step that adds nothing.
+        let is_own = [blob_refs::NAME, conflict_files::NAME].contains(&step.name.as_str());
+        self.write(&operation, is_own || step.added.is_empty(), build)
     }
 
     fn recover(&self) -> Result<(), StoreError> {
@@ -498,7 +520,9 @@ impl Store for RedbStore {
     }
 
     fn failure(&self) -> Option<String> {
-        if let Some(reason) = self.health.failure() {
+        if let Some(reason) =
+            self.folder_loss().map(|loss| loss.to_string()).or_else(|| self.health.failure())
+        {
             return Some(reason);
         }
         if let Some(reason) = self.why_full() {
@@ -509,10 +533,21 @@ impl Store for RedbStore {
         Some(format!("documents can only be read, because the disk refuses writes: {refusal}"))
     }
 
+    fn check_folder(&self) -> Result<(), StoreError> {
+        Ok(self.guard.check()?)
+    }
+
+    fn folder_loss(&self) -> Option<StoreError> {
+        self.guard.known().err().map(StoreError::from)
+    }
+
     fn close(&self) {
+        let is_own = self.guard.check().is_ok();
         let helpers = self.stop_shrinking();
         let current = std::mem::replace(&mut *self.current(), Current::Closed);
-        self.reserve.close();
+        if is_own {
+            self.reserve.close();
+        }
         // A read may still use the database. Then the last one closes it, and the next start checks all pages.
         if let Current::Open(opened) = current
             && let Some(opened) = Arc::into_inner(opened)
@@ -522,6 +557,7 @@ impl Store for RedbStore {
         }
         // A panic of a helper is in the log already.
         helpers.into_iter().for_each(|helper| _ = helper.join());
+        self.guard.release();
     }
 
     fn shrink(&self) -> Option<Duration> {
@@ -539,7 +575,11 @@ impl Store for RedbStore {
     fn checkpoint(&self) -> Result<(), StoreError> {
         self.with_log(&|| "make a checkpoint".to_owned(), |opened| {
             let mut log = opened.log();
-            if log.wants_checkpoint() { opened.make_durable(&mut log) } else { Ok(()) }
+            if log.wants_checkpoint() && !self.guard.is_lost() {
+                opened.make_durable(&mut log)
+            } else {
+                Ok(())
+            }
         })
     }
 }

@@ -135,7 +135,7 @@ impl Reserve {
 
     fn remove_file(&self) {
         // Without a reserve, there is no file.
-        let _ = fs::remove_file(self.folder.join(FILE));
+        let _ = private::remove_file(&self.folder.join(FILE));
         self.held_bytes.store(0, Ordering::Relaxed);
     }
 

@@ -6,6 +6,8 @@
 //! that a crash in between leaves the same as a crash of redb. From then on, all calls go directly to the file.
 //!
 //! While the disk refuses the staged writes, they stay in memory. So the store can be read on a full disk.
+//!
+//! Once the node has lost its folder, writes stay in memory again. redb then still reads and closes, but changes no file.
 
 use std::io;
 use std::ops::Bound;
@@ -64,13 +66,15 @@ impl StagedFile {
         }))
     }
 
-    /// Applies the staged writes to the file. Later writes go directly to the file.
+    /// Applies the staged writes to the file. Later writes go directly to the file. Call this before each durable change.
     ///
     /// After a failure, all writes are still staged, because the disk may lack any of them. Call this again later.
     pub(super) fn release(&self) -> io::Result<()> {
+        self.0.durable.check_content()?;
         if self.is_released() {
             return Ok(());
         }
+        self.0.durable.check_folder()?;
         // Reads wait, because they would find blocks that are written in part.
         let mut staged = self.staged_mut();
         let applied = staged.iter().try_for_each(|step| self.apply(step));
@@ -147,7 +151,7 @@ impl StagedFile {
 
     /// Returns whether writes go directly to the file.
     pub(super) fn is_released(&self) -> bool {
-        self.0.released.load(Ordering::Acquire)
+        self.0.released.load(Ordering::Acquire) && !self.0.durable.is_lost()
     }
 
     /// Returns why the disk refuses the staged writes; `None` if it does not.

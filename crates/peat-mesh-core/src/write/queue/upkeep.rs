@@ -9,7 +9,7 @@ use crate::id::NodeName;
 use crate::latest::RowNote;
 use crate::membership::MemberList;
 use crate::shares::SavedShares;
-use crate::store::{DocumentChange, Store, StoreError};
+use crate::store::{BuildProgress, DocumentChange, IndexState, Store, StoreError};
 use crate::take::{EvictStep, Take};
 use crate::write::{CommitReport, DocumentWriter, Upkeep, WriteOutcome, WriterNews};
 
@@ -17,6 +17,8 @@ use crate::write::{CommitReport, DocumentWriter, Upkeep, WriteOutcome, WriterNew
 pub(super) struct UpkeepState {
     /// The sequence number at which an index could not be built. The next write shows whether the store works again.
     build_failed_seq: Option<u64>,
+    /// The running time of the next look at indexes that wait for space, in milliseconds.
+    pub(super) build_at_ms: Option<u64>,
     /// The running time at which a step for rows has failed, in milliseconds.
     expiry_failed_ms: Option<u64>,
     /// Whether that time is still the start of the step. A disk can take longer to fail than the whole pause.
@@ -54,11 +56,18 @@ impl UpkeepState {
 /// The steps of a turn.
 impl<C, G> WriteQueue<C, G> {
     pub(super) fn build_indexes(&mut self, cx: &mut StepContext<'_>) -> Option<CommitReport<C, G>> {
+        self.writer.is_building |= self.upkeep.build_at_ms.take_if(|at_ms| *at_ms <= cx.running_ms).is_some();
         if !self.upkeep.can_build(&self.writer) {
             return None;
         }
         cx.host.tick();
-        let cause = self.writer.build_indexes(cx.store).err()?;
+        let built = self.writer.build_indexes(cx.store).and_then(|has_more| {
+            let is_unbuilt = |state: &IndexState| state.progress != BuildProgress::Complete;
+            let waits = !has_more && cx.store.index_states()?.iter().any(is_unbuilt);
+            self.upkeep.build_at_ms = waits.then_some(cx.running_ms + RETRY_AFTER_MS);
+            Ok(())
+        });
+        let cause = built.err()?;
         self.upkeep.build_failed_seq = Some(self.writer.last_seq());
         Some(CommitReport::of_failure(Upkeep::Index, cause))
     }

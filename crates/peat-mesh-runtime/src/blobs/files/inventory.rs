@@ -9,7 +9,7 @@
 //! The index decides while it is intact. So a failure here fails no request, and each start corrects the file.
 
 use std::collections::BTreeSet;
-use std::fs::{self, File};
+use std::fs::File;
 use std::io::{self, BufRead, BufReader, ErrorKind, Write};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -79,7 +79,7 @@ impl Inventory {
 }
 
 fn give_up(path: &Path, cause: &io::Error) {
-    if fs::remove_file(path).is_ok() {
+    if path.exists() && private::remove_file(path).is_ok() {
         warn!(file = %path.display(), %cause, "Cannot update the list of blobs; the next start creates it again");
     }
 }
@@ -151,6 +151,8 @@ impl InventoryWriter {
 
 #[cfg(test)]
 mod tests {
+    use std::fs;
+
     use super::*;
 
     #[test]

@@ -67,7 +67,13 @@ mod tests {
         transaction.commit().unwrap();
         drop(database);
 
-        let files = BlobFiles::open(folder.path(), reclaim::pair().1).await.unwrap();
+        let files = BlobFiles::open(
+            folder.path(),
+            &crate::files::guard::FolderGuard::new(folder.path()),
+            reclaim::pair().1,
+        )
+        .await
+        .unwrap();
         let pinned = async || files.tag(&tag(PINNED, BlobHash([7; 32]))).await.unwrap().is_some();
         assert!(!pinned().await);
         take_over(folder.path(), &files).await.unwrap();

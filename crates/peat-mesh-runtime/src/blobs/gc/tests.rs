@@ -55,8 +55,15 @@ impl BlobFolder {
     async fn start(&self) -> RunningBlobs {
         let documents = Arc::new(self.documents.store.clone());
         let settings = Attachments { grace_secs: self.grace_secs, ..Attachments::default() };
-        let opened =
-            crate::blobs::open(self.folder.path(), documents, settings, BlobLimits::default()).await.unwrap();
+        let opened = crate::blobs::open(
+            self.folder.path(),
+            &crate::files::guard::FolderGuard::new(self.folder.path()),
+            documents,
+            settings,
+            BlobLimits::default(),
+        )
+        .await
+        .unwrap();
         let (_, connections) = mpsc::channel(1);
         let (blobs, server) = opened.start(Arc::new(NoPeers), connections);
         RunningBlobs { blobs, server }

@@ -72,6 +72,10 @@ impl ServedBlobs {
                 (answer.bytes(), promise)
             }
         };
+        // A leaf drops its only copy on the strength of this reply.
+        if self.stored.files.guard.check_async().await.is_err() {
+            return Ok(());
+        }
         if send.write_all(&reply).await.is_ok() && promise.is_some() {
             // Returns when the peer has closed the stream or the connection.
             let _ = send.stopped().await;
@@ -85,6 +89,7 @@ impl ServedBlobs {
     async fn answer_offer(&self, mut send: SendStream, offer: &[OfferedBlob], from: EndpointId) {
         if let Some(safety) = self.safety.get()
             && let Some(reply) = safety.answer_offer(from, offer).await
+            && self.stored.files.guard.check_async().await.is_ok()
         {
             // A leaf that gets no reply repeats its offer.
             let _ = send.write_all(&reply.bytes()).await;
@@ -236,8 +241,14 @@ mod tests {
     /// Returns the bytes with which a node replies to a query of a peer that has this access.
     async fn reply(access: LeafAccess) -> Vec<u8> {
         let (folder, documents) = (tempfile::tempdir().unwrap(), Arc::new(MemoryStore::default()));
-        let opening =
-            crate::blobs::open(folder.path(), documents, Attachments::default(), BlobLimits::default());
+        let guard = crate::files::guard::FolderGuard::new(folder.path());
+        let opening = crate::blobs::open(
+            folder.path(),
+            &guard,
+            documents,
+            Attachments::default(),
+            BlobLimits::default(),
+        );
         let (accepted, connections) = mpsc::channel(1);
         let (_store, tasks) = opening.await.unwrap().start(Arc::new(FixedAccess(access)), connections);
         let (node, peer) = (endpoint().await, endpoint().await);

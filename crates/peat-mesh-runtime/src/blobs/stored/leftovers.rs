@@ -139,11 +139,8 @@ impl Leftovers {
                 left += 1;
                 continue;
             }
-            match fs::remove_file(self.folder.join(&name)) {
-                // The upload has finished in the meantime, and the store has moved the file.
-                Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
-                removed => removed?,
-            }
+            // The file is missing if the upload has finished in the meantime.
+            private::remove_file(&self.folder.join(&name))?;
             debug!(file = %name.display(), "Removed file of a failed upload");
         }
         Ok(left)

@@ -121,6 +121,7 @@ impl StoredBlobs {
         reservation: &mut Reservation,
         need: SpaceNeed,
     ) -> Result<(), BlobError> {
+        self.files.guard.known()?;
         loop {
             match reservation.grow(need) {
                 Err(_) if self.make_room(need, true).await => {}

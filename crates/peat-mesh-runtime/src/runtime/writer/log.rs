@@ -15,6 +15,8 @@ const TAKE: &str = "peat_mesh_runtime::runtime::writer::take";
 /// Logs what no client hears of.
 pub(super) fn report<C, G>(report: &CommitReport<C, G>) {
     match &report.failure {
+        // The guard of the folder has logged this.
+        Some((_, StoreError::FolderLost { .. })) => {}
         Some((Upkeep::Index, error)) => {
             warn!(target: WRITER, "Cannot build an index, trying again after the next write: {error}")
         }
@@ -48,6 +50,7 @@ pub(super) fn report<C, G>(report: &CommitReport<C, G>) {
 /// Logs that writes have begun to fail for this cause, or with `None`, that they succeed again.
 pub(super) fn problem(cause: Option<&StoreError>) {
     match cause {
+        Some(StoreError::FolderLost { .. }) => {}
         Some(error) => {
             error!(target: HEALTH, "Store write failed, clients get errors until a write succeeds: {error}")
         }

@@ -10,6 +10,8 @@
 //! The journal drops changes when the table has them. It does no harm to move a change again after a crash, because the
 //! journal also has all later changes.
 
+mod clearing;
+
 use std::cmp::Ordering;
 use std::sync::Arc;
 
@@ -17,6 +19,7 @@ use ::redb::{Database, ReadableDatabase, ReadableTable, WriteTransaction};
 use peat_mesh_core::id::DocId;
 use peat_mesh_core::store::{Direction, IndexChanges, IndexRange};
 
+pub(in crate::store) use self::clearing::JournalStrip;
 use super::super::fault::Fault;
 use super::super::log::record::{decode_changes, encode_changes};
 use super::super::tables::{INDEX_CHANGES, INDEX_ROWS, corrupt};
@@ -24,8 +27,9 @@ use super::super::tally::{TalliedTable, Tally};
 
 /// Number of changed rows that are moved to the table together. Each takes about 100 bytes of memory.
 const ROWS_COUNT_MAX: usize = if cfg!(test) { 16 } else { 128 * 1024 };
-/// Size at which an entry of the journal is complete, in bytes. A commit with fewer changes needs one entry.
-const ENTRY_BYTES_TARGET: usize = 32 * 1024;
+/// Size at which an entry of the journal is complete, in bytes. A commit with fewer changes needs one entry. An entry of more
+/// than 32 KiB would take a page of twice that size.
+const ENTRY_BYTES_TARGET: usize = 30 * 1024;
 /// Most rows that one step of a scrub moves.
 const DRAINED_ROWS_COUNT_MAX: usize = if cfg!(test) { 8 } else { 1_024 };
 /// Most entries of the journal that one step of a scrub drops.
@@ -72,6 +76,7 @@ pub(in crate::store) struct RecentRows {
     moving_end: u64,
     /// The table has the changes of all entries with lower numbers.
     needed_from: u64,
+    strip: Option<JournalStrip>,
 }
 
 /// What a transaction has done. [`RecentRows::keep`] takes it over after the commit.
@@ -88,11 +93,7 @@ impl RecentRows {
         for entry in database.begin_read()?.open_table(INDEX_CHANGES)?.iter()? {
             let (number, packed) = entry?;
             let number = number.value();
-            let mut packed = packed.value();
-            while !packed.is_empty() {
-                let changes = decode_changes(&mut packed);
-                let (doc, changes) =
-                    changes.ok_or_else(|| corrupt(&INDEX_CHANGES, &number.to_string(), "is invalid"))?;
+            for (doc, changes) in decode_entry(number, packed.value())? {
                 recent.add(&doc, &changes, &mut all);
             }
             recent.next = number + 1;
@@ -160,8 +161,18 @@ impl RecentRows {
         self.next
     }
 
+    /// Returns whether the next commits move rows to the table.
+    pub(in crate::store) fn is_moving(&self) -> bool {
+        self.moved_count < self.moving.len()
+    }
+
+    /// Returns the number of changes that the table lacks.
+    pub(in crate::store) fn unmoved_count(&self) -> usize {
+        self.lists.iter().map(Vec::len).sum::<usize>() + self.moving.len() - self.moved_count
+    }
+
     /// Returns whether the table can lack changes of the entries before `end`.
-    pub(super) fn is_needed_before(&self, end: u64) -> bool {
+    pub(in crate::store) fn is_needed_before(&self, end: u64) -> bool {
         // The numbers begin again when a database with an empty journal is opened.
         self.needed_from < end.min(self.next)
     }
@@ -172,10 +183,12 @@ impl RecentRows {
         transaction: &WriteTransaction,
         tally: &Tally,
         end: u64,
+        rows_count_max: usize,
     ) -> Result<(IndexTransaction, bool), Fault> {
         let mut done = IndexTransaction { appended_count: 0, moved_count: 0 };
         if self.is_needed_before(end) {
-            done.moved_count = self.move_rows(transaction, tally, DRAINED_ROWS_COUNT_MAX)?;
+            done.moved_count =
+                self.move_rows(transaction, tally, rows_count_max.min(DRAINED_ROWS_COUNT_MAX))?;
             return Ok((done, false));
         }
         let mut journal = tally.open(transaction, INDEX_CHANGES)?;
@@ -240,6 +253,10 @@ impl RecentRows {
         }
     }
 
+    fn position(&self, index: &str) -> Option<u32> {
+        self.names.iter().position(|name| **name == *index).map(|position| position as u32)
+    }
+
     /// Returns the changed rows of an index in a range, and whether each was added or removed.
     pub(super) fn range(
         &self,
@@ -247,8 +264,7 @@ impl RecentRows {
         range: &IndexRange,
         direction: Direction,
     ) -> impl Iterator<Item = ((&[u8], &str), bool)> {
-        let index =
-            self.names.iter().position(|name| **name == *index).map_or(u32::MAX, |index| index as u32);
+        let index = self.position(index).unwrap_or(u32::MAX);
         let first = RecentRow::new(index, &range.key, range.doc.as_str().into());
         let is_inside = |row: &RecentRow| {
             row.index == index
@@ -282,6 +298,15 @@ impl RecentRows {
             Some(((&*next.0.key, &*next.0.doc), next.1))
         })
     }
+}
+
+fn decode_entry(number: u64, mut packed: &[u8]) -> Result<Vec<(DocId, IndexChanges)>, Fault> {
+    let invalid = || corrupt(&INDEX_CHANGES, &number.to_string(), "is invalid");
+    let mut all = Vec::new();
+    while !packed.is_empty() {
+        all.push(decode_changes(&mut packed).ok_or_else(invalid)?);
+    }
+    Ok(all)
 }
 
 /// Drops the oldest entries before `end`. Returns `true` if it has seen that none is left.

@@ -7,21 +7,31 @@ use std::fs::{File, OpenOptions};
 use std::io::{self, ErrorKind};
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use super::super::durable;
+use super::super::error::OpenError;
 use super::BLOCK_BYTES;
+use crate::files::guard::{FolderGuard, HeldFile};
 
 #[derive(Debug)]
 pub(super) struct SyncedFile {
     path: PathBuf,
     /// `None` until the file could be opened for writing.
     file: Option<File>,
+    guarded: Option<(Arc<FolderGuard>, Arc<HeldFile>)>,
 }
 
 impl SyncedFile {
     /// Returns a file that the first write opens.
     pub(super) fn new(path: &Path) -> Self {
-        Self { path: path.to_owned(), file: None }
+        Self { path: path.to_owned(), file: None, guarded: None }
+    }
+
+    pub(super) fn add_to(&mut self, guard: &Arc<FolderGuard>) -> Result<(), OpenError> {
+        let held = guard.hold(&self.path).map_err(|source| OpenError::io(&self.path, source))?;
+        self.guarded = Some((Arc::clone(guard), held));
+        Ok(())
     }
 
     /// Opens the file for writing, unless it is open.
@@ -36,9 +46,18 @@ impl SyncedFile {
         Ok(self.file.insert(file))
     }
 
-    /// Writes and syncs whole blocks.
+    /// Writes and syncs whole blocks. If the folder is lost by then, only the guard records that: the disk has the blocks.
     pub(super) fn write(&mut self, at: usize, blocks: &[u8]) -> io::Result<()> {
+        if let Some((guard, held)) = &self.guarded {
+            // The first write opens the file by its path.
+            if self.file.is_none() { guard.check() } else { guard.known() }?;
+            held.expect_anything();
+        }
         let written = self.write_and_sync(at, blocks);
+        if let (Ok(()), Some((guard, held))) = (&written, &self.guarded) {
+            held.expect(at as u64, blocks);
+            let _ = guard.check_names();
+        }
         if let (Err(_), Some(file)) = (&written, &self.file) {
             durable::drop_cached(file);
         }

@@ -291,9 +291,10 @@ fn a_log_deleted_from_an_open_store_is_not_created() {
     let store = with(&folder, 1..6);
     fs::remove_file(folder.path().join(FILE)).unwrap();
     fill_disk(&store);
-    store.commit(&many(6..7)).unwrap_err();
-    let error = store.last_seq().unwrap_err().to_string();
-    assert!(error.contains("documents.wal could not be opened"), "{error}");
+    let error = store.commit(&many(6..7)).unwrap_err().to_string();
+    assert!(error.contains("documents.wal was deleted"), "{error}");
+    drop(store);
+    assert!(!folder.path().join(FILE).exists());
 }
 
 const ANCHORS: &str = "p~/anchors";

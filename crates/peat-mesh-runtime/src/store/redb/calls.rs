@@ -108,7 +108,12 @@ impl RedbStore {
         operation: &dyn Fn() -> String,
         work: SharedWork<'_>,
     ) -> Result<(), StoreError> {
-        let error = match panics::caught(|| work(opened)) {
+        let result = panics::caught(|| work(opened));
+        if !matches!(result, Ok(Ok(()))) {
+            // In a lost folder, the database stays open for a backup. It could never be opened again.
+            self.guard.check()?;
+        }
+        let error = match result {
             Ok(Ok(())) => return Ok(()),
             Ok(Err(fault)) => match (fault.corruption(), fault) {
                 (Some(reason), _) => corrupt(&self.path, &reason),

@@ -167,6 +167,7 @@ impl RedbStore {
         need: CommitNeed,
         work: &dyn Fn(&Opened, u64) -> Result<(), Fault>,
     ) -> Result<(), StoreError> {
+        self.guard.known()?;
         self.sync_name()?;
         self.check_need(operation, need)?;
         let purpose = need.purpose;
@@ -187,6 +188,8 @@ impl RedbStore {
                 Err(cause) => Err(failed(operation, true, cause.to_string())),
             };
             let Err(StoreError::Full { reason, .. }) = &committed else {
+                // Each sync has checked the folder.
+                self.guard.known()?;
                 return committed.inspect(|()| self.refused().note_success(need, Instant::now()));
             };
             let is_full = self.reserve.disk().free_bytes < FULL_BYTES;
@@ -243,6 +246,9 @@ impl RedbStore {
 
     /// Opens the database again, because only its check shows which pages are free. Does nothing during a long read, such as a backup.
     pub(super) fn give_back_free_pages(&self) {
+        if self.guard.check().is_err() {
+            return;
+        }
         let begun = Instant::now();
         let mut current = self.current();
         let is_used =

@@ -50,7 +50,7 @@ impl SizeLimit {
         self.bytes_max - self.reserve_bytes()
     }
 
-    fn reserve_bytes(&self) -> u64 {
+    pub(super) fn reserve_bytes(&self) -> u64 {
         RESERVE_BYTES_MAX.min(self.bytes_max / RESERVE_PARTS)
     }
 }
@@ -86,7 +86,7 @@ impl RedbStore {
         SpaceUse::new(self.used_bytes(), self.limit.as_ref().map(|limit| limit.bytes_max))
     }
 
-    fn used_bytes(&self) -> u64 {
+    pub(super) fn used_bytes(&self) -> u64 {
         disk_bytes(&self.path) + log::FILE_BYTES as u64 + self.reserve.bytes_max()
     }
 

@@ -33,6 +33,7 @@ impl RedbStore {
                 Current::Failed { .. } => false,
             };
             if !is_used {
+                self.guard.check()?;
                 let durable = Arc::clone(&self.durable.lock().unwrap_or_else(PoisonError::into_inner));
                 match open::open_file(&self.path, IfLogMissing::Fail, &durable, None) {
                     Ok(opened) => {

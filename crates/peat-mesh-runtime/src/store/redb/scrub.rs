@@ -223,6 +223,7 @@ impl RedbStore {
     ) -> Result<T, StoreError> {
         let operation = || format!("write {}", self.folder().join(replaced::FILE).display());
         let written = write(&mut self.replaced.lock().unwrap_or_else(PoisonError::into_inner));
+        self.guard.known()?;
         written.map_err(|cause| failed(&operation, error::is_full(&cause), cause.to_string()))
     }
 
@@ -242,7 +243,7 @@ impl RedbStore {
     pub(crate) fn drain_journal(&self, end: u64) -> Result<bool, StoreError> {
         self.check_space()?;
         self.sync_name()?;
-        self.with_log(&operation, |opened| index::drain(opened, end))
+        self.with_log(&operation, |opened| index::drain(opened, end, usize::MAX))
     }
 
     /// Zeroes the log, and records that the scrub is complete.

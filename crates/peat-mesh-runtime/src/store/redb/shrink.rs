@@ -1,16 +1,17 @@
 //! Gives free space back to the file system: decides when to make a [`DenseCopy`], and puts it in the place of the file.
 
+use std::io;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, MutexGuard, PoisonError, Weak};
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
-use std::{fs, io};
 
 use peat_mesh_core::panics;
 use peat_mesh_core::store::StoreError;
 use tracing::{debug, info, warn};
 
 use super::super::dense_copy::{self, DenseCopy};
+use super::super::durable::Durable;
 use super::super::error;
 use super::super::fault::Fault;
 use super::super::file::{self, disk_bytes};
@@ -20,6 +21,7 @@ use super::super::space::taken_bytes;
 use super::limit::{PAGES_FACTOR, SizeLimit};
 use super::scrub::operation;
 use super::{Current, RedbStore, corrupt, failed};
+use crate::files::private;
 
 /// The file shrinks when removed rows had this part of its size. Their pages had more, because pages are not full.
 const FREE_PARTS: u64 = 6;
@@ -42,6 +44,8 @@ pub(super) struct Shrinking {
     folder_room_bytes: u64,
     /// Whether a compaction decides when to copy.
     is_compacting: bool,
+    /// Whether the build of an index waits for a copy, however little space was freed.
+    is_wanted: bool,
     /// Threads for work that commits must not wait for.
     helpers: Vec<JoinHandle<()>>,
 }
@@ -62,8 +66,8 @@ impl RedbStore {
     /// Does the next step. Returns the wait until the one after it; `None` if nothing is left to do.
     pub(super) fn shrink_step(&self) -> Option<Duration> {
         let mut state = self.shrinking();
-        let opened = self.if_open().filter(|_| !state.is_compacting)?;
-        if state.copy.is_none() {
+        let opened = self.if_open().filter(|_| !state.is_compacting && !self.guard.is_lost())?;
+        if state.copy.is_none() && !state.is_wanted {
             let free_bytes = opened.tally.free_bytes();
             if (free_bytes < FREE_BYTES_MIN || free_bytes == state.seen_bytes) && !opened.has_logged_delete()
             {
@@ -84,10 +88,23 @@ impl RedbStore {
                 return None;
             }
         }
-        let Err(cause) = self.advance_copy(&mut state, opened) else { return Some(Duration::ZERO) };
+        let advanced = self.advance_copy(&mut state, opened);
+        state.is_wanted &= state.copy.is_some();
+        let Err(cause) = advanced else { return Some(Duration::ZERO) };
+        self.guard.known().ok()?;
         warn!(%cause, "Cannot shrink the store now; new documents use its free space");
         (state.look_at, state.seen_bytes) = (Some(Instant::now() + RETRY), 0);
         Some(RETRY)
+    }
+
+    /// Makes the next steps copy the file, unless it is a link.
+    pub(super) fn want_copy(&self) {
+        self.shrinking().is_wanted = !self.path.is_symlink();
+    }
+
+    /// Returns whether that copy has neither ended nor failed yet.
+    pub(super) fn is_copy_wanted(&self) -> bool {
+        self.shrinking().is_wanted
     }
 
     /// Leaves the copies to a compaction, or ends that. Discards an incomplete copy, which can have content that was removed since.
@@ -125,7 +142,7 @@ impl RedbStore {
                 return Ok(());
             }
             Ok(Err(fault)) => {
-                if let Some(reason) = fault.corruption() {
+                if let Some(reason) = fault.corruption().filter(|_| self.guard.check().is_ok()) {
                     self.drop_failed(&opened, &corrupt(&self.path, &reason));
                 }
                 match fault {
@@ -140,13 +157,14 @@ impl RedbStore {
         };
         opened.tally.unfollow();
         self.remove_copy();
-        Err(error)
+        Err(self.guard.known().map_or_else(StoreError::from, |()| error))
     }
 
     fn copy_step(&self, state: &mut Shrinking, opened: &Arc<Opened>) -> Result<(), Fault> {
         let source = Arc::downgrade(opened);
         // A database that was opened again has not noted its changes.
         let begun = state.copy.take().filter(|(_, of, _)| of.ptr_eq(&source));
+        self.guard.check().map_err(StoreError::from)?;
         self.check_space()?;
         let (mut copy, free_bytes) = match begun {
             Some((copy, _, free_bytes)) => (copy, free_bytes),
@@ -158,7 +176,7 @@ impl RedbStore {
                     let copy_bytes = taken_bytes(&self.path).saturating_sub(PAGES_FACTOR * free_bytes);
                     self.check_copy(copy_bytes, state.folder_room_bytes)?;
                 }
-                (DenseCopy::begin(&self.path)?, free_bytes)
+                (DenseCopy::begin(&self.path, &self.guard)?, free_bytes)
             }
         };
         let copied_bytes = taken_bytes(&self.path.with_file_name(dense_copy::FILE));
@@ -180,9 +198,9 @@ impl RedbStore {
 
     /// Continues with a complete copy. Reads use the old file until the new one is open.
     fn change_file(&self, copy: DenseCopy, free_bytes: u64) -> Result<(), Fault> {
-        let sums = copy.replace(&self.path)?;
+        let sums = copy.replace(&self.path, &self.guard)?;
         self.is_renamed.store(true, Ordering::Release);
-        let durable = Arc::default();
+        let durable = Durable::new(&self.guard);
         *self.durable.lock().unwrap_or_else(PoisonError::into_inner) = Arc::clone(&durable);
         if let Err(cause) = sums.save(self.folder()) {
             debug!(%cause, "every page of the copy must be checked");
@@ -202,6 +220,7 @@ impl RedbStore {
     /// Must be called before each write. Until then, a crash can bring back the old file, which needs the log as it is.
     pub(super) fn sync_name(&self) -> Result<(), StoreError> {
         if self.is_renamed.load(Ordering::Acquire) {
+            self.guard.check()?;
             let failed = |error: io::Error| StoreError::Io {
                 operation: "sync its folder".to_owned(),
                 reason: error.to_string(),
@@ -214,7 +233,7 @@ impl RedbStore {
 
     pub(super) fn remove_copy(&self) {
         // Usually, there is no such file.
-        let _ = fs::remove_file(self.path.with_file_name(dense_copy::FILE));
+        let _ = private::remove_file(&self.path.with_file_name(dense_copy::FILE));
     }
 
     /// Discards an incomplete copy. Returns the threads that still run.

@@ -171,43 +171,15 @@ fn the_first_read_after_a_failure_finds_the_commits_of_the_log() {
 }
 
 #[test]
-fn a_store_reports_a_missing_file_until_it_is_back() {
+fn a_store_that_could_not_be_opened_waits_before_the_next_attempt() {
     let folder = tempfile::tempdir().unwrap();
     let store = RedbStore::open(folder.path()).unwrap();
     store.commit(&many(1..100)).unwrap();
-    let away = folder.path().join("away");
-    fs::rename(store.path(), &away).unwrap();
-    fill_disk(&store);
-    store.commit(&many(100..200)).unwrap_err();
-
-    let error = store.last_seq().unwrap_err().to_string();
-    assert!(error.contains("documents.redb could not be opened"), "{error}");
-    assert!(error.contains(&store.failure().unwrap()), "{error}");
-    assert!(!store.path().exists(), "a missing file is not created");
-
-    fs::rename(&away, store.path()).unwrap();
-    if let Current::Failed { at, .. } = &mut *store.current() {
-        *at = Instant::now() + Duration::from_secs(3_600);
-    }
-    assert!(store.last_seq().is_err(), "the store waits before the next attempt");
+    let (at, reason) = (Instant::now() + Duration::from_secs(3_600), "too many open files".to_owned());
+    *store.current() = Current::Failed { at, is_full: false, reason };
+    assert!(store.last_seq().unwrap_err().to_string().contains("too many open files"));
     drop_database(&store);
     assert_eq!((store.last_seq().unwrap(), store.failure()), (99, None));
-}
-
-#[test]
-fn a_running_store_refuses_a_copy_in_the_place_of_its_file() {
-    let folder = tempfile::tempdir().unwrap();
-    let store = RedbStore::open(folder.path()).unwrap();
-    let copy = killed(&store);
-    store.commit(&many(1..1_000)).unwrap();
-    drop_database(&store);
-    for name in [file::FILE, log::FILE] {
-        fs::rename(copy.path().join(name), folder.path().join(name)).unwrap();
-    }
-    let error = store.last_seq().unwrap_err().to_string();
-    assert!(error.contains("replaced while the node ran") && store.failure().is_some(), "{error}");
-    drop(store);
-    assert_eq!(RedbStore::open(folder.path()).unwrap().last_seq().unwrap(), 0);
 }
 
 /// Returns a store that opens although the JSON of document 500 has changed on the disk, and the places of the change.
