@@ -1,4 +1,4 @@
-//! Runs the checks of the Helm chart in `tests/chart/check.py`, if Helm is installed. Never uses the network.
+//! Runs the checks of the Helm chart in `tests/chart/check.py` if Helm is installed, and tests its alerts. Never uses the network.
 
 #![allow(clippy::unwrap_used)]
 
@@ -56,4 +56,20 @@ fn chart_renders_random_secrets_and_its_jobs_work_with_real_nodes() {
         Some(python) => check(&python, &["--long"]),
         None => skip(NO_HELM),
     }
+}
+
+#[test]
+#[ignore = "extended: needs promtool"]
+fn silent_device_raises_an_alert_after_the_limit_of_its_group_or_else_that_of_the_chart() {
+    if !runs("promtool", "--version") {
+        return skip("promtool is missing");
+    }
+    let golden = std::fs::read_to_string(root().join("deploy/golden/web.yaml")).unwrap();
+    let object = golden.split("\n---").find(|object| object.contains("kind: PrometheusRule")).unwrap();
+    let folder = tempfile::tempdir().unwrap();
+    std::fs::write(folder.path().join("rules.yaml"), object.split_once("\nspec:\n").unwrap().1).unwrap();
+    std::fs::copy(root().join("tests/chart/device-alerts.yaml"), folder.path().join("test.yaml")).unwrap();
+    let mut promtool = Command::new("promtool");
+    let output = promtool.args(["test", "rules", "test.yaml"]).current_dir(&folder).output().unwrap();
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&[output.stdout, output.stderr].concat()));
 }

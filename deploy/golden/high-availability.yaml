@@ -605,6 +605,15 @@ spec:
           labels: {severity: warning}
           annotations:
             summary: 'Documents or files wait on {{ $labels.device }}, because they do not fit into its share of the hubs.'
+        # A hub that was away can have an old report, so the hub with the latest contact counts. The limit of a group comes first.
+        - alert: PeatMeshDeviceSilent
+          expr: >-
+            min by (namespace, device) (peat_fleet_silent_seconds{namespace="default", pod=~"peat-mesh-[0-9]+"})
+            > max by (namespace, device) (peat_fleet_silence_limit_seconds{namespace="default", pod=~"peat-mesh-[0-9]+"})
+          for: 10m
+          labels: {severity: warning}
+          annotations:
+            summary: '{{ $labels.device }} has been silent for {{ $value | humanizeDuration }}. `peat-mesh-node device` shows how its last connection ended.'
         - alert: PeatMeshBlobsMissing
           expr: peat_blob_missing{namespace="default", pod=~"peat-mesh-[0-9]+"} > 0
           for: 30m

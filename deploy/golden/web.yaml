@@ -472,9 +472,13 @@ spec:
           labels: {severity: warning}
           annotations:
             summary: 'Documents or files wait on {{ $labels.device }}, because they do not fit into its share of the hubs.'
-        # A hub that was away can have an old report, so the hub with the latest contact counts.
+        # A hub that was away can have an old report, so the hub with the latest contact counts. The limit of a group comes first.
         - alert: PeatMeshDeviceSilent
-          expr: min by (namespace, device) (peat_fleet_silent_seconds{namespace="default", pod=~"peat-mesh-[0-9]+"}) > 96 * 3600
+          expr: >-
+            min by (namespace, device) (peat_fleet_silent_seconds{namespace="default", pod=~"peat-mesh-[0-9]+"})
+            > max by (namespace, device) (peat_fleet_silence_limit_seconds{namespace="default", pod=~"peat-mesh-[0-9]+"})
+            or min by (namespace, device) (peat_fleet_silent_seconds{namespace="default", pod=~"peat-mesh-[0-9]+"}) > 96 * 3600
+            unless max by (namespace, device) (peat_fleet_silence_limit_seconds{namespace="default", pod=~"peat-mesh-[0-9]+"})
           for: 10m
           labels: {severity: warning}
           annotations:

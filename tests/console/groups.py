@@ -46,9 +46,10 @@ def groups(browser: Browser) -> None:
         expect(field(page, "Own collections")).to_have_value("orders")
         assert hub.call("GET", "/groups/trucks")["read"] == ["depots"]
 
-        fill(page, {"Monthly data budget": "100 mb"})
+        fill(page, {"Monthly data budget": "100 mb", "Silence limit": "30m"})
         button(page, "Preview the change").click()
         expect(row(page, "Difference", "Monthly data budget")).to_contain_text("off100MB")
+        expect(row(page, "Difference", "Silence limit")).to_contain_text("default30m")
         button(page, "Change group").click()
         expect(field(page, "Monthly data budget")).to_have_value("100MB")
 

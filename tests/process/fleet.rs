@@ -1,6 +1,7 @@
 //! Hubs and leaves: prefixes, files, the change of a hub, and the operator's view.
 
 mod ahead;
+mod attention;
 mod cuts;
 mod delivery;
 mod erasure;
@@ -22,6 +23,7 @@ mod space;
 mod tokens;
 mod unsent;
 mod usage;
+mod week;
 
 use peat_mesh_testing::{Process, Setup, reserve_port};
 use serde_json::{Value, json};

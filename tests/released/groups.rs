@@ -333,7 +333,7 @@ fn sixth_release_works_in_a_group_with_a_budget_and_reads_all_files() {
     let (setup, backup) = (site.hub("new"), site.0.path().join("backup.tar").display().to_string());
     let old_setup = site.hub("old").program(&released).peers(&[entry(&setup)]);
     let (hub, old) = (setup.serve(), old_setup.serve());
-    let settings = "--own orders --sync-interval 10s --data-budget 1kB";
+    let settings = "--own orders --sync-interval 10s --data-budget 1kB --silence-limit 1h";
     command(&hub, &format!("group set vans {settings} --peer {}", entry(&setup)));
     let [old_van, van] = ["old-van", "van"]
         .map(|name| site.device(name, &command(&hub, &format!("invite {name} --group vans"))));
@@ -352,7 +352,10 @@ fn sixth_release_works_in_a_group_with_a_budget_and_reads_all_files() {
     write(&old, "depots/1");
     [&old_van, &running].into_iter().for_each(|leaf| until_has(leaf, "depots/1"));
     let group = hub.until_answer("/api/v1/groups/vans", |it| it["read"] == json!(["depots"]));
-    assert_eq!([&group["data_budget"], &group["sync_interval"]], ["1kB", "10s"]);
+    assert_eq!(
+        [&group["data_budget"], &group["sync_interval"], &group["silence_limit"]],
+        ["1kB", "10s", "1h"]
+    );
     old.stop();
     let old = old_setup.serve();
     write(&hub, "depots/2");
@@ -370,5 +373,7 @@ fn sixth_release_works_in_a_group_with_a_budget_and_reads_all_files() {
     command(&running, "compact");
     assert!(!format!("{}{}", back.out.text(), back.err.text()).contains("damaged"));
     back.stop();
-    setup.listen().until_answer("/api/v1/groups/vans", |it| it["data_budget"] == "1kB");
+    setup
+        .listen()
+        .until_answer("/api/v1/groups/vans", |it| it["data_budget"] == "1kB" && it["silence_limit"] == "1h");
 }

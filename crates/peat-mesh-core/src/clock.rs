@@ -186,6 +186,11 @@ impl ClockState {
         self.dating
     }
 
+    /// Returns whether the wall clock differs noticeably from the last time for which a peer has vouched.
+    pub(crate) fn is_system_clock_wrong(&self) -> bool {
+        self.checked_base.is_some_and(|base| base.abs_diff(self.wall_base) > DIFFERENCE_MS_MAX)
+    }
+
     /// Returns whether the wall clock was set since the decision. The engine must get an input then.
     #[must_use]
     pub fn has_stepped(&self, reading: ClockReading) -> bool {

@@ -1,8 +1,8 @@
-//! Durations as users write them in filters, as a `ttl`, as the lifetime of a token, and as a sync interval.
+//! Durations as users write them in filters, as a `ttl`, as the lifetime of a token, and as settings of a group.
 
 use std::time::Duration;
 
-use crate::limits::{SYNC_INTERVAL_MS_MAX, SYNC_INTERVAL_MS_MIN};
+use crate::limits::{SILENCE_LIMIT_MS_MAX, SILENCE_LIMIT_MS_MIN, SYNC_INTERVAL_MS_MAX, SYNC_INTERVAL_MS_MIN};
 
 /// The units and their lengths in milliseconds, the longest first.
 pub const UNITS: [(&str, u64); 5] =
@@ -58,6 +58,30 @@ pub fn parse_interval(text: &str) -> Result<Option<Duration>, String> {
     check_interval(interval).map(|_| Some(interval))
 }
 
+/// Returns the milliseconds of a silence limit.
+///
+/// # Errors
+/// The cause, if the limit is too short or too long.
+pub fn check_silence_limit(limit: Duration) -> Result<u64, String> {
+    let ms = u64::try_from(limit.as_millis()).ok();
+    ms.filter(|ms| (SILENCE_LIMIT_MS_MIN..=SILENCE_LIMIT_MS_MAX).contains(ms)).ok_or_else(|| {
+        format!("a silence limit is from {} to {}", print(SILENCE_LIMIT_MS_MIN), print(SILENCE_LIMIT_MS_MAX))
+    })
+}
+
+/// Parses a silence limit. `default` gives `None`. There is no `off`, which could mean either "never warn" or "no setting".
+///
+/// # Errors
+/// The cause, if the text is not a duration, or is one that [`check_silence_limit`] rejects.
+pub fn parse_silence_limit(text: &str) -> Result<Option<Duration>, String> {
+    let text = text.trim();
+    if text.eq_ignore_ascii_case("default") {
+        return Ok(None);
+    }
+    let limit = parse(text).ok_or("write a number with a unit, such as 30m, 12h or 14d, or `default`")?;
+    check_silence_limit(limit).map(|_| Some(limit))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -69,6 +93,15 @@ mod tests {
         }
         for text in ["", "5", "h", "1h30", "-1s", "1w", "1 s", "1..5s", "999999999999999d"] {
             assert_eq!(parse(text), None, "{text}");
+        }
+    }
+
+    #[test]
+    fn silence_limit_is_the_default_or_within_its_limits() {
+        assert_eq!(parse_silence_limit(" Default"), Ok(None));
+        assert_eq!(parse_silence_limit("1h30m"), Ok(Some(Duration::from_secs(5_400))));
+        for text in ["", "off", "30", "59s", "366d"] {
+            assert!(parse_silence_limit(text).is_err(), "{text}");
         }
     }
 

@@ -38,7 +38,7 @@ pub use decode::Decoder;
 pub use details::{LeafDetails, LeafSession, SessionEnd};
 pub use far::{FarFrame, Lane, LanePiece, PartHash, SiteReport};
 pub use fleet::{LeafReport, LeafRun};
-pub use health::{DeviceProblem, HostName, LeafHealth, SpaceUse, StrandedWrites};
+pub use health::{DeviceProblem, HostName, LeafHealth, SpaceForecast, SpaceUse, StrandedWrites};
 pub(crate) use hubs::RUNS_COUNT_MAX;
 pub use hubs::{FileKey, HubFrame, LOST_FILES_COUNT_MAX};
 pub(crate) use outline::{Outline, pack_write, unpack_write};

@@ -70,7 +70,7 @@ pub use choice::choose_history;
 pub(crate) use choice::chosen_document;
 use deferred::HeldDocuments;
 pub use deferred::{DeferredWrites, PreparedWrites};
-pub use expired::ExpiredWrites;
+pub use expired::{ExpiredWrites, LostWrites};
 pub use expiry_sweep::has_had_deadlines;
 pub(crate) use forgeries::remove_forgeries;
 pub use forgeries::{CleanedHistory, without_forgeries};
@@ -492,6 +492,7 @@ impl DocumentWriter {
                 }
                 (self.details.contents, self.details.forms) = (contents, forms);
                 shares.committed();
+                self.expired.committed(&writes);
                 self.outgrown = self.outgrown.take().or(outgrown);
                 for (doc, loaded) in open {
                     self.cache.insert(doc, loaded);

@@ -211,6 +211,10 @@ pub const LEAF_REPORTS_PER_FRAME_MAX: usize = 256;
 pub const SYNC_INTERVAL_MS_MIN: u64 = 10_000;
 /// Longest sync interval of such a leaf, in milliseconds.
 pub const SYNC_INTERVAL_MS_MAX: u64 = 12 * 3_600_000;
+/// Shortest silence limit of a group, in milliseconds.
+pub const SILENCE_LIMIT_MS_MIN: u64 = 60_000;
+/// Longest silence limit of a group, in milliseconds.
+pub const SILENCE_LIMIT_MS_MAX: u64 = 365 * 86_400_000;
 
 /// Smallest formation secret, in bytes.
 pub const SECRET_BYTES_MIN: usize = 16;

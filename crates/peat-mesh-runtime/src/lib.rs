@@ -57,7 +57,7 @@ pub use peat_mesh_core::sync::io::{Distance, Event, PeerRef};
 pub use peat_mesh_core::sync::{LinkLoad, PeerState, Quarantined, ReplicaState, Violation};
 pub use peat_mesh_core::take::{Eviction, Take, TakeError};
 pub use peat_mesh_core::usage::{ByteCount, DataUsage};
-pub use peat_mesh_core::wire::{DeviceProblem, LeafWarning, SpaceUse, StrandedWrites};
+pub use peat_mesh_core::wire::{DeviceProblem, LeafWarning, SpaceForecast, SpaceUse, StrandedWrites};
 pub use peat_mesh_core::{DocId, EndpointId, NodeName, Version, VersionError};
 pub use peat_mesh_schema::SchemaError;
 
@@ -133,7 +133,9 @@ pub mod checks {
     pub use crate::node::schemas::is_strict_schema;
     pub use peat_mesh_core::access::Rule;
     pub use peat_mesh_core::document::Marks;
-    pub use peat_mesh_core::duration::{parse as parse_duration, parse_interval, print as print_duration};
+    pub use peat_mesh_core::duration::{
+        parse as parse_duration, parse_interval, parse_silence_limit, print as print_duration,
+    };
     pub use peat_mesh_core::index::blob_refs::in_history as history_files;
     pub use peat_mesh_core::index::conflict_files::find as conflict_files;
     pub use peat_mesh_core::limits::INDEXES_COUNT_MAX;

@@ -381,7 +381,7 @@ podMonitor:
   enabled: false
   interval: 30s
   labels: {}
-# Alerts. See docs/kubernetes.md. A device of a fleet raises one after `deviceSilentHours` without contact; with 0, never.
+# Alerts. See docs/kubernetes.md. A silent device raises one after the silence limit of its group. If its group has set none, it does so after `deviceSilentHours`; with 0, never.
 prometheusRule:
   enabled: false
   labels: {}

@@ -85,7 +85,7 @@ pub(crate) struct BackupSummary {
     /// Those of `GET /members/notes`, which version 0.5 would refuse.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) member_notes: Vec<String>,
-    /// The data budgets of groups from the same route, which version 0.6 would reject.
+    /// The data budgets and silence limits of groups from the same route, which version 0.6 would reject.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) member_budgets: Vec<String>,
     /// `None` in backups of nodes before version 0.5.

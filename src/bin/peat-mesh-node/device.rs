@@ -4,6 +4,7 @@ use std::process::ExitCode;
 
 use clap::Args;
 use indicatif::DecimalBytes;
+use peat_mesh::checks::print_duration;
 use serde_json::{Value, json};
 
 use crate::client::{
@@ -62,6 +63,14 @@ fn usage(usage: &Value) -> Value {
     json!(used_data(usage) + &directions.unwrap_or_default())
 }
 
+fn forecast(forecast: &Value) -> Value {
+    let resource = text(&forecast["resource"]);
+    json!(match forecast["full_in_secs"].as_u64() {
+        Some(secs) => Some(format!("{resource} full in about {}", span(secs))),
+        None => (forecast["warning"] == true).then(|| format!("{resource} nearly full")),
+    })
+}
+
 fn page(device: &Value) -> String {
     let names = |field: &str| {
         let names = Vec::from_iter(list(&device[field]).map(text));
@@ -95,7 +104,15 @@ fn page(device: &Value) -> String {
         ("claimed host", device["host"].clone()),
         ("address", device["address"].clone()),
         ("pending for", json!(device["pending_secs"].as_u64().map(span))),
+        ("forecast", forecast(&device["space_forecast"])),
+        (
+            "silence limit",
+            json!(
+                device["silence_limit_secs"].as_u64().map(|secs| print_duration(secs.saturating_mul(1_000)))
+            ),
+        ),
         ("attention", names("attention")),
+        ("notices", names("notices")),
     ];
     let mut page = String::from_iter(
         facts
@@ -110,7 +127,13 @@ fn page(device: &Value) -> String {
     };
     let secs = |value: &Value| value.as_u64().unwrap_or_default();
     let problem = |it: &Value| format!("{}: {}", text(&it["kind"]), text(&it["message"]));
-    section("Problems", list(&device["problems"]).map(problem).collect());
+    let is_notice = |it: &&Value| {
+        let mut names = list(&device["notices"]).filter_map(Value::as_str);
+        names.any(|name| it["kind"] == name.trim_start_matches("reports:"))
+    };
+    let (notices, problems): (Vec<_>, Vec<_>) = list(&device["problems"]).partition(is_notice);
+    section("Problems", problems.into_iter().map(problem).collect());
+    section("Notices", notices.into_iter().map(problem).collect());
     let withdrawn = device["withdrawn"]
         .as_object()
         .map(|it| vec![Vec::from_iter(list(&it["collections"]).map(text)).join(","), text(&it["remedy"])]);

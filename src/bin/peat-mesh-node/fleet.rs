@@ -19,9 +19,12 @@ pub(crate) struct FleetArguments {
     /// List only devices in these states, such as off,paused
     #[arg(long, value_name = "STATES")]
     state: Option<String>,
-    /// List only devices that someone should look at, and say why
+    /// List only devices about which someone has to do something, and say why
     #[arg(long)]
     attention: bool,
+    /// Show each device's normal states, which need no attention
+    #[arg(long)]
+    notices: bool,
     /// Show and search the host name that each device claims, and its last address
     #[arg(long)]
     hosts: bool,
@@ -40,8 +43,16 @@ pub(crate) async fn run(
     strings: &dyn Strings,
     stop: impl Future<Output = ()>,
 ) -> ExitCode {
-    let FleetArguments { search, state, attention, hosts, usage, order, options: Options { node, output } } =
-        arguments;
+    let FleetArguments {
+        search,
+        state,
+        attention,
+        notices,
+        hosts,
+        usage,
+        order,
+        options: Options { node, output },
+    } = arguments;
     let usage = usage || order.trim_start_matches('-').starts_with("usage_");
     let query = [("search", search.unwrap_or_default()), ("order", order)];
     // Older hubs refuse these parameters.
@@ -58,6 +69,7 @@ pub(crate) async fn run(
         ("data today", usage),
         ("data this month", usage),
         ("attention", attention),
+        ("notices", notices),
     ];
     let hidden =
         Vec::from_iter(unasked.into_iter().filter_map(|(head, is_asked)| (!is_asked).then_some(head)));
@@ -100,6 +112,7 @@ async fn list(
         "ahead",
         "warnings",
         "attention",
+        "notices",
     ];
     let mut table = PrintedTable::new(heads, output);
     for device in devices {
@@ -142,6 +155,7 @@ async fn list(
             device["ahead"].clone(),
             names("warnings"),
             names("attention"),
+            names("notices"),
         ]);
     }
     hidden.iter().for_each(|head| table.hide(head));

@@ -4,7 +4,7 @@ use std::process::ExitCode;
 
 use clap::{Args, Subcommand};
 use peat_mesh::NodeName;
-use peat_mesh::checks::{parse_budget, parse_interval, print_duration, print_size};
+use peat_mesh::checks::{parse_budget, parse_interval, parse_silence_limit, print_duration, print_size};
 use reqwest::Method;
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
@@ -14,20 +14,22 @@ use crate::env::Strings;
 use crate::terminal::counted;
 
 /// The settings of a group, in the order in which they are shown.
-const SETTINGS: [&str; 9] = [
+const SETTINGS: [&str; 10] = [
     "own",
     "read",
     "write",
     "peers",
     "sync_interval",
     "data_budget",
+    "silence_limit",
     "former_own",
     "former_write",
     "refused",
 ];
 
-/// The settings that are not lists, and can be `off`.
-const OPTIONAL_SETTINGS: [&str; 2] = ["sync_interval", "data_budget"];
+/// The settings that are not lists, each with the word that removes it.
+pub(crate) const OPTIONAL_SETTINGS: [(&str, &str); 3] =
+    [("sync_interval", "off"), ("data_budget", "off"), ("silence_limit", "default")];
 
 /// The arguments of `group`.
 #[derive(Debug, Args)]
@@ -97,6 +99,9 @@ struct GroupSetArguments {
     /// Warn about a leaf that uses more data than this in a calendar month, such as 100MB; `off` removes the budget
     #[arg(long, value_name = "SIZE", value_parser = data_budget)]
     data_budget: Option<String>,
+    /// Warn about a leaf that has been silent for this long, such as 30m or 14d; `default` is 4 days
+    #[arg(long, value_name = "TIME", value_parser = silence_limit)]
+    silence_limit: Option<String>,
     /// Former write rights under which hubs take nothing any more, also no earlier write; '*' is all
     #[arg(long, value_name = "COLLECTIONS")]
     refuse: Vec<String>,
@@ -166,7 +171,8 @@ impl GroupDifference {
     pub(crate) fn describe(&self, group: &str) -> String {
         let change = |list: &str| {
             let (old, new) = (self.before.as_ref().map(|it| joined(&it[list])), joined(&self.after[list]));
-            let none = if OPTIONAL_SETTINGS.contains(&list) { "off" } else { "none" };
+            let none =
+                OPTIONAL_SETTINGS.iter().find(|(name, _)| *name == list).map_or("none", |(_, word)| word);
             let shown = |names: &str| if names.is_empty() { none } else { names }.to_owned();
             match old {
                 None => (!new.is_empty()).then(|| format!("{list} {new}")),
@@ -212,6 +218,12 @@ pub(crate) fn sync_interval(text: &str) -> Result<String, String> {
 /// Checks a data budget, and returns it as a node prints it.
 pub(crate) fn data_budget(text: &str) -> Result<String, String> {
     Ok(parse_budget(text)?.map_or_else(|| "off".to_owned(), print_size))
+}
+
+/// Checks a silence limit, and returns it as a node prints it.
+pub(crate) fn silence_limit(text: &str) -> Result<String, String> {
+    let limit = parse_silence_limit(text)?;
+    Ok(limit.map_or_else(|| "default".to_owned(), |limit| print_duration(limit.as_millis() as u64)))
 }
 
 /// Returns all groups. An older node answers 404, which would read as an unknown group.
@@ -270,6 +282,7 @@ async fn set(client: &Client, arguments: GroupSetArguments) -> Result<(), Client
         peers,
         sync_interval,
         data_budget,
+        silence_limit,
         refuse,
         remove_data,
         dry_run,
@@ -282,6 +295,7 @@ async fn set(client: &Client, arguments: GroupSetArguments) -> Result<(), Client
         .map(|(name, list)| (name, list.into()))
         .chain(sync_interval.map(|interval| ("sync_interval", interval.into())))
         .chain(data_budget.map(|budget| ("data_budget", budget.into())))
+        .chain(silence_limit.map(|limit| ("silence_limit", limit.into())))
         .chain(remove_data.then_some(("remove_data", true.into())));
     let body = Value::Object(Map::from_iter(given.map(|(name, value)| (name.to_owned(), value))));
     let send = async |option: String| -> Result<GroupDifference, ClientError> {
@@ -373,9 +387,10 @@ fn list(groups: &[Value], format: Format) -> Result<(), ClientError> {
         "peers",
         "sync_interval",
         "data_budget",
+        "silence_limit",
     ];
     let mut table = PrintedTable::new(heads, format);
-    for setting in OPTIONAL_SETTINGS {
+    for (setting, _) in OPTIONAL_SETTINGS {
         if groups.iter().all(|group| group[setting].is_null()) {
             table.hide(setting);
         }

@@ -44,9 +44,9 @@ impl Capabilities {
     pub const HOSTS: Self = Self(1 << 20);
     /// Tells a leaf which of its files the hub has lost, or offers these files again.
     pub const LOST_FILES: Self = Self(1 << 22);
-    /// Sends or reads the data usage and the sync interval in the health of a leaf.
+    /// Sends or reads what version 0.7 adds to the health and the report of a leaf, such as its data usage and its space forecast.
     pub const USAGE: Self = Self(1 << 25);
-    /// Reads the note with the data budget of a group.
+    /// Reads the notes with the data budget and the silence limit of a group.
     pub const BUDGETS: Self = Self(1 << 26);
     /// Tells a peer that it must wait with a backlog, or stop sending it, because another peer delivers it.
     pub const TURNS: Self = Self(1 << 27);

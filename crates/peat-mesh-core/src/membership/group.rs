@@ -83,6 +83,8 @@ pub struct GroupEdit {
     pub sync_interval: Option<Option<Duration>>,
     /// The monthly data budget of each leaf, in bytes. `Some(None)` removes it.
     pub data_budget: Option<Option<u64>>,
+    /// How long a leaf may be silent before it needs attention. `Some(None)` restores the default.
+    pub silence_limit: Option<Option<Duration>>,
 }
 
 impl GroupEdit {
@@ -131,6 +133,9 @@ pub enum GroupError {
     /// The data budget is not valid.
     #[error("invalid data budget: {0}")]
     Budget(String),
+    /// The silence limit is not valid.
+    #[error("invalid silence limit: {0}")]
+    SilenceLimit(String),
 }
 
 impl Group {

@@ -14,8 +14,9 @@ pub(super) const TRIAL_NOTE: u8 = 12;
 pub(super) const COPIES_NOTE: u8 = 13;
 pub(super) const INTERVAL_NOTE: u8 = 14;
 pub(super) const BUDGET_NOTE: u8 = 15;
-pub(super) const NOTE_KINDS: [u8; 7] =
-    [RIGHTS_NOTE, HUBS_NOTE, LINE_NOTE, TRIAL_NOTE, COPIES_NOTE, INTERVAL_NOTE, BUDGET_NOTE];
+pub(super) const SILENCE_NOTE: u8 = 16;
+pub(super) const NOTE_KINDS: [u8; 8] =
+    [RIGHTS_NOTE, HUBS_NOTE, LINE_NOTE, TRIAL_NOTE, COPIES_NOTE, INTERVAL_NOTE, BUDGET_NOTE, SILENCE_NOTE];
 
 /// What a note states.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -34,6 +35,8 @@ pub enum GroupNote {
     Interval(NodeName, u64),
     /// The monthly data budget of each leaf in the group with this name, in bytes; 0 for none. Version 0.6 cannot read it.
     Budget(NodeName, u64),
+    /// How long a leaf in the group with this name may be silent, in milliseconds; 0 for the default. Version 0.6 cannot read it.
+    Silence(NodeName, u64),
 }
 
 /// The edit of one part of a group.
@@ -144,6 +147,7 @@ impl GroupNote {
             Self::Copies(key, _) => (COPIES_NOTE, key.0),
             Self::Interval(group, _) => note_subject(INTERVAL_NOTE, group),
             Self::Budget(group, _) => note_subject(BUDGET_NOTE, group),
+            Self::Silence(group, _) => note_subject(SILENCE_NOTE, group),
         }
     }
 
@@ -172,7 +176,7 @@ impl GroupNote {
             }
             Self::Trial(_, result) => out.extend(result.encode()),
             Self::Copies(_, copies) => put_sized(out, copies.to_string().as_bytes()),
-            Self::Interval(group, number) | Self::Budget(group, number) => {
+            Self::Interval(group, number) | Self::Budget(group, number) | Self::Silence(group, number) => {
                 put_sized(out, group.as_str().as_bytes());
                 out.extend(number.to_be_bytes());
             }
@@ -202,6 +206,7 @@ impl GroupNote {
             COPIES_NOTE => Self::Copies(key, fields.collections()?),
             INTERVAL_NOTE => Self::Interval(fields.name()?, fields.number()?),
             BUDGET_NOTE => Self::Budget(fields.name()?, fields.number()?),
+            SILENCE_NOTE => Self::Silence(fields.name()?, fields.number()?),
             _ => return None,
         })
     }

@@ -296,7 +296,7 @@ impl GroupRecord {
     #[must_use]
     pub fn needs(&self) -> Capabilities {
         match self.fact {
-            GroupFact::Note(GroupNote::Budget(..)) => Capabilities::BUDGETS,
+            GroupFact::Note(GroupNote::Budget(..) | GroupNote::Silence(..)) => Capabilities::BUDGETS,
             GroupFact::Note(_) => Capabilities::GROUP_NOTES,
             _ => Capabilities::GROUPS,
         }

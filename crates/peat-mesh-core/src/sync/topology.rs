@@ -1,5 +1,6 @@
 //! Whom this node talks to: known peers, members, neighbors, hubs and leaves.
 
+mod durations;
 pub(super) mod hub_search;
 pub(super) mod identity;
 pub(super) mod invitation_refresh;

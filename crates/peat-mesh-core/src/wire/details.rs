@@ -1,11 +1,13 @@
 //! The part of a leaf's report that needs [`Capabilities::HEALTH`](crate::membership::Capabilities::HEALTH), and its encoding.
 //!
 //! ```text
-//! uptime: var, n: var, n × { hub: text, id: var, began: var, duration: var, end: u8, cause: text }, flags: u8, health, address: text
+//! uptime: var, n: var, n × { hub: text, id: var, began: var, duration: var, end: u8, cause: text }, flags: u8, health, address: text,
+//! wrong clock in ms: var, missing files in ms: var
 //! ```
 //!
-//! The flags, from the lowest bit: has health, has an address. Only a node with
-//! [`Capabilities::HOSTS`](crate::membership::Capabilities::HOSTS) can read an address.
+//! The flags, from the lowest bit: has health, has an address, and one for each field of the last line. Only a node with
+//! [`Capabilities::HOSTS`](crate::membership::Capabilities::HOSTS) can read an address, and only one with
+//! [`Capabilities::USAGE`](crate::membership::Capabilities::USAGE) can read the fields after it.
 //!
 //! An uptime of 0 is unknown. The end is 0 for an open connection, or counts the variants of [`SessionEnd`] from 1.
 //! The cause of [`SessionEnd::Asleep`] is `asleep for N s`, which version 0.5 shows as it is.
@@ -38,6 +40,11 @@ pub struct LeafDetails {
     pub health: Option<Arc<LeafHealth>>,
     /// From where it has last connected. `None` if that was through a relay, or to a hub of version 0.5.
     pub address: Option<IpAddr>,
+    /// How long hubs have seen its system clock wrong without a break, in milliseconds. `None` if the clock is right, and in
+    /// the report of a hub of version 0.6.
+    pub wrong_clock_ms: Option<u64>,
+    /// The same for the time in which its hub has been waiting for one of its files.
+    pub missing_files_ms: Option<u64>,
 }
 
 /// One connection between a leaf and a hub.
@@ -121,12 +128,13 @@ impl LeafDetails {
     /// Returns the details as version 0.5 can read them.
     pub(super) fn for_version_0_5(&self) -> Self {
         let health = self.health.as_ref().map(|health| Arc::new(health.for_version_0_5()));
-        Self { health, address: None, ..self.clone() }
+        Self { health, address: None, ..self.for_version_0_6() }
     }
 
     /// Returns the details as version 0.6 can read them.
     pub(super) fn for_version_0_6(&self) -> Self {
-        Self { health: self.health.as_ref().map(|health| Arc::new(health.for_version_0_6())), ..self.clone() }
+        let health = self.health.as_ref().map(|health| Arc::new(health.for_version_0_6()));
+        Self { health, wrong_clock_ms: None, missing_files_ms: None, ..self.clone() }
     }
 
     pub(super) fn put(&self, out: &mut BytesMut) {
@@ -156,13 +164,17 @@ impl LeafDetails {
             out.put_u8(code);
             put_text(out, cause);
         }
-        out.put_u8(u8::from(self.health.is_some()) | u8::from(self.address.is_some()) << 1);
+        let durations_ms = [self.wrong_clock_ms, self.missing_files_ms];
+        let flags = [self.health.is_some(), self.address.is_some()].into_iter();
+        let flags = flags.chain(durations_ms.map(|ms| ms.is_some()));
+        out.put_u8(flags.rfold(0, |higher, flag| higher << 1 | u8::from(flag)));
         if let Some(health) = &self.health {
             health.put(out);
         }
         if let Some(address) = self.address {
             put_text(out, &address.to_string());
         }
+        durations_ms.into_iter().flatten().for_each(|ms| put_number(out, ms));
     }
 }
 
@@ -170,11 +182,18 @@ impl FrameBody {
     pub(super) fn leaf_details(&mut self) -> Result<LeafDetails, WireError> {
         let uptime_ms = Some(self.var()?).filter(|ms| *ms > 0);
         let sessions = self.list("sessions", LeafDetails::SESSIONS_COUNT_MAX, 7, Self::leaf_session)?;
-        let [has_health, has_address] = self.two_flags()?;
+        let flags = self.u8()?;
+        if flags >> 4 != 0 {
+            return Err(self.bad("flags", flags));
+        }
+        let [has_health, has_address, has_wrong_clock, has_missing_files] =
+            [1, 2, 4, 8].map(|bit| flags & bit != 0);
         let health = has_health.then(|| self.leaf_health().map(Arc::new)).transpose()?;
         let address = has_address.then(|| self.text("address", ADDRESS_BYTES_MAX)).transpose()?;
         let address = address.map(|text| text.parse().map_err(|_| self.bad("address", text))).transpose()?;
-        Ok(LeafDetails { uptime_ms, sessions, health, address })
+        let wrong_clock_ms = has_wrong_clock.then(|| self.var()).transpose()?;
+        let missing_files_ms = has_missing_files.then(|| self.var()).transpose()?;
+        Ok(LeafDetails { uptime_ms, sessions, health, address, wrong_clock_ms, missing_files_ms })
     }
 
     fn leaf_session(&mut self) -> Result<LeafSession, WireError> {

@@ -95,7 +95,13 @@ impl LeafReport {
 
     /// Returns whether the report has something that version 0.6 cannot read.
     pub(crate) fn needs_version_0_7(&self) -> bool {
-        self.health().is_some_and(|health| health.usage.is_some() || health.own_interval_ms.is_some())
+        let is_newer = |it: &LeafHealth| {
+            it.usage.is_some()
+                || it.own_interval_ms.is_some()
+                || it.forecast.is_some()
+                || it.are_expired_writes_replaced
+        };
+        self.health().is_some_and(is_newer) || self.wrong_clock_ms().or(self.missing_files_ms()).is_some()
     }
 
     fn newer_fields(&self) -> [bool; 5] {
@@ -140,6 +146,18 @@ impl LeafReport {
             }
             _ => None,
         })
+    }
+
+    /// Returns [`LeafDetails::wrong_clock_ms`].
+    #[must_use]
+    pub fn wrong_clock_ms(&self) -> Option<u64> {
+        self.details.as_ref()?.wrong_clock_ms
+    }
+
+    /// Returns [`LeafDetails::missing_files_ms`].
+    #[must_use]
+    pub fn missing_files_ms(&self) -> Option<u64> {
+        self.details.as_ref()?.missing_files_ms
     }
 
     /// Returns from where the leaf has last connected.

@@ -3,14 +3,17 @@
 //! ```text
 //! store, files, disk: { used: var, limit: var }, flags: u8, n: var, n × { kind: text, detail: text },
 //! m: var, m × { collection: text, documents: var }, policies: setting, take: setting, host: text,
-//! usage: { day: var, today, month: { sent: var, received: var }, daily bytes + 1: var }, own sync interval in ms: var
+//! usage: { day: var, today, month: { sent: var, received: var }, daily bytes + 1: var }, own sync interval in ms: var,
+//! forecast: { resource: text, seconds until full + 1: var, warns: u8 }
 //! ```
 //!
 //! A limit of 0 stands for none. A setting is `is known: u8, text`. The flags, from the lowest bit: refuses writes, has a host,
-//! has a usage, has an interval. Only a node with [`Capabilities::HOSTS`](crate::membership::Capabilities::HOSTS) can read a host, and
-//! only one with [`Capabilities::USAGE`](crate::membership::Capabilities::USAGE) can read the fields after it.
+//! has a usage, has an interval, has a forecast, expired writes are replaced. Only a node with
+//! [`Capabilities::HOSTS`](crate::membership::Capabilities::HOSTS) can read a host, and only one with
+//! [`Capabilities::USAGE`](crate::membership::Capabilities::USAGE) can read the flags and fields after it.
 
 use std::fmt;
+use std::time::Duration;
 
 use bytes::{BufMut, BytesMut};
 
@@ -25,7 +28,7 @@ use crate::usage::{ByteCount, UsageReport};
 
 /// Longest text about a problem or the end of a connection, in bytes.
 pub(super) const DETAIL_BYTES_MAX: usize = 300;
-/// Longest name of a kind of problem, in bytes.
+/// Longest name of a resource or of a kind of problem, in bytes.
 const KIND_BYTES_MAX: usize = 32;
 /// A longer setting counts as unknown, in bytes.
 const SETTING_BYTES_MAX: usize = 2_048;
@@ -57,6 +60,32 @@ pub struct LeafHealth {
     pub usage: Option<UsageReport>,
     /// The sync interval that is set on the device, in milliseconds. With 0 it stays connected, and with `None` its group decides.
     pub own_interval_ms: Option<u64>,
+    /// The resource that it will run out of first. `None` for a leaf of version 0.6.
+    pub forecast: Option<SpaceForecast>,
+    /// Whether it reports expired writes, and each of them has been replaced by a newer write, or has only just expired. A leaf
+    /// of version 0.6 cannot tell, and so never says this.
+    pub are_expired_writes_replaced: bool,
+}
+
+/// The most urgent entry in a device's own forecast of its space.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct SpaceForecast {
+    /// The name of the resource, such as `disk` or `memory`. Newer devices can have further names.
+    pub resource: String,
+    /// About how long the rest lasts. `None` if the data doesn't grow, or the device hasn't measured its growth yet.
+    pub full_in: Option<Duration>,
+    /// Whether the device warns that an operator should act now.
+    pub has_warning: bool,
+}
+
+impl SpaceForecast {
+    #[doc(hidden)]
+    #[must_use]
+    pub fn new(resource: &str, full_in: Option<Duration>, has_warning: bool) -> Self {
+        let full_in = full_in.map(|time| Duration::from_secs(time.as_secs()));
+        Self { resource: shortened(resource, KIND_BYTES_MAX), full_in, has_warning }
+    }
 }
 
 /// What a device calls its machine. Nothing proves it, so it is only for people.
@@ -129,12 +158,23 @@ impl SpaceUse {
     pub fn new(bytes: u64, bytes_max: Option<u64>) -> Self {
         Self { bytes, bytes_max }
     }
+
+    /// Returns the used part, from 0 to 100; `None` without a limit.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn percent(self) -> Option<u8> {
+        let percent = (u128::from(self.bytes) * 100).checked_div(self.bytes_max?.into())?;
+        Some(percent.min(100) as u8)
+    }
 }
 
 impl DeviceProblem {
     /// The kind for writes that have expired before a hub got them.
     #[doc(hidden)]
     pub const EXPIRED_WRITES: &str = "expired_writes";
+    /// The kind for a ttl below twice the sync interval.
+    #[doc(hidden)]
+    pub const SHORT_TTL: &str = "short_ttl";
 
     #[doc(hidden)]
     #[must_use]
@@ -160,7 +200,13 @@ impl LeafHealth {
 
     /// Returns the health as version 0.6 can read it.
     pub(crate) fn for_version_0_6(&self) -> Self {
-        Self { usage: None, own_interval_ms: None, ..self.clone() }
+        Self {
+            usage: None,
+            own_interval_ms: None,
+            forecast: None,
+            are_expired_writes_replaced: false,
+            ..self.clone()
+        }
     }
 
     /// Returns whether two healths differ in more than the numbers of their usage, which change all the time.
@@ -175,8 +221,14 @@ impl LeafHealth {
             put_number(out, space.bytes);
             put_number(out, space.bytes_max.unwrap_or(0));
         }
-        let flags =
-            [self.refuses_writes, self.host.is_some(), self.usage.is_some(), self.own_interval_ms.is_some()];
+        let flags = [
+            self.refuses_writes,
+            self.host.is_some(),
+            self.usage.is_some(),
+            self.own_interval_ms.is_some(),
+            self.forecast.is_some(),
+            self.are_expired_writes_replaced,
+        ];
         out.put_u8(flags.into_iter().rfold(0, |higher, flag| higher << 1 | u8::from(flag)));
         put_var(out, self.problems.len().min(LISTED_COUNT_MAX) as u64);
         for problem in self.problems.iter().take(LISTED_COUNT_MAX) {
@@ -207,6 +259,11 @@ impl LeafHealth {
         if let Some(interval_ms) = self.own_interval_ms {
             put_number(out, interval_ms);
         }
+        if let Some(SpaceForecast { resource, full_in, has_warning }) = &self.forecast {
+            put_text(out, resource);
+            put_number(out, full_in.map_or(0, |time| time.as_secs().saturating_add(1)));
+            out.put_u8((*has_warning).into());
+        }
     }
 }
 
@@ -214,10 +271,11 @@ impl FrameBody {
     pub(super) fn leaf_health(&mut self) -> Result<LeafHealth, WireError> {
         let (store, files, disk) = (self.space_use()?, self.space_use()?, self.space_use()?);
         let flags = self.u8()?;
-        if flags >> 4 != 0 {
+        if flags >> 6 != 0 {
             return Err(self.bad("flags", flags));
         }
-        let [refuses_writes, has_host, has_usage, has_interval] = [1, 2, 4, 8].map(|bit| flags & bit != 0);
+        let [refuses_writes, has_host, has_usage, has_interval, has_forecast, are_expired_writes_replaced] =
+            [1, 2, 4, 8, 16, 32].map(|bit| flags & bit != 0);
         Ok(LeafHealth {
             store,
             files,
@@ -238,6 +296,16 @@ impl FrameBody {
             host: if has_host { HostName::new(&self.text("host", HostName::BYTES_MAX)?) } else { None },
             usage: has_usage.then(|| self.usage_report()).transpose()?,
             own_interval_ms: has_interval.then(|| self.var()).transpose()?,
+            forecast: has_forecast.then(|| self.space_forecast()).transpose()?,
+            are_expired_writes_replaced,
+        })
+    }
+
+    fn space_forecast(&mut self) -> Result<SpaceForecast, WireError> {
+        Ok(SpaceForecast {
+            resource: self.text("resource", KIND_BYTES_MAX)?,
+            full_in: self.var()?.checked_sub(1).map(Duration::from_secs),
+            has_warning: self.choice("warns", [false, true])?,
         })
     }
 
@@ -249,11 +317,6 @@ impl FrameBody {
             month: ByteCount { sent: self.var()?, received: self.var()? },
             daily_bytes: self.var()?.checked_sub(1),
         })
-    }
-
-    /// Reads a byte of which only the two lowest bits can be set, and returns the lowest one first.
-    pub(super) fn two_flags(&mut self) -> Result<[bool; 2], WireError> {
-        self.choice("flags", [[false, false], [true, false], [false, true], [true, true]])
     }
 
     fn space_use(&mut self) -> Result<SpaceUse, WireError> {

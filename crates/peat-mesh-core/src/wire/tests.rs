@@ -246,7 +246,7 @@ fn health() -> Arc<LeafHealth> {
 fn details() -> Arc<LeafDetails> {
     let session = |end| LeafSession { hub: NodeName::new("h0").unwrap(), id: 1, began_ms: 2, end };
     let sessions = vec![session(None), session(Some((3, SessionEnd::other("x"))))];
-    Arc::new(LeafDetails { uptime_ms: Some(7), sessions, health: Some(health()), address: None })
+    Arc::new(LeafDetails { uptime_ms: Some(7), sessions, health: Some(health()), ..LeafDetails::default() })
 }
 
 fn details_with_host() -> Arc<LeafDetails> {
@@ -290,6 +290,25 @@ fn usage_adds_few_bytes_to_the_health_of_a_leaf() {
     let [old, new] = [new.for_version_0_6(), new].map(|it| Frame::Hubs(HubFrame::Health(it.into())));
     assert!(new.encode().len() <= old.encode().len() + 24);
     assert_eq!(decode(&new.encode()), Ok(Some(new)));
+}
+
+#[test]
+fn forecast_and_durations_survive_the_encoding_and_are_left_out_for_version_0_6() {
+    let old = LeafReport { details: Some(details()), ..report() };
+    for full_in in [None, Some(std::time::Duration::ZERO)] {
+        let forecast = Some(SpaceForecast::new("inodes", full_in, true));
+        let health = LeafHealth { forecast, are_expired_writes_replaced: true, ..(*health()).clone() };
+        let details = LeafDetails {
+            health: Some(health.into()),
+            wrong_clock_ms: Some(0),
+            missing_files_ms: Some(9),
+            ..(*details()).clone()
+        };
+        let new = LeafReport { details: Some(details.into()), ..report() };
+        assert_eq!([new.for_version_0_6(), new.for_version_0_5()], [old.clone(), old.clone()]);
+        let frame = Frame::Fleet(vec![new]);
+        assert_eq!(decode(&frame.encode()), Ok(Some(frame)));
+    }
 }
 
 #[test]

@@ -181,7 +181,7 @@ impl DocumentWriter {
         let mut docs =
             self.due_rows(store, false, now_ms.saturating_sub(self.timeline.clock.lag_ms), STEP)?;
         let renewals = self.take_renewals(store, &mut docs, now_ms)?;
-        let unsent_count = self.count_unsent(store, docs.iter())?;
+        let unsent = self.unsent(store, docs.iter())?;
         for (doc, heads) in &self.expiry.tombstones {
             if store.record(doc)?.is_some_and(|record| record.heads == *heads) {
                 self.cache.take(doc);
@@ -195,7 +195,7 @@ impl DocumentWriter {
         }
         self.expiry.tombstones.clear();
         self.expiry.renewals = renewals;
-        self.expired.add(unsent_count);
+        self.expired.add(&unsent, now_ms);
         Ok(docs)
     }
 

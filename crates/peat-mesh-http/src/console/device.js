@@ -8,7 +8,7 @@ import { Action, Command, Meter, Problem, Table, count, size, span } from "./par
 import { Revoke, RevokedNotice } from "./revoke.js";
 import { groupLink } from "./rights.js";
 import { useSession } from "./session.js";
-import { Claim, DeviceState, ago, clock, deviceLink, stateDetail, warning, warningName } from "./states.js";
+import { Claim, DeviceState, ago, clock, deviceLink, forecast, stateDetail, warning, warningName } from "./states.js";
 
 /**
  * @typedef {import("./revoke.js").Revoked} Revoked
@@ -26,13 +26,27 @@ const POLL_MS = 3000;
  * @type {Record<string, string>}
  */
 const CAUSES = {
-  overdue: "it has not come back after its sleep; check its power and its network",
   silent: "no hub has heard it; what it has written since is only on the device",
+  files_missing: "its hub has been waiting for one of its files for hours; `peat-mesh-node status` on that hub names the file and the reason",
   refused: "see the refusal above",
   wrong_clock: "its system clock differs from that of its hub; set it, because programs on the device may use it",
   low_space: "its applications cannot write once its disk is full, or its store has reached the reserve below its limit; free space on the device, or raise the limit there",
   over_budget: "it keeps syncing, because a budget only warns; choose a longer sync interval, send less, or raise the budget of its group",
   will_exceed_budget: "this is where the rate of its last days leads by the end of the month; choose a longer sync interval, send less, or raise the budget of its group",
+};
+
+/**
+ * The same for the normal states.
+ * @type {Record<string, string>}
+ */
+const NOTICES = {
+  off: "it only needs attention if it stays silent beyond its silence limit",
+  overdue: "it has not come back after its sleep, which is normal for a device that is switched off",
+  unused_invitation: "no device has connected with this key so far",
+  files_missing: "its hub is still waiting for one of its files",
+  refused: "another hub has accepted it since",
+  wrong_clock: "many devices set their clock shortly after booting; it needs attention if it stays wrong",
+  low_space: "the device's own forecast sees no need to act yet",
 };
 
 /** @param {{ name?: string }} properties Only admins have the page of a group. */
@@ -93,11 +107,13 @@ const facts = device => ({
     ["Version", device.version],
     ["Running for", device.uptime_secs === null ? null : span(device.uptime_secs)],
     ["Clock", clock(device)],
+    ["Silence limit", span(device.silence_limit_secs)],
   ],
   "Space": [
     used("Disk", device.disk),
     used("Store", device.store),
     used("Files", device.files),
+    ["Forecast", forecast(device) ?? (device.space_forecast && "no growth measured")],
     used("Store at hub", device.store_share),
     used("Files at hub", device.files_share),
   ],
@@ -112,11 +128,19 @@ const facts = device => ({
 
 /** @param {{ device: Leaf & { problems: Reported[] } }} properties */
 function Problems({ device }) {
-  const attention = device.attention ?? [];
-  const reported = device.problems.filter(({ kind }) => kind !== "pending" || device.state !== "pending").map(({ kind, message }) => attention.includes(`reports:${kind}`)
-    ? html`<b>✗ ${warningName(`reports:${kind}`)}</b>, in its own words: <q>${message}</q>` : html`<b>✗ ${warningName(kind)}</b>: ${message}`);
-  const found = attention.filter(name => Object.hasOwn(CAUSES, name)).map(name => html`<b>✗ ${warning(device, name)}</b>: ${CAUSES[name]}`);
-  return reported.length + found.length > 0 && html`<section class="card wrong"><h2>Problems</h2><ul class="checks">${[...reported, ...found].map(content => html`<li>${content}</li>`)}</ul></section>`;
+  const { attention = [], notices = [] } = device;
+  const problems = device.problems.filter(({ kind }) => kind !== "pending" || device.state !== "pending");
+  const isNotice = (/** @type {Reported} */ { kind }) => notices.includes(kind) || notices.includes(`reports:${kind}`);
+  /** @type {(mark: string, reported: Reported[], names: string[], causes: Record<string, string>) => unknown[]} */
+  const items = (mark, reported, names, causes) => [
+    ...reported.map(({ kind, message }) => names.includes(`reports:${kind}`)
+      ? html`<b>${mark}${warningName(`reports:${kind}`)}</b>, in its own words: <q>${message}</q>` : html`<b>${mark}${warningName(kind)}</b>: ${message}`),
+    ...names.filter(name => Object.hasOwn(causes, name)).map(name => html`<b>${mark}${warning(device, name)}</b>: ${causes[name]}`),
+  ].map(content => html`<li>${content}</li>`);
+  const wrong = items("✗ ", problems.filter(problem => !isNotice(problem)), attention, CAUSES);
+  const normal = items("", problems.filter(isNotice), notices, NOTICES);
+  return html`${wrong.length > 0 && html`<section class="card wrong"><h2>Problems</h2><ul class="checks">${wrong}</ul></section>`}
+    ${normal.length > 0 && html`<section class="card"><h2>Notices</h2><ul class="checks">${normal}</ul></section>`}`;
 }
 
 /** @param {{ device: Leaf }} properties */

@@ -50,7 +50,10 @@ export function Filters({ view, fleet }) {
   const filter = (name, label, all, choices) => html`<${Select} label=${label} options=${[["", all], ...choices]} value=${view[name] ?? ""}
     set=${(/** @type {string} */ value) => { location.hash = fleetLink({ ...readView(), [name]: value, page: undefined }); }} />`;
   const states = Object.fromEntries(Object.keys(STATES).map(state => [state, fleet?.states[state] ?? 0]));
-  const warnings = { any: fleet?.need_attention ?? 0, ...fleet?.attention, ...fleet?.warnings };
+  /** @type {Record<string, number>} */
+  const warnings = { any: fleet?.need_attention ?? 0, ...fleet?.attention };
+  // A name finds the devices that have it in either field.
+  for (const [name, number] of Object.entries(fleet?.notices ?? {})) warnings[name] = (warnings[name] ?? 0) + number;
   return html`<div class="filters" role="search">
     <input type="search" aria-label="Find a device" placeholder="Name, host name, address, version or key" spellcheck=${false} autocapitalize="off" autocomplete="off"
       value=${text} onInput=${(/** @type {{ target: HTMLInputElement }} */ event) => setText(event.target.value)} />

@@ -76,7 +76,9 @@ function FirstDevices({ view, total, note }) {
 /** @param {{ fleet: Listing }} properties */
 const States = ({ fleet }) => html`<nav class="tiles" aria-label="Devices by state"><a href="#/fleet"><b>${fleet.count.toLocaleString()}</b><span>all devices</span></a>
   ${Object.entries(STATES).map(([state, meaning]) => html`<a key=${state} href=${fleetLink({ state })} title=${meaning} class=${fleet.states[state] ? "" : "faint"}>
-    <b>${stateCount(fleet, state).toLocaleString()}</b><${State} state=${state} /></a>`)}</nav>`;
+    <b>${stateCount(fleet, state).toLocaleString()}</b><${State} state=${state} /></a>`)}
+  <a href=${fleetLink({ warning: "files_missing" })} title="a hub is waiting for one of its files" class=${fleet.files_missing ? "" : "faint"}>
+    <b>${fleet.files_missing.toLocaleString()}</b><span class="status syncing">files missing</span></a></nav>`;
 
 /** @param {{ fleet: Listing }} properties Its devices are those with the most reasons for attention. */
 const Attention = ({ fleet }) => html`<${Card} title="Warnings" number=${fleet.need_attention} link=${fleetLink(NEEDY)} more="All that need attention" isWide=${fleet.need_attention > 0}>
@@ -101,7 +103,7 @@ function Conflicts({ conflicts, error }) {
 const Space = ({ resources, low }) => html`<${Card} title="Space" number=${low + resources.filter(one => one.warning).length} link="#/node" more="Space of this hub">
   <dl>${resources.map(one => html`<dt>${one.name}</dt><dd class=${one.warning ? "behind" : ""}><${Meter} label=${`Used ${one.name}`} used=${one} /> ${amounts(one)}
     ${one.warning && one.full_in_secs !== null && `, full in ${span(one.full_in_secs)}`}</dd>`)}</dl>
-  <p><a href=${fleetLink({ order: "-used_percent" })}>${low > 0 ? `${subject(low, "device is", "devices are")} low on space` : "Space of the devices"}</a></p><//>`;
+  <p><a href=${fleetLink({ warning: low > 0 ? "low_space" : undefined, order: low > 0 ? "-attention" : "-used_percent" })}>${low > 0 ? `${subject(low, "device is", "devices are")} low on space` : "Space of the devices"}</a></p><//>`;
 
 /** @param {{ state?: Record<string, any>, node?: Record<string, any> }} properties The responses of `/sync` and `/node`. */
 export function Overview({ state: sync, node }) {

@@ -5,7 +5,7 @@ import { Command, Input, Table, count, list, useDraft } from "./parts.js";
 import { PreviewForm } from "./preview.js";
 
 /**
- * @typedef {Record<keyof typeof TITLES, string[]> & { sync_interval?: string, data_budget?: string }} Rights
+ * @typedef {Record<keyof typeof TITLES, string[]> & { sync_interval?: string, data_budget?: string, silence_limit?: string }} Rights
  * @typedef {{ changed: boolean, before: Rights | null, after: Rights, count: number, wider: string[], warnings?: string[] }} Change
  * @typedef {Record<string, string>} Draft The text of each field that the admin has edited.
  * @typedef {(name: string) => object} Field
@@ -21,10 +21,14 @@ const TITLES = {
   refused: "Refused",
 };
 /**
- * The settings that can be `off`, each with its title and placeholder.
- * @type {["sync_interval" | "data_budget", string, string][]}
+ * The optional settings, each with its title, its placeholder and the word that removes it.
+ * @type {["sync_interval" | "data_budget" | "silence_limit", string, string, string][]}
  */
-const OPTIONS = [["sync_interval", "Sync interval", "off: always connected"], ["data_budget", "Monthly data budget", "off, or such as 100MB per device"]];
+const OPTIONS = [
+  ["sync_interval", "Sync interval", "off: always connected", "off"],
+  ["data_budget", "Monthly data budget", "off, or such as 100MB per device", "off"],
+  ["silence_limit", "Silence limit", "default: warn after 4d", "default"],
+];
 const LISTS = /** @type {(keyof typeof TITLES)[]} */ (Object.keys(TITLES));
 /** @type {[keyof typeof TITLES, string][]} */
 const PLACEHOLDERS = [["own", "orders, positions"], ["read", "nothing else"], ["write", "nothing else"], ["peers", "hub-0@hub-0.example.org:11204"]];
@@ -42,7 +46,10 @@ export const joined = names => names.join(", ") || "none";
  * Leaves out the fields that were not edited, so that the request undoes no edit of another admin.
  * @param {Draft} draft
  */
-const bodyOf = draft => Object.fromEntries(Object.entries(draft).map(([name, text]) => [name, OPTIONS.some(([option]) => option === name) ? text.trim() || "off" : list(text)]));
+const bodyOf = draft => Object.fromEntries(Object.entries(draft).map(([name, text]) => {
+  const unset = OPTIONS.find(([option]) => option === name)?.[3];
+  return [name, unset ? text.trim() || unset : list(text)];
+}));
 
 /** @param {{ field: Field, draft: Draft, group?: Rights }} properties */
 const Lists = ({ field, draft, group }) => html`${PLACEHOLDERS.map(([name, placeholder]) => html`<${Input} label=${TITLES[name]} placeholder=${placeholder}
@@ -54,7 +61,7 @@ function difference({ before, after }) {
   const changed = LISTS.filter(name => joined(before?.[name] ?? []) !== joined(after[name]));
   const row = (/** @type {keyof typeof TITLES} */ name) => html`<tr><td>${TITLES[name]}</td>${[before, after].map(rights => rights && html`<td class="wrap">${joined(rights[name])}</td>`)}</tr>`;
   const options = OPTIONS.filter(([name]) => before?.[name] !== after[name])
-    .map(([name, title]) => html`<tr><td>${title}</td>${[before, after].map(rights => rights && html`<td>${rights[name] ?? "off"}</td>`)}</tr>`);
+    .map(([name, title, , unset]) => html`<tr><td>${title}</td>${[before, after].map(rights => rights && html`<td>${rights[name] ?? unset}</td>`)}</tr>`);
   const rows = [...changed.map(row), ...options];
   return html`<${Table} label="Difference" heads=${before ? ["setting", "before", "after"] : ["setting", "value"]} rows=${rows} />`;
 }

@@ -31,7 +31,10 @@ import { moment, size, span } from "./parts.js";
  * @property {number | null} clock_ahead_secs
  * @property {number | null} ahead
  * @property {number} [used_percent]
+ * @property {{ resource: string, full_in_secs: number | null, warning: boolean }} [space_forecast]
+ * @property {number} silence_limit_secs
  * @property {string[]} [attention]
+ * @property {string[]} [notices]
  * @property {string[]} [warnings]
  * @property {string[]} [paused]
  * @property {{ collection: string }[]} [stranded]
@@ -49,6 +52,7 @@ import { moment, size, span } from "./parts.js";
  * @property {Record<string, number>} states
  * @property {Record<string, number>} groups
  * @property {Record<string, number>} attention
+ * @property {Record<string, number>} notices
  * @property {Record<string, number>} [warnings]
  * @property {{ message: string }[]} [lost_settings]
  * @property {Leaf[]} devices
@@ -87,8 +91,11 @@ const WARNINGS = {
   group_lost: "has lost its group",
   paused: "waits for a lost setting",
   ahead: "has documents that the hubs lack",
+  off: "off",
   overdue: "has missed its sync",
-  silent: "silent for over 4 days",
+  unused_invitation: "invitation not used yet",
+  silent: "silent for too long",
+  files_missing: "files missing",
   refused: "refused by this hub",
   wrong_clock: "wrong clock",
   low_space: "low on space",
@@ -108,7 +115,7 @@ export const ago = seconds => seconds === null ? "never" : seconds < 1 ? "now" :
  */
 export const stateName = state => state.replace("_", " ");
 
-/** @param {string} name One of `attention`. */
+/** @param {string} name One of `attention` or `notices`. */
 export const warningName = name => name.startsWith(OWN_REPORT) ? `reports a problem (${name.slice(OWN_REPORT.length).replaceAll("_", " ")})` : WARNINGS[name] ?? name;
 
 /** @param {Leaf} device */
@@ -121,6 +128,15 @@ export function clock({ clock_ahead_secs: ahead }) {
 const ofBudget = ({ data_budget_bytes: budget }, bytes) => bytes === undefined || budget === undefined ? null : `${size(bytes)} of ${size(budget)}`;
 
 /**
+ * Returns what a device expects to run out of; null if it expects nothing.
+ * @param {Leaf} device
+ */
+export function forecast({ space_forecast: it }) {
+  if (!it || it.full_in_secs === null) return it?.warning ? `${it.resource} nearly full` : null;
+  return `${it.resource} full in about ${span(Math.max(1, it.full_in_secs))}`;
+}
+
+/**
  * Returns a warning with its details.
  * @param {Leaf} device @param {string} name
  */
@@ -130,7 +146,8 @@ export function warning(device, name) {
     stranded_writes: device.stranded?.map(one => one.collection).join(" and "),
     paused: device.paused?.join(" and "),
     wrong_clock: clock(device),
-    low_space: `${device.used_percent} % used`,
+    silent: `limit: ${span(device.silence_limit_secs)}`,
+    low_space: device.space_forecast?.warning ? forecast(device) : `${device.used_percent} % used`,
     over_budget: ofBudget(device, device.usage_month?.bytes),
     will_exceed_budget: ofBudget(device, device.usage_forecast_bytes),
   };

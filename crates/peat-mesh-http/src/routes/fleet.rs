@@ -10,7 +10,7 @@ use axum::body::Body;
 use axum::http::{HeaderMap, StatusCode};
 use peat_mesh_core::limits;
 use peat_mesh_runtime::tasks::spawn_blocking;
-use peat_mesh_runtime::{EndpointId, LeafState, LeafStatus, RequiredSetting};
+use peat_mesh_runtime::{EndpointId, LeafState, LeafStatus, RequiredSetting, SpaceForecast};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -52,6 +52,8 @@ pub(crate) struct ListedFleet {
     need_attention: usize,
     /// How many of them have each name in `attention`, for the 64 most common names.
     attention: BTreeMap<String, usize>,
+    /// The same for the names in `notices`.
+    notices: BTreeMap<String, usize>,
     /// How many of them match the search and the filters.
     matches: usize,
     /// The settings that leaves have, and of which the hubs have no trace. Only present if there are any.
@@ -165,17 +167,27 @@ pub(super) struct FleetDevice {
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[schema(required = false)]
     warnings: Vec<&'static str>,
-    /// Why someone should look at it: its warnings, `paused`, `ahead`, `overdue`, `silent` after 4 days, `refused`, `wrong_clock`,
-    /// `low_space` from 75 in `used_percent`, `over_budget`, `will_exceed_budget`,
-    /// and `reports:` with the kind of each problem that it reports itself.
-    /// `outdated` and `not_renewed` count only while it is connected. Only present if there are any.
+    /// Why a person has something to do about it: its warnings, `paused`, `ahead`, `silent`, `refused`, `wrong_clock`, `low_space`,
+    /// `files_missing`, `over_budget`, `will_exceed_budget`, and `reports:` with the kind of a problem that it reports itself.
+    /// Only present if there are any.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[schema(required = false)]
     attention: Vec<String>,
+    /// Its normal states, which need nobody: `off`, `overdue`, `unused_invitation`, and names of `attention` while they are
+    /// harmless, such as `wrong_clock` right after booting. Only present if there are any.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    #[schema(required = false)]
+    notices: Vec<String>,
+    /// How long it may be off before it is `silent`: the limit of its group, or else 4 days.
+    silence_limit_secs: u64,
     /// How full its disk or its store was at the last contact, whichever is fuller. Only present if it has reported that.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(required = false, nullable = false, maximum = 100)]
     used_percent: Option<u8>,
+    /// The resource that it expects to run out of first. Only present if it and its hub run version 0.7.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(required = false, nullable = false)]
+    space_forecast: Option<DeviceForecast>,
     /// Up to 16 collections in which it has writes that it can no longer deliver. Only present if there are any.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[schema(required = false)]
@@ -186,6 +198,23 @@ pub(super) struct FleetDevice {
     inactive_key: bool,
 }
 
+/// The most urgent entry of a device's own `/space`, as of its last report.
+#[derive(Serialize, ToSchema)]
+struct DeviceForecast {
+    /// Its name, such as `disk` or `memory`.
+    resource: String,
+    /// About how long the rest lasts. Null if the data doesn't grow, or the device hasn't measured its growth yet.
+    full_in_secs: Option<u64>,
+    /// Whether the device warns about it.
+    warning: bool,
+}
+
+impl From<SpaceForecast> for DeviceForecast {
+    fn from(SpaceForecast { resource, full_in, has_warning, .. }: SpaceForecast) -> Self {
+        Self { resource, full_in_secs: full_in.map(|time| time.as_secs()), warning: has_warning }
+    }
+}
+
 impl From<LeafStatus> for FleetDevice {
     fn from(leaf: LeafStatus) -> Self {
         let paused = BTreeSet::from_iter(leaf.lost_settings.iter().map(RequiredSetting::collection));
@@ -194,6 +223,9 @@ impl From<LeafStatus> for FleetDevice {
             key: leaf.key.to_string(),
             state: leaf.state().as_str(),
             attention: attention::reasons(&leaf).collect(),
+            notices: attention::notices(&leaf).collect(),
+            silence_limit_secs: attention::silence_limit(&leaf).as_secs(),
+            space_forecast: leaf.space_forecast.map(Into::into),
             host: leaf.host,
             address: leaf.address.map(|address| address.to_string()),
             pending_secs: leaf.pending_for.map(|time| time.as_secs()),
@@ -261,6 +293,7 @@ impl ListedFleet {
             groups: tally(leaves.iter().filter_map(|leaf| Some(leaf.group.as_ref()?.as_str()))),
             need_attention: count(&|leaf| attention::reasons(leaf).next().is_some()),
             attention: attention::most_common(tally(leaves.iter().flat_map(attention::reasons))),
+            notices: tally(leaves.iter().flat_map(attention::notices)),
             matches: 0,
             lost_settings: LostSetting::all(leaves),
             devices: Vec::new(),
@@ -278,7 +311,7 @@ impl ListedFleet {
         ("hosts" = Option<bool>, Query, description = "Let `search` also find a part of the host name, or the beginning of the address"),
         ("state" = Option<String>, Query, example = "off,paused", description = "Only devices in one of these states"),
         ("group" = Option<String>, Query, description = "Only devices of this group"),
-        ("attention" = Option<String>, Query, example = "any", description = "Only devices with this name in `attention` or `warnings`. `any` finds all with an `attention`."),
+        ("attention" = Option<String>, Query, example = "any", description = "Only devices with this name in `attention`, `notices` or `warnings`. `any` finds all with an `attention`."),
         ("order" = Option<String>, Query, example = "-last_contact_secs",
             description = "A field of a device. A minus sign reverses the order. The default is `name`."),
         ("natural" = Option<bool>, Query, description = "Order the numbers in texts by value: van-2 before van-10"),

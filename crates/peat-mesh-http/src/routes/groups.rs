@@ -44,6 +44,9 @@ struct GroupRights {
     /// How much data each leaf may use in a calendar month before it needs attention, such as `100MB`. Missing without a budget.
     #[serde(skip_serializing_if = "Option::is_none")]
     data_budget: Option<String>,
+    /// How long a leaf may be silent before it needs attention, such as `30m`. Missing if the group has the default of 4 days.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    silence_limit: Option<String>,
 }
 
 impl From<GroupSettings> for GroupRights {
@@ -58,11 +61,24 @@ impl From<GroupSettings> for GroupRights {
             peers,
             sync_interval,
             data_budget,
+            silence_limit,
             ..
         } = settings;
         let sync_interval = sync_interval.map(print_ttl);
         let data_budget = data_budget.map(print_size);
-        Self { own, read, write, former_own, former_write, refused, peers, sync_interval, data_budget }
+        let silence_limit = silence_limit.map(print_ttl);
+        Self {
+            own,
+            read,
+            write,
+            former_own,
+            former_write,
+            refused,
+            peers,
+            sync_interval,
+            data_budget,
+            silence_limit,
+        }
     }
 }
 
@@ -173,6 +189,8 @@ struct WantedGroup {
     /// How much data each leaf may use in a calendar month before it needs attention, such as `100MB`. `off` removes the budget.
     /// A budget only warns, and never cuts a device off.
     data_budget: Option<String>,
+    /// How long a leaf may be silent before it needs attention, from `1m` to `365d`. `default` restores the default of 4 days.
+    silence_limit: Option<String>,
     /// Whether the leaves remove what they may no longer read, with its files, as far as a hub has it. Needs `confirm`.
     remove_data: Option<bool>,
 }
@@ -292,8 +310,17 @@ pub(crate) async fn write(
     let [confirm, force, dry_run] = params.only(["confirm", "force", "dry_run"])?;
     let mut change = GroupChange::default().confirm(flag("confirm", confirm)?).force(flag("force", force)?);
     let is_dry_run = flag("dry_run", dry_run)?;
-    let WantedGroup { own, read, write, refuse, peers, sync_interval, data_budget, remove_data } =
-        read_json(&app, &headers, body, "a group").await?;
+    let WantedGroup {
+        own,
+        read,
+        write,
+        refuse,
+        peers,
+        sync_interval,
+        data_budget,
+        silence_limit,
+        remove_data,
+    } = read_json(&app, &headers, body, "a group").await?;
     change = change.remove_data(remove_data.unwrap_or_default());
     if let Some(text) = sync_interval {
         let invalid = |reason| MemberError::Group(GroupError::Interval(reason));
@@ -302,6 +329,10 @@ pub(crate) async fn write(
     if let Some(text) = data_budget {
         let invalid = |reason| MemberError::Group(GroupError::Budget(reason));
         change = change.data_budget(parse_budget(&text).map_err(invalid)?);
+    }
+    if let Some(text) = silence_limit {
+        let invalid = |reason| MemberError::Group(GroupError::SilenceLimit(reason));
+        change = change.silence_limit(duration::parse_silence_limit(&text).map_err(invalid)?);
     }
     let setters: [fn(GroupChange, String) -> GroupChange; 5] =
         [GroupChange::own, GroupChange::read, GroupChange::write, GroupChange::refuse, GroupChange::peers];

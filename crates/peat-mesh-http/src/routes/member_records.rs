@@ -26,7 +26,7 @@ pub(crate) struct SavedRecords {
 pub(crate) struct SavedNotes {
     /// The lines that version 0.6 and later restore.
     records: Vec<String>,
-    /// The lines with the data budgets of groups, which version 0.7 and later restore. Only present if there are any.
+    /// The lines with the data budgets and silence limits of groups, which version 0.7 and later restore. Only present if there are any.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[schema(required = false)]
     budgets: Vec<String>,

@@ -20,6 +20,7 @@ use prometheus_client::metrics::info::Info;
 use prometheus_client::registry::{Registry, Unit};
 
 use crate::error::ApiError;
+use crate::routes::fleet::attention;
 use crate::state::AppState;
 
 const OPEN_METRICS_TYPE: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
@@ -187,14 +188,8 @@ fn fleet(node: &Node, status: &Status, registry: &mut Registry) {
         warnings.get_or_create(&WarningLabel { warning: warning.as_str() }).set(count as i64);
     }
     registry.register("fleet_warnings", "At a hub: devices with each warning of the fleet view", warnings);
-    let over_share = Family::<DeviceLabel, Gauge>::default();
-    // Without a series, a healthy fleet would look like a missing metric.
-    over_share.get_or_create(&DeviceLabel { device: String::new() }).set(0);
-    for leaf in
-        fleet.iter().filter(|leaf| leaf.warnings.contains(&LeafWarning::OverShare)).take(DEVICES_COUNT_MAX)
-    {
-        over_share.get_or_create(&DeviceLabel { device: leaf.name.to_string() }).set(1);
-    }
+    let over_share = fleet.iter().filter(|leaf| leaf.warnings.contains(&LeafWarning::OverShare));
+    let over_share = by_device(over_share.map(|leaf| (leaf, 1)));
     registry.register("fleet_over_share", "At a hub: 1 for each device that is over its share", over_share);
     if let Some(own) = node.data_usage() {
         usage::own(own, registry);
@@ -227,16 +222,34 @@ fn devices(mut fleet: Vec<LeafStatus>, registry: &mut Registry) {
             .inc();
     }
     registry.register("fleet_devices", "At a hub: devices by state and group", counts);
+    let needy = fleet.iter().filter(|leaf| attention::reasons(leaf).next().is_some());
+    let help = "On a hub: 1 for each device that needs attention";
+    registry.register("fleet_attention", help, by_device(needy.map(|leaf| (leaf, 1))));
     fleet.retain(|leaf| leaf.state() == LeafState::Off);
-    fleet.sort_by_key(|leaf| Reverse(leaf.last_contact));
-    let silent = Family::<DeviceLabel, Gauge>::default();
-    silent.get_or_create(&DeviceLabel { device: String::new() }).set(0);
-    for leaf in fleet.iter().take(DEVICES_COUNT_MAX) {
-        let secs = leaf.last_contact.unwrap_or_default().as_secs();
-        silent.get_or_create(&DeviceLabel { device: leaf.name.to_string() }).set(secs as i64);
-    }
-    let help = "At a hub: time since the last contact, for the devices that have been off longest";
+    let silent_secs = |leaf: &LeafStatus| leaf.last_contact.unwrap_or_default().as_secs();
+    // By the time alone, a hundred parked trucks would displace a freezer that is beyond its short limit.
+    let used_part = |leaf: &LeafStatus| {
+        leaf.last_contact.unwrap_or_default().div_duration_f64(attention::silence_limit(leaf))
+    };
+    fleet.sort_by(|one, other| used_part(other).total_cmp(&used_part(one)));
+    fleet.truncate(DEVICES_COUNT_MAX);
+    let help = "At a hub: time since the last contact, for the devices that have been off longest for their silence limit";
+    let silent = by_device(fleet.iter().map(|leaf| (leaf, silent_secs(leaf))));
     registry.register_with_unit("fleet_silent", help, Unit::Seconds, silent);
+    let help = "On a hub: the silence limit of those devices, if their group has set one";
+    let limits = by_device(fleet.iter().filter_map(|leaf| Some((leaf, leaf.silence_limit?.as_secs()))));
+    registry.register_with_unit("fleet_silence_limit", help, Unit::Seconds, limits);
+}
+
+/// Returns a series for each of the first devices.
+fn by_device<'a>(values: impl Iterator<Item = (&'a LeafStatus, u64)>) -> Family<DeviceLabel, Gauge> {
+    let gauges = Family::<DeviceLabel, Gauge>::default();
+    // Without a series, a healthy fleet would look like a missing metric.
+    gauges.get_or_create(&DeviceLabel { device: String::new() }).set(0);
+    for (leaf, value) in values.take(DEVICES_COUNT_MAX) {
+        gauges.get_or_create(&DeviceLabel { device: leaf.name.to_string() }).set(value as i64);
+    }
+    gauges
 }
 
 fn formation(topology: &Topology, registry: &mut Registry) {

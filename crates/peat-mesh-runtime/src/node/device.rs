@@ -86,7 +86,11 @@ impl DeviceConnection {
 }
 
 /// A leaf of version 0.6 doesn't report its own setting, so without one of its group, the length of its last sleep stands in.
-fn sync_interval(list: &MemberList, leaf: &LeafStatus, report: Option<&LeafReport>) -> Option<Duration> {
+pub(super) fn sync_interval(
+    list: &MemberList,
+    leaf: &LeafStatus,
+    report: Option<&LeafReport>,
+) -> Option<Duration> {
     if leaf.version.as_deref().is_some_and(|version| is_before(version, [0, 6])) {
         return None;
     }
@@ -174,6 +178,6 @@ impl Node {
     /// first start on this data folder, and is 0 at any other node.
     #[must_use]
     pub fn expired_writes_count(&self) -> u64 {
-        self.shared.changes.expired().count
+        self.shared.changes.expired().0.count
     }
 }

@@ -10,12 +10,15 @@ use peat_mesh_core::fleet::{KnownFleet, KnownLeaf, ShardedMap, WaitingDocuments}
 use peat_mesh_core::membership::{MemberKind, MemberList, MemberRecord, PendingReason};
 use peat_mesh_core::presence::NodeState;
 use peat_mesh_core::required::RequiredSetting;
-use peat_mesh_core::sync::{PeerView, REPORT_EVERY_MS, sleep_grace_ms};
+use peat_mesh_core::sync::{PeerView, REPORT_EVERY_MS, is_ttl_short, sleep_grace_ms};
 use peat_mesh_core::usage::DataUsage;
-use peat_mesh_core::wire::{LeafReport, LeafWarning, SpaceUse, StrandedWrites};
+use peat_mesh_core::wire::{
+    DeviceProblem, LeafHealth, LeafReport, LeafWarning, SpaceForecast, SpaceUse, StrandedWrites,
+};
 use peat_mesh_core::{EndpointId, NodeName};
 
 use super::Node;
+use super::device::sync_interval;
 use crate::blobs::BlobStore;
 use crate::status::PeerStatus;
 
@@ -102,9 +105,34 @@ impl FleetMoment {
     }
 }
 
-fn used_percent(space: SpaceUse) -> Option<u8> {
-    let percent = (u128::from(space.bytes) * 100).checked_div(space.bytes_max?.into())?;
-    Some(percent.min(100) as u8)
+/// Returns how full a disk is without the node's files. The forecast covers those, and knows which of them a leaf may drop.
+fn percent_without_files(health: &LeafHealth) -> Option<u8> {
+    SpaceUse::new(health.disk.bytes.saturating_sub(health.files.bytes), health.disk.bytes_max).percent()
+}
+
+/// Returns the kinds of the reported problems that need nobody. `ttls` are those of all collections, in milliseconds.
+fn harmless_kinds(
+    list: &MemberList,
+    leaf: &LeafStatus,
+    report: &LeafReport,
+    ttls: &[(String, u64)],
+) -> Vec<String> {
+    // A leaf connects in time for its own writes. But no hub can wake it for a document that expires while it sleeps.
+    let can_miss_documents = || {
+        let of_group = list.group_of(leaf.key).map(|(_, group)| group.rights(&leaf.name));
+        let rights = of_group.as_ref().or_else(|| list.invitation(leaf.key).map(MemberRecord::rights));
+        rights.zip(sync_interval(list, leaf, Some(report))).is_some_and(|(rights, interval)| {
+            let mut short =
+                ttls.iter().filter(|(_, ttl_ms)| is_ttl_short(*ttl_ms, interval.as_millis() as u64));
+            short.any(|(name, _)| rights.may_read(name) && !rights.may_write(name))
+        })
+    };
+    let is_harmless = |kind: &&String| match kind.as_str() {
+        DeviceProblem::EXPIRED_WRITES => report.health().is_some_and(|it| it.are_expired_writes_replaced),
+        DeviceProblem::SHORT_TTL => !can_miss_documents(),
+        _ => false,
+    };
+    leaf.problem_kinds.iter().filter(is_harmless).cloned().collect()
 }
 
 /// Returns the invitation of each leaf that is not revoked, ordered by key.
@@ -150,12 +178,16 @@ pub struct LeafStatus {
     pub is_in_sync: bool,
     /// Whether a hub still waits for one of its files. [`LeafStatus::is_in_sync`] only covers documents.
     pub has_missing_files: bool,
+    /// How long its files have been missing without a break. Of a time without contact, at most an hour counts.
+    pub files_missing_for: Option<Duration>,
     /// Whether it has hung up until its next sync, and is not overdue.
     pub is_asleep: bool,
     /// When that sync is due, or was. `None` unless it has ended its last connection to sleep.
     pub due_at: Option<SystemTime>,
     /// How long ago the hub heard it. Up to a minute for a connected device.
     pub last_contact: Option<Duration>,
+    /// How long its group lets it be silent. `None` if it has no group, or the group has the default of four days.
+    pub silence_limit: Option<Duration>,
     /// How long ago it was last in sync.
     pub last_in_sync: Option<Duration>,
     /// Documents on their way, in both directions. For a device that is off: those that this hub has for it.
@@ -178,16 +210,26 @@ pub struct LeafStatus {
     pub features: Vec<String>,
     /// Its system clock minus that of the hub, in seconds.
     pub clock_ahead_secs: Option<i64>,
+    /// How long that clock had been wrong at the last contact. `None` if it was right, or if its hub runs version 0.6.
+    pub clock_wrong_for: Option<Duration>,
     /// What needs an operator.
     pub warnings: Vec<LeafWarning>,
     /// Up to 16 collections in which it has writes that it can no longer deliver.
     pub stranded: Vec<StrandedWrites>,
     /// The [kinds](crate::DeviceProblem::kind) of the problems that it has last reported.
     pub problem_kinds: Vec<String>,
+    /// Those of these kinds that need nobody, such as expired writes that newer writes have replaced.
+    pub harmless_problem_kinds: Vec<String>,
     /// How full its disk or its store was at the last contact, whichever is fuller, from 0 to 100.
     pub used_percent: Option<u8>,
+    /// How full its disk was without the node's blobs, from 0 to 100.
+    pub disk_percent_without_files: Option<u8>,
+    /// The resource that it expects to run out of first. `None` unless it and its hub run version 0.7.
+    pub space_forecast: Option<SpaceForecast>,
     /// Whether it is connected to no hub, and this hub has refused its last attempt to connect here.
     pub is_refused: bool,
+    /// Whether another hub has heard it since that refusal.
+    pub has_found_other_hub: bool,
     /// Whether another key of its name has connected later, and so counts in deliveries and metrics. This key can still sync.
     pub is_inactive_key: bool,
 }
@@ -397,6 +439,8 @@ impl Node {
             _ => report.warnings.are_files_missing(),
         };
         let budgets = BTreeMap::from_iter(list.groups().map(|it| (&it.name, list.data_budget(&it.name))));
+        let limits = BTreeMap::from_iter(list.groups().map(|it| (&it.name, list.silence_limit(&it.name))));
+        let ttls = self.shared.changes.ttls();
         let row = |name: &NodeName, key| {
             let leaf = known.leaf(key);
             let report = leaf.map(|leaf| &leaf.report);
@@ -404,7 +448,10 @@ impl Node {
             let mut version = report.into_iter().flat_map(|report| report.version.as_str().split('+'));
             let reported = report.into_iter().flat_map(|report| &report.lost_settings);
             let health = report.and_then(LeafReport::health);
-            LeafStatus {
+            let refusal_age =
+                known.refusal(key).filter(|_| !is_connected).map(|it| self.time_since(it.at_ms));
+            let last_contact = leaf.map(|leaf| moment.last_contact(leaf));
+            let mut row = LeafStatus {
                 name: name.clone(),
                 key,
                 host: health.and_then(|it| it.host.as_ref()).map(|host| host.as_str().to_owned()),
@@ -416,11 +463,16 @@ impl Node {
                 is_connected,
                 is_in_sync: is_connected && report.is_some_and(|report| report.is_in_sync),
                 has_missing_files: report.is_some_and(has_missing_files),
+                files_missing_for: report
+                    .filter(|it| has_missing_files(it))
+                    .and_then(LeafReport::missing_files_ms)
+                    .map(Duration::from_millis),
                 is_asleep: leaf.is_some_and(|leaf| moment.is_asleep(leaf)),
                 due_at: leaf.and_then(|leaf| moment.due(leaf)).map(|(in_ms, _)| {
                     SystemTime::UNIX_EPOCH + Duration::from_millis(moment.now_ms.saturating_add_signed(in_ms))
                 }),
-                last_contact: leaf.map(|leaf| moment.last_contact(leaf)),
+                last_contact,
+                silence_limit: list.place(key).and_then(|place| *limits.get(&place.group)?),
                 last_in_sync: leaf
                     .filter(|it| it.report.in_sync_ms > 0)
                     .map(|it| moment.age(it, it.report.in_sync_ms)),
@@ -438,13 +490,24 @@ impl Node {
                 version: version.next().filter(|version| !version.is_empty()).map(str::to_owned),
                 features: version.map(str::to_owned).collect(),
                 clock_ahead_secs: report.and_then(|report| report.clock_ahead_secs),
+                clock_wrong_for: report.and_then(LeafReport::wrong_clock_ms).map(Duration::from_millis),
                 warnings: report.into_iter().flat_map(|report| report.warnings.iter()).collect(),
                 stranded: health.map(|it| it.stranded.clone()).unwrap_or_default(),
                 problem_kinds: health.iter().flat_map(|it| &it.problems).map(|it| it.kind.clone()).collect(),
-                used_percent: health.and_then(|it| used_percent(it.disk).max(used_percent(it.store))),
-                is_refused: !is_connected && known.refusal(key).is_some(),
+                harmless_problem_kinds: Vec::new(),
+                used_percent: health.and_then(|it| it.disk.percent().max(it.store.percent())),
+                disk_percent_without_files: health.and_then(percent_without_files),
+                space_forecast: health.and_then(|it| it.forecast.clone()),
+                is_refused: refusal_age.is_some(),
+                has_found_other_hub: last_contact
+                    .zip(refusal_age)
+                    .is_some_and(|(contact, refusal)| contact < refusal),
                 is_inactive_key: false,
+            };
+            if let Some(report) = report {
+                row.harmless_problem_kinds = harmless_kinds(&list, &row, report, &ttls);
             }
+            row
         };
         // The list and the reports are ordered by key. In the order of names, most lookups of a large fleet would miss the CPU's cache.
         let mut fleet = Vec::with_capacity(invited_leaves(&list).count());

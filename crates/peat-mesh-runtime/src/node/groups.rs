@@ -52,6 +52,8 @@ pub struct GroupSettings {
     pub sync_interval: Option<Duration>,
     /// How many bytes each leaf may use in a calendar month before it needs attention.
     pub data_budget: Option<u64>,
+    /// How long a leaf may be silent before it needs attention. `None` stands for the default of four days.
+    pub silence_limit: Option<Duration>,
 }
 
 impl GroupSettings {
@@ -67,6 +69,7 @@ impl GroupSettings {
             peers: group.hubs.iter().map(printed).collect(),
             sync_interval: list.sync_interval(&group.name),
             data_budget: list.data_budget(&group.name),
+            silence_limit: list.silence_limit(&group.name),
         }
     }
 }

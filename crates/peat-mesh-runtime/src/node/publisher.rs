@@ -12,7 +12,7 @@ use peat_mesh_core::query::EarlierFields;
 use peat_mesh_core::settings::SettingKind;
 use peat_mesh_core::store::{Origin, Store, StoreError};
 use peat_mesh_core::take::Take;
-use peat_mesh_core::write::{DocumentWriter, ExpiredWrites};
+use peat_mesh_core::write::{DocumentWriter, ExpiredWrites, LostWrites};
 use tokio::sync::{Notify, broadcast, watch};
 
 use crate::node::dispatcher::CommittedChange;
@@ -38,7 +38,7 @@ pub(crate) struct Publisher {
     /// The collections without history.
     latest: watch::Sender<BTreeMap<String, CollectionSettings>>,
     gaps: watch::Sender<Arc<Gaps>>,
-    expired: Mutex<ExpiredWrites>,
+    expired: Mutex<(ExpiredWrites, LostWrites)>,
 }
 
 impl Publisher {
@@ -56,7 +56,7 @@ impl Publisher {
             retention_changed: Notify::new(),
             latest,
             gaps: watch::Sender::new(Arc::clone(writer.gaps())),
-            expired: Mutex::new(writer.expired_writes()),
+            expired: Mutex::new((writer.expired_writes(), writer.lost_writes())),
             aside_warning: Once::new(),
             schemas: KnownSchemas::default(),
             loading: Mutex::default(),
@@ -66,11 +66,11 @@ impl Publisher {
         publisher
     }
 
-    pub(crate) fn expired(&self) -> ExpiredWrites {
+    pub(crate) fn expired(&self) -> (ExpiredWrites, LostWrites) {
         *self.expired.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    pub(crate) fn set_expired(&self, expired: ExpiredWrites) {
+    pub(crate) fn set_expired(&self, expired: (ExpiredWrites, LostWrites)) {
         *self.expired.lock().unwrap_or_else(PoisonError::into_inner) = expired;
     }
 

@@ -1,5 +1,6 @@
 //! Measures the health of a leaf for the engine, and stores how far hubs have confirmed its writes.
 
+use std::cmp::Reverse;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -7,12 +8,13 @@ use std::time::{Duration, Instant};
 
 use peat_mesh_core::fleet::{HubConfirmation, stranded_writes};
 use peat_mesh_core::index::blob_refs::Policies;
-use peat_mesh_core::wire::{DeviceProblem, HostName, LeafHealth, SpaceUse, StrandedWrites};
+use peat_mesh_core::wire::{DeviceProblem, HostName, LeafHealth, SpaceForecast, SpaceUse, StrandedWrites};
 use tokio::sync::watch;
-use tracing::{debug, warn};
+use tracing::{debug, info, warn};
 
 use super::watchdog::WriterProgress;
 use crate::node::Node;
+use crate::node::space::ResourceSpace;
 use crate::status::CheckName;
 use crate::store::RedbStore;
 use crate::tasks::spawn_blocking;
@@ -23,8 +25,10 @@ const MEASURE_EVERY: Duration = Duration::from_secs(5);
 const NOTE_EVERY: Duration = Duration::from_secs(15 * 60);
 /// How long the store counts as full after its limit has refused a write, although smaller ones fit.
 const REFUSAL_LASTS: Duration = Duration::from_secs(5 * 60);
-/// How long expired writes stay a problem after the leaf has reached a hub again, in milliseconds.
-const EXPIRED_LASTS_MS: u64 = 7 * 24 * 60 * 60 * 1_000;
+/// Time between two forecasts while neither the disk nor the store changes by a percent. Each moves the store's log into its database.
+const FORECAST_EVERY: Duration = Duration::from_secs(10 * 60);
+/// Longest wait for a forecast. A store that hangs must not keep the hub from learning about that.
+const FORECAST_WAIT: Duration = Duration::from_secs(2);
 /// Shortest time between two log lines about expired writes.
 const EXPIRED_LOG_EVERY: Duration = Duration::from_secs(60 * 60);
 /// Stranded writes are counted again after this many times as long as the last count took.
@@ -53,6 +57,13 @@ struct MeterState {
     /// The expired writes that the log need not name, and when it has last named some.
     expired_count: u64,
     expired_logged: Option<Instant>,
+    /// Whether the log has warned about the present lost writes.
+    has_logged_loss: bool,
+    forecast: Option<SpaceForecast>,
+    /// When the forecast was made, and how full the disk and the store were then, in percent.
+    forecast_basis: Option<(Instant, [Option<u8>; 2])>,
+    /// How full they were at the last measurement.
+    used_percents: [Option<u8>; 2],
     limit_refusals_count: u64,
     /// When the limit was last seen to refuse a write; `None` once there is space again.
     refused_at: Option<Instant>,
@@ -62,6 +73,16 @@ struct MeterState {
     unfinished: Option<String>,
 }
 
+/// Returns the resource that an operator should look at first.
+fn most_urgent(resources: &[ResourceSpace]) -> Option<SpaceForecast> {
+    let urgency = |it: &&ResourceSpace| {
+        let percent = SpaceUse::new(it.bytes, Some(it.bytes_max)).percent();
+        (it.warning.is_none(), it.full_in.unwrap_or(Duration::MAX), Reverse(percent))
+    };
+    let first = resources.iter().min_by_key(urgency)?;
+    Some(SpaceForecast::new(first.resource.as_str(), first.full_in, first.warning.is_some()))
+}
+
 impl HealthMeter {
     /// Ends when the node stops.
     pub(super) async fn run(self) {
@@ -69,6 +90,7 @@ impl HealthMeter {
         let state = MeterState { expired_count: self.node.expired_writes_count(), ..MeterState::default() };
         let mut parts = (self, state);
         loop {
+            parts.0.renew_forecast(&mut parts.1).await;
             let step = spawn_blocking(move || {
                 parts.0.step(&mut parts.1);
                 parts
@@ -79,6 +101,18 @@ impl HealthMeter {
                 return;
             }
         }
+    }
+
+    async fn renew_forecast(&self, state: &mut MeterState) {
+        let is_current =
+            |(at, percents): (Instant, _)| at.elapsed() < FORECAST_EVERY && percents == state.used_percents;
+        if state.forecast_basis.is_some_and(is_current) {
+            return;
+        }
+        state.forecast_basis = Some((Instant::now(), state.used_percents));
+        // Without a forecast, the hub goes by the used space alone.
+        let space = tokio::time::timeout(FORECAST_WAIT, self.node.space()).await;
+        state.forecast = space.ok().and_then(Result::ok).and_then(|space| most_urgent(&space.resources));
     }
 
     fn step(&self, state: &mut MeterState) {
@@ -138,13 +172,28 @@ impl HealthMeter {
         if count > state.expired_count
             && state.expired_logged.is_none_or(|at| at.elapsed() >= EXPIRED_LOG_EVERY)
         {
-            warn!(
+            info!(
                 documents = count - state.expired_count,
-                "Writes of this device have expired before a hub got them; to keep such writes, make their ttl longer than the time \
-                 without a hub"
+                "Writes of this device have expired before a hub got them"
             );
             (state.expired_count, state.expired_logged) = (count, Some(Instant::now()));
         }
+        let [_, lost_count] = self.expired_counts();
+        if !std::mem::replace(&mut state.has_logged_loss, lost_count > 0) && lost_count > 0 {
+            warn!(
+                documents = lost_count,
+                "Writes of this device are lost, because they expired before a hub got them and no newer write has replaced them; \
+                 to keep such writes, make their ttl longer than the time without a hub"
+            );
+        }
+    }
+
+    /// Returns the number of expired writes that the leaf still reports, and how many of them are lost.
+    fn expired_counts(&self) -> [u64; 2] {
+        let ((expired, lost), now_ms) =
+            (self.node.shared().changes.expired(), self.node.now_ms().unsigned_abs());
+        let lost_count = lost.count(now_ms);
+        [expired.recent_count(now_ms).max(lost_count), lost_count]
     }
 
     fn measure(&self, state: &mut MeterState) -> LeafHealth {
@@ -165,12 +214,19 @@ impl HealthMeter {
         } else if is_near_limit {
             problems.push(DeviceProblem::new("store", "the store is near PEAT_STORE_MAX_BYTES"));
         }
+        let [expired_count, lost_count] = self.expired_counts();
+        if expired_count > 0 {
+            let mut detail = format!("writes that expired before a hub got them: {expired_count}");
+            detail.extend((lost_count > 0).then(|| format!("; not replaced by a newer write: {lost_count}")));
+            problems.push(DeviceProblem::new(DeviceProblem::EXPIRED_WRITES, &detail));
+        }
         problems.extend(self.other_problems());
         let short_ttl = self.node.short_ttl_warning();
         if let Some(warning) = short_ttl.as_ref().filter(|_| state.short_ttl != short_ttl) {
             warn!("Short ttl: {warning}");
         }
-        problems.extend(short_ttl.iter().map(|warning| DeviceProblem::new("short_ttl", warning)));
+        problems
+            .extend(short_ttl.iter().map(|warning| DeviceProblem::new(DeviceProblem::SHORT_TTL, warning)));
         state.short_ttl = short_ttl;
         let unfinished = self.node.sleep_status().and_then(|sleep| sleep.unfinished);
         if let Some(cause) = unfinished.as_ref().filter(|_| state.unfinished.is_none()) {
@@ -179,10 +235,12 @@ impl HealthMeter {
         problems.extend(unfinished.iter().map(|cause| DeviceProblem::new("unfinished_sync", cause)));
         state.unfinished = unfinished;
         let (blobs, shared) = (self.node.blobs().counts(), self.node.shared());
+        let (store, disk) = (self.database.space_use(), crate::store::disk_use(&self.folder));
+        state.used_percents = [disk, store].map(SpaceUse::percent);
         LeafHealth {
-            store: self.database.space_use(),
+            store,
             files: SpaceUse::new(blobs.bytes, blobs.bytes_max),
-            disk: crate::store::disk_use(&self.folder),
+            disk,
             refuses_writes: state.refused_at.is_some()
                 || checks.iter().any(|check| check.name == CheckName::Store),
             problems,
@@ -192,20 +250,15 @@ impl HealthMeter {
             host: self.host.clone(),
             usage: shared.usage.as_ref().map(|usage| usage.report(&shared.clock)),
             own_interval_ms: self.own_interval_ms,
+            forecast: state.forecast.clone(),
+            are_expired_writes_replaced: expired_count > 0 && lost_count == 0,
         }
     }
 
     /// Returns the problems that leave a node ready. They name no document, because the right to see the fleet opens none.
     fn other_problems(&self) -> impl Iterator<Item = DeviceProblem> {
         let node = &self.node;
-        let expired = node.shared().changes.expired();
-        let is_recent = expired.met_ms.is_none_or(|ms| node.now_ms().unsigned_abs() < ms + EXPIRED_LASTS_MS);
         let counts = [
-            (
-                DeviceProblem::EXPIRED_WRITES,
-                if is_recent { expired.count } else { 0 },
-                "writes that expired before a hub got them",
-            ),
             ("quarantine", node.quarantined().len() as u64, "documents of its hub that the device refuses"),
             (
                 "dropped_writes",

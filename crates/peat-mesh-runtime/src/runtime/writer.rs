@@ -274,7 +274,7 @@ impl WriterThread {
             self.announce(report);
         }
         self.show_problem();
-        self.changes.set_expired(self.queue.writer().expired_writes());
+        self.changes.set_expired((self.queue.writer().expired_writes(), self.queue.writer().lost_writes()));
         self.slow.start(&mut self.queue, &self.store, &self.clock);
         if !self.host.questions.is_empty() {
             // The store records a loss, which the asking client then finds.

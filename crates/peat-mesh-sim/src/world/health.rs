@@ -1,7 +1,7 @@
 //! What the runtime of a leaf does for its health, as steps of a scenario.
 
 use peat_mesh_core::fleet::{AskedVersion, PendingCause, stranded_writes};
-use peat_mesh_core::sync::io::Input;
+use peat_mesh_core::sync::io::{Input, MissingFiles};
 use peat_mesh_core::wire::LeafHealth;
 
 use super::{World, parse};
@@ -37,6 +37,18 @@ impl World {
     #[must_use]
     pub fn expired_writes_count(&self, leaf: Site) -> u64 {
         self.machine(leaf).process.as_ref().map_or(0, |process| process.queue.writer().expired_writes().count)
+    }
+
+    /// Returns how many of those writes the leaf reports as lost, because no newer write has replaced them.
+    #[must_use]
+    pub fn lost_writes_count(&self, leaf: Site) -> u64 {
+        let process = self.machine(leaf).process.as_ref();
+        process.map_or(0, |process| process.queue.writer().lost_writes().count(self.node_ms(leaf)))
+    }
+
+    /// Tells a running hub for which leaves it is missing files.
+    pub fn set_missing_files(&mut self, hub: Site, leaves: MissingFiles) {
+        self.feed(hub, self.machines[hub.0].epoch, Input::FilesMissing(leaves));
     }
 
     /// Returns the number of stranded writes of a leaf, by collection.

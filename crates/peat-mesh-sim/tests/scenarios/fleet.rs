@@ -3,6 +3,7 @@
 mod coalescing;
 mod cost;
 mod deliveries;
+mod durations;
 mod full_stores;
 mod groups;
 mod health;

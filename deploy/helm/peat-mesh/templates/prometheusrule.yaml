@@ -63,15 +63,21 @@ spec:
           labels: {severity: warning}
           annotations:
             summary: 'Documents or files wait on {{ "{{ $labels.device }}" }}, because they do not fit into its share of the hubs.'
-        {{- with .Values.prometheusRule.deviceSilentHours }}
-        # A hub that was away can have an old report, so the hub with the latest contact counts.
+        {{- $silent := printf "min by (namespace, device) (peat_fleet_silent_seconds{%s})" $pods }}
+        {{- $limit := printf "max by (namespace, device) (peat_fleet_silence_limit_seconds{%s})" $pods }}
+        # A hub that was away can have an old report, so the hub with the latest contact counts. The limit of a group comes first.
         - alert: PeatMeshDeviceSilent
-          expr: min by (namespace, device) (peat_fleet_silent_seconds{ {{- $pods -}} }) > {{ int . }} * 3600
+          expr: >-
+            {{ $silent }}
+            > {{ $limit }}
+            {{- with .Values.prometheusRule.deviceSilentHours }}
+            or {{ $silent }} > {{ int . }} * 3600
+            unless {{ $limit }}
+            {{- end }}
           for: 10m
           labels: {severity: warning}
           annotations:
             summary: '{{ "{{ $labels.device }}" }} has been silent for {{ "{{ $value | humanizeDuration }}" }}. `peat-mesh-node device` shows how its last connection ended.'
-        {{- end }}
         - alert: PeatMeshBlobsMissing
           expr: peat_blob_missing{ {{- $pods -}} } > 0
           for: 30m

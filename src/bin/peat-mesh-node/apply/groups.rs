@@ -2,13 +2,13 @@
 
 use std::collections::BTreeMap;
 
-use peat_mesh::checks::{parse_budget, parse_interval, print_duration, print_size};
+use peat_mesh::checks::{parse_budget, parse_interval, parse_silence_limit, print_duration, print_size};
 use peat_mesh::{GroupChange, GroupPreview, GroupSettings};
 use serde::de::Error as _;
 use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::{Value, json};
 
-use crate::group::{GroupDifference, data_budget, joined, sync_interval};
+use crate::group::{GroupDifference, OPTIONAL_SETTINGS, data_budget, joined, silence_limit, sync_interval};
 
 /// The bodies for `PUT /groups/{group}`, by name, each with its [lists without items](WrittenGroup::blank_lists).
 pub(super) type DeclaredGroups = BTreeMap<String, (Vec<&'static str>, Value)>;
@@ -17,7 +17,7 @@ pub(super) type DeclaredGroups = BTreeMap<String, (Vec<&'static str>, Value)>;
 #[derive(Default, Deserialize, Serialize)]
 #[serde(
     deny_unknown_fields,
-    expecting = "an object with `own`, `read`, `write`, `peers`, `sync_interval` or `data_budget`"
+    expecting = "an object with `own`, `read`, `write`, `peers`, `sync_interval`, `data_budget` or `silence_limit`"
 )]
 pub(super) struct WrittenGroup {
     #[serde(default, deserialize_with = "named")]
@@ -34,6 +34,8 @@ pub(super) struct WrittenGroup {
     /// Left out in the same way, because a node of version 0.6 rejects the field.
     #[serde(default, deserialize_with = "budget", skip_serializing_if = "Option::is_none")]
     data_budget: Option<String>,
+    #[serde(default, deserialize_with = "silence", skip_serializing_if = "Option::is_none")]
+    silence_limit: Option<String>,
 }
 
 /// `Some(None)`: the file names the list, but has no items below it. That keeps its value, too.
@@ -62,6 +64,11 @@ fn interval<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<String>
     sync_interval(&text).map(Some).map_err(|reason| D::Error::custom(format!("sync_interval: {reason}")))
 }
 
+fn silence<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<String>, D::Error> {
+    let text = text_or_off(deserializer)?;
+    silence_limit(&text).map(Some).map_err(|reason| D::Error::custom(format!("silence_limit: {reason}")))
+}
+
 impl WrittenGroup {
     /// Returns the names of the lists without items.
     pub(super) fn blank_lists(&self) -> Vec<&'static str> {
@@ -85,7 +92,7 @@ pub(super) fn fill_in_defaults(body: &mut Value) {
     for (key, default) in ["own", "read", "write", "peers"]
         .map(|list| (list, json!([])))
         .into_iter()
-        .chain([("sync_interval", json!("off")), ("data_budget", json!("off"))])
+        .chain(OPTIONAL_SETTINGS.map(|(name, word)| (name, json!(word))))
     {
         if body[key].is_null() {
             body[key] = default;
@@ -109,7 +116,7 @@ pub(super) fn warnings(group: &str, blank_lists: &[&str], difference: &GroupDiff
 
 /// Returns a body as a change for the node in this process. Nobody is there to ask, so the file is the confirmation.
 pub(super) fn change(body: &Value) -> GroupChange {
-    let WrittenGroup { own, read, write, peers, sync_interval, data_budget } =
+    let WrittenGroup { own, read, write, peers, sync_interval, data_budget, silence_limit } =
         WrittenGroup::deserialize(body).unwrap_or_default();
     let setters: [fn(GroupChange, String) -> GroupChange; 4] =
         [GroupChange::own, GroupChange::read, GroupChange::write, GroupChange::peers];
@@ -121,6 +128,10 @@ pub(super) fn change(body: &Value) -> GroupChange {
         .and_then(|text| parse_budget(&text).ok())
         .into_iter()
         .fold(change, GroupChange::data_budget);
+    let change = silence_limit
+        .and_then(|text| parse_silence_limit(&text).ok())
+        .into_iter()
+        .fold(change, GroupChange::silence_limit);
     sync_interval
         .and_then(|text| parse_interval(&text).ok())
         .into_iter()
@@ -132,6 +143,7 @@ pub(super) fn difference(preview: GroupPreview) -> GroupDifference {
     let lists = |it: &GroupSettings| {
         json!({"own": it.own, "read": it.read, "write": it.write, "peers": it.peers, "former_own": it.former_own,
             "former_write": it.former_write, "refused": it.refused, "data_budget": it.data_budget.map(print_size),
+            "silence_limit": it.silence_limit.map(|limit| print_duration(limit.as_millis() as u64)),
             "sync_interval": it.sync_interval.map(|interval| print_duration(interval.as_millis() as u64))})
     };
     GroupDifference {

@@ -60,7 +60,7 @@ pub(super) async fn restore(
     Ok(())
 }
 
-/// Returns how many records were new. Budgets have their own requests, because a node of version 0.6 rejects them.
+/// Returns how many records were new. Budgets and silence limits have their own requests, because a node of version 0.6 rejects them.
 async fn restore_budgets(client: &Client, lines: &[String]) -> Result<u64, ClientError> {
     let mut added = 0;
     for records in lines.chunks(REQUEST_RECORDS_COUNT_MAX) {
@@ -68,7 +68,7 @@ async fn restore_budgets(client: &Client, lines: &[String]) -> Result<u64, Clien
             Ok(answer) => added += answer.json::<MergedRecords>().await?.added,
             Err(ClientError::Refused { .. }) => {
                 say!(
-                    "warning: the data budgets of groups were not restored, because they need a hub with version 0.7 or newer"
+                    "warning: the data budgets and silence limits of groups were not restored, because they need a hub with version 0.7 or newer"
                 );
                 break;
             }

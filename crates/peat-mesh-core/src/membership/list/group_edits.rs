@@ -5,12 +5,12 @@ use std::time::Duration;
 
 use super::edits::{check_fit, within_limits};
 use super::{GroupRule, MemberList};
-use crate::duration::check_interval;
+use crate::duration::{check_interval, check_silence_limit};
 use crate::id::{EndpointId, NodeName, check_prefix};
 use crate::membership::group::{GroupPart, partitions};
 use crate::membership::group_note::{
     AddressHash, BUDGET_NOTE, HUBS_NOTE, HubsNote, INTERVAL_NOTE, NotedEdit, RIGHTS_NOTE, RemovalOrder,
-    RightsNote, note_subject,
+    RightsNote, SILENCE_NOTE, note_subject,
 };
 use crate::membership::group_record::{PLACE, group_subject};
 use crate::membership::{
@@ -69,6 +69,9 @@ impl MemberList {
         if let Some(bytes) = edit.data_budget {
             records.push(self.sign_budget(&group.name, bytes, now_ms)?);
         }
+        if let Some(limit) = edit.silence_limit {
+            records.push(self.sign_silence_limit(&group.name, limit, now_ms)?);
+        }
         Ok(records)
     }
 
@@ -88,6 +91,9 @@ impl MemberList {
         }
         if self.data_budget(&old.name).is_some() {
             records.push(self.sign_budget(&old.name, None, now_ms)?);
+        }
+        if self.silence_limit(&old.name).is_some() {
+            records.push(self.sign_silence_limit(&old.name, None, now_ms)?);
         }
         Ok(records)
     }
@@ -128,6 +134,23 @@ impl MemberList {
     pub fn data_budget(&self, group: &NodeName) -> Option<u64> {
         let GroupNote::Budget(_, bytes) = self.note(note_subject(BUDGET_NOTE, group))? else { return None };
         Some(*bytes).filter(|bytes| *bytes > 0)
+    }
+
+    fn sign_silence_limit(
+        &self,
+        group: &NodeName,
+        limit: Option<Duration>,
+        now_ms: u64,
+    ) -> Result<GroupRecord, GroupError> {
+        let limit_ms = limit.map_or(Ok(0), check_silence_limit).map_err(GroupError::SilenceLimit)?;
+        self.sign_edit(GroupFact::Note(GroupNote::Silence(group.clone(), limit_ms)), now_ms)
+    }
+
+    /// Returns how long the leaves of a group may be silent; `None` if the group has the default.
+    #[must_use]
+    pub fn silence_limit(&self, group: &NodeName) -> Option<Duration> {
+        let GroupNote::Silence(_, ms) = self.note(note_subject(SILENCE_NOTE, group))? else { return None };
+        (*ms > 0).then(|| Duration::from_millis(*ms))
     }
 
     fn sign_group(

@@ -147,6 +147,9 @@ impl Engine {
                 let is_own = known.leaf(report.key).is_some_and(|leaf| leaf.is_own);
                 let mut report = LeafReport { contact_ms: report.contact_ms + 1, ..report.clone() };
                 report.warnings.set_files_missing(are_missing);
+                if let Some(details) = &mut report.details {
+                    Arc::make_mut(details).missing_files_ms = are_missing.then_some(0);
+                }
                 self.fleet.add(now_ms, report, None, is_own, &self.fingerprints);
             }
         }

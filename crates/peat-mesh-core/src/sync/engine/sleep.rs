@@ -83,6 +83,8 @@ impl Engine {
     pub(super) fn run_sleep(&mut self, now_ms: u64) {
         let Some(uplink) = &mut self.uplink else { return };
         self.sleep.follow_clock(now_ms, self.clocks.reading.running_ms);
+        self.sleep
+            .follow_system_clock(now_ms, self.clocks.state().is_some_and(|it| it.is_system_clock_wrong()));
         if self.sleep.wake_if_due(now_ms) {
             if self.sleep.is_needed() {
                 self.hub_search.hurry();

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use crate::id::ConnId;
 use crate::usage::UsageReport;
-use crate::wire::{DeviceProblem, LeafHealth, SpaceUse};
+use crate::wire::{DeviceProblem, LeafHealth, SpaceForecast, SpaceUse};
 
 /// Shortest time between a frame and one with a new warning, or without an old one, in milliseconds.
 const WARNING_EVERY_MS: u64 = 10_000;
@@ -16,6 +16,8 @@ const NEWS_EVERY_MS: u64 = 300_000;
 const STEP_PARTS: u64 = 16;
 /// Smaller changes of a size are never news, in bytes.
 const STEP_BYTES_MIN: u64 = 256 * 1024;
+/// During a warning, the time until a resource is full is news when it has changed by this part.
+const FULL_IN_STEP_PARTS: u32 = 4;
 /// The data usage has grown noticeably when it has grown by this part of the day's bytes, and by [`USAGE_STEP_BYTES_MIN`].
 const USAGE_STEP_PARTS: u64 = 32;
 const USAGE_STEP_BYTES_MIN: u64 = 4_096;
@@ -43,6 +45,19 @@ fn has_moved(old: SpaceUse, new: SpaceUse) -> bool {
         || old.bytes_max.unwrap_or(0).abs_diff(new.bytes_max.unwrap_or(0)) >= step_bytes
 }
 
+/// Returns the forecast of a leaf that warns. Any other forecast changes with each measurement, and so is never news.
+fn space_warning(health: &LeafHealth) -> Option<&SpaceForecast> {
+    health.forecast.as_ref().filter(|forecast| forecast.has_warning)
+}
+
+fn has_shifted(old: &SpaceForecast, new: &SpaceForecast) -> bool {
+    old.resource != new.resource
+        || match (old.full_in, new.full_in) {
+            (Some(old), Some(new)) => old.abs_diff(new) > old / FULL_IN_STEP_PARTS,
+            (old, new) => old != new,
+        }
+}
+
 /// Returns how long after the frame with `old` the hub must get `new`; `None` if it need not.
 fn pause_ms(old: &LeafHealth, new: &LeafHealth) -> Option<u64> {
     let has_same_kinds = old.problems.iter().map(|it| &it.kind).eq(new.problems.iter().map(|it| &it.kind));
@@ -51,12 +66,16 @@ fn pause_ms(old: &LeafHealth, new: &LeafHealth) -> Option<u64> {
         [old, new].map(|it| it.problems.iter().find(|it| it.kind == DeviceProblem::EXPIRED_WRITES));
     if !has_same_kinds
         || had != has
+        || old.are_expired_writes_replaced != new.are_expired_writes_replaced
+        || space_warning(old).is_some() != space_warning(new).is_some()
         || (old.refuses_writes, &old.stranded, &old.take) != (new.refuses_writes, &new.stranded, &new.take)
     {
         return Some(WARNING_EVERY_MS);
     }
     let spaces = [(old.store, new.store), (old.files, new.files), (old.disk, new.disk)];
-    (old.problems != new.problems || spaces.into_iter().any(|(old, new)| has_moved(old, new)))
+    let is_shifted =
+        space_warning(old).zip(space_warning(new)).is_some_and(|(old, new)| has_shifted(old, new));
+    (old.problems != new.problems || is_shifted || spaces.into_iter().any(|(old, new)| has_moved(old, new)))
         .then_some(NEWS_EVERY_MS)
 }
 

@@ -6,6 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use super::durations;
 use crate::fleet::{KnownLeaf, ShardedMap};
 use crate::id::{ConnId, EndpointId, NodeName};
 use crate::presence::Label;
@@ -194,6 +195,7 @@ impl Reporter {
         let mut report =
             watch.report(now_ms, &wall, &self.me, (seen, previous), known.map(|known| &known.report))?;
         report.warnings.set_files_missing(self.missing_files.contains_key(&report.name));
+        durations::carry_on(&mut report, known.map(|known| &known.report));
         if known.is_some_and(|known| known.is_own && !watch.is_outdated(now_ms, &known.report, &report)) {
             return None;
         }
@@ -304,6 +306,7 @@ impl LeafWatch {
                 sessions: sessions(session, known),
                 health,
                 address: view.addresses.first().map(|address| address.ip().to_canonical()),
+                ..LeafDetails::default()
             })),
         })
     }
@@ -323,6 +326,7 @@ impl LeafWatch {
             || last_end(seen) != last_end(reported)
             || seen.address().is_some() != reported.address().is_some()
             || seen.clock_ahead_secs.is_some() != reported.clock_ahead_secs.is_some()
+            || seen.wrong_clock_ms().is_some() != reported.wrong_clock_ms().is_some()
             || seen.is_in_sync != reported.is_in_sync && (seen.is_in_sync || is_behind)
             || is_behind
                 && now_ms >= reported_ms + BEHIND_MS_MIN

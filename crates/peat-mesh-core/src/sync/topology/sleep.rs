@@ -100,6 +100,8 @@ pub(crate) struct Sleep {
     lead_ms: Option<i64>,
     /// The collection and the ttl of the last short-lived write, and the end of its report.
     short_ttl: Option<(String, u64, u64)>,
+    /// Whether the system clock disagrees with the last time that a hub has told.
+    is_clock_wrong: bool,
 }
 
 impl Sleep {
@@ -131,6 +133,15 @@ impl Sleep {
         let times = [&mut self.due_ms, &mut self.overdue_ms];
         for at_ms in times.into_iter().flatten().chain(self.urgent.times_mut()) {
             *at_ms = at_ms.saturating_sub(paused_ms.unsigned_abs());
+        }
+    }
+
+    /// Starts a sync when the system clock has been corrected. A device without a battery clock syncs right after booting, before
+    /// NTP has answered, and may be switched off before its next sync. Its hub would then never see the clock right.
+    pub(crate) fn follow_system_clock(&mut self, now_ms: u64, is_wrong: bool) {
+        if std::mem::replace(&mut self.is_clock_wrong, is_wrong) && !is_wrong && self.interval_ms().is_some()
+        {
+            self.hurry(now_ms, now_ms);
         }
     }
 

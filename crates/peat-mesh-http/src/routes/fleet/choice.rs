@@ -147,8 +147,8 @@ impl FleetChoice {
 
     fn passes_filters(&self, leaf: &LeafStatus) -> bool {
         let has = |wanted: &String| {
-            attention::reasons(leaf).any(|reason| wanted == "any" || *wanted == reason)
-                || warning_names(leaf).any(|warning| warning == wanted)
+            attention::findings(leaf)
+                .any(|(name, is_urgent)| if wanted == "any" { is_urgent } else { *wanted == name })
         };
         (self.states.is_empty() || self.states.contains(&leaf.state()))
             && self

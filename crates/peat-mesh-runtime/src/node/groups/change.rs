@@ -67,6 +67,12 @@ impl GroupChange {
         self
     }
 
+    /// Sets how long a leaf may be silent before it needs attention, from a minute to a year. `None` restores the default of four days.
+    pub fn silence_limit(mut self, limit: Option<Duration>) -> Self {
+        self.edit.silence_limit = Some(limit);
+        self
+    }
+
     /// Sets whether the leaves remove what they may no longer read, with its files, as far as a hub proves to have it. That also covers
     /// rights that earlier changes have taken away, and needs [a confirmation](Self::confirm). Leaves before version 0.6 remove nothing.
     pub fn remove_data(mut self, removes_data: bool) -> Self {
@@ -268,6 +274,7 @@ impl Node {
         let mut after = GroupSettings::of(list, &group);
         after.sync_interval = edit.sync_interval.unwrap_or(after.sync_interval);
         after.data_budget = edit.data_budget.unwrap_or(after.data_budget);
+        after.silence_limit = edit.silence_limit.unwrap_or(after.silence_limit);
         let devices_count = places_in(list, name).count();
         let old = before.clone().unwrap_or_default();
         let wider = if list.is_in_use(&group.name) { gained(&old, &after) } else { Vec::new() };
@@ -282,6 +289,14 @@ impl Node {
             preview.warnings.extend(self.older_leaves(list, name, [0, 7]).map(|names| {
                 format!("these devices don't report their data usage until they have version 0.7: {names}")
             }));
+        }
+        let pauses = |it: &GroupSettings| it.silence_limit.zip(it.sync_interval);
+        if pauses(&old) != pauses(&preview.after)
+            && pauses(&preview.after).is_some_and(|(limit, interval)| limit < interval)
+        {
+            let warning = "the silence limit is shorter than the sync interval, so a device only counts as silent \
+                           once it has missed a sync";
+            preview.warnings.push(warning.to_owned());
         }
         let mut refused = edit.refuse.iter().flat_map(|list| list.split(',')).map(str::trim);
         let is_present = |right: &&str| {

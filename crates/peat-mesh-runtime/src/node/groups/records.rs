@@ -51,7 +51,7 @@ impl Node {
         self.lines_that_need(Capabilities::GROUP_NOTES).await
     }
 
-    /// Returns the lines of the member list with the data budgets of groups, which only version 0.7 and later restore.
+    /// Returns the lines of the member list with the data budgets and silence limits of groups, which only version 0.7 and later restore.
     ///
     /// # Errors
     /// When the caller is no admin.

@@ -1,10 +1,13 @@
 //! What hubs know about how a leaf is: its health, its sessions, its stranded writes, and why a delivery is pending.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use peat_mesh_core::fleet::PendingCause;
 use peat_mesh_core::membership::Capabilities;
-use peat_mesh_core::wire::{DeviceProblem, HostName, LeafHealth, LeafReport, LeafWarning, SpaceUse};
+use peat_mesh_core::wire::{
+    DeviceProblem, HostName, LeafHealth, LeafReport, LeafWarning, SpaceForecast, SpaceUse,
+};
 use peat_mesh_sim::{FleetWorld, Site, Weather};
 use serde_json::json;
 
@@ -67,6 +70,27 @@ fn idle_leaf_sends_nothing_for_its_health_while_that_hardly_changes() {
         fleet.world.traffic().of(leaf).map(|count| count.bytes)
     });
     assert_eq!(silent, measured);
+}
+
+#[test]
+fn forecast_costs_a_frame_only_when_its_warning_begins_shifts_or_ends() {
+    let (mut fleet, [leaf, _, other]) = one_leaf(1);
+    let mut measure = |resource, hours: u64, has_warning| {
+        let forecast = SpaceForecast::new(resource, Some(Duration::from_secs(hours * 3_600)), has_warning);
+        fleet.world.reset_traffic();
+        fleet.world.set_health(leaf, LeafHealth { forecast: Some(forecast.clone()), ..with_store(MB) });
+        fleet.world.run_for(310_000);
+        let is_known = report(&fleet, other).health().unwrap().forecast == Some(forecast);
+        assert_eq!(fleet.world.traffic().kind("health").frames, is_known.into());
+        is_known
+    };
+    assert!(measure("disk", 9_000, false));
+    assert!(!measure("memory", 900, false));
+    assert!(measure("disk", 100, true));
+    assert!(!measure("disk", 90, true));
+    assert!(measure("disk", 50, true));
+    assert!(measure("inodes", 50, true));
+    assert!(measure("disk", 900, false));
 }
 
 #[test]

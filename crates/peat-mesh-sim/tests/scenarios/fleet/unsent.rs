@@ -85,6 +85,23 @@ impl Van {
     fn expired_count(&self) -> u64 {
         self.fleet.world.expired_writes_count(self.leaf)
     }
+
+    fn lost_count(&self) -> u64 {
+        self.fleet.world.lost_writes_count(self.leaf)
+    }
+
+    /// Writes the position without a hub, stays off for the night, and meets the hub again.
+    fn park_with_unsent_position(&mut self) {
+        self.leave();
+        self.write(0..1, HOUR_MS);
+        self.off(DAY_MS - HOUR_MS);
+        self.meet();
+    }
+
+    fn run_hour(&mut self) {
+        self.fleet.world.skip_ms(HOUR_MS);
+        self.fleet.world.run_for(1_000);
+    }
 }
 
 fn reading(number: usize) -> String {
@@ -354,6 +371,55 @@ fn writes_that_expire_without_a_hub_are_counted_once() {
     van.off(WEEK_MS);
     van.meet();
     assert_eq!(van.expired_count(), 7);
+}
+
+#[test]
+fn expired_position_that_is_replaced_each_morning_is_never_lost() {
+    let mut van = Van::new(ClockKind::Battery, None);
+    for night in 1..=3 {
+        van.park_with_unsent_position();
+        assert_eq!((van.expired_count(), van.lost_count()), (night, 0));
+        van.write(0..1, HOUR_MS);
+        van.off(0);
+        van.run_hour();
+        assert_eq!(van.lost_count(), 0);
+    }
+}
+
+#[test]
+fn expired_write_is_lost_unless_it_is_replaced_and_until_it_is() {
+    let mut van = Van::new(ClockKind::Battery, None);
+    van.park_with_unsent_position();
+    van.run_hour();
+    assert_eq!(van.lost_count(), 1);
+    van.off(0);
+    assert_eq!(van.lost_count(), 1);
+    van.write(0..1, HOUR_MS);
+    assert_eq!(van.lost_count(), 0);
+}
+
+#[test]
+fn replaced_positions_neither_hide_a_lost_reading_nor_prolong_its_week() {
+    let mut van = Van::new(ClockKind::Battery, None);
+    van.write(1..2, HOUR_MS);
+    van.park_with_unsent_position();
+    for day in 1..=8 {
+        van.write(0..1, HOUR_MS);
+        van.run_hour();
+        assert_eq!(van.lost_count(), u64::from(day <= 7), "day {day}");
+        van.park_with_unsent_position();
+        assert_eq!(van.lost_count() > 0, day < 7, "day {day}");
+    }
+}
+
+#[test]
+fn write_that_the_disk_rejects_replaces_no_expired_write() {
+    let mut van = Van::new(ClockKind::Battery, None);
+    van.park_with_unsent_position();
+    van.fleet.world.set_disk_failing(van.leaf, true);
+    van.write(0..1, HOUR_MS);
+    van.run_hour();
+    assert_eq!(van.lost_count(), 1);
 }
 
 #[test]
