@@ -19,6 +19,8 @@ const NAMES: [&str; 6] = ["trailer-1", "trailer-2", "trailer-3", "van-1", "van-2
 const SHUT_DOWN: [&str; 2] = ["trailer-1", "van-1"];
 /// These boot with the time of the day before.
 const WITHOUT_BATTERY: [&str; 2] = ["trailer-2", "van-2"];
+/// The last position of these expires each night. On a device without a battery, the night doesn't count.
+const LOSING_POSITIONS: [&str; 2] = ["trailer-3", "van-3"];
 
 type Running = BTreeMap<&'static str, Process>;
 
@@ -100,7 +102,7 @@ impl Depot {
             until_quiet(hub, name, |it| it["clock_ahead_secs"].as_i64().is_some_and(|secs| secs.abs() < 60));
         }
         for (name, device) in &running {
-            if day > 0 && !SHUT_DOWN.contains(name) {
+            if day > 0 && LOSING_POSITIONS.contains(name) {
                 // The hub hears of the expired position before the GPS receiver has a new one.
                 hub.until_answer(&format!("/api/v1/fleet/devices/{name}"), |page| {
                     in_sync(device);
@@ -143,9 +145,8 @@ fn ordinary_week_raises_no_attention_and_five_real_problems_do() {
         let hub = depot.start_hub(day);
         until_quiet(&hub, "van-1", |_| true);
         if day == 7 {
-            let lost_power = json!(["trailer-2", "trailer-3", "van-2", "van-3"]);
             assert_eq!(found(&hub, "off"), json!(NAMES));
-            assert_eq!(found(&hub, "reports:expired_writes"), lost_power);
+            assert_eq!(found(&hub, "reports:expired_writes"), json!(LOSING_POSITIONS));
             assert_eq!(found(&hub, "reports:short_ttl"), json!(NAMES[..3]));
             assert_eq!(found(&hub, "unused_invitation"), json!(["van-3", "van-4"]));
             assert!(!metrics(&hub).contains("peat_fleet_attention{device=\"t"));

@@ -1,6 +1,7 @@
 //! Measures the health of a leaf for the engine, and stores how far hubs have confirmed its writes.
 
-use std::cmp::Reverse;
+mod forecast;
+
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -8,13 +9,13 @@ use std::time::{Duration, Instant};
 
 use peat_mesh_core::fleet::{HubConfirmation, stranded_writes};
 use peat_mesh_core::index::blob_refs::Policies;
-use peat_mesh_core::wire::{DeviceProblem, HostName, LeafHealth, SpaceForecast, SpaceUse, StrandedWrites};
+use peat_mesh_core::wire::{DeviceProblem, HostName, LeafHealth, SpaceUse, StrandedWrites};
 use tokio::sync::watch;
 use tracing::{debug, info, warn};
 
+use self::forecast::ForecastWatch;
 use super::watchdog::WriterProgress;
 use crate::node::Node;
-use crate::node::space::ResourceSpace;
 use crate::status::CheckName;
 use crate::store::RedbStore;
 use crate::tasks::spawn_blocking;
@@ -25,10 +26,6 @@ const MEASURE_EVERY: Duration = Duration::from_secs(5);
 const NOTE_EVERY: Duration = Duration::from_secs(15 * 60);
 /// How long the store counts as full after its limit has refused a write, although smaller ones fit.
 const REFUSAL_LASTS: Duration = Duration::from_secs(5 * 60);
-/// Time between two forecasts while neither the disk nor the store changes by a percent. Each moves the store's log into its database.
-const FORECAST_EVERY: Duration = Duration::from_secs(10 * 60);
-/// Longest wait for a forecast. A store that hangs must not keep the hub from learning about that.
-const FORECAST_WAIT: Duration = Duration::from_secs(2);
 /// Shortest time between two log lines about expired writes.
 const EXPIRED_LOG_EVERY: Duration = Duration::from_secs(60 * 60);
 /// Stranded writes are counted again after this many times as long as the last count took.
@@ -59,11 +56,7 @@ struct MeterState {
     expired_logged: Option<Instant>,
     /// Whether the log has warned about the present lost writes.
     has_logged_loss: bool,
-    forecast: Option<SpaceForecast>,
-    /// When the forecast was made, and how full the disk and the store were then, in percent.
-    forecast_basis: Option<(Instant, [Option<u8>; 2])>,
-    /// How full they were at the last measurement.
-    used_percents: [Option<u8>; 2],
+    forecast: ForecastWatch,
     limit_refusals_count: u64,
     /// When the limit was last seen to refuse a write; `None` once there is space again.
     refused_at: Option<Instant>,
@@ -73,16 +66,6 @@ struct MeterState {
     unfinished: Option<String>,
 }
 
-/// Returns the resource that an operator should look at first.
-fn most_urgent(resources: &[ResourceSpace]) -> Option<SpaceForecast> {
-    let urgency = |it: &&ResourceSpace| {
-        let percent = SpaceUse::new(it.bytes, Some(it.bytes_max)).percent();
-        (it.warning.is_none(), it.full_in.unwrap_or(Duration::MAX), Reverse(percent))
-    };
-    let first = resources.iter().min_by_key(urgency)?;
-    Some(SpaceForecast::new(first.resource.as_str(), first.full_in, first.warning.is_some()))
-}
-
 impl HealthMeter {
     /// Ends when the node stops.
     pub(super) async fn run(self) {
@@ -90,7 +73,7 @@ impl HealthMeter {
         let state = MeterState { expired_count: self.node.expired_writes_count(), ..MeterState::default() };
         let mut parts = (self, state);
         loop {
-            parts.0.renew_forecast(&mut parts.1).await;
+            parts.1.forecast.read_if_due(&parts.0.node).await;
             let step = spawn_blocking(move || {
                 parts.0.step(&mut parts.1);
                 parts
@@ -101,18 +84,6 @@ impl HealthMeter {
                 return;
             }
         }
-    }
-
-    async fn renew_forecast(&self, state: &mut MeterState) {
-        let is_current =
-            |(at, percents): (Instant, _)| at.elapsed() < FORECAST_EVERY && percents == state.used_percents;
-        if state.forecast_basis.is_some_and(is_current) {
-            return;
-        }
-        state.forecast_basis = Some((Instant::now(), state.used_percents));
-        // Without a forecast, the hub goes by the used space alone.
-        let space = tokio::time::timeout(FORECAST_WAIT, self.node.space()).await;
-        state.forecast = space.ok().and_then(Result::ok).and_then(|space| most_urgent(&space.resources));
     }
 
     fn step(&self, state: &mut MeterState) {
@@ -236,7 +207,7 @@ impl HealthMeter {
         state.unfinished = unfinished;
         let (blobs, shared) = (self.node.blobs().counts(), self.node.shared());
         let (store, disk) = (self.database.space_use(), crate::store::disk_use(&self.folder));
-        state.used_percents = [disk, store].map(SpaceUse::percent);
+        state.forecast.note_use([disk, store]);
         LeafHealth {
             store,
             files: SpaceUse::new(blobs.bytes, blobs.bytes_max),
@@ -250,7 +221,7 @@ impl HealthMeter {
             host: self.host.clone(),
             usage: shared.usage.as_ref().map(|usage| usage.report(&shared.clock)),
             own_interval_ms: self.own_interval_ms,
-            forecast: state.forecast.clone(),
+            forecast: state.forecast.report(&*self.database, self.node.uptime()),
             are_expired_writes_replaced: expired_count > 0 && lost_count == 0,
         }
     }
