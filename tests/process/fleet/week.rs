@@ -43,7 +43,10 @@ fn until_quiet(hub: &Process, name: &str, wanted: impl Fn(&Value) -> bool) {
 fn put_unsent(device: &Process, doc: &str) {
     check(device, "PUT network", r#"{"online":false}"#, 200);
     device.until_answer("/api/v1/sync", |sync| sync["connected"] == 0);
-    put(device, doc, &json!({"unsent": true}));
+    // The leaf notes that it has unsent writes just after its response to the first one, and a kill could come before that.
+    for number in 0..3 {
+        put(device, doc, &json!({ "unsent": number }));
+    }
 }
 
 impl Depot {
