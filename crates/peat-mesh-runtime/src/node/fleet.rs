@@ -174,6 +174,8 @@ pub struct LeafStatus {
     pub hub: Option<NodeName>,
     /// Whether it is connected to that hub.
     pub is_connected: bool,
+    /// How long that connection has lasted. `None` if it is not connected, or its hub runs version 0.4.
+    pub connected_for: Option<Duration>,
     /// Whether it is connected, and each end has all that it may get from the other.
     pub is_in_sync: bool,
     /// Whether a hub still waits for one of its files. [`LeafStatus::is_in_sync`] only covers documents.
@@ -461,6 +463,10 @@ impl Node {
                 pending_for: None,
                 hub: report.map(|report| report.hub.clone()),
                 is_connected,
+                connected_for: report
+                    .filter(|_| is_connected)
+                    .and_then(|report| report.details.as_ref()?.sessions.first())
+                    .map(|session| Duration::from_millis(moment.now_ms.saturating_sub(session.began_ms))),
                 is_in_sync: is_connected && report.is_some_and(|report| report.is_in_sync),
                 has_missing_files: report.is_some_and(has_missing_files),
                 files_missing_for: report

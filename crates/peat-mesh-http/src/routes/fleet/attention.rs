@@ -20,14 +20,17 @@ const SILENCE_LIMIT_DEFAULT: Duration = Duration::from_secs(96 * 3_600);
 const WRONG_CLOCK_MAX: Duration = Duration::from_secs(10 * 60);
 /// How long a hub waits for the files of a device before it takes them to be stuck. A large file on a slow link needs hours.
 const FILES_MISSING_MAX: Duration = Duration::from_secs(6 * 3_600);
+/// How long a device that connects has to confirm the settings of its group. Each new device does that on its first connection.
+const RENEWAL_MAX: Duration = Duration::from_secs(60);
 /// Most names in the counts of a fleet. Each device can make up kinds of problems.
 const COUNTED_NAMES_MAX: usize = 64;
 /// Keeps what a device says about itself apart from what its hub has found.
 const OWN_REPORT: &str = "reports:";
 
-/// Returns whether the next connection ends a warning. After each change of a group, all devices that are away have such a warning.
+/// Returns whether a new connection ends a warning. After each change of a group, all devices that are away have such a warning.
 fn ends_by_itself(warning: LeafWarning, leaf: &LeafStatus) -> bool {
-    !leaf.is_connected && matches!(warning, LeafWarning::Outdated | LeafWarning::NotRenewed)
+    let may_still_renew = !leaf.is_connected || leaf.connected_for.is_some_and(|time| time < RENEWAL_MAX);
+    may_still_renew && matches!(warning, LeafWarning::Outdated | LeafWarning::NotRenewed)
 }
 
 /// Returns whether a device has exceeded its data budget, or will at its usual rate. An inactive key has an outdated count.
