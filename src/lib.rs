@@ -51,6 +51,9 @@
 //! | `node` | all of these; the default |
 //!
 //! With `default-features = false`, you get only the library.
+//!
+//! Your program may turn on serde_json's `arbitrary_precision` and `preserve_order`. The node still stores sorted keys, and numbers
+//! as 64-bit integers and floats, so `1.50` is read back as `1.5`. Store a decimal as a string if it must keep all its digits.
 
 #[cfg(feature = "http")]
 #[doc(inline)]

@@ -14,7 +14,9 @@ const PARTS: [&str; 4] = ["discovery", "transport", "store", "blobs"];
 const ABOVE: [&str; 2] = ["runtime", "node"];
 
 /// What `http` can use of the core: pure helpers. The rest of the public API comes from the runtime.
-const CORE_HELPERS: [&str; 7] = [
+const CORE_HELPERS: [&str; 9] = [
+    "document::{NUMBER_KEY, number_after_key};",
+    "document::normalize;",
     "document::parse_moment;",
     "document::{parse_moment, print_moment};",
     "document::print_moment;",

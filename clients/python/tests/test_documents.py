@@ -105,6 +105,17 @@ def test_query_without_a_match_logs_the_note(mesh: Client, ships: str, caplog: p
     assert caplog.text.count("write timestamp(doc.at)") == 2
 
 
+def test_polling_logs_a_typo_once_and_a_correct_filter_never(
+    mesh: Client, ships: str, caplog: pytest.LogCaptureFixture
+) -> None:
+    mesh.put(ships, "1", {"state": "open"})
+    for _ in range(3):
+        assert len(list(mesh.query(ships, "!has(doc.moved_to) && !has(doc.cargo)"))) == 1
+        assert list(mesh.query(ships, "doc.stat == 'open'")) == []
+    notes = [record.getMessage() for record in caplog.records if record.name == "peat_mesh"]
+    assert notes == [f"no match in {ships}: no examined document has doc.stat; check the spelling"]
+
+
 def test_import_of_several_parts_names_its_failed_record_and_is_read_in_pages(node: Node, ships: str) -> None:
     def records() -> Iterator[Record]:
         for n in range(1010):

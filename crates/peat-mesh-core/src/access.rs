@@ -14,6 +14,7 @@ mod rules;
 
 use serde_json::{Map, Value, json};
 
+use crate::document::normalize;
 use crate::id::DocId;
 
 pub use cutoff::TokenCutoff;
@@ -41,7 +42,9 @@ impl Principal {
     /// Returns a principal. Rules see everything except for the rights, as `auth.name`, `auth.roles` and `auth.claims`.
     #[must_use]
     pub fn new(name: &str, roles: Vec<String>, claims: Map<String, Value>, rights: Rights) -> Self {
-        let auth = json!({ "name": name, "roles": roles, "claims": claims });
+        let mut auth = json!({ "name": name, "roles": roles, "claims": claims });
+        // A rule treats a number that is out of range as missing.
+        _ = normalize(&mut auth);
         let scope = Map::from_iter([("auth".to_owned(), auth)]);
         Self { name: Some(name.to_owned()), person: None, rights, expires_ms: None, issued_ms: None, scope }
     }

@@ -31,11 +31,9 @@ use crate::heads::{Heads, Version};
 use crate::id::{DocId, NodeTag};
 use crate::limits;
 use crate::memory::with_memory;
+pub use crate::query::MOVED_TO;
 use crate::read::{self, AnswerError};
 use crate::store::{MemoryClaim, Store};
-
-/// The field in which the old document names the new one.
-pub const MOVED_TO: &str = "moved_to";
 
 /// Work for another id of a document, or a second move of it.
 #[derive(Debug, Clone, PartialEq)]

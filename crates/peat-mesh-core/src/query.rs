@@ -44,7 +44,9 @@ mod prospect;
 #[cfg(test)]
 mod tests;
 mod token;
+mod unseen;
 mod versions;
+mod vocabulary;
 pub(crate) mod words;
 
 use serde_json::{Map, Value};
@@ -61,6 +63,7 @@ pub use path::FieldPath;
 use path::Needs;
 pub use projection::Projection;
 pub use versions::{LanguageUsage, ReleaseNumber};
+pub use vocabulary::MOVED_TO;
 
 use crate::limits::GROUPS_COUNT_MAX;
 

@@ -8,6 +8,8 @@ use crate::settings::SettingKind;
 
 /// The collection with the schemas. The id of a document is the name of its collection.
 pub const SCHEMAS: &str = SettingKind::Schema.collection();
+/// The member of such a document that contains the schema. It is JSON text, so that two concurrent schemas never mix.
+pub const SCHEMA_MEMBER: &str = "schema";
 
 /// Steps that each check may take. A step is about one read of a value.
 const CHECK_STEPS_MIN: u64 = 1_000_000;

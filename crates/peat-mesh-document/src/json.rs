@@ -1,5 +1,6 @@
 //! JSON as clients write and read it: parsing, patches, tagged values, and the content that a document shows.
 
+pub(crate) mod features;
 pub(crate) mod parse;
 pub(crate) mod patch;
 pub(crate) mod print;

@@ -84,6 +84,7 @@ pub use self::forms::op_set::{
 };
 pub use self::forms::single_change::claimed_heads;
 pub use self::forms::thresholds::Thresholds;
+pub use self::json::features::{NUMBER_KEY, NumberOutOfRange, normalize, number_after_key};
 pub use self::json::parse::{
     ParseError, check_object, has_too_many_elements, parse_object, parse_object_up_to, parse_value,
 };

@@ -29,6 +29,7 @@ mod spreadsheet;
 
 #[cfg(test)]
 mod tests;
+mod values;
 mod violations;
 
 #[doc(hidden)]

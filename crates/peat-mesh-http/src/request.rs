@@ -26,6 +26,7 @@ use crate::clients::bodies::BodyMemory;
 use crate::headers::media_type;
 use crate::limits::BODY_READ_SECS_MAX;
 use crate::state::AppState;
+use crate::values::json_value;
 
 /// Reads the parameters of a path. Unlike with axum's own extractor, errors are JSON.
 pub(super) async fn path<T: DeserializeOwned + Send>(
@@ -203,7 +204,7 @@ impl Params {
     /// Removes the parameters `args.name`, and returns their values. A value is JSON if it parses as such, otherwise a text.
     /// A number, a truth value or null also equals its text.
     pub(super) fn take_args(&mut self) -> Map<String, Value> {
-        let value = |text: String| match serde_json::from_str(&text) {
+        let value = |text: String| match json_value(text.as_bytes()) {
             Ok(Value::Number(_) | Value::Bool(_) | Value::Null) => json!({ "$input": text }),
             Ok(value) => value,
             Err(_) => Value::String(text),

@@ -32,4 +32,5 @@ mod spellings;
 mod status;
 mod tables;
 mod tokens;
+mod values;
 mod websocket;

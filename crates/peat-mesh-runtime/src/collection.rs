@@ -22,6 +22,7 @@ mod rows;
 mod rules;
 pub(crate) mod schema;
 mod settings;
+pub(crate) mod typed;
 mod write;
 
 use std::fmt;
@@ -108,6 +109,17 @@ pub struct CollectionInfo {
 /// # Ok(())
 /// # }
 /// ```
+///
+/// # NaN and infinity
+/// JSON has no such numbers, so they are stored as `null`, which is also what filters and other clients see. When you read the
+/// document, an `f32` or `f64` becomes NaN, even if you wrote an infinity, and an `Option` becomes `None`.
+///
+/// Serde doesn't reveal the types within flattened structs and within enums with `tag` or `untagged`, so the node has to try which
+/// of their nulls are floats. That can fail if a document is large, or has more than eight different fields that are null. Use
+/// `Option<f64>` in such types.
+///
+/// In a [merge patch](Patch::merge), `null` removes the field, and `json!` turns NaN into `null`. To keep the field, replace its
+/// value with [`Patch::steps`].
 pub struct Collection<T = Value> {
     pub(crate) node: Node,
     pub(crate) name: String,
@@ -260,6 +272,9 @@ impl<T: DeserializeOwned> Collection<T> {
     }
 
     /// Lists documents, sorted by id.
+    ///
+    /// If a document does not have the type `T`, its page fails with [`ReadError::Type`], which names it. To get the other documents
+    /// as well, use [`list_json`](Self::list_json) and convert each one with [`Document::typed`].
     pub fn list(&self) -> List<T> {
         List::new(self.node.clone(), &self.name, Document::new)
     }
@@ -288,19 +303,27 @@ pub struct Document<T = Value> {
 
 impl<T: DeserializeOwned> Document<T> {
     fn new(stored: StoredDocument) -> Result<Self, ReadError> {
-        match serde_json::from_str(&stored.json) {
-            Ok(value) => Ok(Self {
-                address: stored.doc.into_public(),
-                version: stored.version,
-                value,
-                expires_at: None,
-            }),
-            Err(error) => Err(ReadError::Type { doc: stored.doc.into_public(), error }),
-        }
+        let value = typed::convert(&stored.doc, &stored.json)?;
+        Ok(Self { address: stored.doc.into_public(), version: stored.version, value, expires_at: None })
     }
 }
 
 impl Document<String> {
+    /// Converts the JSON text to a type, as [`Collection::get`] does. Use this with [`Collection::list_json`] to handle a document
+    /// of another type yourself, and with [`Changes::document`](crate::Changes::document).
+    ///
+    /// # Errors
+    /// When the document does not have the type `T`.
+    pub fn typed<T: DeserializeOwned>(&self) -> Result<Document<T>, ReadError> {
+        let value = typed::convert(&self.address, &self.value)?;
+        Ok(Document {
+            address: self.address.clone(),
+            version: self.version.clone(),
+            value,
+            expires_at: self.expires_at,
+        })
+    }
+
     pub(crate) fn text(stored: StoredDocument) -> Self {
         Self {
             address: stored.doc.into_public(),

@@ -146,6 +146,8 @@ fn parse(json: &str) -> Option<Value> {
         return None;
     }
     let mut document: Value = serde_json::from_str(json).ok()?;
+    // The library compares objects member by member, and serde_json's feature `preserve_order` would keep any order.
+    document.sort_all_objects();
     document.as_object_mut()?.values_mut().for_each(untag);
     Some(document)
 }

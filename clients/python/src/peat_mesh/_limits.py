@@ -27,6 +27,8 @@ ADD_ATTEMPTS_MAX = 20
 
 # The largest page that a node sends.
 PAGE_DOCUMENTS_MAX = 1000
+# How many notes about queries a client remembers, so that it logs each of them only once.
+LOGGED_NOTES_COUNT_MAX = 1000
 # An oversized document has up to 12 MiB.
 EVENT_BYTES_MAX = 16 * 1024 * 1024
 UPLOAD_PIECE_BYTES = 256 * 1024

@@ -77,6 +77,8 @@ class Nodes:
         """The name of the first node, if that is its prefix in some collection."""
         self.sticky_urls: set[str] = set()
         """The URLs whose requests for an upload have all reached the same node."""
+        self.logged_notes: set[tuple[str, bool, str]] = set()
+        """The collection, whether the query was an aggregate, and the note."""
         self._tls = tls
         self.retry_secs = retry_secs
         self._token = token

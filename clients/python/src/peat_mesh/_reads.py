@@ -6,7 +6,7 @@ from typing import Any
 
 from ._errors import NotFound
 from ._json import Document, encode, without_none
-from ._limits import PAGE_DOCUMENTS_MAX
+from ._limits import LOGGED_NOTES_COUNT_MAX, PAGE_DOCUMENTS_MAX
 from ._nodes import Nodes, Request, path_of
 from ._retry import call, log
 from ._steps import Emit, Items, Steps
@@ -31,10 +31,17 @@ def _joined(names: str | Sequence[str] | None) -> str | None:
     return names if names is None or isinstance(names, str) else ",".join(names)
 
 
-def _log_notes(collection: str, answer: dict[str, Any]) -> None:
+def _log_notes(nodes: Nodes, collection: str, answer: dict[str, Any]) -> None:
     """Tells of likely mistakes in a query. The result is an iterator or a list, which has no place for that."""
     is_empty = not answer.get("documents") and all(group.get("count") == 0 for group in answer.get("groups", ()))
     for note in answer.get("notes", ()):
+        key = (collection, "groups" in answer, note)
+        # A program that polls gets the same note each time.
+        if key in nodes.logged_notes:
+            continue
+        if len(nodes.logged_notes) >= LOGGED_NOTES_COUNT_MAX:
+            nodes.logged_notes.clear()
+        nodes.logged_notes.add(key)
         log.warning("no match in %s: %s" if is_empty else "note on %s: %s", collection, note)
 
 
@@ -74,7 +81,7 @@ def query(
         wanted = PAGE_DOCUMENTS_MAX if limit is None else min(limit - count, PAGE_DOCUMENTS_MAX)
         content = encode(without_none({**body, "limit": wanted, "after": after}))
         page = yield from call(nodes, Request("POST", "/query", body=content))
-        _log_notes(collection, page)
+        _log_notes(nodes, collection, page)
         for found in page["documents"]:
             yield Emit(_stored(found))
         count += len(page["documents"])
@@ -99,5 +106,5 @@ def aggregate(
     body: dict[str, Any] = {"collection": collection, "filter": filter, "args": dict(args or {}), "prefix": prefix}
     body |= {"aggregate": _joined(functions), "group": _joined(group), "order": _joined(order), "limit": limit}
     answer = yield from call(nodes, Request("POST", "/query", body=encode(without_none(body))))
-    _log_notes(collection, answer)
+    _log_notes(nodes, collection, answer)
     return list(answer["groups"])

@@ -56,11 +56,13 @@ impl TokenCutoff {
     /// # Errors
     /// When the id is not valid, which is a bug.
     pub fn to_document(&self, names: &[String]) -> Result<(DocId, Map<String, Value>), NameError> {
-        let content = Map::from_iter([
+        let mut content = Map::from_iter([
             (NAMES.to_owned(), Value::from(names)),
             (UNTIL.to_owned(), self.until_ms.into()),
             (AHEAD.to_owned(), self.ahead_ms.iter().copied().collect()),
         ]);
+        // The id must not depend on serde_json's feature `preserve_order`.
+        content.sort_keys();
         let digest = blake3::hash(Value::Object(content.clone()).to_string().as_bytes()).to_hex();
         Ok((DocId::new(BLOCKED, &format!("~before-{}", &digest[..32]))?, content))
     }

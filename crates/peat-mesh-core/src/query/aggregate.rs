@@ -18,6 +18,7 @@ use super::group::GroupKey;
 use super::observer::ObservedAnswer;
 use super::parse::Parser;
 use super::path::Needs;
+use super::vocabulary::Vocabulary;
 use super::{Explanation, ExpressionError, QueryError, Selection, Variables, key};
 use crate::limits::AGGREGATES_COUNT_MAX;
 use crate::store::Store;
@@ -94,9 +95,10 @@ impl Aggregation {
             is_whole: true,
             is_empty: tally.is_empty(),
             may_have_walked: false,
+            page: &[],
         };
         let mut notes = selection.notes(store, &answer, may_continue);
-        for note in tally.notes() {
+        for note in tally.notes(&Vocabulary::new(store, &selection.collection)) {
             if !notes.contains(&note) {
                 notes.push(note);
             }
@@ -144,6 +146,7 @@ impl Aggregation {
         let mut json: Map<_, _> =
             groups.map(|(group, value)| (group.0.text.clone(), group.print(value))).collect();
         json.extend(self.values.iter().map(|(name, _)| name.clone()).zip(cells));
+        json.sort_keys();
         Value::Object(json)
     }
 }

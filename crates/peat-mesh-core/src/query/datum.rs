@@ -4,7 +4,7 @@ use std::cmp::Ordering;
 
 use serde_json::{Map, Value, json};
 
-use crate::document::{parse_moment, print_moment};
+use crate::document::{normalize, parse_moment, print_moment};
 
 /// A value that an expression reads or computes.
 #[derive(Debug, Clone, Copy)]
@@ -136,7 +136,9 @@ impl<'a> Datum<'a> {
 pub(super) fn spelled(text: &str) -> Option<Value> {
     let start = text.trim_ascii();
     let is_number = start.starts_with(|first: char| first.is_ascii_digit() || first == '-');
-    (is_number || matches!(start, "true" | "false" | "null")).then(|| serde_json::from_str(text).ok())?
+    let is_scalar = is_number || matches!(start, "true" | "false" | "null");
+    let mut value = is_scalar.then(|| serde_json::from_str(text).ok())??;
+    normalize(&mut value).ok().map(|()| value)
 }
 
 fn same(one: &Value, other: &Value) -> bool {

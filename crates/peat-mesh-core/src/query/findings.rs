@@ -9,12 +9,10 @@ use super::evaluation::FailedOperation;
 use super::expression::Expression;
 use super::formula::Formula;
 use super::limit::{BUDGET_STEPS_MAX, Limit};
-use super::macros::path_through;
 use super::notes;
-use super::path::FieldPath;
+use super::unseen::UnseenFields;
+use super::vocabulary::Vocabulary;
 
-/// Most fields of an expression that are looked for. Each costs a step for each document, until one has it.
-const FIELDS_COUNT_MAX: usize = 16;
 /// Most documents that are counted as too costly.
 const COSTLY_COUNT_MAX: usize = 10_000;
 
@@ -22,8 +20,7 @@ const COSTLY_COUNT_MAX: usize = 10_000;
 #[derive(Debug, Clone, Default)]
 pub(super) struct QueryFindings {
     is_wanted: bool,
-    /// The fields that no document has had, and whether each is read through lists.
-    unseen: Vec<(FieldPath, bool)>,
+    pub(super) unseen: UnseenFields,
     pub(super) examined_count: usize,
     /// The type of the first value of a formula.
     first_type: Option<&'static str>,
@@ -38,50 +35,13 @@ pub(super) struct QueryFindings {
 impl QueryFindings {
     /// `in_lists`: whether the expression is read through lists, if it is only a field.
     pub(super) fn new(expression: &Expression, in_lists: bool) -> Self {
-        let mut findings = Self { is_wanted: true, ..Self::default() };
-        findings.add_fields(expression, in_lists, &[]);
-        findings
-    }
-
-    /// `lists` are those of the macros around the expression.
-    fn add_fields(&mut self, expression: &Expression, in_lists: bool, lists: &[Option<FieldPath>]) {
-        let field = match expression {
-            Expression::Path(path) | Expression::Has(path) => Some((path.unconverted(), in_lists)),
-            Expression::Field(..) => {
-                path_through(lists, expression).filter(FieldPath::has_only_keys).zip(Some(true))
-            }
-            _ => None,
-        };
-        let field = field.filter(|(path, _)| self.unseen.iter().all(|(known, _)| known != path));
-        self.unseen.extend(field);
-        expression.all_parts(&mut |part| {
-            match expression {
-                Expression::Macro(call) if !std::ptr::eq(part, &call.range) => {
-                    self.add_fields(part, false, &[lists, &[path_through(lists, &call.range)]].concat());
-                }
-                _ => self.add_fields(part, matches!(expression, Expression::Search(..)), lists),
-            }
-            self.unseen.len() < FIELDS_COUNT_MAX
-        });
-    }
-
-    /// Takes a field for spelled correctly.
-    pub(super) fn trust(&mut self, path: &FieldPath) {
-        self.unseen.retain(|(unseen, _)| !path.0.starts_with(&unseen.0) && !unseen.0.starts_with(&path.0));
+        Self { is_wanted: true, unseen: UnseenFields::new(expression, in_lists), ..Self::default() }
     }
 
     /// Looks for the fields in a further document.
     pub(super) fn examine(&mut self, document: &Value) {
         self.examined_count += 1;
-        self.unseen.retain(|(path, in_lists)| {
-            let mut is_found = path.is_in(document);
-            match in_lists {
-                true => _ = path.for_each(document, &mut |_, _| is_found = true),
-                // The elements were not read, and a hint names the list.
-                false => is_found |= path.steps_to_list(document).is_some(),
-            }
-            !is_found
-        });
+        self.unseen.examine(document);
     }
 
     pub(super) fn wants_hint(&self) -> bool {
@@ -135,20 +95,21 @@ impl QueryFindings {
     }
 
     /// Returns the notes about likely mistakes.
-    pub(super) fn mistakes(&self) -> impl Iterator<Item = String> {
-        self.hint.iter().cloned().chain(self.absent())
+    pub(super) fn mistakes(&self, vocabulary: &Vocabulary<'_>) -> impl Iterator<Item = String> {
+        self.hint.iter().cloned().chain(self.absent(vocabulary))
     }
 
-    /// Returns the note about the fields that no document has had.
-    pub(super) fn absent(&self) -> Option<String> {
-        notes::absent(self.unseen.iter().map(|(path, _)| path)).filter(|_| self.examined_count > 0)
+    /// Returns the note about the fields that are probably misspelled.
+    pub(super) fn absent(&self, vocabulary: &Vocabulary<'_>) -> Option<String> {
+        (self.examined_count > 0).then(|| notes::absent(self.unseen.misspelled(vocabulary).into_iter()))?
     }
 
     /// Returns all notes about a formula.
-    pub(super) fn about(&self, formula: &Formula, effect: &str) -> Vec<String> {
+    pub(super) fn about(&self, formula: &Formula, effect: &str, vocabulary: &Vocabulary<'_>) -> Vec<String> {
         let mut notes = self.undecided(&formula.text, effect);
-        notes.extend(self.mistakes());
+        notes.extend(self.mistakes(vocabulary));
         if notes.is_empty()
+            && self.unseen.is_empty()
             && self.examined_count > 0
             && self.first_type.is_none()
             && formula.path().is_none()

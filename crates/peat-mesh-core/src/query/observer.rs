@@ -16,8 +16,10 @@ use super::findings::QueryFindings;
 use super::limit::Limit;
 use super::path::Needs;
 use super::plan::{Demands, add_conditions};
+use super::vocabulary::Vocabulary;
 use super::{Explanation, Filter, Found, MayContinue, Order, Query, Selection};
-use crate::store::Store;
+use crate::limits::SMALL_READ_BYTES_MAX;
+use crate::store::{Store, StoredDocument};
 
 /// Readable documents that are examined in addition to the candidates of an index.
 const SAMPLE_DOCUMENTS_COUNT: usize = 16;
@@ -142,6 +144,8 @@ pub(super) struct ObservedAnswer<'a> {
     pub(super) is_empty: bool,
     /// Whether an index for the order can have spared the query some candidates.
     pub(super) may_have_walked: bool,
+    /// The documents that the caller receives.
+    pub(super) page: &'a [StoredDocument],
 }
 
 impl Query {
@@ -159,14 +163,16 @@ impl Query {
         let is_whole = is_first && found.next.is_none();
         let may_have_walked = is_restricted && !is_whole && self.has_index_for_order(store).unwrap_or(true);
         let (explanation, is_empty) = (&found.explanation, found.documents.is_empty());
-        let answer = ObservedAnswer { explanation, is_first, is_whole, is_empty, may_have_walked };
+        let page = &found.documents;
+        let answer = ObservedAnswer { explanation, is_first, is_whole, is_empty, may_have_walked, page };
         let mut notes = self.selection.notes(store, &answer, may_continue);
-        let mut about_order = if is_first { self.order.notes() } else { Vec::new() };
+        let vocabulary = Vocabulary::new(store, &self.selection.collection);
+        let mut about_order = if is_first { self.order.notes(&vocabulary) } else { Vec::new() };
         // Only the page is the same for each plan, and has its documents in the same sequence.
         if is_first && (may_have_walked || (is_restricted && is_whole && !about_order.is_empty())) {
             let order = self.order.clone().observed();
             found.documents.iter().for_each(|stored| _ = order.key_in(stored.doc.key(), &stored.json));
-            about_order = order.notes();
+            about_order = order.notes(&vocabulary);
         }
         about_order.retain(|note| !notes.contains(note));
         notes.extend(about_order);
@@ -193,10 +199,9 @@ impl Selection {
         let is_empty = answer.is_first && answer.is_empty;
         let wants_sample = is_empty || (answer.is_first && wanted.can_fail());
         let all = observer.observed().all.clone();
-        let absent = all
-            .absent()
-            .filter(|_| answer.is_whole || (answer.is_first && all.examined_count >= EXAMINED_COUNT_MIN));
-        if !wants_sample && absent.is_none() && undecided(&all).is_empty() {
+        let has_unseen = !all.unseen.is_empty()
+            && (answer.is_whole || (answer.is_first && all.examined_count >= EXAMINED_COUNT_MIN));
+        if !wants_sample && !has_unseen && undecided(&all).is_empty() {
             return Vec::new();
         }
         // Whether the findings cover the readable documents, whatever the hidden ones are.
@@ -209,53 +214,101 @@ impl Selection {
             Some(_) if answer.may_have_walked => QueryFindings::new(wanted, false),
             Some(_) => observer.observed().unavoidable.clone(),
         };
+        let vocabulary = Vocabulary::new(store, &self.collection);
+        let may_continue = RefCell::new(may_continue);
+        let has_time = || may_continue.borrow_mut()(answer.explanation.documents_read);
+        let sampler = Sampler { store, collection: &self.collection, visible, has_time: &has_time };
         if wants_sample && !has_scanned {
-            let may_continue = RefCell::new(may_continue);
-            let has_time = || may_continue.borrow_mut()(answer.explanation.documents_read);
-            self.sample(store, (visible, wanted), &has_time, &mut findings);
+            sampler.examine(wanted, &vocabulary, &mut findings);
+        }
+        let may_name_unseen = is_empty || (has_unseen && has_scanned);
+        if may_name_unseen && findings.unseen.wants_names(&vocabulary) {
+            sampler.compare_names(answer.page, &mut findings);
         }
         let mut notes = undecided(&findings);
         match is_empty {
-            true => notes.extend(findings.mistakes()),
-            false => notes.extend(absent.filter(|_| has_scanned)),
+            true => notes.extend(findings.mistakes(&vocabulary)),
+            false if may_name_unseen => notes.extend(findings.absent(&vocabulary)),
+            false => {}
         }
         notes
     }
+}
 
-    /// Examines further documents, because an index leaves out just those whose values have another type. The answer is right
-    /// without a note, so a sample that fails or is stopped is no error.
-    fn sample(
+/// Reads a few further documents that the caller can read. The answer is right without a note, so a sample that fails or is stopped
+/// is no error.
+struct Sampler<'a> {
+    store: &'a dyn Store,
+    collection: &'a str,
+    visible: Option<&'a Expression>,
+    has_time: &'a dyn Fn() -> bool,
+}
+
+impl Sampler<'_> {
+    fn readable(&self, condition: Option<Expression>) -> Selection {
+        let parts = self.visible.cloned().into_iter().chain(condition).collect();
+        Selection { collection: self.collection.to_owned(), filter: Some(Expression::all(parts).into()) }
+    }
+
+    /// How far a limited sample gets depends on hidden documents. Another one is cheap only if the rule itself has a source.
+    fn is_possible(&self) -> bool {
+        self.visible.is_none() || matches!(self.readable(None).sources(self.store), Ok((_, true)))
+    }
+
+    fn visit(
         &self,
-        store: &dyn Store,
-        (visible, wanted): (Option<&Expression>, &Expression),
-        has_time: &dyn Fn() -> bool,
-        findings: &mut QueryFindings,
+        condition: Option<Expression>,
+        needs: Needs,
+        visit: &mut dyn FnMut(&StoredDocument, &Value),
     ) {
-        let readable = |condition: Option<Expression>| Self {
-            collection: self.collection.clone(),
-            filter: Some(Expression::all(visible.cloned().into_iter().chain(condition).collect()).into()),
-        };
-        // How far a limited sample gets depends on hidden documents. Another one is cheap only if the rule itself has a source.
-        if visible.is_some() && !matches!(readable(None).sources(store), Ok((_, true))) {
+        let mut may_read =
+            |read| (self.visible.is_some() || read < SAMPLE_READS_COUNT_MAX) && (self.has_time)();
+        let mut left = SAMPLE_DOCUMENTS_COUNT;
+        _ = self.readable(condition).visit(
+            self.store,
+            None,
+            needs,
+            &mut may_read,
+            &mut |stored, document| {
+                visit(&stored, document);
+                left -= 1;
+                if left == 0 { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+            },
+        );
+    }
+
+    /// Examines further documents, because an index leaves out just those whose values have another type.
+    fn examine(&self, wanted: &Expression, vocabulary: &Vocabulary<'_>, findings: &mut QueryFindings) {
+        if !self.is_possible() {
             return;
         }
-        let indexes = Definition::list(store, Some(&self.collection)).unwrap_or_default();
+        let indexes = vocabulary.indexes();
         // A sample misses a rare field, and an admin has spelled these the same way.
-        indexes.iter().flat_map(Definition::paths).for_each(|path| findings.trust(path));
+        indexes.iter().flat_map(Definition::paths).for_each(|path| findings.unseen.trust(path));
         let (mut needs, mut probes) = (Needs::default(), Vec::new());
         wanted.add_needs(&mut needs);
-        add_probes(wanted, &indexes, &mut probes);
+        add_probes(wanted, indexes, &mut probes);
         for probe in [None].into_iter().chain(probes.into_iter().map(Some)) {
             if probe.is_some() && findings.has_failure() {
                 return;
             }
-            let mut may_read = |read| (visible.is_some() || read < SAMPLE_READS_COUNT_MAX) && has_time();
-            let mut left = SAMPLE_DOCUMENTS_COUNT;
-            _ = readable(probe).visit(store, None, needs.clone(), &mut may_read, &mut |stored, document| {
-                examine(wanted, stored.doc.key(), document, &Limit::new(has_time), findings);
-                left -= 1;
-                if left == 0 { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+            self.visit(probe, needs.clone(), &mut |stored, document| {
+                examine(wanted, stored.doc.key(), document, &Limit::new(self.has_time), findings);
             });
+        }
+    }
+
+    /// Looks for similar names in the first documents of the page, or in a sample if it is empty. The query itself has only
+    /// parsed the fields that it names.
+    fn compare_names(&self, page: &[StoredDocument], findings: &mut QueryFindings) {
+        let mut compare = |stored: &StoredDocument| {
+            if stored.json.len() <= SMALL_READ_BYTES_MAX {
+                findings.unseen.compare_names(&serde_json::from_str(&stored.json).unwrap_or_default());
+            }
+        };
+        page.iter().take(SAMPLE_DOCUMENTS_COUNT).for_each(&mut compare);
+        if page.is_empty() && self.is_possible() {
+            self.visit(None, Needs::default(), &mut |stored, _| compare(stored));
         }
     }
 }

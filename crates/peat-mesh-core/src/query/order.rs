@@ -12,6 +12,7 @@ use super::formula::Formula;
 use super::key::KeyPart;
 use super::parse::Parser;
 use super::path::{FieldPath, Needs};
+use super::vocabulary::Vocabulary;
 use super::{ExpressionError, Variables, key, notes};
 use crate::limits::{INDEX_TEXT_BYTES_MAX, ORDER_FIELDS_COUNT_MAX, ORDER_TEXT_BYTES_MAX};
 use crate::store::Direction;
@@ -130,11 +131,11 @@ impl Order {
         Some(self.findings.as_ref()?.lock().unwrap_or_else(PoisonError::into_inner))
     }
 
-    pub(super) fn notes(&self) -> Vec<String> {
+    pub(super) fn notes(&self, vocabulary: &Vocabulary<'_>) -> Vec<String> {
         let Some(all) = self.findings() else { return Vec::new() };
         all.iter()
             .zip(&self.parts)
-            .flat_map(|(findings, part)| findings.about(&part.formula, "comes last"))
+            .flat_map(|(findings, part)| findings.about(&part.formula, "comes last", vocabulary))
             .collect()
     }
 

@@ -3,8 +3,10 @@
 use serde_json::{Map, Value};
 
 use super::path::{FieldPath, Needs};
+use super::vocabulary::Vocabulary;
 use super::{ExpressionError, notes, parse_path};
 use crate::limits::PROJECTION_FIELDS_COUNT_MAX;
+use crate::store::Store;
 
 /// Reduces documents to some of their fields.
 #[derive(Debug, Clone)]
@@ -50,13 +52,20 @@ impl Projection {
     pub fn apply(&self, document: &Value) -> Value {
         let mut fields = Map::new();
         self.paths.iter().for_each(|path| path.copy(document, &mut fields));
-        Value::Object(fields)
+        let mut fields = Value::Object(fields);
+        fields.sort_all_objects();
+        fields
     }
 
     /// Returns why fields are missing in the documents of a page, which are given as JSON texts. Large fields wait like those of
     /// [`Projection::apply_to_text`].
     #[doc(hidden)]
-    pub fn notes<'a>(&self, documents: impl IntoIterator<Item = &'a str>) -> Vec<String> {
+    pub fn notes<'a>(
+        &self,
+        store: &dyn Store,
+        collection: &str,
+        documents: impl IntoIterator<Item = &'a str>,
+    ) -> Vec<String> {
         let (mut unseen, mut list, mut has_examined) = (Vec::from_iter(&self.paths), None, false);
         let is_nested = self.paths.iter().any(|path| path.0.len() > 1);
         for json in documents {
@@ -71,7 +80,8 @@ impl Projection {
                 break;
             }
         }
-        let absent = notes::absent(unseen.into_iter()).filter(|_| has_examined);
+        let vocabulary = Vocabulary::new(store, collection);
+        let absent = notes::absent(unseen.into_iter().filter(|path| has_examined && !vocabulary.has(path)));
         list.map(|(path, taken)| notes::uncopied(path, taken)).into_iter().chain(absent).collect()
     }
 }

@@ -7,6 +7,7 @@ use std::fmt;
 use serde::de::{self, Deserialize, DeserializeSeed, Deserializer, MapAccess, SeqAccess, Visitor};
 use serde_json::{Map, Value};
 
+use super::features::{NUMBER_KEY, number_after_key};
 use crate::limits;
 
 /// The error for an invalid request body. Lines and columns start at 1. Columns count bytes.
@@ -71,7 +72,11 @@ pub(crate) fn is_reserved_key(key: &str) -> bool {
     key.starts_with(RESERVED_KEY_PREFIX)
 }
 
-/// A JSON value that was parsed without special keys.
+fn reserved_key_error<E: de::Error>() -> E {
+    E::custom(format!("keys cannot begin with {RESERVED_KEY_PREFIX}"))
+}
+
+/// A JSON value that was parsed without special keys. It is [normalized](super::features::normalize).
 struct Plain(Value);
 
 impl<'de> Deserialize<'de> for Plain {
@@ -127,21 +132,24 @@ impl<'de> Visitor<'de> for PlainVisitor {
 
     fn visit_map<A: MapAccess<'de>>(self, mut fields: A) -> Result<Value, A::Error> {
         let mut object = Map::new();
-        while let Some((key, Plain(value))) = fields.next_entry::<String, Plain>()? {
+        while let Some(key) = fields.next_key::<String>()? {
+            if key == NUMBER_KEY {
+                return number_after_key(&mut fields)?.map(Value::from).ok_or_else(reserved_key_error);
+            }
+            let Plain(value) = fields.next_value()?;
             if is_reserved_key(&key) {
-                return Err(de::Error::custom(format!("keys cannot begin with {RESERVED_KEY_PREFIX}")));
+                return Err(reserved_key_error());
             }
             object.insert(key, value);
         }
+        object.sort_keys();
         Ok(object.into())
     }
 }
 
 /// Accepts the same JSON as [`Plain`], and keeps nothing of it.
 #[derive(Clone, Copy)]
-struct Checked {
-    is_key: bool,
-}
+struct Checked;
 
 impl<'de> DeserializeSeed<'de> for Checked {
     type Value = ();
@@ -174,8 +182,8 @@ impl<'de> Visitor<'de> for Checked {
         Ok(())
     }
 
-    fn visit_str<E: de::Error>(self, text: &str) -> Result<(), E> {
-        if self.is_key && is_reserved_key(text) { Err(E::custom("reserved key")) } else { Ok(()) }
+    fn visit_str<E>(self, _: &str) -> Result<(), E> {
+        Ok(())
     }
 
     fn visit_unit<E>(self) -> Result<(), E> {
@@ -188,8 +196,40 @@ impl<'de> Visitor<'de> for Checked {
     }
 
     fn visit_map<A: MapAccess<'de>>(self, mut fields: A) -> Result<(), A::Error> {
-        while fields.next_entry_seed(Self { is_key: true }, self)?.is_some() {}
+        while let Some(is_number) = fields.next_key_seed(ReservedKeyCheck)? {
+            if is_number {
+                return number_after_key(&mut fields)?.map(drop).ok_or_else(reserved_key_error);
+            }
+            fields.next_value_seed(self)?;
+        }
         Ok(())
+    }
+}
+
+/// Tells whether a key is [`NUMBER_KEY`], and rejects the other reserved keys.
+struct ReservedKeyCheck;
+
+impl<'de> DeserializeSeed<'de> for ReservedKeyCheck {
+    type Value = bool;
+
+    fn deserialize<D: Deserializer<'de>>(self, deserializer: D) -> Result<bool, D::Error> {
+        deserializer.deserialize_str(self)
+    }
+}
+
+impl Visitor<'_> for ReservedKeyCheck {
+    type Value = bool;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("a key")
+    }
+
+    fn visit_str<E: de::Error>(self, key: &str) -> Result<bool, E> {
+        match key {
+            NUMBER_KEY => Ok(true),
+            _ if is_reserved_key(key) => Err(reserved_key_error()),
+            _ => Ok(false),
+        }
     }
 }
 
@@ -198,7 +238,7 @@ pub fn check_object(text: &str) -> Result<(), ParseError> {
     let mut parser = serde_json::Deserializer::from_str(text);
     let is_valid = text.starts_with('{')
         && scan(text.as_bytes(), limits::DOCUMENT_ELEMENTS_COUNT_MAX).is_none()
-        && Checked { is_key: false }.deserialize(&mut parser).and_then(|()| parser.end()).is_ok();
+        && Checked.deserialize(&mut parser).and_then(|()| parser.end()).is_ok();
     if is_valid { Ok(()) } else { parse_object(text.as_bytes()).map(drop) }
 }
 
@@ -349,6 +389,7 @@ fn place(text: &[u8], at: usize) -> (usize, usize) {
 #[cfg(test)]
 mod tests {
     use proptest::prelude::*;
+    use serde::de::value::MapDeserializer;
 
     use super::*;
 
@@ -366,6 +407,23 @@ mod tests {
                 assert!(error.contains("cannot begin with"), "{text}: {error}");
             }
         }
+    }
+
+    #[test]
+    fn number_that_arrives_as_a_map_is_read_like_any_other() {
+        let as_map = |digits: &str| {
+            MapDeserializer::<_, serde_json::Error>::new([(NUMBER_KEY, digits.to_owned())].into_iter())
+        };
+        for (digits, wanted) in [("1.50", "1.5"), ("1e+2", "100.0"), ("-0", "-0.0"), ("1e-999", "0.0")] {
+            assert_eq!(Plain::deserialize(as_map(digits)).unwrap().0.to_string(), wanted);
+            assert_eq!(parse_value(digits.as_bytes()).unwrap().to_string(), wanted);
+            Checked.deserialize(as_map(digits)).unwrap();
+        }
+        assert!(
+            Plain::deserialize(as_map("1e+400")).is_err() && Checked.deserialize(as_map("1e+400")).is_err()
+        );
+        let forged = error(&format!(r#"{{"a":{{"{NUMBER_KEY}":"1.5"}}}}"#)).to_string();
+        assert!(forged.contains("cannot begin with"), "{forged}");
     }
 
     #[test]

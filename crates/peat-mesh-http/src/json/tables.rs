@@ -7,6 +7,7 @@ use utoipa::ToSchema;
 use super::queries::{Import, ImportError};
 use crate::error::ApiError;
 use crate::spreadsheet::{ColumnType, ImportTable, RowDocuments, TableFormat};
+use crate::values::json_value;
 
 /// Most documents of a preview.
 const DOCUMENTS_COUNT_MAX: usize = 10;
@@ -69,7 +70,7 @@ impl ImportPreview {
                 Ok((id, json))
                     if documents.len() < DOCUMENTS_COUNT_MAX && json.len() <= DOCUMENT_BYTES_MAX =>
                 {
-                    documents.extend(serde_json::from_str(&json).map(|document| PreviewDocument {
+                    documents.extend(json_value(json.as_bytes()).map(|document| PreviewDocument {
                         line,
                         id,
                         document,

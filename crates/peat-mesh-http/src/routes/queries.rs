@@ -246,15 +246,14 @@ async fn run(node: &Node, query: QueryRequest) -> Result<Response, ApiError> {
         id.map_err(|error| ApiError::Malformed(format!("after must be a document id: {error}")))?;
     }
     let limit = usize::try_from(limit.unwrap_or(PAGE_DOCUMENTS_DEFAULT)).unwrap_or(usize::MAX);
-    let is_first = after.is_none();
-    let mut list = documents.list_json().after(after).limit(limit);
+    let mut list = documents.list_json().after(after).limit(limit).noting(fields.clone());
     if let Some(filter) = filter {
         list = list.filter(filter);
     }
     if let Some(order) = order {
         list = list.order(order);
     }
-    let mut page = if query.total { list.total() } else { list }.await?;
+    let page = if query.total { list.total() } else { list }.await?;
     let explain = explanation(explain, page.explanation)?;
     let mut flags = Vec::new();
     if query.conflicts {
@@ -265,9 +264,6 @@ async fn run(node: &Node, query: QueryRequest) -> Result<Response, ApiError> {
     let takes_long =
         fields.is_some() && page.documents.iter().any(|json| json.len() > limits::SMALL_READ_BYTES_MAX);
     let text = move || {
-        if let Some(fields) = fields.as_ref().filter(|_| is_first) {
-            page.notes.extend(fields.notes(page.documents.iter().map(|json| json.as_str())));
-        }
         let (count, total, next) = (page.count, page.total, page.next.as_deref());
         let head =
             json::PageHead { collection: &collection, count, total, next, explain, notes: &page.notes };

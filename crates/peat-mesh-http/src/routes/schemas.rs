@@ -16,6 +16,7 @@ use crate::error::ApiError;
 use crate::request::{CollectionInPath, Params, flag, read_text};
 use crate::response::annotations::Fails;
 use crate::state::AppState;
+use crate::values::json_value;
 use crate::violations::ViolationJson;
 
 #[derive(Serialize, ToSchema)]
@@ -162,7 +163,7 @@ pub(crate) async fn write(
         is_dry_run: flag("dry_run", dry_run)?,
     };
     let incoming = read_text(&app, &headers, body).await?;
-    let schema: Value = serde_json::from_slice(&incoming.text)
+    let schema = json_value(&incoming.text)
         .map_err(|error| ApiError::Malformed(format!("expected a JSON Schema: {error}")))?;
     let (_, mut review) =
         app.node.collection::<Value>(&collection)?.set_schema_with(&schema, choices).await?;

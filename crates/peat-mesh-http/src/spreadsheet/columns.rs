@@ -12,6 +12,7 @@ use super::dates::{self, DateOrder};
 use super::grid::{CellKind, Grid, GridCell};
 use super::rows::is_id_name;
 use super::{TableChoices, TableError, TableFacts, counters, export, numbers, position, shortened};
+use crate::values::json_value;
 
 const DECIMALS: [char; 2] = ['.', ','];
 const ORDERS: [DateOrder; 2] = [DateOrder::DayMonthYear, DateOrder::MonthDayYear];
@@ -210,7 +211,7 @@ impl<'a> ColumnProfile<'a> {
             _ if truth(text).is_some() => ColumnType::Boolean,
             _ if text.starts_with(['{', '[']) && is_json(text) => ColumnType::Json,
             CellKind::Json => {
-                keep(text.parse().ok());
+                keep(json_value(text.as_bytes()).ok().and_then(|value| value.as_number().cloned()));
                 ColumnType::Number
             }
             _ if !text.bytes().any(|byte| byte.is_ascii_digit()) => ColumnType::Text,

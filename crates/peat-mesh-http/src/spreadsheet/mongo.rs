@@ -85,7 +85,7 @@ impl ExtendedJson {
             // A position in MongoDB's log. In documents, this key means a time.
             [("$timestamp", json)] => {
                 let part = |name: &str| member(json, name)?.parse::<u32>().ok();
-                Some(json!({"t": part("t")?, "i": part("i")?}))
+                Some(json!({"i": part("i")?, "t": part("t")?}))
             }
             [("$undefined", "true")] => Some(Value::Null),
             _ => None,

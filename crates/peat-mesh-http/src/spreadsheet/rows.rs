@@ -10,6 +10,7 @@ use serde_json::Value;
 
 use super::grid::{CellKind, GridCell};
 use super::{ColumnType, ImportTable, TableChoices, TableFormat, layout, shortened};
+use crate::values::json_value;
 
 /// Columns that have the ids without a choice, the preferred one first.
 pub(super) const ID_NAMES: [&str; 2] = ["_id", "id"];
@@ -62,7 +63,7 @@ impl ImportTable {
             {
                 let json =
                     self.columns[cell.column].json(cell).ok().filter(|json| json.len() <= EXAMPLE_BYTES_MAX);
-                let value = json.and_then(|json| serde_json::from_str::<Value>(&json).ok());
+                let value = json.and_then(|json| json_value(json.as_bytes()).ok());
                 examples.push(value.unwrap_or_else(|| shortened(cell.text).into()));
             }
         }

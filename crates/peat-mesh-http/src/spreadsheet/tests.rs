@@ -27,7 +27,7 @@ fn read_with(file: &str, choices: &TableChoices) -> Option<ImportedFile> {
     let (mut documents, mut errors) = (Vec::new(), Vec::new());
     for (line, row) in RowDocuments::new(&table) {
         match row {
-            Ok((_, json)) => documents.push((line, serde_json::from_str(&json).unwrap())),
+            Ok((_, json)) => documents.push((line, crate::values::json_value(json.as_bytes()).unwrap())),
             Err(error) => errors.push((line, error)),
         }
     }

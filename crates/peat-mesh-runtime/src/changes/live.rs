@@ -59,6 +59,16 @@ pub struct LiveDocument {
     pub index: Option<usize>,
 }
 
+impl LiveDocument {
+    /// Converts the JSON text to a type, as [`Collection::get`](crate::Collection::get) does.
+    ///
+    /// # Errors
+    /// When the document does not have the type `T`.
+    pub fn typed<T: serde::de::DeserializeOwned>(&self) -> Result<T, ReadError> {
+        crate::collection::typed::convert(&self.doc, &self.json)
+    }
+}
+
 /// Opens a live query when awaited.
 #[derive(Debug)]
 #[must_use = "the query opens when this is awaited"]

@@ -3,8 +3,10 @@
 use std::future::IntoFuture;
 
 use futures_util::future::BoxFuture;
+use peat_mesh_core::document::normalize;
 use peat_mesh_core::query::{
-    self, Aggregates, Aggregation, Explanation, MayContinue, Order, Query, Selection, Variables,
+    self, Aggregates, Aggregation, Explanation, ExpressionError, MayContinue, Order, Projection, Query,
+    Selection, Variables,
 };
 use peat_mesh_core::store::StoredDocument;
 use serde_json::{Map, Value};
@@ -50,7 +52,7 @@ impl Filter {
     }
 
     pub(crate) fn parse(self, node: &Node) -> Result<query::Filter, ReadError> {
-        let names = Map::from_iter([("args".to_owned(), self.args.into())]);
+        let names = names_of(self.args)?;
         let scope = Variables { names: &names, now_ms: node.now_ms() };
         let filter = query::Filter::parse(&self.text, scope)?;
         Ok(match self.prefix {
@@ -66,14 +68,22 @@ impl<T: Into<String>> From<T> for Filter {
     }
 }
 
+/// Returns what an expression can refer to.
+fn names_of(args: Map<String, Value>) -> Result<Map<String, Value>, ExpressionError> {
+    let mut args = args.into();
+    normalize(&mut args)
+        .map_err(|error| ExpressionError::Invalid { position: 1, reason: format!("{error} in args") })?;
+    Ok(Map::from_iter([("args".to_owned(), args)]))
+}
+
 /// Returns the values that the other parts of a query get from its filter.
-fn passed_names(filter: Option<&Filter>) -> Map<String, Value> {
-    Map::from_iter([("args".to_owned(), filter.map(|filter| filter.args.clone()).unwrap_or_default().into())])
+fn passed_names(filter: Option<&Filter>) -> Result<Map<String, Value>, ExpressionError> {
+    names_of(filter.map(|filter| filter.args.clone()).unwrap_or_default())
 }
 
 /// Parses the order of a query, which can use the values of its filter.
 pub(crate) fn parse_order(text: Option<&str>, filter: Option<&Filter>) -> Result<Order, ReadError> {
-    Ok(text.map(|text| Order::parse_with(text, &passed_names(filter))).transpose()?.unwrap_or_default())
+    Ok(text.map(|text| Order::parse_with(text, &passed_names(filter)?)).transpose()?.unwrap_or_default())
 }
 
 /// Returns the filter for documents that a caller can read and has asked for.
@@ -153,6 +163,7 @@ pub struct List<T> {
     after: Option<String>,
     limit: usize,
     has_total: bool,
+    noted_fields: Option<Projection>,
     convert: fn(StoredDocument) -> Result<Document<T>, ReadError>,
 }
 
@@ -171,6 +182,7 @@ impl<T> List<T> {
             after: None,
             limit: PAGE_DOCUMENTS_DEFAULT,
             has_total: false,
+            noted_fields: None,
             convert,
         }
     }
@@ -206,8 +218,15 @@ impl<T> List<T> {
         self
     }
 
+    /// Adds notes about the fields that the caller will take from the documents.
+    #[doc(hidden)]
+    pub fn noting(mut self, fields: Option<Projection>) -> Self {
+        self.noted_fields = fields;
+        self
+    }
+
     async fn run(self) -> Result<Page<T>, ReadError> {
-        let Self { node, collection, filter, order, after, limit, has_total, convert } = self;
+        let Self { node, collection, filter, order, after, limit, has_total, noted_fields, convert } = self;
         let settings = node.shared().changes.current_settings();
         let readable = node.readable(&collection)?;
         let is_restricted = readable.is_some();
@@ -227,7 +246,11 @@ impl<T> List<T> {
                 true if query.selection.filter.is_none() => count,
                 true => Some(query.selection.count(store, may_continue)?.0),
             };
-            let notes = query.notes(store, &found, is_restricted, may_continue);
+            let mut notes = query.notes(store, &found, is_restricted, may_continue);
+            if let Some(fields) = noted_fields.as_ref().filter(|_| query.after.is_none()) {
+                let texts = found.documents.iter().map(|stored| stored.json.as_str());
+                notes.extend(fields.notes(store, &query.selection.collection, texts));
+            }
             Ok((found, count, total, notes))
         };
         let (found, count, total, notes) =
@@ -322,7 +345,7 @@ impl Aggregate {
     }
 
     async fn run(self) -> Result<Aggregated, ReadError> {
-        let scope = Variables { names: &passed_names(self.filter.as_ref()), now_ms: self.node.now_ms() };
+        let scope = Variables { names: &passed_names(self.filter.as_ref())?, now_ms: self.node.now_ms() };
         let aggregation =
             Aggregation::parse(&self.functions, self.groups.as_deref(), self.order.as_deref(), scope)?;
         let settings = self.node.shared().changes.current_settings();

@@ -4,14 +4,15 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use peat_mesh_core::DocId;
-use peat_mesh_core::schema::{SCHEMAS, SchemaViolation};
+use peat_mesh_core::document::normalize;
+use peat_mesh_core::schema::{SCHEMA_MEMBER, SCHEMAS, SchemaViolation};
 use peat_mesh_core::write::{WriteOp, WriteRequest};
 use peat_mesh_schema::{CompiledSchema, SchemaReview};
 use serde_json::{Map, Value};
 
 use super::{Collection, Page};
 use crate::error::{ReadError, WriteError};
-use crate::node::schemas::{ActiveSchema, SCHEMA_MEMBER, STRICT_MEMBER};
+use crate::node::schemas::{ActiveSchema, STRICT_MEMBER};
 use crate::tasks::spawn_blocking;
 
 /// Most documents that are checked for one page.
@@ -85,6 +86,8 @@ impl<T> Collection<T> {
         choices: SchemaChoices,
     ) -> Result<(bool, SchemaReview), WriteError> {
         let doc = self.schema_address()?;
+        let mut schema = schema.clone();
+        normalize(&mut schema).map_err(|error| WriteError::Type(serde::ser::Error::custom(error)))?;
         let (copy, present) = (schema.clone(), self.node.shared().changes.schemas.get(&self.name));
         let reviewed = spawn_blocking(move || {
             CompiledSchema::new(&copy)?;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use peat_mesh_core::access::{Denial, for_each_setting};
 use peat_mesh_core::memory::{text_work_bytes, with_memory};
-use peat_mesh_core::schema::{SCHEMAS, SchemaCheck, SchemaGuard, SchemaViolation};
+use peat_mesh_core::schema::{SCHEMA_MEMBER, SCHEMAS, SchemaCheck, SchemaGuard, SchemaViolation};
 use peat_mesh_core::store::Store;
 use peat_mesh_schema::{CompiledSchema, SchemaReview};
 use serde_json::Value;
@@ -15,9 +15,6 @@ use tokio::task::JoinError;
 use super::Node;
 use crate::error::WriteError;
 use crate::tasks::spawn_blocking;
-
-/// The member of a document of [`SCHEMAS`] that has the schema as text. So two concurrent schemas never mix.
-pub(crate) const SCHEMA_MEMBER: &str = "schema";
 
 /// The member that is true if the schema has today's meaning. Only a schema for which that differs from version 0.4 has it, so that
 /// setting any other one again changes nothing. Version 0.4 ignores the member, and removes it when it sets a schema.

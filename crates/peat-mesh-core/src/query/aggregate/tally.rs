@@ -6,6 +6,7 @@ use serde_json::Value;
 
 use super::super::QueryError;
 use super::super::findings::QueryFindings;
+use super::super::vocabulary::Vocabulary;
 use super::Aggregation;
 use super::function::Total;
 use crate::limits::GROUPS_COUNT_MAX;
@@ -111,13 +112,14 @@ impl<'a> GroupTally<'a> {
             .for_each(|total| total.count = count);
     }
 
-    pub(super) fn notes(&self) -> impl Iterator<Item = String> {
+    pub(super) fn notes(&self, vocabulary: &Vocabulary<'_>) -> impl Iterator<Item = String> {
         let groups = self.aggregation.groups.iter().zip(&self.group_findings);
         let values = self.aggregation.values.iter().zip(&self.value_findings);
-        let values = values
-            .filter_map(|((_, function), findings)| Some(findings.about(function.formula()?, "is left out")));
+        let values = values.filter_map(|((_, function), findings)| {
+            Some(findings.about(function.formula()?, "is left out", vocabulary))
+        });
         groups
-            .map(|(group, findings)| findings.about(&group.0, "is in the group null"))
+            .map(|(group, findings)| findings.about(&group.0, "is in the group null", vocabulary))
             .chain(values)
             .flatten()
     }

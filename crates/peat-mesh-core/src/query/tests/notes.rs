@@ -1,6 +1,7 @@
 //! The notes about filters.
 
 use super::*;
+use crate::schema::{SCHEMA_MEMBER, SCHEMAS};
 
 /// Returns the notes of a query that finds nothing, and the index that it has used.
 fn notes(rig: &Rig, rule: Option<&str>, text: &str) -> (String, Option<String>) {
@@ -74,6 +75,103 @@ fn note_names_the_field_and_the_remedy() {
     }
 }
 
+/// Checks filters that match all documents or none. `wanted` is the field that the note names.
+#[track_caller]
+fn assert_misspelled(rig: &Rig, cases: &[(&str, Option<&str>)]) {
+    for (text, wanted) in cases {
+        let wanted = wanted.map(|field| format!("no examined document has {field}; check the spelling"));
+        for rule in [None, Some("prefix == 'van'")] {
+            let (_, notes) = noted(rig, rule, text, "id", 10);
+            assert_eq!(notes, wanted.clone().unwrap_or_default(), "{text} under {rule:?}");
+        }
+    }
+}
+
+fn rig_with_orders() -> Rig {
+    let mut rig = Rig::new();
+    let order =
+        json!({"state": "open", "customer": {"name": "Dairy"}, "lines": [], "stops": [{"city": "Ulm"}]});
+    ["van:1", "van:2"].iter().for_each(|id| rig.put(id, &order));
+    rig
+}
+
+#[test]
+fn field_that_the_filter_treats_as_optional_gets_a_note_only_for_a_typo() {
+    let correct = [
+        "!has(doc.moved_to)",
+        "doc.state == 'done' && !has(doc.cargo_celsius) && !has(doc.moved_to)",
+        "doc.moved_to.startsWith('van')",
+        "has(doc.checked)",
+        "!doc.done",
+        "!(doc.archived == true) && !('late' in doc.tags)",
+        "!has(doc.due) || doc.due < now()",
+        "has(doc.invoice) && doc.invoice.total > 5",
+        "has(doc.photos) && doc.photos.exists(p, p.size > 5)",
+        "doc.urgent ? true : doc.state == 'open'",
+        "doc.stops.exists(s, !has(s.reached))",
+        "doc.lines.exists(l, l.qty > 1)",
+        "doc.stops[1].city == 'Ulm'",
+    ];
+    let rig = rig_with_orders();
+    assert_misspelled(&rig, &correct.map(|text| (text, None)));
+    assert_misspelled(
+        &rig,
+        &[
+            ("!has(doc.movedTo)", Some("doc.movedTo")),
+            ("has(doc.custmer)", Some("doc.custmer")),
+            ("!(doc.stat == 'open')", Some("doc.stat")),
+            ("!has(doc.customer.nmae)", Some("doc.customer.nmae")),
+            ("doc.stops.exists(s, !has(s.citty))", Some("doc.stops.citty")),
+            ("has(doc.customer) && doc.customer.title == 'x'", Some("doc.customer.title")),
+            ("doc.status == 'open' && !has(doc.moved_to)", Some("doc.status")),
+            ("doc.stops.exists(s, s.town == 'Ulm')", Some("doc.stops.town")),
+            ("doc.halts[0] == 'Ulm'", Some("doc.halts")),
+        ],
+    );
+}
+
+#[test]
+fn field_that_the_schema_or_an_index_names_gets_no_note() {
+    let mut rig = rig_with_orders();
+    let schema = json!({
+        "properties": {
+            "approved": {"type": "boolean"},
+            "stops": {"items": {"$ref": "#/$defs/stop"}},
+            "roles": {"additionalProperties": {"type": "string"}},
+        },
+        "anyOf": [{"required": ["due"]}, {"$ref": "#"}],
+        "$defs": {"stop": {"properties": {"reached": {}}}},
+    });
+    let content = Map::from_iter([(SCHEMA_MEMBER.to_owned(), schema.to_string().into())]);
+    rig.write(DocId::new(SCHEMAS, "c").unwrap(), WriteOp::Put(content));
+    rig.define("rank", &json!({"fields": ["doc.rank"]}));
+    rig.build();
+    assert_misspelled(
+        &rig,
+        &[
+            ("doc.approved == true || doc.due < now() || doc.rank == 1", None),
+            ("doc.stops.exists(s, s.reached == true) || doc.roles['anna'] == 'editor'", None),
+            ("!has(doc.aproved)", Some("doc.aproved")),
+            ("doc.reached == true", Some("doc.reached")),
+        ],
+    );
+    assert_eq!(noted(&rig, None, "true", "doc.approved,timestamp(doc.due),doc.rank", 10).1, "");
+    let selection = Selection { collection: "c".to_owned(), filter: None };
+    let report = aggregation("sum(doc.due * 2),max(has(doc.fee) ? doc.fee : 0)", Some("doc.approved"), None);
+    assert_eq!(report.unwrap().run(&rig.store, &selection, &mut |_| true).unwrap().notes, [""; 0]);
+    assert_eq!(Projection::parse("doc.approved").unwrap().notes(&rig.store, "c", ["{}"]), [""; 0]);
+}
+
+#[test]
+fn hidden_document_does_not_make_an_optional_field_a_typo() {
+    let mut rig = rig_with_orders();
+    rig.put("office:1", &json!({"salary": 1}));
+    for text in ["has(doc.salery)", "!has(doc.salery)"] {
+        assert_eq!(noted(&rig, Some("prefix == 'van'"), text, "id", 10).1, "");
+        assert!(noted(&rig, None, text, "id", 10).1.contains("doc.salery"));
+    }
+}
+
 #[test]
 fn note_comes_neither_from_hidden_documents_nor_from_the_rule() {
     let mut rig = Rig::new();
@@ -117,6 +215,7 @@ fn empty_answer_of_an_index_reads_only_a_sample() {
             is_whole: true,
             is_empty: true,
             may_have_walked: false,
+            page: &[],
         };
         let notes = selection.notes(&rig.store, &answered, &mut |_| {
             questions += 1;

@@ -153,11 +153,11 @@ fn position_belongs_to_the_values_of_its_order() {
 fn fields_say_why_they_are_missing() {
     let page = [r#"{"lines": {"part": "a"}}"#, r#"{"lines": [{"part": "b"}], "name": null}"#];
     for (fields, note) in [
-        ("doc.lines,doc.name", ""),
+        ("doc.lines,doc.name,doc.moved_to", ""),
         ("doc.lines.part", "ask for doc.lines"),
         ("doc.name,doc.nme", "has doc.nme;"),
     ] {
-        assert_note(&Projection::parse(fields).unwrap().notes(page).concat(), note);
+        assert_note(&Projection::parse(fields).unwrap().notes(&MemoryStore::new(), "c", page).concat(), note);
     }
 }
 

@@ -4,7 +4,8 @@
 use std::fmt;
 use std::hash::{BuildHasher, RandomState};
 
-use serde::de::{DeserializeSeed, Deserializer as _, MapAccess, SeqAccess, Visitor};
+use peat_mesh_core::document::{NUMBER_KEY, number_after_key};
+use serde::de::{DeserializeSeed, Deserializer as _, Error as _, MapAccess, SeqAccess, Visitor};
 use serde_json::value::RawValue;
 use serde_json::{Deserializer, Value};
 
@@ -138,7 +139,13 @@ impl<'de> Visitor<'de> for ValueHash<'_> {
 
     fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<u64, A::Error> {
         let mut sum = 0_u64;
-        while let Some(member) = map.next_entry_seed(self, self)? {
+        let number_key = self.visit_str::<A::Error>(NUMBER_KEY)?;
+        while let Some(key) = map.next_key_seed(self)? {
+            if key == number_key {
+                let number = number_after_key(&mut map)?.ok_or_else(|| A::Error::custom("reserved key"))?;
+                return self.visit_f64(number);
+            }
+            let member = (key, map.next_value_seed(self)?);
             sum = sum.wrapping_add(self.0.hash_one((':', member)));
         }
         Ok(self.0.hash_one(('{', sum)))
@@ -147,6 +154,8 @@ impl<'de> Visitor<'de> for ValueHash<'_> {
 
 #[cfg(test)]
 mod tests {
+    use serde::de::value::MapDeserializer;
+
     use super::*;
 
     #[test]
@@ -158,6 +167,14 @@ mod tests {
         assert_eq!(parsed(r#"{"key":1,"_attachments":{}}"#), Some((None, Some("{}".into()))));
         assert_eq!(parsed(r#"{ "_deleted" : true , "key":"x"}"#), Some((Some("x".into()), None)));
         assert_eq!(parsed("[]"), None);
+    }
+
+    #[test]
+    fn number_that_arrives_as_a_map_has_the_hash_of_its_value() {
+        let key = RandomState::new();
+        let map = MapDeserializer::<_, serde_json::Error>::new([(NUMBER_KEY, "1.50".to_owned())].into_iter());
+        let plain = ValueHash(&key).visit_f64::<serde_json::Error>(1.5).unwrap();
+        assert_eq!(ValueHash(&key).deserialize(map).unwrap(), plain);
     }
 
     #[test]
