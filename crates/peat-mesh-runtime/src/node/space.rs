@@ -115,6 +115,12 @@ impl Node {
         Ok(SpaceStatus::new(&reading, &self.growth()))
     }
 
+    /// Works like [`Node::space`], but can miss the last small commits. In return, it writes nothing to the disk.
+    pub(crate) async fn recent_space(&self) -> Result<SpaceStatus, ReadError> {
+        let reading = self.read_space(true).await?;
+        Ok(SpaceStatus::new(&reading, &self.growth()))
+    }
+
     async fn read_space(&self, may_lag: bool) -> Result<SpaceReading, ReadError> {
         let mut blobs = match &self.shared.blob_store {
             Some(store) => store.footprint().await,

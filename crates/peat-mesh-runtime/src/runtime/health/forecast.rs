@@ -15,7 +15,7 @@ use crate::node::Node;
 use crate::node::space::ResourceSpace;
 
 const NOTE: &str = "space-warning";
-/// Time between two readings while neither the disk nor the store changes by a percent. Each moves the store's log into its database.
+/// Time between two readings while neither the disk nor the store changes by a percent.
 const READ_EVERY: Duration = Duration::from_secs(10 * 60);
 /// Time until the next attempt after a reading has failed.
 const RETRY_AFTER: Duration = Duration::from_secs(60);
@@ -71,7 +71,7 @@ impl ForecastWatch {
 
     pub(super) async fn read_if_due(&mut self, node: &Node) {
         if self.due.is_none_or(|due| due <= Instant::now()) {
-            let space = tokio::time::timeout(READ_WAIT, node.space()).await.ok().and_then(Result::ok);
+            let space = tokio::time::timeout(READ_WAIT, node.recent_space()).await.ok().and_then(Result::ok);
             self.reading = space.map(|space| space.resources.iter().map(Into::into).collect());
             self.due = Some(Instant::now() + if self.reading.is_some() { READ_EVERY } else { RETRY_AFTER });
         }
