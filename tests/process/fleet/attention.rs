@@ -98,22 +98,18 @@ fn file_that_never_arrives_needs_attention_after_six_hours() {
     let hub = clock.given(fleet.hub("hub"));
     let mut running = hub.serve();
     let truck = clock.given(fleet.invite("truck", "--own orders", &[&running]));
-    // The count can start over at a restart of the hub, so the simulator checks the exact time.
-    for hours in 0..24 {
+    for hours in 0..=6 {
         let truck = truck.listen();
         if hours == 0 {
             in_sync(&truck);
             put(&truck, "orders/truck:1", &json!({"photo": {"$blob": "7".repeat(64)}}));
         }
         running.until_answer("/api/v1/fleet/devices/truck", |page| page["in_sync"] == true);
-        if is_urgent(&running, "truck", "files_missing") {
-            return assert!(hours >= 6, "{hours}");
-        }
+        assert_eq!(is_urgent(&running, "truck", "files_missing"), hours == 6, "{hours}");
         [truck, running].into_iter().for_each(|node| _ = node.stop());
         clock.set(&format!("+{}h", hours + 1));
         running = hub.serve();
     }
-    panic!("the missing file never needs attention");
 }
 
 #[test]

@@ -153,11 +153,11 @@ impl Engine {
                 self.fleet.add(now_ms, report, None, is_own, &self.fingerprints);
             }
         }
-        let with_news = leaves
-            .iter()
-            .filter(|(name, lost)| !lost.is_empty() && reporter.missing_files.get(*name) != Some(*lost));
+        let before = reporter.missing_files.take().unwrap_or_default();
+        let with_news =
+            leaves.iter().filter(|(name, lost)| !lost.is_empty() && before.get(*name) != Some(*lost));
         let names = Vec::from_iter(with_news.map(|(name, _)| name.clone()));
-        reporter.missing_files = leaves;
+        reporter.missing_files = Some(leaves);
         for name in names {
             for conn in self.leaves.wake_name(&name, &mut self.sessions) {
                 self.tell_lost_files(now_ms, conn);
@@ -168,7 +168,8 @@ impl Engine {
     /// Tells a leaf which of its files this hub has lost. A leaf that sleeps would otherwise hang up before the hub can ask for them.
     pub(super) fn tell_lost_files(&mut self, now_ms: u64, conn: ConnId) {
         let Some((session, reporter)) = self.sessions.get(&conn).zip(self.reporter.as_ref()) else { return };
-        if let Some(lost) = reporter.missing_files.get(&session.hello.name).filter(|lost| !lost.is_empty())
+        let lost = reporter.missing_files.as_ref().and_then(|leaves| leaves.get(&session.hello.name));
+        if let Some(lost) = lost.filter(|lost| !lost.is_empty())
             && session.scope.is_settled()
             && session.capabilities.has(Capabilities::LOST_FILES)
         {

@@ -43,8 +43,8 @@ pub(crate) struct Reporter {
     pub(crate) connected: ShardedMap<[u8; 32], Arc<PeerView>>,
     /// The time of this node minus the time since its start, in milliseconds.
     pub(crate) clock_base_ms: Option<i64>,
-    /// The leaves with a file that this hub still waits for.
-    pub(crate) missing_files: MissingFiles,
+    /// The leaves with a file that this hub still waits for. `None` right after the start, when it doesn't know yet.
+    pub(crate) missing_files: Option<MissingFiles>,
 }
 
 /// What the reporter keeps for one connection. Times are on the engine's clock.
@@ -97,7 +97,7 @@ impl Reporter {
             doubted: Vec::new(),
             connected: ShardedMap::default(),
             clock_base_ms: None,
-            missing_files: MissingFiles::new(),
+            missing_files: None,
         }
     }
 
@@ -194,7 +194,13 @@ impl Reporter {
         };
         let mut report =
             watch.report(now_ms, &wall, &self.me, (seen, previous), known.map(|known| &known.report))?;
-        report.warnings.set_files_missing(self.missing_files.contains_key(&report.name));
+        report.warnings.set_files_missing(match &self.missing_files {
+            Some(leaves) => leaves.contains_key(&report.name),
+            // Otherwise, a leaf that connects right after a restart would seem to have delivered its files.
+            None => {
+                known.is_some_and(|it| it.report.hub == self.me && it.report.warnings.are_files_missing())
+            }
+        });
         durations::carry_on(&mut report, known.map(|known| &known.report));
         if known.is_some_and(|known| known.is_own && !watch.is_outdated(now_ms, &known.report, &report)) {
             return None;
