@@ -63,6 +63,8 @@ fn check_loss(script: &str) -> String {
     for (method, path) in [("DELETE", "documents/readings/absent"), ("POST", "compact")] {
         assert_eq!(node.http().request(method, &format!("/api/v1/{path}"), None).unwrap().0, 503, "{path}");
     }
+    let group = node.http().request("PUT", "/api/v1/groups/trucks", Some(&json!({"own": ["readings"]})));
+    assert_eq!((group.unwrap().0, node.get("/api/v1/groups/trucks").0), (503, 404));
     assert_eq!([2, 3].map(|seed| upload(&node, seed)), [503; 2]);
 
     let (archive, address) = (top.path().join("all.tar"), node.broker().to_string());

@@ -318,7 +318,7 @@ fn member_status(error: &MemberError) -> StatusCode {
         | MemberError::Untrusted(_)
         | MemberError::Damaged => StatusCode::BAD_REQUEST,
         MemberError::NotStored(_) => StatusCode::INSUFFICIENT_STORAGE,
-        MemberError::Stopped => StatusCode::SERVICE_UNAVAILABLE,
+        MemberError::FolderLost(_) | MemberError::Stopped => StatusCode::SERVICE_UNAVAILABLE,
         _ => StatusCode::INTERNAL_SERVER_ERROR,
     }
 }

@@ -188,6 +188,9 @@ pub enum MemberError {
     /// The change applies, but a restart of this node can lose it.
     #[error("the change applies and was sent to the peers, but this node cannot store it: {0}")]
     NotStored(String),
+    /// Someone has deleted or replaced the data folder of this running node, so nothing was changed.
+    #[error("{0}")]
+    FolderLost(String),
     /// The node has stopped.
     #[error("the node has stopped")]
     Stopped,
@@ -438,6 +441,10 @@ impl Node {
 
     /// Adds records that a trusted secret has signed, and waits until they are on disk.
     pub(crate) async fn add_records(&self, trusted: Vec<ListRecord>) -> Result<(), MemberError> {
+        // Such a node has no peers either, so the change would seem to apply and be gone after the restart.
+        if let Some(loss) = self.shared.store().ok().and_then(|store| store.folder_loss()) {
+            return Err(MemberError::FolderLost(loss.to_string()));
+        }
         let handle = &self.shared.members;
         handle.additions.send(trusted.clone()).await.map_err(|_| MemberError::Stopped)?;
         let mut stored = handle.stored.clone();
