@@ -140,7 +140,8 @@ test('put to the old id of a moved document warns, and names the new id', async 
   assert.equal(warn.mock.callCount(), 1);
   assert.match(warn.mock.calls[0].arguments[0], /jobs\/a has moved to b.*delete the old document/);
 
-  await anna.docs.remove('a');
+  await anna.synced();
+  await office.call('DELETE', '/documents/jobs/a');
   await anna.docs.put('a', { task: 'oven' });
   await becomes(() => office.get('jobs/a'), { task: 'oven' });
 });
