@@ -57,9 +57,11 @@ fn lost_values_are_found_used_and_discarded() {
 #[test]
 fn late_work_is_applied_to_the_new_id() {
     let shell = Shell::new();
-    for words in [r#"put jobs/a '{"note":"old"}'"#, "move jobs/a b", r#"patch jobs/a '{"note":"late"}'"#] {
+    for words in [r#"put jobs/a '{"note":"old"}'"#, "move jobs/a b"] {
         shell.run(words).well();
     }
+    let late = shell.run(r#"patch jobs/a '{"note":"late"}'"#);
+    assert!(late.code == Some(0) && late.warnings()[0].contains("jobs/a has moved to b"), "{}", late.err);
     let table = shell.run(&shell.run("conflict list jobs/a").hint());
     let cells = Vec::from_iter(table.well().lines().nth(1).unwrap().split_whitespace());
     assert_eq!(cells[2..7], ["late", "doc.note", "\"late\"", "\"old\"", "a"]);

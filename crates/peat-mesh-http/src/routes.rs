@@ -39,7 +39,7 @@ mod retention;
 mod rules;
 mod schemas;
 mod sign_on;
-mod space;
+pub(crate) mod space;
 mod status;
 mod take;
 mod timeline;

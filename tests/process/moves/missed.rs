@@ -234,18 +234,24 @@ fn every_kind_of_write_to_an_old_id_names_the_move_until_the_id_is_reused() {
 
 #[test]
 fn response_names_no_move_for_a_field_of_the_app_or_to_a_caller_that_may_not_read() {
-    let pair = Pair::new();
-    let node = pair.alice.serve();
-    node.put("p/own", &json!({"moved_to": "a"}));
-    node.put("p/a", &job());
-    move_to(&node, "a", "b", 201);
-    let own =
-        send(&node, "PATCH documents/p/own", "content-type: application/merge-patch+json\r\n", r#"{"n":1}"#);
-    let blind = send(&node, "PUT documents/p/a", &login("sensor", "write=p".parse().unwrap()), "{}");
-    for response in [own, blind] {
-        assert_eq!(
-            (response.status, response.json().get("moved_to"), response.json().get("notes")),
-            (200, None, None)
-        );
+    let data = tempfile::tempdir().unwrap();
+    let node = Setup::node("depot", data.path()).set("PEAT_HTTP_ACCESS", "token").serve();
+    let [admin, sensor] = [login("admin", Rights::admin()), login("sensor", "write=p".parse().unwrap())];
+    for (request, body) in [
+        ("PUT documents/p/own", r#"{"moved_to":"a"}"#),
+        ("PUT documents/p/a", "{}"),
+        ("POST documents/p/a/move", r#"{"to":"b"}"#),
+    ] {
+        assert_eq!(send(&node, request, &admin, body).status, 201, "{request}");
+    }
+    let patching = admin.replace("application/json", "application/merge-patch+json");
+    for (request, lines, moved_to) in [
+        ("PATCH documents/p/own", &patching, None),
+        ("PUT documents/p/a", &sensor, None),
+        ("PUT documents/p/a", &admin, Some(&json!("b"))),
+    ] {
+        let response = send(&node, request, lines, r#"{"n":1}"#);
+        assert_eq!((response.status, response.json().get("moved_to")), (200, moved_to), "{request}");
+        assert_eq!(response.json().get("notes").is_some(), moved_to.is_some(), "{request}");
     }
 }

@@ -86,7 +86,7 @@ pub(crate) async fn read(Caller(node): Caller, params: Params) -> Result<Json<No
 }
 
 /// Adds the metrics. Unless `is_trusted`, they name no collection.
-pub(super) fn register(space: &SpaceStatus, is_trusted: bool, registry: &mut Registry) {
+pub(crate) fn register(space: &SpaceStatus, is_trusted: bool, registry: &mut Registry) {
     let gauge = |number: u64| i64::try_from(number).unwrap_or(i64::MAX);
     let [used, max, used_inodes, max_inodes, full_in, warned]: [Family<ResourceLabel, Gauge>; 6] =
         Default::default();

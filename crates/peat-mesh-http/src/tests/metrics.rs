@@ -66,7 +66,15 @@ async fn metrics_have_the_classic_format_unless_openmetrics_is_preferred() {
 async fn metrics_include_every_name_in_the_chart() {
     let alerts = include_str!("../../../../deploy/helm/peat-mesh/templates/prometheusrule.yaml");
     let dashboard = include_str!("../../../../deploy/helm/peat-mesh/templates/dashboard.yaml");
-    let text = Rig::with_peer(false, false).get("/metrics").await.text;
+    let rig = Rig::with_peer(false, false);
+    let mut text = rig.get("/metrics").await.text;
+    // A node in memory has neither inodes nor a forecast.
+    let mut space = rig.node().space().await.unwrap();
+    space.resources[0].resource = peat_mesh_runtime::SpaceResource::Inodes;
+    space.resources[0].full_in = Some(std::time::Duration::from_secs(60));
+    let mut registry = prometheus_client::registry::Registry::with_prefix("peat");
+    crate::routes::space::register(&space, true, &mut registry);
+    prometheus_client::encoding::text::encode(&mut text, &registry).unwrap();
     let is_part = |letter: char| letter.is_ascii_alphanumeric() || letter == '_';
     let words = [alerts, dashboard].into_iter().flat_map(|file| file.split(|letter| !is_part(letter)));
     let mut count = 0;
