@@ -74,8 +74,12 @@ impl Heads {
     /// Reads the output of [`Heads::to_bytes`]. Returns `None` when the length is not a multiple of 32.
     #[must_use]
     pub fn from_bytes(bytes: &[u8]) -> Option<Self> {
-        let (hashes, rest) = bytes.as_chunks::<32>();
-        rest.is_empty().then(|| Self::new(hashes.iter().map(|hash| ChangeHash(*hash)).collect()))
+        match bytes.as_chunks::<32>() {
+            // Nearly all documents have one head, which needs no list to sort.
+            ([only], []) => Some(Self(Arc::from([ChangeHash(*only)]))),
+            (hashes, []) => Some(Self::new(hashes.iter().map(|hash| ChangeHash(*hash)).collect())),
+            _ => None,
+        }
     }
 }
 

@@ -52,32 +52,45 @@ pub enum NameError {
 struct Alphabet {
     what: &'static str,
     bytes_max: usize,
-    punctuation: &'static str,
+    /// For each byte, whether a name may contain it. A start after a crash checks every stored id several times.
+    bytes: [bool; 256],
     allowed: &'static str,
 }
 
-const COLLECTION: Alphabet = Alphabet {
+const fn alphanumeric_and(mut punctuation: &[u8]) -> [bool; 256] {
+    let (mut bytes, mut byte) = ([false; 256], 0_u8);
+    while byte.is_ascii() {
+        bytes[byte as usize] = byte.is_ascii_alphanumeric();
+        byte += 1;
+    }
+    while let [first, rest @ ..] = punctuation {
+        (bytes[*first as usize], punctuation) = (true, rest);
+    }
+    bytes
+}
+
+static COLLECTION: Alphabet = Alphabet {
     what: "collection",
     bytes_max: limits::COLLECTION_BYTES_MAX,
-    punctuation: "-_.",
+    bytes: alphanumeric_and(b"-_."),
     allowed: "letters a-z A-Z, digits and - _ .",
 };
-const DOCUMENT: Alphabet = Alphabet {
+static DOCUMENT: Alphabet = Alphabet {
     what: "document id",
     bytes_max: limits::DOCUMENT_ID_BYTES_MAX,
-    punctuation: "-_.:@+=~,",
+    bytes: alphanumeric_and(b"-_.:@+=~,"),
     allowed: "letters a-z A-Z, digits and - _ . : @ + = ~ ,",
 };
-const PREFIX: Alphabet = Alphabet {
+static PREFIX: Alphabet = Alphabet {
     what: "prefix",
     bytes_max: limits::DOCUMENT_ID_BYTES_MAX,
-    punctuation: "-_.@+=~",
+    bytes: alphanumeric_and(b"-_.@+=~"),
     allowed: "letters a-z A-Z, digits and - _ . @ + = ~",
 };
-const NODE: Alphabet = Alphabet {
+static NODE: Alphabet = Alphabet {
     what: "node name",
     bytes_max: limits::NODE_NAME_BYTES_MAX,
-    punctuation: "-_./",
+    bytes: alphanumeric_and(b"-_./"),
     allowed: "letters a-z A-Z, digits and - _ . (and one / after the cluster)",
 };
 
@@ -90,15 +103,10 @@ impl Alphabet {
         if name.len() > self.bytes_max {
             return Err(NameError::TooLong { what, bytes: name.len(), bytes_max: self.bytes_max });
         }
-        for (index, character) in name.chars().enumerate() {
-            if !character.is_ascii_alphanumeric() && !self.punctuation.contains(character) {
-                return Err(NameError::Character {
-                    what,
-                    character,
-                    position: index + 1,
-                    allowed: self.allowed,
-                });
-            }
+        if let Some(at) = name.bytes().position(|byte| !self.bytes[usize::from(byte)]) {
+            // All earlier characters are ASCII, so this byte begins a character, and `at` also counts characters.
+            let character = name[at..].chars().next().unwrap_or_default();
+            return Err(NameError::Character { what, character, position: at + 1, allowed: self.allowed });
         }
         if name.bytes().all(|byte| byte == b'.') {
             return Err(NameError::OnlyDots { what });
@@ -253,17 +261,22 @@ impl DocId {
     }
 
     fn split(&self) -> (&str, &str) {
-        // For so few bytes, this is faster than the search of `str`.
-        let at = self.text.bytes().position(|byte| byte == b'/').expect("a DocId is made with a slash");
-        (&self.text[..at], &self.text[at + 1..])
+        split_at_slash(&self.text).expect("a DocId is made with a slash")
     }
+}
+
+#[inline]
+fn split_at_slash(text: &str) -> Option<(&str, &str)> {
+    // For so few bytes, this is faster than the search of `str`.
+    let at = text.bytes().position(|byte| byte == b'/')?;
+    Some((&text[..at], &text[at + 1..]))
 }
 
 impl FromStr for DocId {
     type Err = NameError;
 
     fn from_str(text: &str) -> Result<Self, NameError> {
-        let (keyspace, key) = text.split_once('/').unwrap_or((text, ""));
+        let (keyspace, key) = split_at_slash(text).unwrap_or((text, ""));
         COLLECTION.check(if keyspace.starts_with('_') { keyspace } else { collection_of(keyspace) })?;
         DOCUMENT.check(key)?;
         Ok(Self { text: text.into() })

@@ -39,8 +39,9 @@ impl UrgentDocuments {
     fn add(&mut self, now_ms: u64, doc: &DocId) {
         if let Some((changed_ms, docs)) = self.newest.get_mut(doc.collection()) {
             *changed_ms = now_ms;
-            docs.retain(|other| other != doc);
-            if docs.len() == FRESH_COUNT_MAX {
+            if let Some(at) = docs.iter().position(|other| other == doc) {
+                docs.remove(at);
+            } else if docs.len() == FRESH_COUNT_MAX {
                 docs.pop_front();
             }
             return docs.push_back(doc.clone());
