@@ -12,7 +12,7 @@ use crate::index::fingerprints::Fingerprints;
 use crate::limits;
 use crate::membership::{LeafStanding, MemberList, MemberRights};
 use crate::presence::LocalNode;
-use crate::scope::LinkScopes;
+use crate::scope::{Collections, LinkScopes};
 use crate::store::{SavedDocument, Store, StoreError, remember_key};
 use crate::sync::gossip::Gossip;
 use crate::sync::{Engine, StartOptions};
@@ -122,11 +122,12 @@ impl NodeSetup {
 
 /// What a start needs from the files beside the store.
 pub trait StartFiles {
-    /// Returns the fingerprints of the store. A file that has them saves reading the heads of all documents.
+    /// Returns the fingerprints of the store. A file that has them saves reading the heads of all documents. Without one, pass `sets`
+    /// on to [`Fingerprints::load`].
     ///
     /// # Errors
     /// When the store fails.
-    fn fingerprints(&mut self, store: &dyn Store) -> Result<Fingerprints, StoreError>;
+    fn fingerprints(&mut self, store: &dyn Store, sets: &[&Collections]) -> Result<Fingerprints, StoreError>;
     /// Reports a document that has lost a forged purge marker.
     fn forgery_removed(&self, _doc: &DocId) {}
     /// Durably saves a document that must leave the store, because its markers cannot be checked for this reason.
@@ -144,8 +145,8 @@ pub trait StartFiles {
 
 /// A node in memory has no files, except perhaps its fingerprints.
 impl StartFiles for Option<Fingerprints> {
-    fn fingerprints(&mut self, store: &dyn Store) -> Result<Fingerprints, StoreError> {
-        self.take().map_or_else(|| Fingerprints::load(store), Ok)
+    fn fingerprints(&mut self, store: &dyn Store, sets: &[&Collections]) -> Result<Fingerprints, StoreError> {
+        self.take().map_or_else(|| Fingerprints::load(store, sets), Ok)
     }
 }
 
@@ -178,7 +179,9 @@ pub fn open<C, G>(
         let keep = |saved: &SavedDocument, reason: &str| files.keep_unverified(saved, reason);
         write::remove_forgeries(store, keyring, |doc| files.forgery_removed(doc), keep)?;
     }
-    let fingerprints = files.fingerprints(store)?;
+    let hub_list = setup.members.iter().filter(|_| !rights.are_limited());
+    let fingerprints =
+        files.fingerprints(store, &Vec::from_iter(hub_list.flat_map(|list| list.permitted_sets())))?;
     // A node must start with a full disk, too. The next start tries again.
     let _ = remember_key(store, id.tag());
     let _ = keyring.map(|keyring| FormerKeys::read(store, keyring)?.remember(store));

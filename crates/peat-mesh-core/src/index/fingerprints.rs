@@ -11,6 +11,7 @@
 //! Sources: A. Meyer, range-based set reconciliation, arXiv 2212.13567; negentropy, for the sum.
 
 mod key;
+mod loading;
 mod packing;
 mod partitions;
 mod prefix_tree;
@@ -27,12 +28,11 @@ use key::TreeKey;
 use partitions::Partitions;
 pub use scoped::ScopedFingerprints;
 pub use sections::{Section, SectionState};
-use tree::{HashSum, TreeItem, TreeNode, UnsortedTree};
+use tree::{HashSum, TreeItem, TreeNode};
 
 use crate::heads::Heads;
 use crate::id::{DocId, EndpointId};
 use crate::scope::Collections;
-use crate::store::{Store, StoreError};
 
 /// A keyspace, a slash and an id take at most this many bytes, because one byte has the length of each.
 const ADDRESS_BYTES_MAX: usize = 2 * u8::MAX as usize + 1;
@@ -157,8 +157,12 @@ impl HeadsHash {
     /// Returns the state of a document with these heads.
     #[must_use]
     pub fn of(heads: &Heads) -> Self {
+        let hash = match heads.as_slice() {
+            [only] => blake3::hash(&only.0),
+            _ => blake3::hash(&heads.to_bytes()),
+        };
         let mut state = [0; 16];
-        state.copy_from_slice(&blake3::hash(&heads.to_bytes()).as_bytes()[..16]);
+        state.copy_from_slice(&hash.as_bytes()[..16]);
         Self(state)
     }
 
@@ -242,29 +246,6 @@ pub(crate) struct Mirror {
 }
 
 impl Fingerprints {
-    /// Reads the heads of all documents in a store.
-    ///
-    /// # Errors
-    /// When the store fails.
-    pub fn load(store: &dyn Store) -> Result<Self, StoreError> {
-        let mut trees = BTreeMap::<Box<str>, UnsortedTree>::new();
-        store.for_each_heads(&mut |doc, heads| {
-            let tree = match trees.get_mut(doc.keyspace()) {
-                Some(tree) => tree,
-                None => trees.entry(doc.keyspace().into()).or_default(),
-            };
-            tree.push(TreeItem::new(&doc, HeadsHash::of(&heads)));
-        })?;
-        let mut fingerprints = Self::default();
-        for (keyspace, tree) in trees {
-            let tree = tree.sort(&keyspace);
-            fingerprints.all.add(tree.total());
-            fingerprints.collections.insert(keyspace, tree);
-        }
-        fingerprints.partitions = Partitions::of_trees(&fingerprints.collections);
-        Ok(fingerprints)
-    }
-
     /// Sets the heads of a document.
     pub fn set(&mut self, doc: &DocId, heads: &Heads) {
         self.set_state(doc, HeadsHash::of(heads));

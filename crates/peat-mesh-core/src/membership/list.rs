@@ -27,6 +27,7 @@ use super::{Capabilities, GroupRecord, Keyring, ListRecord, MemberKind, MemberRe
 use crate::document::BlindWriter;
 use crate::id::{DocId, EndpointId, NodeName};
 use crate::limits;
+use crate::scope::Collections;
 use crate::shards::{ShardKey, ShardedMap};
 
 /// The hash of some records.
@@ -172,11 +173,21 @@ impl MemberList {
         self.records.iter().map(|(_, record)| &**record)
     }
 
+    /// Returns what each record permits its key to read, and to write.
+    pub(crate) fn permitted_sets(&self) -> impl Iterator<Item = &Collections> {
+        self.records().map(MemberRecord::rights).flat_map(|rights| [&rights.read, &rights.write])
+    }
+
     /// Returns the invitation of a key, unless the key is revoked.
     #[must_use]
     pub fn invitation(&self, key: EndpointId) -> Option<&MemberRecord> {
-        let mut records = self.records_of(key).map(|record| &**record);
-        records.find(|record| record.kind() == MemberKind::Invited).filter(|_| !self.is_revoked(key))
+        self.shared_invitation(key).map(Arc::as_ref)
+    }
+
+    pub(crate) fn shared_invitation(&self, key: EndpointId) -> Option<&Arc<MemberRecord>> {
+        self.records_of(key)
+            .find(|record| record.kind() == MemberKind::Invited)
+            .filter(|_| !self.is_revoked(key))
     }
 
     /// Returns the invitations of a name that are not revoked.

@@ -7,6 +7,7 @@ use std::time::Instant;
 use peat_mesh_core::index::fingerprints::Fingerprints;
 use peat_mesh_core::membership::{KeptMembership, MemberList};
 use peat_mesh_core::open::{NodeCore, NodeSetup, StartFiles};
+use peat_mesh_core::scope::Collections;
 use peat_mesh_core::store::{SavedDocument, Store, StoreError};
 use peat_mesh_core::sync::StartOptions;
 use peat_mesh_core::write::WriteOutcome;
@@ -43,8 +44,8 @@ struct StoreFiles<'a> {
 }
 
 impl StartFiles for StoreFiles<'_> {
-    fn fingerprints(&mut self, _: &dyn Store) -> Result<Fingerprints, StoreError> {
-        self.database.take_fingerprints()
+    fn fingerprints(&mut self, _: &dyn Store, sets: &[&Collections]) -> Result<Fingerprints, StoreError> {
+        self.database.take_fingerprints(sets)
     }
 
     fn forgery_removed(&self, doc: &DocId) {

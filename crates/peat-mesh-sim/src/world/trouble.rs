@@ -175,7 +175,7 @@ impl World {
         let machine = &mut self.machines[site.0];
         let last_seq = |disk: &Disk| disk.store.last_seq().ok();
         if machine.backup.as_ref().and_then(last_seq) == last_seq(&machine.disk) {
-            machine.stale_fingerprints = Fingerprints::load(&machine.disk.store).ok();
+            machine.stale_fingerprints = Fingerprints::load(&machine.disk.store, &[]).ok();
         }
         self.restore_backup(site);
     }

@@ -58,8 +58,14 @@ impl Partitions {
         if let Some(tree) = self.of_document(doc) {
             let of = PrefixIn { keyspace: doc.keyspace(), prefix: doc.prefix(), whole };
             tree.change(of, 0, start(position), (old, new));
-        } else if let Some(others) = self.others.as_mut().filter(|_| old.is_none() && doc.key().contains(':'))
-        {
+        } else if old.is_none() {
+            self.note_unnamed(doc);
+        }
+    }
+
+    /// Remembers the prefix of a new document for which there is no tree.
+    pub(super) fn note_unnamed(&mut self, doc: &DocId) {
+        if let Some(others) = self.others.as_mut().filter(|_| doc.key().contains(':')) {
             let others = match others.get_mut(doc.collection()) {
                 Some(others) => others,
                 None => others.entry(doc.collection().into()).or_default(),
@@ -172,5 +178,11 @@ impl Partitions {
             tree.for_each_key(&mut |_, key| note_other(others, key));
         }
         Self { others: Some(all), ..Self::default() }
+    }
+
+    /// Sets the tree of a prefix in one keyspace. If the other keyspace of its collection has that prefix, it must get its tree, too.
+    pub(super) fn insert(&mut self, keyspace: &str, prefix: &str, tree: PrefixTree) {
+        let named = self.named.entry(collection_of(keyspace).into()).or_default();
+        named.entry(prefix.into()).or_default()[usize::from(is_row_keyspace(keyspace))] = tree;
     }
 }

@@ -69,6 +69,24 @@ impl PrefixTree {
         Self::branch(parts)
     }
 
+    /// Adds documents by the starts and the hashes that are known already. They must be sorted, and belong to later branches than
+    /// all that the tree has. `final_count` is the number of documents that the tree has in the end.
+    pub(super) fn append(&mut self, depth: u8, documents: &[(u32, Sum)], final_count: usize) {
+        documents.iter().for_each(|(_, sum)| self.total.replace(None, *sum));
+        if let PrefixBranch::Leaf(starts) = &mut self.inner {
+            if final_count <= LEAF_DOCUMENTS_MAX || depth >= DEPTH_MAX {
+                starts.reserve_exact(final_count - starts.len());
+                return starts.extend(documents.iter().map(|(start, _)| start));
+            }
+            self.inner = PrefixBranch::Branch(Box::default());
+        }
+        if let PrefixBranch::Branch(parts) = &mut self.inner {
+            for part in documents.chunk_by(|(a, _), (b, _)| nibble(*a, depth) == nibble(*b, depth)) {
+                parts[nibble(part[0].0, depth)].append(depth + 1, part, part.len());
+            }
+        }
+    }
+
     fn branch(parts: Box<[Self; 16]>) -> Self {
         let mut total = HashSum::default();
         parts.iter().for_each(|part| total.add(part.total));

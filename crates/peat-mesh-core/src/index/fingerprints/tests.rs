@@ -138,7 +138,7 @@ fn unpacked(mut bytes: &[u8]) -> Fingerprints {
 }
 
 fn of_empty_store() -> Fingerprints {
-    Fingerprints::load(&crate::store::MemoryStore::default()).unwrap()
+    Fingerprints::load(&crate::store::MemoryStore::default(), &[]).unwrap()
 }
 
 /// Checks that the documents of a set look like fingerprints that have no others.
@@ -233,19 +233,35 @@ fn prefix_is_found_among_more_others_than_are_remembered_and_in_the_bytes_of_ver
 }
 
 #[test]
-fn loaded_fingerprints_are_those_of_single_writes() {
+fn loaded_fingerprints_are_those_of_single_writes_whenever_a_prefix_is_named() {
     use crate::write::{DocumentWriter, WriteOp, WriteRequest};
     let store = crate::store::MemoryStore::default();
-    let docs = (0..3_000)
-        .map(|number| format!("{}/v{}:{number}", if number < 50 { "few" } else { "c~" }, number % 13));
+    let small = (0..3_000).map(|n| format!("{}/v{}:{n}", if n < 50 { "few" } else { "c~" }, n % 13));
+    let large = (0..5_000).map(|n| format!("c~/big:{n}"));
+    // `v1` has documents of both kinds, and the ids of another prefix sort between its own. `v2` is only named later.
+    let odd = ["c/v1:a", "c~/v1", "c~/v1-x:1", "c~/v2", "c~/v1:", "c~/v1:a:b"].map(str::to_owned);
+    let puts = small.chain(large).chain(odd);
     let puts =
-        docs.map(|doc| WriteRequest::of_client(doc.parse().unwrap(), WriteOp::Put(Default::default())));
+        puts.map(|doc| WriteRequest::of_client(doc.parse().unwrap(), WriteOp::Put(Default::default())));
     let written =
         DocumentWriter::new(&store, [1; 16]).unwrap().run(&store, puts, crate::latest::CLOCK_MS_MIN);
-    let model = BTreeMap::from_iter(written.into_iter().map(|it| (it.doc, it.result.unwrap().heads)));
-    let mut loaded = Fingerprints::load(&store).unwrap();
-    for set in [Collections::All, Collections::parse_with_partitions("c/v12,few/v1").unwrap()] {
-        loaded.add_prefixes([&set]);
-        assert_has_only(&loaded, &set, &model);
+    let mut model = BTreeMap::from_iter(written.into_iter().map(|it| (it.doc, it.result.unwrap().heads)));
+    let [first, later] = ["c/big,c/v1,c/v12,c/absent,few/v1", "c/v2,c/v1-x,few/v3"]
+        .map(|names| Collections::parse_with_partitions(names).unwrap());
+    let [mut early, mut late] = [&[&first][..], &[]].map(|sets| Fingerprints::load(&store, sets).unwrap());
+    assert!(early.partitions.tree("c~", "big").is_some() && late.partitions.tree("c~", "big").is_none());
+    for loaded in [&mut early, &mut late] {
+        for set in [&Collections::All, &first, &later] {
+            loaded.add_prefixes([set]);
+            assert_has_only(loaded, set, &model);
+        }
     }
+    for number in (0..5_000).step_by(3) {
+        let [old, new] = [number, number + 5_000].map(|n| format!("c~/big:{n}").parse::<DocId>().unwrap());
+        early.remove(&old);
+        early.set(&new, &heads(1));
+        model.remove(&old);
+        model.insert(new, heads(1));
+    }
+    assert_has_only(&early, &first, &model);
 }

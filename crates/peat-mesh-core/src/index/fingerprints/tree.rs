@@ -10,7 +10,7 @@ use crate::id::DocId;
 use crate::packing::{PackSink, PackSource};
 
 /// A leaf with more documents becomes a branch. So most leaves have enough documents that their own size does not matter.
-const LEAF_DOCUMENTS_MAX: u64 = 128;
+pub(super) const LEAF_DOCUMENTS_MAX: u64 = 128;
 /// Bytes of the hash of its address that a packed document has.
 const START_BYTES: usize = size_of::<u32>();
 /// The depth at which all documents of a node have the same start. It is never split, so one leaf has all of them.
@@ -128,51 +128,29 @@ impl Default for TreeBranch {
     }
 }
 
-/// The documents of a new tree, by their first branch. To insert them one by one would move each leaf to a larger block again and again,
-/// which is slow, and leaves gaps in the memory.
-#[derive(Debug, Default)]
-pub(super) struct UnsortedTree {
-    parts: [Leaf; 16],
-    count: u64,
-}
-
-impl UnsortedTree {
-    /// Adds a document that the tree does not have yet.
-    pub(super) fn push(&mut self, item: TreeItem<'_>) {
-        self.parts[item.position.nibble(0)].push(item, Vec::reserve);
-        self.count += 1;
-    }
-
-    pub(super) fn sort(self, keyspace: &str) -> TreeNode {
-        let sorted = |depth, parts: &[Leaf]| {
-            let mut items =
-                Vec::from_iter(parts.iter().flat_map(Leaf::items).map(|item| item.unpack(keyspace)));
-            items.sort_unstable_by_key(|item| item.position);
-            TreeNode::of_sorted(depth, &items)
-        };
-        if self.count <= LEAF_DOCUMENTS_MAX {
-            return sorted(0, &self.parts);
-        }
-        TreeNode::branch(Box::new(self.parts.map(|part| sorted(1, &[part]))))
-    }
-}
-
 impl TreeNode {
-    fn of_sorted(depth: u8, items: &[TreeItem<'_>]) -> Self {
+    /// Returns the node with these sorted documents, whose ids must be packed. Calls `sum_of` for the hash of each, in their order.
+    pub(super) fn of_sorted<T>(
+        depth: u8,
+        items: &[(TreeItem<'_>, T)],
+        sum_of: &mut impl FnMut(&(TreeItem<'_>, T)) -> Sum,
+    ) -> Self {
         if items.len() as u64 <= LEAF_DOCUMENTS_MAX || depth >= DEPTH_MAX {
-            let mut leaf =
-                Leaf(Vec::with_capacity(items.iter().map(|item| HEAD_BYTES + item.key.0.len()).sum()));
-            items.iter().for_each(|item| leaf.push(*item, Vec::reserve_exact));
-            return Self { total: HashSum::of(items.iter().copied()), inner: TreeBranch::Leaf(leaf) };
+            let bytes = items.iter().map(|(item, _)| HEAD_BYTES + item.key.0.len()).sum();
+            let (mut leaf, mut total) = (Leaf(Vec::with_capacity(bytes)), HashSum::default());
+            // The ids lie all over the memory. Without a hash in between, the processor reads several at once.
+            items.iter().for_each(|(item, _)| leaf.push(*item));
+            items.iter().for_each(|entry| total.replace(None, sum_of(entry)));
+            return Self { total, inner: TreeBranch::Leaf(leaf) };
         }
         let mut parts: Box<[Self; 16]> = Box::default();
-        for part in items.chunk_by(|a, b| a.position.nibble(depth) == b.position.nibble(depth)) {
-            parts[part[0].position.nibble(depth)] = Self::of_sorted(depth + 1, part);
+        for part in items.chunk_by(|(a, _), (b, _)| a.position.nibble(depth) == b.position.nibble(depth)) {
+            parts[part[0].0.position.nibble(depth)] = Self::of_sorted(depth + 1, part, sum_of);
         }
         Self::branch(parts)
     }
 
-    fn branch(parts: Box<[Self; 16]>) -> Self {
+    pub(super) fn branch(parts: Box<[Self; 16]>) -> Self {
         let mut total = HashSum::default();
         parts.iter().for_each(|part| total.add(part.total));
         Self { total, inner: TreeBranch::Branch(parts) }
@@ -199,7 +177,8 @@ impl TreeNode {
             && depth < DEPTH_MAX
         {
             let leaf = std::mem::take(leaf);
-            *self = Self::of_sorted(depth, &Vec::from_iter(leaf.within(keyspace, Prefix::ALL)));
+            let items = Vec::from_iter(leaf.within(keyspace, Prefix::ALL).map(|item| (item, ())));
+            *self = Self::of_sorted(depth, &items, &mut |(item, ())| item.sum());
         }
         old
     }
@@ -308,7 +287,7 @@ impl TreeNode {
 }
 
 /// Takes the next `N` bytes.
-fn take<const N: usize>(bytes: &mut &[u8]) -> Option<[u8; N]> {
+pub(super) fn take<const N: usize>(bytes: &mut &[u8]) -> Option<[u8; N]> {
     let (taken, rest) = bytes.split_first_chunk()?;
     *bytes = rest;
     Some(*taken)
@@ -339,15 +318,14 @@ pub(super) fn start(position: IdHash) -> u32 {
 struct Leaf(Vec<u8>);
 
 impl Leaf {
-    /// Adds a document at the end. `reserve` makes room for its bytes.
-    fn push(&mut self, item: TreeItem<'_>, reserve: fn(&mut Vec<u8>, usize)) {
-        let mut buffer = EMPTY_BUFFER;
-        let key = item.key.pack(&mut buffer);
-        reserve(&mut self.0, HEAD_BYTES + key.len());
-        self.0.extend(start(item.position).to_be_bytes());
-        self.0.extend(item.state.0);
-        self.0.push(key.len() as u8);
-        self.0.extend(key);
+    /// Adds a document with a packed id at the end.
+    fn push(&mut self, item: TreeItem<'_>) {
+        // Vectors that double their capacity would waste a quarter of the memory.
+        self.0.reserve_exact(HEAD_BYTES + item.key.0.len());
+        self.0.extend_from_slice(&start(item.position).to_be_bytes());
+        self.0.extend_from_slice(&item.state.0);
+        self.0.push(item.key.0.len() as u8);
+        self.0.extend_from_slice(item.key.0);
     }
 
     fn items(&self) -> impl Iterator<Item = PackedItem<'_>> {
@@ -397,9 +375,8 @@ impl Leaf {
                 Some(old)
             }
             Err(at) => {
-                let old_len = self.0.len();
-                // Vectors that double their capacity would waste a quarter of the memory.
-                self.push(item, Vec::reserve_exact);
+                let (old_len, mut buffer) = (self.0.len(), EMPTY_BUFFER);
+                self.push(TreeItem { key: TreeKey(item.key.pack(&mut buffer)), ..item });
                 self.0[at..].rotate_left(old_len - at);
                 None
             }

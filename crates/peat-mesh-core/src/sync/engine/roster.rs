@@ -32,8 +32,7 @@ impl Engine {
             self.peers.want(0, Some(BTreeSet::new()), false);
         } else if !rights.are_limited() {
             // One pass over each collection is enough for the prefixes of all devices.
-            let rights = list.records().map(MemberRecord::rights);
-            self.fingerprints.add_prefixes(rights.flat_map(|rights| [&rights.read, &rights.write]));
+            self.fingerprints.add_prefixes(list.permitted_sets());
         }
         let (admitted, waiting, names) = Default::default();
         self.roster = Some(Roster { list, rights, admitted, waiting, names });

@@ -18,13 +18,14 @@ const MAGIC_0_5: &[u8; 8] = b"PMPRINT3";
 const MAGIC_0_2: &[u8; 8] = b"PMPRINT2";
 
 impl RedbStore {
-    /// Returns the fingerprints of all documents, from the file if possible. Call this before the first change.
+    /// Returns the fingerprints of all documents, from the file if possible, and otherwise from [`Fingerprints::load`] with `sets`. Call
+    /// this before the first change.
     ///
     /// # Errors
     /// When the store fails.
-    pub fn take_fingerprints(&self) -> Result<Fingerprints, StoreError> {
+    pub fn take_fingerprints(&self, sets: &[&Collections]) -> Result<Fingerprints, StoreError> {
         let Some(mut file) = saved_copy::take_reader(&self.folder().join(FILE)) else {
-            return Fingerprints::load(self);
+            return Fingerprints::load(self, sets);
         };
         let mut magic = [0; MAGIC.len()];
         // A shorter file has no magic.
@@ -34,7 +35,7 @@ impl RedbStore {
         {
             return Ok(saved);
         }
-        let fingerprints = Fingerprints::load(self)?;
+        let fingerprints = Fingerprints::load(self, sets)?;
         if magic == *MAGIC_0_2 {
             self.forget_false_sync_checkpoints(file, &fingerprints)?;
         }

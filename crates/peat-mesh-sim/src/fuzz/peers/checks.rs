@@ -84,7 +84,7 @@ impl Nodes {
     fn check_store(&self, who: usize) {
         let site = &self.rig.sites[who];
         assert_eq!(site.failed_reads_count, 0, "stored documents can be read");
-        let loaded = Fingerprints::load(&site.store).expect("a store in memory can be read");
+        let loaded = Fingerprints::load(&site.store, &[]).expect("a store in memory can be read");
         assert_eq!(site.engine.fingerprints().summary(), loaded.summary(), "the fingerprints match the disk");
         for doc in self.heads(who).keys().filter(|doc| !doc.is_row()) {
             let document = self.load(who, doc);

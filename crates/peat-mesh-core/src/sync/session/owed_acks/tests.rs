@@ -31,7 +31,7 @@ impl Asked {
     }
 
     fn with(scopes: &str, store: MemoryStore, writer: DocumentWriter) -> Self {
-        let mut engine = Engine::new(EndpointId([5; 32]), Fingerprints::load(&store).unwrap(), 7);
+        let mut engine = Engine::new(EndpointId([5; 32]), Fingerprints::load(&store, &[]).unwrap(), 7);
         engine.set_link_scopes(LinkScopes::parse(scopes).unwrap());
         let hello = Hello { name: NodeName::new("b/0").unwrap(), incarnation: 1 };
         let peer = EndpointId([9; 32]);

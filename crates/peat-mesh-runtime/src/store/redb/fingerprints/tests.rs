@@ -34,9 +34,9 @@ fn mix(sources: [&Path; 4]) -> TempDir {
 fn run(before: &TempDir, work: impl FnOnce(&RedbStore)) -> TempDir {
     let folder = mix([before.path(); 4]);
     let store = RedbStore::open(folder.path()).unwrap();
-    store.take_fingerprints().unwrap();
+    store.take_fingerprints(&[]).unwrap();
     work(&store);
-    store.keep_fingerprints(Fingerprints::load(&store).unwrap());
+    store.keep_fingerprints(Fingerprints::load(&store, &[]).unwrap());
     folder
 }
 
@@ -59,7 +59,7 @@ fn saved_fingerprints_are_used_once() {
     store.keep_fingerprints(Fingerprints::default());
     drop(store);
     let store = RedbStore::open(folder.path()).unwrap();
-    assert_eq!([(); 2].map(|()| store.take_fingerprints().unwrap().len()), [0, 1]);
+    assert_eq!([(); 2].map(|()| store.take_fingerprints(&[]).unwrap().len()), [0, 1]);
 }
 
 #[test]
@@ -74,8 +74,8 @@ fn every_mix_of_the_files_of_several_copies_has_the_fingerprints_of_its_document
         let folder = mix([database, log, saved, saved]);
         // A log of another database is refused.
         let Ok(store) = RedbStore::open(folder.path()) else { continue };
-        let real = Fingerprints::load(&store).unwrap();
-        assert_eq!(store.take_fingerprints().unwrap().summary(), real.summary(), "mix {number}");
+        let real = Fingerprints::load(&store, &[]).unwrap();
+        assert_eq!(store.take_fingerprints(&[]).unwrap().summary(), real.summary(), "mix {number}");
         opened_count += 1;
     }
     assert!(opened_count > 100, "{opened_count}");
@@ -88,7 +88,7 @@ fn fingerprints_do_not_count_for_a_file_that_was_put_back_while_the_node_ran() {
         evict(store, "p~/a");
         fs::rename(full.path().join(file::FILE), store.path()).unwrap();
     });
-    assert_eq!(RedbStore::open(folder.path()).unwrap().take_fingerprints().unwrap().len(), 3);
+    assert_eq!(RedbStore::open(folder.path()).unwrap().take_fingerprints(&[]).unwrap().len(), 3);
 }
 
 #[test]
@@ -99,10 +99,10 @@ fn checkpoints_for_rows_that_only_the_file_of_version_0_2_has_are_forgotten() {
     let mut content =
         [&MAGIC_0_2[..], &store.id.to_le_bytes(), &3u64.to_le_bytes(), b"q~/a", &last.version.to_bytes()]
             .concat();
-    Fingerprints::load(&store).unwrap().pack(&mut |piece| content.extend(piece));
+    Fingerprints::load(&store, &[]).unwrap().pack(&mut |piece| content.extend(piece));
     evict(&store, "p~/a");
     store.remember("p~", b"met").unwrap();
     saved_copy::save(&store.folder().join(FILE), content).unwrap();
-    assert_eq!(store.take_fingerprints().unwrap().len(), 2);
+    assert_eq!(store.take_fingerprints(&[]).unwrap().len(), 2);
     assert_eq!(store.sync_checkpoints().unwrap(), [("q~".to_owned(), b"met".to_vec())]);
 }
