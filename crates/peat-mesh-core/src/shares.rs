@@ -15,6 +15,7 @@ use std::collections::BTreeSet;
 pub(crate) use authors::LeafNames;
 pub use authors::{default_share, file_author};
 pub(crate) use ledger::{Booking, ShareLedger, ShareUse};
+pub(crate) use parts::PartsKey;
 pub use saved::SavedShares;
 
 use crate::id::NodeName;

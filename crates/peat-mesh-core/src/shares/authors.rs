@@ -1,6 +1,6 @@
 //! Finds the leaves that have written a document. Its changes name their nodes, so each hub gets the same result from its own store.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -10,7 +10,7 @@ use crate::document::chunk_headers;
 use crate::document::{self, OpSet};
 use crate::id::{DocId, NodeName, NodeTag};
 use crate::latest::{Row, is_row};
-use crate::membership::MemberList;
+use crate::membership::{MemberList, MemberRecord};
 use crate::store::Store;
 
 /// A larger snapshot is not taken apart, and counts equally for all its nodes; in bytes.
@@ -39,9 +39,17 @@ pub fn default_share(space_bytes: u64, list: &MemberList) -> u64 {
 #[derive(Debug)]
 pub(crate) struct LeafNames {
     list: Arc<MemberList>,
-    by_tag: BTreeMap<NodeTag, NodeName>,
+    by_tag: HashMap<NodeTag, LeafKey>,
     /// The collections that any leaf may write; `None` for all.
     pub(crate) written: Option<BTreeSet<String>>,
+}
+
+/// One key of a leaf.
+#[derive(Debug)]
+struct LeafKey {
+    name: NodeName,
+    /// `None` if the key is revoked.
+    invitation: Option<Arc<MemberRecord>>,
 }
 
 fn is_leaf(list: &MemberList, name: &NodeName) -> bool {
@@ -55,10 +63,12 @@ fn may_write(list: &MemberList, name: &NodeName, doc: &DocId) -> bool {
 
 impl LeafNames {
     pub(crate) fn new(list: &Arc<MemberList>) -> Self {
-        let mut by_tag = BTreeMap::new();
+        let mut by_tag = HashMap::new();
         let mut written = Some(BTreeSet::new());
         for record in list.records().filter(|record| is_leaf(list, record.name())) {
-            by_tag.insert(record.key().tag(), record.name().clone());
+            let name = record.name().clone();
+            let invitation = list.shared_invitation(record.key()).filter(|it| *it.name() == name).cloned();
+            by_tag.insert(record.key().tag(), LeafKey { name, invitation });
             match (&mut written, record.rights().write.names()) {
                 (Some(all), Some(names)) => all.extend(names.into_iter().map(str::to_owned)),
                 _ => written = None,
@@ -82,18 +92,34 @@ impl LeafNames {
 
     /// Returns whether any leaf may write the collection of a document.
     pub(crate) fn may_write(&self, doc: &DocId) -> bool {
-        !doc.is_setting() && self.written.as_ref().is_none_or(|names| names.contains(doc.collection()))
+        !doc.is_setting() && self.may_write_in(doc.collection())
+    }
+
+    /// Returns whether any leaf may write a collection that contains no settings.
+    pub(crate) fn may_write_in(&self, collection: &str) -> bool {
+        self.written.as_ref().is_none_or(|names| names.contains(collection))
     }
 
     /// Returns the fraction of some chunks that each leaf has written. A changed program can name any node in its changes, so only
     /// leaves count that may write the document.
     pub(crate) fn fractions(&self, doc: &DocId, chunks: &[Bytes]) -> Vec<(NodeName, f64)> {
+        // Nearly all readings have one author, whose own invitation permits them.
+        if let [row] = chunks
+            && let Some(node) = Row::only_writer(row)
+        {
+            let is_permitted = |LeafKey { name, invitation }: &&LeafKey| {
+                invitation.as_ref().is_some_and(|own| own.rights().may_write_document(doc))
+                    || may_write(&self.list, name, doc)
+            };
+            let author = self.by_tag.get(&node).filter(is_permitted);
+            return author.map(|leaf| vec![(leaf.name.clone(), 1.0)]).unwrap_or_default();
+        }
         let mut written: BTreeMap<&NodeName, f64> = BTreeMap::new();
         let mut total = 0.0;
         for_each_piece(chunks, &|node| self.by_tag.contains_key(node), &mut |nodes, bytes| {
             total += bytes.len() as f64;
             for leaf in nodes.iter().filter_map(|node| self.by_tag.get(node)) {
-                *written.entry(leaf).or_default() += bytes.len() as f64 / nodes.len() as f64;
+                *written.entry(&leaf.name).or_default() += bytes.len() as f64 / nodes.len() as f64;
             }
         });
         written.retain(|leaf, _| may_write(&self.list, leaf, doc));

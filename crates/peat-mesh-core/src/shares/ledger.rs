@@ -2,11 +2,12 @@
 //!
 //! What a write adds to a document counts for its authors. When a document shrinks, each part shrinks by the same factor.
 
-use std::collections::BTreeMap;
+use std::collections::HashMap;
 
 use super::parts::{PartsKey, ShareParts};
 use super::{LeafNames, SavedShares, ShareNews};
 use crate::id::{DocId, NodeName};
+use crate::store::{DocumentChange, Origin};
 
 /// A delete that adds at most this many bytes always fits. Each document needs only one.
 const TOMBSTONE_BYTES_MAX: u64 = 512;
@@ -30,7 +31,7 @@ pub(crate) enum ShareUse {
 /// The change of one document's size.
 #[derive(Debug)]
 pub(crate) struct Booking {
-    pub(crate) doc: DocId,
+    pub(crate) doc: PartsKey,
     pub(crate) before_bytes: u64,
     pub(crate) after_bytes: u64,
     /// The fraction of the growth that counts for each leaf.
@@ -57,7 +58,7 @@ pub(crate) struct ShareLedger {
     pub(crate) share_bytes: u64,
     pub(crate) leaves: LeafNames,
     accounts: Vec<LeafAccount>,
-    places: BTreeMap<NodeName, usize>,
+    places: HashMap<NodeName, usize>,
     parts: ShareParts,
     pub(crate) news: Vec<ShareNews>,
 }
@@ -94,16 +95,39 @@ impl ShareLedger {
         }
     }
 
+    /// Prepares for a count of about this many documents.
+    pub(crate) fn begin_count(&mut self, documents_count: u64) {
+        self.parts.reserve(usize::try_from(documents_count).unwrap_or(0));
+    }
+
+    /// Frees what [`begin_count`](Self::begin_count) has reserved for documents that no leaf has written.
+    pub(crate) fn end_count(&mut self) {
+        self.parts.shrink();
+    }
+
     /// Returns whether any part of a document counts for a leaf.
     pub(crate) fn has(&self, doc: &DocId) -> bool {
         self.parts.of(PartsKey::of(doc)).next().is_some()
     }
 
-    /// Returns whether a part of a document counts for this leaf.
-    pub(crate) fn counts_for(&self, doc: &DocId, leaf: &NodeName) -> bool {
-        self.places
-            .get(leaf)
-            .is_some_and(|own| self.parts.of(PartsKey::of(doc)).any(|(place, _)| place == *own))
+    /// Returns the changes that have come from a leaf, although no part of their document counts for that leaf.
+    pub(crate) fn unbooked<'a>(&self, changes: &'a [DocumentChange]) -> Vec<&'a DocumentChange> {
+        let (mut unbooked, mut candidates) = (Vec::new(), Vec::with_capacity(changes.len()));
+        for change in changes {
+            let Origin::Peer(sender) = &change.origin else { continue };
+            // Only a leaf gets an account, and asking the member list takes longer.
+            let own = self.places.get(sender).copied();
+            if own.is_some() || self.leaves.has(sender) {
+                candidates.push((change, PartsKey::of(&change.doc), sender, own));
+            }
+        }
+        self.parts.prefetch(candidates.iter().map(|(_, key, ..)| *key));
+        for (change, key, sender, own) in candidates {
+            if !self.parts.of(key).any(|(place, _)| Some(place) == own) && self.leaves.has(sender) {
+                unbooked.push(change);
+            }
+        }
+        unbooked
     }
 
     pub(crate) fn used_bytes(&self, leaf: &NodeName) -> u64 {
@@ -111,7 +135,8 @@ impl ShareLedger {
     }
 
     fn place(&mut self, leaf: &NodeName) -> usize {
-        *self.places.entry(leaf.clone()).or_insert_with(|| {
+        self.places.get(leaf).copied().unwrap_or_else(|| {
+            self.places.insert(leaf.clone(), self.accounts.len());
             self.accounts.push(LeafAccount::new(leaf.clone()));
             self.accounts.len() - 1
         })
@@ -138,22 +163,33 @@ impl ShareLedger {
         fits
     }
 
-    pub(crate) fn book(&mut self, Booking { doc, before_bytes, after_bytes, authors }: &Booking) {
-        let key = PartsKey::of(doc);
-        let mut parts = BTreeMap::from_iter(self.parts.of(key));
-        for bytes in parts.values_mut() {
+    /// Books changes in their order.
+    pub(crate) fn book(&mut self, bookings: &[Booking]) {
+        self.parts.prefetch(bookings.iter().map(|booking| booking.doc));
+        let mut parts = Vec::new();
+        bookings.iter().for_each(|booking| self.book_one(booking, &mut parts));
+    }
+
+    /// `parts` is an empty list whose memory is reused.
+    fn book_one(&mut self, booking: &Booking, parts: &mut Vec<(usize, u64)>) {
+        let Booking { doc, before_bytes, after_bytes, authors } = booking;
+        parts.extend(self.parts.of(*doc).map(|(place, bytes)| {
             // A count from the store begins at 0, and replaces all parts.
-            let kept = u128::from(*bytes) * u128::from(*after_bytes.min(before_bytes));
-            *bytes = kept.checked_div(u128::from(*before_bytes)).unwrap_or(0) as u64;
-        }
+            let kept = u128::from(bytes) * u128::from(*after_bytes.min(before_bytes));
+            (place, kept.checked_div(u128::from(*before_bytes)).unwrap_or(0) as u64)
+        }));
         let growth = after_bytes.saturating_sub(*before_bytes) as f64;
         for (leaf, fraction) in authors {
-            *parts.entry(self.place(leaf)).or_default() += (growth * fraction) as u64;
+            let (place, bytes) = (self.place(leaf), (growth * fraction) as u64);
+            match parts.binary_search_by_key(&place, |(place, _)| *place) {
+                Ok(at) => parts[at].1 += bytes,
+                Err(at) => parts.insert(at, (place, bytes)),
+            }
         }
-        for (place, bytes) in parts {
+        for (place, bytes) in parts.drain(..) {
             // The limits of a history are far lower.
             let bytes = u32::try_from(bytes).unwrap_or(u32::MAX);
-            let old = self.parts.set(key, place, bytes);
+            let old = self.parts.set(*doc, place, bytes);
             let account = &mut self.accounts[place];
             account.used_bytes = account.used_bytes + u64::from(bytes) - u64::from(old);
             self.review(place);

@@ -1,7 +1,5 @@
 //! The bytes of each document that count for each leaf. A hub has an entry for each reading of its fleet, so one takes only 12 bytes.
 
-use std::ops::Range;
-
 use crate::id::DocId;
 use crate::index::fingerprints::IdHash;
 use crate::packing::{PackSink, PackSource};
@@ -12,16 +10,18 @@ const LISTS_COUNT: usize = 4_096;
 const PLACE_MASK: u64 = (1 << 24) - 1;
 /// A list grows by this many entries. Vectors that double their capacity would waste a quarter of the memory.
 const GROWTH_COUNT: usize = 8;
+/// This many entries fit into a line of the processor's cache.
+const LINE_PARTS_COUNT: usize = 64 / size_of::<SharePart>();
 
 /// 52 bits of the hash of a document. If two documents have the same ones, a share is wrong by the size of one of them.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct PartsKey {
+pub(crate) struct PartsKey {
     list: usize,
     hash: u64,
 }
 
 impl PartsKey {
-    pub(super) fn of(doc: &DocId) -> Self {
+    pub(crate) fn of(doc: &DocId) -> Self {
         let hash = IdHash::of(doc).0 as u64;
         Self { list: hash as usize % LISTS_COUNT, hash: hash & !PLACE_MASK }
     }
@@ -50,16 +50,53 @@ impl Default for ShareParts {
     }
 }
 
+/// Returns about where a key is in a list, because hashes are spread evenly.
+fn guess(list: &[SharePart], key: u64) -> usize {
+    (((key >> 32) * list.len() as u64) >> 32) as usize
+}
+
+/// Returns the position of a key in a list, or the one at which it would be. A binary search would wait for the memory at each step.
+fn position(list: &[SharePart], key: u64) -> usize {
+    let near = guess(list, key);
+    let later_count = list[..near].iter().rev().take_while(|part| part.key >= key).count();
+    near - later_count + list[near..].iter().take_while(|part| part.key < key).count()
+}
+
+fn shrink(list: &mut Vec<SharePart>) {
+    list.shrink_to(list.len().next_multiple_of(GROWTH_COUNT) + GROWTH_COUNT);
+}
+
 impl ShareParts {
-    fn range(&self, key: PartsKey) -> Range<usize> {
-        let list = &self.0[key.list];
-        let first = list.partition_point(|part| part.key < key.hash);
-        first..first + list[first..].iter().take_while(|part| part.key & !PLACE_MASK == key.hash).count()
+    /// Makes room for about this many entries in all. Lists that grow together step by step leave gaps in the memory.
+    pub(super) fn reserve(&mut self, count: usize) {
+        for list in &mut self.0 {
+            // The count is only a hint, and comes from the disk.
+            let _ = list.try_reserve_exact((count / LISTS_COUNT).saturating_sub(list.len()));
+        }
+    }
+
+    /// Gives back the room that no entries have taken.
+    pub(super) fn shrink(&mut self) {
+        self.0.iter_mut().for_each(shrink);
+    }
+
+    /// Brings the entries around the guesses for many documents into the processor's cache. These reads don't depend on each other,
+    /// so they overlap.
+    pub(super) fn prefetch(&self, keys: impl Iterator<Item = PartsKey>) {
+        for key in keys {
+            let list = &self.0[key.list];
+            let first = guess(list, key.hash).saturating_sub(2 * LINE_PARTS_COUNT);
+            for line in 0..5 {
+                std::hint::black_box(list.get(first + line * LINE_PARTS_COUNT).map(|part| part.bytes));
+            }
+        }
     }
 
     /// Returns the place of each account for which a document counts, and the bytes.
     pub(super) fn of(&self, key: PartsKey) -> impl Iterator<Item = (usize, u64)> {
-        self.0[key.list][self.range(key)].iter().map(SharePart::split)
+        let list = &self.0[key.list];
+        let later = list[position(list, key.hash)..].iter();
+        later.take_while(move |part| part.key & !PLACE_MASK == key.hash).map(SharePart::split)
     }
 
     /// Returns the parts of all documents.
@@ -70,15 +107,16 @@ impl ShareParts {
     /// Sets the bytes of a document that count for one account. Returns those that counted before.
     pub(super) fn set(&mut self, key: PartsKey, place: usize, bytes: u32) -> u32 {
         let (list, key) = (&mut self.0[key.list], key.hash | place as u64);
-        match list.binary_search_by_key(&key, |part| part.key) {
-            Ok(at) if bytes == 0 => {
+        let at = position(list, key);
+        match list.get(at).is_some_and(|part| part.key == key) {
+            true if bytes == 0 => {
                 let old = list.remove(at);
-                list.shrink_to(list.len().next_multiple_of(GROWTH_COUNT) + GROWTH_COUNT);
+                shrink(list);
                 old.bytes
             }
-            Ok(at) => std::mem::replace(&mut list[at].bytes, bytes),
-            Err(_) if bytes == 0 => 0,
-            Err(at) => {
+            true => std::mem::replace(&mut list[at].bytes, bytes),
+            false if bytes == 0 => 0,
+            false => {
                 if list.len() == list.capacity() {
                     list.reserve_exact(GROWTH_COUNT);
                 }
@@ -108,5 +146,34 @@ impl ShareParts {
             *list = read.clone();
         }
         Some(parts)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeMap;
+
+    use proptest::prelude::*;
+
+    use super::*;
+
+    proptest! {
+        #[test]
+        fn parts_agree_with_a_plain_map_however_unevenly_the_hashes_are_spread(
+            hashes in prop::collection::vec(prop_oneof![any::<u64>(), 0..1_u64 << 30, !0_u64 << 30..], 1..40),
+            steps in prop::collection::vec((any::<prop::sample::Index>(), 0..3_usize, 0..3_u32), 1..300),
+        ) {
+            let key = |hash: u64| PartsKey { list: 0, hash: hash & !PLACE_MASK };
+            let (mut parts, mut model) = (ShareParts::default(), BTreeMap::new());
+            for (index, place, bytes) in steps {
+                let key = key(*index.get(&hashes));
+                let before = model.insert((key.hash, place), bytes).unwrap_or(0);
+                prop_assert_eq!(parts.set(key, place, bytes), before);
+            }
+            for key in hashes.into_iter().map(key) {
+                let expected = model.range((key.hash, 0)..=(key.hash, usize::MAX)).filter(|(_, bytes)| **bytes > 0);
+                prop_assert!(parts.of(key).eq(expected.map(|((_, place), bytes)| (*place, u64::from(*bytes)))));
+            }
+        }
     }
 }

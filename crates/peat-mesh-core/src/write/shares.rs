@@ -16,7 +16,7 @@ use super::{Committed, DocumentWriter, Source, WriteError, WriteRequest};
 use crate::document::{Marks, chunk_headers};
 use crate::id::{DocId, NodeName};
 use crate::membership::MemberList;
-use crate::shares::{Booking, LeafNames, SavedShares, ShareLedger, ShareNews, ShareUse};
+use crate::shares::{Booking, LeafNames, PartsKey, SavedShares, ShareLedger, ShareNews, ShareUse};
 use crate::store::{ChunkWrite, DocWrite, DocumentChange, Store, StoreError};
 
 /// About the size of the keys and metadata of a document, in bytes.
@@ -47,9 +47,9 @@ impl WriterShares {
 
     pub(super) fn removed(&self, docs: &[DocId]) {
         let Some(mut ledger) = self.ledger() else { return };
-        for doc in docs {
-            ledger.book(&Booking { doc: doc.clone(), before_bytes: 0, after_bytes: 0, authors: Vec::new() });
-        }
+        let removal =
+            |doc| Booking { doc: PartsKey::of(doc), before_bytes: 0, after_bytes: 0, authors: Vec::new() };
+        ledger.book(&Vec::from_iter(docs.iter().map(removal)));
     }
 }
 
@@ -176,7 +176,7 @@ impl DraftShares {
             doc.is_row() && writes.last().is_some_and(|last| last.json.is_none() && !last.is_expired());
         let is_replaced = sender.is_none() && (is_cut || is_row_deleted);
         self.bookings.push(Booking {
-            doc: doc.clone(),
+            doc: PartsKey::of(doc),
             before_bytes: if is_replaced { 0 } else { before.bytes() },
             after_bytes: after.bytes(),
             authors,
@@ -186,9 +186,7 @@ impl DraftShares {
 
     pub(super) fn committed(self) {
         let Some(mut ledger) = self.shares.ledger() else { return };
-        for booking in &self.bookings {
-            ledger.book(booking);
-        }
+        ledger.book(&self.bookings);
     }
 }
 

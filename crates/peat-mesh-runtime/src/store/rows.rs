@@ -63,11 +63,17 @@ pub(super) fn unpack_record(packed: &[u8]) -> Option<DocumentMeta> {
         deleted: fixed[1] == 0,
         seq: u64::from_le_bytes(*fixed[2..].first_chunk()?),
         changed_ms: u64::from_le_bytes(*fixed[10..].first_chunk()?),
-        snapshot_bytes: u32::from_le_bytes(*fixed[18..].first_chunk()?).into(),
+        snapshot_bytes: row_bytes(packed)?,
         heads: Heads::from_bytes(&fixed[22..])?,
         increments_bytes: 0,
         increments_count: 0,
     })
+}
+
+/// Returns the size of the whole row from its record; `None` if that is not the record of a row.
+fn row_bytes(packed: &[u8]) -> Option<u64> {
+    let fixed @ [LAYOUT, ..] = packed.get(..FIXED_BYTES)? else { return None };
+    Some(u32::from_le_bytes(*fixed[18..].first_chunk()?).into())
 }
 
 /// Returns the key in [`DUE`] for a packed record; `None` for a document that stays.
@@ -78,14 +84,22 @@ pub(super) fn due_key<'a>(doc: &'a str, packed: &[u8]) -> Option<(bool, u64, &'a
 
 /// Puts a row together from its record and its entry in `json_v1`.
 pub(super) fn join(doc: &str, packed: &[u8], json: Option<&[u8]>) -> Result<StoredRow, StoreError> {
-    let record = tables::unpack_record(doc, packed)?;
+    let DocumentMeta { heads, seq, changed_ms, deleted, .. } = tables::unpack_record(doc, packed)?;
+    Ok(StoredRow { bytes: join_bytes(doc, packed, json)?, heads, seq, changed_ms, is_live: !deleted })
+}
+
+/// Returns only the bytes of that row.
+fn join_bytes(doc: &str, packed: &[u8], json: Option<&[u8]>) -> Result<Bytes, StoreError> {
+    let row_bytes = match row_bytes(packed) {
+        Some(bytes) => bytes,
+        None => tables::unpack_record(doc, packed)?.snapshot_bytes,
+    };
     let json = json.and_then(|json| json.get(1 + Version::CHANGE_BYTES..)).unwrap_or_default();
-    let bytes = Bytes::from([packed.get(FIXED_BYTES..).unwrap_or_default(), json].concat());
-    if bytes.len() as u64 != record.snapshot_bytes {
+    let bytes = [packed.get(FIXED_BYTES..).unwrap_or_default(), json].concat();
+    if bytes.len() as u64 != row_bytes {
         return Err(corrupt(&JSON, doc, "does not fit its row"));
     }
-    let DocumentMeta { heads, seq, changed_ms, deleted, .. } = record;
-    Ok(StoredRow { bytes, heads, seq, changed_ms, is_live: !deleted })
+    Ok(bytes.into())
 }
 
 /// Calls `visit` with the rows between two addresses. Returns `false` as soon as `visit` does.
@@ -100,8 +114,8 @@ pub(super) fn for_each(
         let (key, packed) = entry?;
         let key = key.value();
         let json = texts.next_if(|text| !matches!(text, Ok((of, _)) if of.value() != key)).transpose()?;
-        let row = join(key, packed.value(), json.as_ref().map(|(_, json)| json.value()))?;
-        if !visit(tables::parse_doc(&DOCUMENTS, key)?, vec![row.bytes])? {
+        let row = join_bytes(key, packed.value(), json.as_ref().map(|(_, json)| json.value()))?;
+        if !visit(tables::parse_doc(&DOCUMENTS, key)?, vec![row])? {
             return Ok(false);
         }
     }

@@ -5,12 +5,14 @@ use std::collections::BTreeSet;
 use bytes::Bytes;
 
 use super::{RECORD_BYTES, StoredSize};
-use crate::id::{DocId, NodeName, row_keyspace};
-use crate::shares::{Booking, LeafNames, ShareLedger};
+use crate::id::{DocId, NodeName, collection_of, row_keyspace};
+use crate::shares::{Booking, LeafNames, PartsKey, ShareLedger};
 use crate::store::{DocumentChange, IdRange, Origin, Store, StoreError};
 
-/// Most documents in one step. Writes wait for a step.
-const STEP_DOCUMENTS_COUNT_MAX: usize = 256;
+/// Most rows or changes that one step reads in the order of their table. Writes wait for a step.
+const STEP_READS_COUNT_MAX: usize = if cfg!(test) { 128 } else { 1_024 };
+/// A document that has to be looked up, such as one with history, counts as this many reads.
+const LOOKUP_READS_COUNT: usize = 4;
 /// A step ends after this many bytes.
 const STEP_BYTES_TARGET: u64 = 1024 * 1024;
 
@@ -61,8 +63,18 @@ impl UncountedDocuments {
         }
         self.collections.clear();
         if let Some(CountPass::Authors(after)) = &self.pass {
+            if after.is_empty() {
+                let counts = store.collections().unwrap_or_default().into_iter();
+                let written =
+                    counts.filter(|(keyspace, _)| ledger.leaves.may_write_in(collection_of(keyspace)));
+                ledger.begin_count(written.fold(0, |sum, (_, count)| count.saturating_add(sum)));
+            }
             self.pass = match count_authors(store, ledger, after) {
-                Ok(last) => Some(last.map_or(CountPass::Senders(0), CountPass::Authors)),
+                Ok(Some(last)) => Some(CountPass::Authors(last)),
+                Ok(None) => {
+                    ledger.end_count();
+                    Some(CountPass::Senders(0))
+                }
                 // Only the slow way gets past a corrupt document.
                 Err(StoreError::Corrupt { .. }) => {
                     self.add_changes(0);
@@ -72,22 +84,12 @@ impl UncountedDocuments {
             };
         }
         if let Some(CountPass::Senders(seq)) = self.pass {
-            let is_unnamed = |ledger: &ShareLedger, change: &DocumentChange| {
-                sending_leaf(ledger, change).is_some_and(|leaf| !ledger.counts_for(&change.doc, leaf))
-            };
-            self.pass = count_changes(store, ledger, seq, is_unnamed)?.map(CountPass::Senders);
+            self.pass = count_changes(store, ledger, seq, ShareLedger::unbooked)?.map(CountPass::Senders);
         }
         if let Some(seq) = self.after_seq {
-            self.after_seq = count_changes(store, ledger, seq, |_, _| true)?;
+            self.after_seq = count_changes(store, ledger, seq, |_, changes| changes.iter().collect())?;
         }
         Ok(())
-    }
-}
-
-fn sending_leaf<'a>(ledger: &ShareLedger, change: &'a DocumentChange) -> Option<&'a NodeName> {
-    match &change.origin {
-        Origin::Peer(sender) if ledger.leaves.has(sender) => Some(sender),
-        _ => None,
     }
 }
 
@@ -97,47 +99,57 @@ fn count_authors(
     ledger: &mut ShareLedger,
     after: &str,
 ) -> Result<Option<String>, StoreError> {
-    let (mut documents, mut bytes, mut next) = (Vec::new(), 0, None);
+    let (mut bookings, mut histories) = (Vec::new(), Vec::new());
+    let (mut reads_count, mut bytes, mut next) = (0, 0, None);
     store.for_each_chunks(after, &mut |doc, chunks| {
         if !ledger.leaves.may_write(&doc) {
             // This skips the keyspace, because '0' is the character after '/'.
             next = Some(format!("{}0", doc.keyspace()));
             return false;
         }
+        let row_bytes = row_bytes(&doc, &chunks);
+        reads_count += if row_bytes.is_some() { 1 } else { LOOKUP_READS_COUNT };
         bytes += chunks.iter().map(|chunk| chunk.len() as u64).sum::<u64>();
-        if documents.len() + 1 == STEP_DOCUMENTS_COUNT_MAX || bytes >= STEP_BYTES_TARGET {
+        if reads_count >= STEP_READS_COUNT_MAX || bytes >= STEP_BYTES_TARGET {
             next = Some(doc.as_str().to_owned());
         }
-        documents.push((doc, chunks));
+        match row_bytes {
+            Some(bytes) => {
+                let authors = ledger.leaves.fractions(&doc, &chunks);
+                bookings.extend((!authors.is_empty()).then(|| booking(&doc, bytes, authors)));
+            }
+            // The store cannot be asked for their sizes during the visit.
+            None => histories.push((doc, chunks)),
+        }
         next.is_none()
     })?;
-    for (doc, chunks) in documents {
+    for (doc, chunks) in histories {
         let authors = ledger.leaves.fractions(&doc, &chunks);
         if !authors.is_empty() {
-            book(store, ledger, doc, &chunks, authors)?;
+            bookings.push(booking(&doc, StoredSize::read(store, &doc)?.bytes(), authors));
         }
     }
+    ledger.book(&bookings);
     Ok(next)
 }
 
-/// Counts the documents of some changes after a sequence number. Returns where the next step begins; `None` at the end.
+/// Reads some changes after a sequence number, and counts the documents of those that are `wanted`. Returns where the next step
+/// begins; `None` at the end.
 fn count_changes(
     store: &dyn Store,
     ledger: &mut ShareLedger,
     after_seq: u64,
-    is_wanted: impl Fn(&ShareLedger, &DocumentChange) -> bool,
+    wanted: impl for<'a> Fn(&ShareLedger, &'a [DocumentChange]) -> Vec<&'a DocumentChange>,
 ) -> Result<Option<u64>, StoreError> {
-    let (changes, mut bytes) = (store.changes_since(after_seq, STEP_DOCUMENTS_COUNT_MAX)?, 0);
-    for change in &changes {
-        if is_wanted(ledger, change) {
-            // One corrupt document must not hide all later ones.
-            bytes += count_change(store, ledger, change).unwrap_or_default();
-        }
-        if bytes >= STEP_BYTES_TARGET {
+    let (changes, mut bytes) = (store.changes_since(after_seq, STEP_READS_COUNT_MAX)?, 0);
+    for (lookups_count, change) in (1..).zip(wanted(ledger, &changes)) {
+        // One corrupt document must not hide all later ones.
+        bytes += count_change(store, ledger, change).unwrap_or_default();
+        if bytes >= STEP_BYTES_TARGET || lookups_count * LOOKUP_READS_COUNT >= STEP_READS_COUNT_MAX {
             return Ok(Some(change.seq));
         }
     }
-    Ok(changes.get(STEP_DOCUMENTS_COUNT_MAX - 1).map(|last| last.seq))
+    Ok(changes.get(STEP_READS_COUNT_MAX - 1).map(|last| last.seq))
 }
 
 /// Counts the document of a change. Returns its bytes.
@@ -155,26 +167,27 @@ pub(super) fn count_change(
     let chunks = store.chunks(&change.doc)?;
     let mut authors = ledger.leaves.fractions(&change.doc, &chunks);
     // A changed program can name any node in its changes.
-    if let Some(sender) = sending_leaf(ledger, change)
+    if let Origin::Peer(sender) = &change.origin
+        && ledger.leaves.has(sender)
         && authors.iter().all(|(author, _)| author != sender)
     {
         authors = vec![(sender.clone(), 1.0)];
     }
-    book(store, ledger, change.doc.clone(), &chunks, authors)
+    let bytes = match row_bytes(&change.doc, &chunks) {
+        Some(bytes) => bytes,
+        None => StoredSize::read(store, &change.doc)?.bytes(),
+    };
+    ledger.book(&[booking(&change.doc, bytes, authors)]);
+    Ok(bytes)
 }
 
-/// Replaces the parts of a document. Returns its bytes.
-fn book(
-    store: &dyn Store,
-    ledger: &mut ShareLedger,
-    doc: DocId,
-    chunks: &[Bytes],
-    authors: Vec<(NodeName, f64)>,
-) -> Result<u64, StoreError> {
-    let after_bytes = match chunks {
-        [row] if doc.is_row() => RECORD_BYTES + row.len() as u64,
-        _ => StoredSize::read(store, &doc)?.bytes(),
-    };
-    ledger.book(&Booking { doc, before_bytes: 0, after_bytes, authors });
-    Ok(after_bytes)
+/// Returns what a row counts for; `None` for any other document, whose size the store must tell.
+fn row_bytes(doc: &DocId, chunks: &[Bytes]) -> Option<u64> {
+    let [row] = chunks else { return None };
+    doc.is_row().then(|| RECORD_BYTES + row.len() as u64)
+}
+
+/// Returns the booking that replaces the parts of a document.
+fn booking(doc: &DocId, after_bytes: u64, authors: Vec<(NodeName, f64)>) -> Booking {
+    Booking { doc: PartsKey::of(doc), before_bytes: 0, after_bytes, authors }
 }
