@@ -10,6 +10,7 @@
 //! on disk, or fails and changes nothing. [`check_conformance`] checks this contract, and every store runs it.
 
 mod clock;
+mod commit_size;
 mod conformance;
 mod index;
 mod memory;
@@ -21,6 +22,7 @@ use std::time::Duration;
 use bytes::Bytes;
 
 pub(crate) use clock::{read_clock, write_clock};
+pub use commit_size::CommitSize;
 pub use conformance::check as check_conformance;
 pub use index::{
     BuildAdmission, BuildProgress, BuildStep, IndexChanges, IndexKey, IndexRange, IndexRow, IndexState,

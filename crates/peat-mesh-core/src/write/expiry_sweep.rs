@@ -8,7 +8,7 @@ use crate::clock::{ClockReading, ClockState};
 use crate::heads::Heads;
 use crate::id::DocId;
 use crate::latest::{Lifetime, RowNote};
-use crate::store::{BatchSize, DocWrite, IndexChanges, Origin, Removal, Store, StoreError};
+use crate::store::{BatchSize, CommitSize, DocWrite, IndexChanges, Origin, Removal, Store, StoreError};
 
 /// Most rows in one step. Writes of clients wait for a step.
 pub(super) const STEP: BatchSize = BatchSize { count_max: 1024, bytes_target: 4 * 1024 * 1024 };
@@ -39,6 +39,25 @@ pub(super) struct ExpirySweep {
     pub(super) renewals: Vec<WriteRequest>,
     /// The tombstones of dropped documents with history, which end at once.
     pub(super) tombstones: BTreeMap<DocId, Heads>,
+}
+
+/// A row whose deadline or end has come.
+struct DueRow {
+    doc: DocId,
+    due_ms: u64,
+    bytes: u64,
+}
+
+/// Returns how many of these expired rows, the oldest first, should join a commit of this size. The newest ones wait for the next
+/// commit if that saves a block of the log, and if they still have time to wait.
+fn joining_count(rows: &[DueRow], mut size: CommitSize, now_ms: u64) -> usize {
+    let mut blocks_counts = vec![size.blocks_count()];
+    for row in rows {
+        size = size.with_row(&row.doc, &Origin::Local, row.bytes as usize);
+        blocks_counts.push(size.blocks_count());
+    }
+    let overdue_count = rows.partition_point(|row| row.due_ms + JOIN_WAIT_MS <= now_ms);
+    blocks_counts.partition_point(|count| *count <= blocks_counts[overdue_count]) - 1
 }
 
 /// Returns the request that shows or hides a row, as its deadline says.
@@ -146,8 +165,8 @@ impl DocumentWriter {
     /// # Errors
     /// When the store cannot be read.
     pub fn expire_rows(&mut self, store: &dyn Store, now_ms: u64) -> Result<Vec<WriteOutcome>, StoreError> {
-        let docs = self.due_rows(store, true, now_ms, STEP)?;
-        Ok(self.run(store, docs.into_iter().map(expiry), now_ms))
+        let rows = self.due_rows(store, true, now_ms, STEP)?;
+        Ok(self.run(store, rows.into_iter().map(|row| expiry(row.doc)), now_ms))
     }
 
     /// Keeps [`expire_rows`](Self::expire_rows) from a commit until the first expired row has waited [`JOIN_WAIT_MS`] for other writes.
@@ -163,14 +182,23 @@ impl DocumentWriter {
         })
     }
 
-    /// Returns requests that hide a few expired documents, for a commit that is about to begin.
+    /// Returns requests that hide a few expired documents, for a commit that is about to begin. `others` returns the size of
+    /// its other writes, if that is known and more such commits are expected.
     pub(super) fn joining_expiries(
         &mut self,
         store: &dyn Store,
         now_ms: u64,
-    ) -> Result<impl Iterator<Item = WriteRequest> + use<>, StoreError> {
+        others: impl FnOnce() -> Option<CommitSize>,
+    ) -> Result<Vec<WriteRequest>, StoreError> {
         self.expiry.joining_until_ms = 0;
-        Ok(self.due_rows(store, true, now_ms, JOINED)?.into_iter().map(expiry))
+        let mut rows = self.due_rows(store, true, now_ms, JOINED)?;
+        if !rows.is_empty()
+            && let Some(size) = others()
+            && let [left, ..] = &rows.split_off(joining_count(&rows, size, now_ms))[..]
+        {
+            self.expiry.due_ms[1] = self.expiry.due_ms[1].min(left.due_ms);
+        }
+        Ok(Vec::from_iter(rows.into_iter().map(|row| expiry(row.doc))))
     }
 
     /// Removes some of the rows that have ended. Returns them, for [`Input::Ended`](crate::sync::io::Input::Ended).
@@ -178,8 +206,8 @@ impl DocumentWriter {
     /// # Errors
     /// When the store fails.
     pub fn end_rows(&mut self, store: &dyn Store, now_ms: u64) -> Result<Vec<DocId>, StoreError> {
-        let mut docs =
-            self.due_rows(store, false, now_ms.saturating_sub(self.timeline.clock.lag_ms), STEP)?;
+        let rows = self.due_rows(store, false, now_ms.saturating_sub(self.timeline.clock.lag_ms), STEP)?;
+        let mut docs = Vec::from_iter(rows.into_iter().map(|row| row.doc));
         let renewals = self.take_renewals(store, &mut docs, now_ms)?;
         let unsent = self.unsent(store, docs.iter())?;
         for (doc, heads) in &self.expiry.tombstones {
@@ -206,10 +234,10 @@ impl DocumentWriter {
         is_live: bool,
         now_ms: u64,
         size: BatchSize,
-    ) -> Result<Vec<DocId>, StoreError> {
-        let (mut docs, mut bytes, mut next_ms) = (Vec::new(), 0, u64::MAX);
+    ) -> Result<Vec<DueRow>, StoreError> {
+        let (mut rows, mut total_bytes, mut next_ms) = (Vec::new(), 0, u64::MAX);
         if self.expiry.wait_ms(is_live, now_ms) != Some(0) || self.timeline.clock.has_misdated() {
-            return Ok(docs);
+            return Ok(rows);
         }
         let mut due = Vec::new();
         let count_max = size.count_max.min(store.commit_count_max());
@@ -217,14 +245,15 @@ impl DocumentWriter {
             // If a row is due, the next step finds out whether this one has worked.
             next_ms = next_ms.min(if due_ms <= now_ms { now_ms + STEP_EVERY_MS } else { due_ms });
             if due_ms <= now_ms && !self.is_held(&doc) {
-                due.push(doc);
+                due.push((doc, due_ms));
             }
             due_ms <= now_ms && due.len() < count_max
         })?;
-        for doc in due {
-            bytes += store.record(&doc)?.map_or(0, |record| record.snapshot_bytes);
-            docs.push(doc);
-            let is_full = bytes >= size.bytes_target as u64 || docs.len() == count_max;
+        for (doc, due_ms) in due {
+            let bytes = store.record(&doc)?.map_or(0, |record| record.snapshot_bytes);
+            rows.push(DueRow { doc, due_ms, bytes });
+            total_bytes += bytes;
+            let is_full = total_bytes >= size.bytes_target as u64 || rows.len() == count_max;
             next_ms = if is_full { 1 } else { now_ms + STEP_EVERY_MS };
             if is_full {
                 break;
@@ -235,7 +264,7 @@ impl DocumentWriter {
         if is_live {
             self.expiry.joining_until_ms = 0;
         }
-        Ok(docs)
+        Ok(rows)
     }
 
     /// Carries out an [`Effect::Rows`](crate::sync::io::Effect::Rows).

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use super::batch::WriteBatch;
 use super::settings::commits_first;
+use crate::store::CommitSize;
 use crate::write::{Source, WriteRequest};
 
 /// Most changed documents of peers in a commit, while clients write.
@@ -64,6 +65,18 @@ impl WaitingFrames {
     /// Returns whether frames wait for more of them.
     pub(super) fn is_coalescing(&self) -> bool {
         !self.is_empty() && !self.is_due()
+    }
+
+    /// Returns the size of a commit of the waiting frames, if all of them are coalesced and contain only rows.
+    pub(super) fn coalesced_size(&self) -> Option<CommitSize> {
+        let mut size = CommitSize::default();
+        for frame in &self.frames {
+            for job in &frame.jobs {
+                let row = job.work.chunks().filter(|_| frame.may_wait && job.doc.is_row())?;
+                size = size.with_row(&job.doc, &job.source.origin(), row.len());
+            }
+        }
+        Some(size)
     }
 
     /// Returns whether a commit beside this many writes of clients could take more changes than wait here.

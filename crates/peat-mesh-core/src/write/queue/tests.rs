@@ -287,3 +287,37 @@ fn an_expired_row_joins_the_next_commit_or_gets_its_own_after_a_wait() {
     assert_eq!(at(&mut rig, 2_000 + JOIN_WAIT_MS), ["p/b"]);
     assert_eq!(rig.store.list("p~", None, 0).unwrap().count, 0);
 }
+
+#[test]
+fn newly_expired_rows_wait_if_they_would_add_a_block_to_a_coalesced_commit() {
+    let large = |doc: &str| {
+        request(doc, WriteOp::Put(json!({"text": "x".repeat(1_100)}).as_object().unwrap().clone()))
+    };
+    // Three of these rows fit into a block.
+    let commits = |ages_ms: [u64; 4], may_wait: bool| {
+        let mut rig = Rig::new();
+        for (number, age_ms) in ages_ms.into_iter().enumerate() {
+            let options =
+                WriteOptions { expiry: Some(RowExpiry::After(1_000 - age_ms)), ..Default::default() };
+            rig.queue.push(large(&format!("p~/{number}")).with(options), 1);
+        }
+        rig.turn();
+        let at_leaf = MemoryStore::new();
+        let mut leaf = DocumentWriter::new(&at_leaf, [9; 16]).unwrap();
+        let made = leaf.run(&at_leaf, [large("p~/new")], READING.wall_ms).remove(0);
+        let jobs = vec![WriteRequest::new(made.doc, WriteOp::Merge(made.result.unwrap().new), peer())];
+        rig.queue.push_frame(PeerWrites { jobs, permit: None, may_wait });
+        rig.queue.push_frame(PeerWrites::default());
+        let (mut commits, mut ms) = (Vec::new(), 1_000);
+        while rig.store.list("p~", None, 0).unwrap().count > 1 {
+            rig.reading = ClockReading { running_ms: ms, wall_ms: READING.wall_ms + ms };
+            commits.extend(rig.turn().into_iter().map(|docs| format!("{ms}: {docs}")));
+            ms += rig.next_wakeup().unwrap_or(0);
+        }
+        commits
+    };
+    assert_eq!(commits([300, 200, 100, 0], true), ["1000: p/0 p/1 p/new", "1050: p/2 p/3"]);
+    let together = ["1000: p/0 p/1 p/2 p/3 p/new"];
+    assert_eq!(commits([300, 200, JOIN_WAIT_MS, 0], true), together, "the third row has waited long enough");
+    assert_eq!(commits([300, 200, 100, 0], false), together, "a quiet hub expects no further commit");
+}

@@ -97,11 +97,12 @@ impl<C, G> WriteQueue<C, G> {
     /// Adds expired rows to the batch of a turn, if that makes a commit anyway.
     pub(super) fn join_expiries(&mut self, cx: &StepContext<'_>, batch: &mut WriteBatch<C>) {
         let has_commit = !batch.requests.is_empty() || self.frames.is_due();
+        let others = || if batch.requests.is_empty() { self.frames.coalesced_size() } else { None };
         // On a full disk, they must not take the space of a delete. Their own step also reports a store that cannot be read.
         if has_commit
             && self.health.takes_writes()
             && self.upkeep.pause_ms(cx.running_ms) == 0
-            && let Ok(expiries) = self.writer.joining_expiries(cx.store, cx.now_ms)
+            && let Ok(expiries) = self.writer.joining_expiries(cx.store, cx.now_ms, others)
         {
             batch.requests.extend(expiries);
         }

@@ -2,7 +2,7 @@ use std::fs;
 
 use peat_mesh_core::NodeName;
 use peat_mesh_core::heads::ChangeHash;
-use peat_mesh_core::store::{IndexChanges, IndexKey, Origin, Store};
+use peat_mesh_core::store::{ChunkWrite, CommitSize, IndexChanges, IndexKey, Origin, Store};
 use tempfile::TempDir;
 
 use super::super::RedbStore;
@@ -380,4 +380,19 @@ fn small_commits_of_peers_and_anchors_change_no_page_before_a_read_needs_them() 
     assert!(!is_in_tables());
     assert_eq!(store.sync_checkpoints().unwrap(), [(ANCHORS.to_owned(), 391_u64.to_le_bytes().to_vec())]);
     assert!(is_in_tables());
+}
+
+#[test]
+fn writer_knows_how_many_blocks_a_commit_of_rows_takes() {
+    let mut write = put("readings~/truck-1:1790000000", 1);
+    write.origin = Origin::Peer(NodeName::new("truck-1").unwrap());
+    let json = write.json.clone().unwrap();
+    for stamps_bytes in 1_600..1_800 {
+        let row = [&vec![7; stamps_bytes], json.as_bytes()].concat();
+        let size =
+            (0..2).fold(CommitSize::default(), |size, _| size.with_row(&write.doc, &write.origin, row.len()));
+        write.chunk = ChunkWrite::Replace(row.into());
+        let body = record::encode(&[write.clone(), write.clone()], RECORD_BYTES_MAX).unwrap();
+        assert_eq!(size.blocks_count() * BLOCK_BYTES, blocks_bytes(&body), "{stamps_bytes}");
+    }
 }
