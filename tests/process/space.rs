@@ -182,7 +182,7 @@ impl MemoryGroup {
             true => (root.to_owned(), "memory.max"),
             false => (root.join("memory"), "memory.limit_in_bytes"),
         };
-        let group = Self(parent.join(format!("peat-test-{}", std::process::id())));
+        let group = Self(parent.join(format!("peat-test-{}-{bytes}", std::process::id())));
         fs::create_dir(&group.0)?;
         fs::File::options().write(true).open(group.0.join(file))?;
         fs::write(group.0.join(file), bytes.to_string())?;
@@ -219,6 +219,28 @@ fn control_group_warns_before_a_data_folder_in_memory_gets_the_node_killed() {
     assert!((LIMIT_BYTES / 4..LIMIT_BYTES * 3 / 4).contains(&files_bytes), "{files_bytes}");
     assert!(resource(&node, "memory")["warning"].to_string().contains("which is in memory"));
     node.kill();
+}
+
+#[test]
+#[ignore = "extended: needs root"]
+fn large_store_gets_a_larger_page_cache_only_if_its_control_group_has_the_memory() {
+    let folder = tempfile::tempdir().unwrap();
+    let node = Setup::node("n", folder.path()).serve();
+    for number in 0..80 {
+        assert!(fits(node.put(&format!("notes/{number}"), &json!({"text": "x".repeat(900_000)})).0));
+    }
+    node.kill();
+    for (limit_mib, cache_bytes) in [(256, 16_777_216), (1_024, 33_554_432)] {
+        let group = match MemoryGroup::new(limit_mib << 20) {
+            Ok(group) => group,
+            Err(reason) => return skip(&format!("cannot create a control group: {reason}")),
+        };
+        let wrapper = ["sh", "-c", "echo $$ >\"$0/cgroup.procs\" && exec \"$@\"", group.0.to_str().unwrap()];
+        let node = Setup::node("n", folder.path()).wrapper(&wrapper).serve();
+        let line = node.line_with("Opening redb database");
+        assert!(line.contains(&format!("cache_size={cache_bytes} bytes")), "{line}");
+        node.kill();
+    }
 }
 
 #[test]

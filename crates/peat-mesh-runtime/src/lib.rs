@@ -21,6 +21,7 @@ mod files;
 mod identity;
 mod node;
 mod patience;
+mod process_memory;
 #[cfg(feature = "relay")]
 mod relay;
 #[cfg(any(test, feature = "internals"))]

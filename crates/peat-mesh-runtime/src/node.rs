@@ -24,7 +24,6 @@ mod metered;
 pub(crate) mod names;
 pub(crate) mod older_nodes;
 mod prefixes;
-pub(crate) mod process_memory;
 pub(crate) mod publisher;
 pub(crate) mod reads;
 mod retention;

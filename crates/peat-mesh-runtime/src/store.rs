@@ -5,6 +5,7 @@
 //! [`peat_mesh_core::store`]. `docs/internals/store.md` shows the tables.
 //!
 //! - `redb`: the [`RedbStore`] and its reads, its `limit`, its `health`, the files `saved` for the next start, and when its file can `shrink`.
+//! - `redb::checkpoint`: what the store does while the writer is idle.
 //! - `remains`: which removed content the files can still have. `redb::scrub` removes it, and `redb::fold` compresses histories.
 //! - `dense_copy`: the smaller file; `tally` notes the changes that it must repeat, and the free space.
 //! - `opened`: the open database and its log: the way of a commit. `view`: what reads see.
@@ -13,7 +14,8 @@
 //! - `index`: rows of indexes, read by ranges, and built in steps. `redb::build_space` keeps a build within the limit.
 //! - `tables`: the tables, and the bytes of their values.
 //! - `migrations`: changes files of older formats.
-//! - `open`: opens and creates the `file`; `error` reports why that fails.
+//! - `open`: opens and creates the `file`, and chooses the size of its `cache`; `error` reports why that fails.
+//! - `lock`: keeps a second node out.
 //! - `fault`: errors within a transaction.
 //! - `log`: small commits are written here first, and later to the database. Until then, `logged` has them in memory.
 //! - `staged_file`: keeps a corrupt file unchanged, and makes reads work while the disk refuses writes.
@@ -21,7 +23,7 @@
 //! - `reserve`: space for deletes and settings on a full disk. `refusals`: the commits that did not fit. `space`: the file system.
 //! - `durable`: what is certainly on the disk after a failed sync.
 //! - `checked_file`: notices pages that have changed on the disk.
-//! - `one_pass`: halves the reads after a crash. `progress`: how far a start is.
+//! - `one_pass`: halves the reads after a crash, and `read_ahead` makes them larger. `progress`: how far a start is.
 
 /// Passes the lock methods of a [`::redb::StorageBackend`] on to the backend below it.
 macro_rules! locks_of {
@@ -58,6 +60,7 @@ macro_rules! locks_of {
     };
 }
 
+mod cache;
 mod checked_file;
 mod commit;
 mod dense_copy;
@@ -69,6 +72,7 @@ mod error;
 mod fault;
 mod file;
 mod index;
+mod lock;
 mod log;
 mod logged;
 mod migrations;
@@ -78,6 +82,7 @@ mod opened;
 mod progress;
 mod purged_blobs;
 mod ranges;
+mod read_ahead;
 mod redb;
 mod refusals;
 mod remains;

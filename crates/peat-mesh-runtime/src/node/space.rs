@@ -20,10 +20,10 @@ use self::growth::{SAMPLE_EVERY, SpaceGrowth};
 use self::reading::SpaceReading;
 use self::volume::Volume;
 use super::Node;
-use super::process_memory::MemoryUse;
 use crate::blobs::BlobFootprint;
 use crate::capacity::SpaceResource;
 use crate::error::ReadError;
+use crate::process_memory::MemoryUse;
 use crate::store::RedbStore;
 
 /// Shortest time between two log lines about one resource.

@@ -20,8 +20,9 @@ use super::{StartError, member_file, presence, sources};
 use crate::config::Config;
 use crate::files::guard::FolderGuard;
 use crate::identity::Identity;
+use crate::node::NodeClock;
 use crate::node::lives::Lives;
-use crate::node::{NodeClock, process_memory};
+use crate::process_memory;
 use crate::store::{RedbStore, StartupProgress};
 
 const STORE_FOLDER: &str = "automerge";

@@ -10,6 +10,7 @@ use ::redb::{Builder, Database, DatabaseError, Error, ReadableDatabase, Readable
 use super::error::OpenError;
 use super::one_pass::OnePassFile;
 use super::progress::StartupProgress;
+use super::read_ahead::ReadAhead;
 use super::staged_file::StagedFile;
 use super::tables::CHANGES;
 
@@ -17,8 +18,6 @@ use super::tables::CHANGES;
 pub(super) const FILE: &str = "documents.redb";
 /// The name of the file until it is complete.
 pub(super) const NEW_FILE: &str = "documents.redb.new";
-/// Memory for cached pages of the file, in bytes. Operators search their logs for the line with this number.
-pub(super) const CACHE_SIZE_BYTES: usize = 16_777_216;
 
 /// Returns the largest sequence number in the database.
 pub(super) fn last_seq(database: &Database) -> Result<u64, Error> {
@@ -28,14 +27,15 @@ pub(super) fn last_seq(database: &Database) -> Result<u64, Error> {
 
 pub(super) fn load(
     path: &Path,
-    staged: StagedFile,
+    (staged, ahead): (StagedFile, Option<ReadAhead>),
+    cache_bytes: usize,
     is_unchecked: bool,
     progress: Option<&StartupProgress>,
 ) -> Result<Database, OpenError> {
-    let (file, shown) = (OnePassFile::over(staged, progress.cloned()), path.to_owned());
+    let (file, shown) = (OnePassFile::over(staged, ahead, progress.cloned()), path.to_owned());
     let (repaired, progress) = (file.clone(), progress.cloned());
     let mut builder = Builder::new();
-    builder.set_cache_size(CACHE_SIZE_BYTES);
+    builder.set_cache_size(cache_bytes);
     builder.set_check_integrity_on_open(is_unchecked);
     builder.set_repair_callback(move |repair| {
         if repair.progress() == 0.0 {

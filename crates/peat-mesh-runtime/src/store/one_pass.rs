@@ -15,6 +15,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use ::redb::{BackendError, StorageBackend};
 
 use super::progress::StartupProgress;
+use super::read_ahead::ReadAhead;
 
 /// Size of the smallest page, in bytes.
 const PAGE_BYTES: u64 = 4096;
@@ -36,6 +37,8 @@ struct OnePassState {
     /// Saves the lock for all later reads.
     is_repairing: AtomicBool,
     walk: Mutex<RepairWalk>,
+    /// Ends with the check.
+    ahead: Mutex<Option<ReadAhead>>,
 }
 
 #[derive(Debug, Default)]
@@ -71,9 +74,23 @@ impl RepairWalk {
 
 impl OnePassFile {
     /// `progress` hears of each read of the disk.
-    pub(super) fn over(under: impl StorageBackend, progress: Option<StartupProgress>) -> Self {
+    pub(super) fn over(
+        under: impl StorageBackend,
+        ahead: Option<ReadAhead>,
+        progress: Option<StartupProgress>,
+    ) -> Self {
         let (is_repairing, walk) = Default::default();
-        Self(Arc::new(OnePassState { under: Box::new(under), progress, is_repairing, walk }))
+        Self(Arc::new(OnePassState {
+            under: Box::new(under),
+            progress,
+            is_repairing,
+            walk,
+            ahead: Mutex::new(ahead),
+        }))
+    }
+
+    fn ahead(&self) -> MutexGuard<'_, Option<ReadAhead>> {
+        self.0.ahead.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn walk(&self) -> MutexGuard<'_, RepairWalk> {
@@ -97,6 +114,7 @@ impl OnePassFile {
     pub(super) fn end_repair(&self) {
         self.0.is_repairing.store(false, Ordering::Release);
         *self.walk() = RepairWalk::default();
+        *self.ahead() = None;
         self.0.progress.iter().for_each(StartupProgress::end_check);
     }
 }
@@ -114,6 +132,9 @@ impl StorageBackend for OnePassFile {
             *kind = LEAF;
             rest.fill(u8::MAX);
             return Ok(());
+        }
+        if walk.is_some() {
+            self.ahead().iter_mut().for_each(|ahead| ahead.prepare(offset));
         }
         self.0.under.read(offset, out)?;
         walk.iter_mut().filter(|walk| !walk.is_second).for_each(|walk| walk.note(offset, out));

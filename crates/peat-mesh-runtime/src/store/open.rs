@@ -13,19 +13,23 @@ use ::redb::backends::{FileBackend, InMemoryBackend};
 use ::redb::{Builder, Database, Error, ReadableDatabase, StorageBackend};
 use peat_mesh_core::panics;
 
+use super::cache::CacheSize;
 use super::checked_file::{self, CheckedFile};
 use super::durable::Durable;
 use super::error::OpenError;
 use super::fault::Fault;
-use super::file::{CACHE_SIZE_BYTES, FILE, NEW_FILE, exists, last_seq, load, sync_folder};
+use super::file::{FILE, NEW_FILE, disk_bytes, exists, last_seq, load, sync_folder};
+use super::lock::StoreLock;
 use super::log::{self, Log, Replay};
 use super::migrations::format_2::{self, FORMAT_2};
 use super::migrations::{self, FORMAT, FORMAT_MARKERS, FORMAT_MIN};
 use super::opened::Opened;
 use super::progress::StartupProgress;
+use super::read_ahead::ReadAhead;
 use super::staged_file::StagedFile;
 use super::tables;
 use crate::files::private;
+use crate::process_memory;
 
 /// What to do if the log is missing.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -36,16 +40,21 @@ pub(super) enum IfLogMissing {
     Fail,
 }
 
-/// Opens the store in a folder. Creates the folder and the file if they are missing.
+/// Creates the folder of a store if it is missing, and locks it.
+pub(super) fn claim(folder: &Path) -> Result<StoreLock, OpenError> {
+    private::create_folder(folder).map_err(|source| match source.kind() {
+        ErrorKind::StorageFull | ErrorKind::QuotaExceeded => OpenError::io(folder, source),
+        _ => OpenError::Folder { path: folder.to_owned(), source },
+    })?;
+    StoreLock::take(folder)
+}
+
+/// Opens the store in a [claimed](claim) folder. Creates the file if it is missing.
 pub(super) fn open(
     folder: &Path,
     durable: &Arc<Durable>,
     progress: Option<&StartupProgress>,
 ) -> Result<Opened, OpenError> {
-    private::create_folder(folder).map_err(|source| match source.kind() {
-        ErrorKind::StorageFull | ErrorKind::QuotaExceeded => OpenError::io(folder, source),
-        _ => OpenError::Folder { path: folder.to_owned(), source },
-    })?;
     let path = folder.join(FILE);
     if !exists(&path)? {
         create(folder, &path)?;
@@ -67,7 +76,9 @@ pub(super) fn open_file(
     durable: &Arc<Durable>,
     progress: Option<&StartupProgress>,
 ) -> Result<Opened, OpenError> {
-    tracing::info!(file = %path.display(), "Opening redb database with cache_size={CACHE_SIZE_BYTES} bytes");
+    let (store_bytes, memory_bytes) = (disk_bytes(path), process_memory::allowed_bytes());
+    let cache = CacheSize::new(store_bytes, memory_bytes);
+    tracing::info!(file = %path.display(), "Opening redb database with cache_size={} bytes", cache.bytes);
     let failed = |source| OpenError::io(path, source);
     let sums = checked_file::take(path.parent().unwrap_or(Path::new(""))).filter(|sums| !sums.is_empty());
     // Without checksums, redb has to check every page now.
@@ -79,6 +90,7 @@ pub(super) fn open_file(
     if len == 0 {
         return Err(OpenError::corrupt(path, &"the file is empty (0 bytes)"));
     }
+    let ahead = ReadAhead::new(&file, store_bytes, memory_bytes);
     let backend = FileBackend::new(file).map_err(|error| OpenError::redb(path, error.into()))?;
     #[cfg(test)]
     let backend = super::disk::Tap(backend);
@@ -89,11 +101,11 @@ pub(super) fn open_file(
     }
     // redb may panic on corrupt pages. Its writes are only staged at this point.
     let tried = panics::caught(|| {
-        let database = load(path, staged.clone(), is_unchecked, progress)?;
+        let database = load(path, (staged.clone(), ahead), cache.bytes, is_unchecked, progress)?;
         check(path, &database)?;
         migrations::run(&database).map_err(|error| OpenError::redb(path, error))?;
         let (log, replay) = take_log(path, &database, missing, durable)?;
-        Opened::new(database, (staged.clone(), file), Arc::clone(durable), log, replay)
+        Opened::new((database, cache), (staged.clone(), file), Arc::clone(durable), log, replay)
             .map_err(|fault| OpenError::fault(path, fault))
     });
     if durable.syncs_count() != syncs_count {

@@ -13,6 +13,7 @@ use peat_mesh_core::id::DocId;
 use peat_mesh_core::panics;
 use peat_mesh_core::store::{DocWrite, Removal, check_order};
 
+use super::cache::CacheSize;
 use super::checked_file::CheckedFile;
 use super::commit::{TableWriter, replaces};
 use super::durable::Durable;
@@ -35,6 +36,7 @@ use super::view::{DocumentView, QueryTables, ReadTables, ViewDepth};
 #[derive(Debug)]
 pub(super) struct Opened {
     database: Database,
+    pub(super) cache: CacheSize,
     pub(super) staged: StagedFile,
     durable: Arc<Durable>,
     file: CheckedFile,
@@ -54,7 +56,7 @@ pub(super) struct Opened {
 
 impl Opened {
     pub(super) fn new(
-        database: Database,
+        (database, cache): (Database, CacheSize),
         (staged, file): (StagedFile, CheckedFile),
         durable: Arc<Durable>,
         log: Log,
@@ -68,6 +70,7 @@ impl Opened {
         let was_amended = replay.amendments.is_some();
         let opened = Self {
             database,
+            cache,
             staged,
             durable,
             file,

@@ -8,6 +8,7 @@
 
 mod build_space;
 mod calls;
+mod checkpoint;
 mod copy_space;
 mod expiries;
 mod fingerprints;
@@ -55,6 +56,7 @@ use super::error::OpenError;
 use super::fault::Fault;
 use super::file;
 use super::index;
+use super::lock::StoreLock;
 use super::open;
 use super::opened::Opened;
 use super::progress::StartupProgress;
@@ -72,6 +74,7 @@ use crate::files::guard::FolderGuard;
 pub struct RedbStore {
     path: PathBuf,
     guard: Arc<FolderGuard>,
+    lock: StoreLock,
     id: u64,
     current: Mutex<Current>,
     /// Notified when the last read of a failed database has ended.
@@ -94,6 +97,8 @@ pub struct RedbStore {
     erased_hashes: Mutex<BTreeSet<[u8; 32]>>,
     /// Whether the file was replaced, and its folder is not synced yet.
     is_renamed: AtomicBool,
+    /// Whether the last process has not closed the store, and the writer has not been idle since the start.
+    is_after_crash: AtomicBool,
 }
 
 #[derive(Debug)]
@@ -128,8 +133,10 @@ impl RedbStore {
         guard: Arc<FolderGuard>,
         progress: Option<&StartupProgress>,
     ) -> Result<Self, OpenError> {
+        let lock = open::claim(folder)?;
         // redb changes the file when it opens it.
         let state = checked_file::state_in(folder);
+        let is_after_crash = AtomicBool::new(!folder.join(checked_file::FILE).exists());
         let durable = Durable::new(&guard);
         let opened = open::open(folder, &durable, progress)?;
         // Version 0.4 can have saved fingerprints with rows that an amendment has just removed.
@@ -144,6 +151,7 @@ impl RedbStore {
         let store = Self {
             path,
             guard,
+            lock,
             id,
             current,
             unused,
@@ -161,6 +169,7 @@ impl RedbStore {
             has_erased: Default::default(),
             erased_hashes: Mutex::default(),
             is_renamed,
+            is_after_crash,
         };
         store.remove_copy();
         Ok(store)
@@ -558,6 +567,7 @@ impl Store for RedbStore {
         // A panic of a helper is in the log already.
         helpers.into_iter().for_each(|helper| _ = helper.join());
         self.guard.release();
+        self.lock.release();
     }
 
     fn shrink(&self) -> Option<Duration> {
@@ -573,14 +583,7 @@ impl Store for RedbStore {
     }
 
     fn checkpoint(&self) -> Result<(), StoreError> {
-        self.with_log(&|| "make a checkpoint".to_owned(), |opened| {
-            let mut log = opened.log();
-            if log.wants_checkpoint() && !self.guard.is_lost() {
-                opened.make_durable(&mut log)
-            } else {
-                Ok(())
-            }
-        })
+        self.checkpoint_if_due()
     }
 }
 

@@ -10,7 +10,7 @@ use super::CollectionSpace;
 use super::volume::Volume;
 use crate::blobs::BlobFootprint;
 use crate::capacity::SpaceResource;
-use crate::node::process_memory::MemoryUse;
+use crate::process_memory::MemoryUse;
 use crate::store::StoreFootprint;
 
 /// About the memory of a document that a leaf has written, with the gaps that a growing node leaves, in bytes.

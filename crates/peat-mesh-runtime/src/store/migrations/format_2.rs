@@ -29,10 +29,10 @@ use crate::store::StartupProgress;
 use crate::store::commit::TableWriter;
 use crate::store::error::OpenError;
 use crate::store::fault::Fault;
-use crate::store::file;
 use crate::store::staged_file::StagedFile;
 use crate::store::tables::{self, CHANGES, CHUNKS, COLLECTIONS, DOCUMENTS, JSON, META};
 use crate::store::tally::Tally;
+use crate::store::{cache, file};
 
 /// The format that this module reads.
 pub(in crate::store) const FORMAT_2: u32 = 2;
@@ -82,8 +82,9 @@ fn open_old(path: &Path, progress: Option<&StartupProgress>) -> Result<Option<Da
     let opened = file.try_clone().map_err(failed)?;
     let backend = FileBackend::new(file).map_err(|error| OpenError::redb(path, error.into()))?;
     // The caller has just opened the file, and checked all pages.
-    let database =
-        panics::caught(|| file::load(path, StagedFile::over(backend, Arc::default()), false, progress));
+    let database = panics::caught(|| {
+        file::load(path, (StagedFile::over(backend, Arc::default()), None), cache::BYTES_MIN, false, progress)
+    });
     let database =
         database.map_err(|panic| OpenError::corrupt(path, &format!("redb panicked: {panic}")))??;
     let is_replaced = !is_at(&opened, path).map_err(failed)?;
@@ -148,7 +149,7 @@ fn open_copy(path: &Path, source: &[u8]) -> Result<Database, Fault> {
 fn open_database(path: &Path) -> Result<Database, Error> {
     let file = private::create_file().truncate(false).open(path)?;
     let mut builder = Builder::new();
-    builder.set_cache_size(file::CACHE_SIZE_BYTES).set_check_integrity_on_open(true);
+    builder.set_cache_size(cache::BYTES_MIN).set_check_integrity_on_open(true);
     Ok(builder.create_with_backend(FileBackend::new(file)?)?)
 }
 

@@ -125,6 +125,19 @@ fn an_open_store_cannot_be_opened_again() {
 }
 
 #[test]
+fn second_node_stays_out_while_the_first_one_reopens_its_database() {
+    let folder = tempfile::tempdir().unwrap();
+    let store = RedbStore::open(folder.path()).unwrap();
+    store.commit(&many(1..10)).unwrap();
+    crate::store::redb::tests::drop_database(&store);
+    let error = RedbStore::open(folder.path()).unwrap_err();
+    assert!(matches!(error, OpenError::InUse { .. }), "{error:?}");
+    store.commit(&many(10..20)).unwrap();
+    store.close();
+    assert_eq!(RedbStore::open(folder.path()).unwrap().last_seq().unwrap(), 19);
+}
+
+#[test]
 fn a_lock_of_another_program_is_respected() {
     let folder = closed_store();
     let lock = fs::File::open(file(&folder)).unwrap();

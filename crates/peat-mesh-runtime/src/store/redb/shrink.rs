@@ -51,6 +51,11 @@ pub(super) struct Shrinking {
 }
 
 impl Shrinking {
+    /// Returns whether a copy, a compaction or a thread in the background depends on the open database.
+    pub(super) fn is_busy(&self) -> bool {
+        self.copy.is_some() || self.is_compacting || self.helpers.iter().any(|helper| !helper.is_finished())
+    }
+
     pub(super) fn in_background(&mut self, work: impl FnOnce() + Send + 'static) {
         self.helpers.retain(|helper| !helper.is_finished());
         // Without a thread, the values of the work are dropped here.

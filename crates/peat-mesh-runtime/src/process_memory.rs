@@ -7,22 +7,21 @@ const GROUPS_ROOT: &str = "/sys/fs/cgroup";
 
 /// The memory of this process, and what limits it.
 #[derive(Debug)]
-pub(super) struct MemoryUse {
+pub(crate) struct MemoryUse {
     /// The memory that the system cannot take back without swap space.
-    pub(super) bytes: u64,
+    pub(crate) bytes: u64,
     /// The memory that the machine can still give to any process.
-    pub(super) available_bytes: Option<u64>,
+    pub(crate) available_bytes: Option<u64>,
     /// Limits that this process can share with others, each with the memory that they all use.
-    pub(super) shared: Vec<(u64, u64)>,
+    pub(crate) shared: Vec<(u64, u64)>,
 }
 
 impl MemoryUse {
     /// Blocks.
-    pub(super) fn read() -> Option<Self> {
+    pub(crate) fn read() -> Option<Self> {
         let bytes = listed_bytes("/proc/self/status", "RssAnon:")?;
         let available_bytes = listed_bytes("/proc/meminfo", "MemAvailable:");
-        let groups =
-            groups(Path::new(GROUPS_ROOT), &fs::read_to_string("/proc/self/cgroup").unwrap_or_default());
+        let groups = own_groups();
         let mut shared = Vec::from_iter(groups.iter().filter_map(ControlGroup::limit_and_use));
         // `ProcSubset=pid` in a systemd unit hides /proc/meminfo. The outermost group knows what all processes use.
         if available_bytes.is_none()
@@ -35,7 +34,7 @@ impl MemoryUse {
     }
 
     /// Returns the most memory that the node can have, if it has `own_bytes` now.
-    pub(super) fn bytes_max(&self, own_bytes: u64) -> Option<u64> {
+    pub(crate) fn bytes_max(&self, own_bytes: u64) -> Option<u64> {
         let of_groups =
             self.shared.iter().map(|(limit, used)| limit.saturating_sub(used.saturating_sub(own_bytes)));
         of_groups.chain(self.available_bytes.map(|left| own_bytes + left)).min().map(|max| max.max(1))
@@ -61,8 +60,17 @@ fn machine_bytes() -> Option<u64> {
 
 /// Returns the limit at which a container or a systemd unit kills the process.
 pub(crate) fn limit_bytes() -> Option<u64> {
-    let groups = groups(Path::new(GROUPS_ROOT), &fs::read_to_string("/proc/self/cgroup").ok()?);
-    groups.iter().filter_map(ControlGroup::hard_limit_bytes).min()
+    own_groups().iter().filter_map(ControlGroup::hard_limit_bytes).min()
+}
+
+/// Returns the memory of the machine, or a lower limit at which the process is killed or slowed down.
+pub(crate) fn allowed_bytes() -> Option<u64> {
+    let limits = own_groups().into_iter().filter_map(|group| Some(group.limit_and_use()?.0));
+    limits.chain(machine_bytes()).min()
+}
+
+fn own_groups() -> Vec<ControlGroup> {
+    groups(Path::new(GROUPS_ROOT), &fs::read_to_string("/proc/self/cgroup").unwrap_or_default())
 }
 
 /// A control group for memory that contains this process.
