@@ -47,9 +47,12 @@ class AllVans(Fleet):
             self.catch_up(steps.stop)
         self.sync()
         self.note("disk for a reading, B", self.hub.disk_bytes() / size)
+        before = self.hub.written_bytes()
         # Otherwise, the hub compacts by itself while its writes are measured.
         self.hub.command("compact")
+        written = self.hub.written_bytes() - before
         self.note("the same after a compaction, B", self.hub.disk_bytes() / size)
+        self.note("written by that compaction, for each stored reading, B", written / size)
         self.note("peak of memory while the readings arrive, MB", self.hub.peak_bytes / 1e6)
 
     def catch_up(self, steps_count: int) -> None:

@@ -72,10 +72,14 @@ class Machine(Node):
         super().__init__(program, variables, 0)
 
     def start(self) -> None:
+        is_hub, command = "PEAT_SITE" in self.variables, [str(self.program)]
+        if is_hub and (group := os.environ.get("HUB_CGROUP")):
+            # The node reads its memory limit at the start, so it must be in the group before that.
+            command = ["/bin/sh", "-c", 'echo $$ >"$0/cgroup.procs" && exec "$1"', group, *command]
         with self.log.open("ab") as log:
-            self.process = subprocess.Popen([self.program], env=self.variables, stdout=log, stderr=log)
+            self.process = subprocess.Popen(command, env=self.variables, stdout=log, stderr=log)
         self.pid, self.peak_bytes = self.process.pid, 0
-        if "PEAT_SITE" in self.variables:
+        if is_hub:
             threading.Thread(target=self.follow_peak, args=[self.process], daemon=True).start()
         until("a start", self.has_started)
 
@@ -170,6 +174,7 @@ class Fleet:
             if how == signal.SIGTERM:
                 self.note("peak of memory in a stop, % of that before", 100 * self.hub.peak_bytes / before)
             self.hub.start()
+            self.note(f"start after a {what}: CPU until it serves requests, ms", self.hub.cpu_seconds() * 1000)
             self.hub.rest()
             self.note(f"start after a {what}: CPU, ms", self.hub.cpu_seconds() * 1000)
             self.note(f"start after a {what}: peak of memory, MB", self.hub.peak_bytes / 1e6)
