@@ -67,6 +67,9 @@ class AllVans(Fleet):
             self.vans[van].write([put_reading(van, self.steps_count + step)])
         written = self.hub.written_bytes() - before
         self.steps_count += LIVE_STEPS_COUNT
+        # The hub's count is not enough, because a reading that is about to expire can hide one that is on its way.
+        for machine in self.vans:
+            until("the sync of a van", machine.is_in_sync)
         self.sync()
         return written / (LIVE_STEPS_COUNT * VANS_COUNT) / 1000
 

@@ -125,14 +125,13 @@ class Machine(Node):
             # A node that started empty serves no documents until it has caught up.
             return 0
 
+    def is_in_sync(self) -> bool:
+        answer = self.call("GET", "/sync")
+        return bool(answer["connected"] and answer["in_sync"])
+
     def sync(self) -> int:
         """Waits until a van is in sync. Returns the UDP payload of its connection."""
-
-        def is_in_sync() -> bool:
-            answer = self.call("GET", "/sync")
-            return bool(answer["connected"] and answer["in_sync"])
-
-        until("the sync of a van", is_in_sync)
+        until("the sync of a van", self.is_in_sync)
         time.sleep(COUNTERS_SECS)
         [hub] = self.call("GET", "/peers")["peers"]
         return int(hub["udp_bytes_sent"] + hub["udp_bytes_received"])
