@@ -140,3 +140,17 @@ fn static_peer_has_its_last_sync_after_a_restart_and_does_not_count_once_it_is_r
     truck.stop();
     assert_eq!(verdict(&alone.serve()), (200, vec![]));
 }
+
+#[test]
+fn stop_right_after_the_first_sync_keeps_its_time() {
+    let folder = tempfile::tempdir().unwrap();
+    let setup = depot(folder.path());
+    let depot = setup.serve();
+    let truck = Setup::node("truck", &folder.path().join("truck")).peers(&[depot.entry()]).start();
+    depot.connected_to("truck");
+    until_in_sync(&depot);
+    depot.stop();
+    drop(truck);
+    let sync = setup.serve().get("/api/v1/sync").1;
+    assert!(sync["absent_peers"][0]["last_sync"].is_string(), "{sync}");
+}

@@ -222,6 +222,8 @@ impl Driver {
         };
         let now_ms = self.now_ms();
         self.fleet.look(now_ms, &mut self.engine);
+        // The node saves its peers from these views when it stops, and the last ones can be older than the last sync.
+        self.publish_peers(self.engine.peers());
         let Self {
             discovery, network, engine, database, evictions, members, fleet, receipts, parting, ..
         } = self;
@@ -528,15 +530,19 @@ impl Driver {
                 }
                 changed
             });
-            self.peers.send_if_modified(|old| {
-                let changed = **old != views;
-                if changed {
-                    *old = Arc::new(views);
-                }
-                changed
-            });
+            self.publish_peers(views);
             self.renew_topology(state);
         }
+    }
+
+    fn publish_peers(&self, views: Vec<PeerView>) {
+        self.peers.send_if_modified(|old| {
+            let changed = **old != views;
+            if changed {
+                *old = Arc::new(views);
+            }
+            changed
+        });
     }
 }
 
