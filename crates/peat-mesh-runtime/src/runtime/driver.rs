@@ -223,7 +223,7 @@ impl Driver {
         let now_ms = self.now_ms();
         self.fleet.look(now_ms, &mut self.engine);
         // The node saves its peers from these views when it stops, and the last ones can be older than the last sync.
-        self.publish_peers(self.engine.peers());
+        publish_if_changed(&self.peers, self.engine.peers());
         let Self {
             discovery, network, engine, database, evictions, members, fleet, receipts, parting, ..
         } = self;
@@ -522,28 +522,22 @@ impl Driver {
             self.renew_readiness(state, now_ms);
             self.probes.set_evictions(&self.engine);
             self.confirmation.send_replace(self.engine.hub_confirmation().cloned());
-            let faults = self.engine.faults();
-            self.faults.send_if_modified(|old| {
-                let changed = **old != faults;
-                if changed {
-                    *old = Arc::new(faults);
-                }
-                changed
-            });
-            self.publish_peers(views);
+            publish_if_changed(&self.faults, self.engine.faults());
+            publish_if_changed(&self.peers, views);
             self.renew_topology(state);
         }
     }
+}
 
-    fn publish_peers(&self, views: Vec<PeerView>) {
-        self.peers.send_if_modified(|old| {
-            let changed = **old != views;
-            if changed {
-                *old = Arc::new(views);
-            }
-            changed
-        });
-    }
+/// Stores `new` in a channel and wakes its readers, unless the channel already has that value.
+fn publish_if_changed<T: PartialEq>(channel: &watch::Sender<Arc<T>>, new: T) {
+    channel.send_if_modified(|old| {
+        let changed = **old != new;
+        if changed {
+            *old = Arc::new(new);
+        }
+        changed
+    });
 }
 
 /// Returns which variables to set when two processes have the same name.
