@@ -4,9 +4,11 @@
 #
 # docs/reference/deployment.md describes how to build behind an air gap. Works with BuildKit and with the older builder.
 
-# Pinned by digest, so that every build uses the same base images. `docker buildx imagetools inspect debian:bookworm-slim`
+# This tag follows the patch releases of Rust 1.100. For a repeatable build, add the digest that
+# `docker buildx imagetools inspect rust:1.100-bookworm` prints.
+ARG BUILDER_IMAGE=rust:1.100-bookworm
+# Pinned by digest, so that every build ships the same base image. `docker buildx imagetools inspect debian:bookworm-slim`
 # prints the current digest.
-ARG BUILDER_IMAGE=rust:1.93-bookworm@sha256:7c4ae649a84014c467d79319bbf17ce2632ae8b8be123ac2fb2ea5be46823f31
 ARG RUNTIME_IMAGE=debian:bookworm-slim@sha256:734a72b3d6142a71993b4bc580ca01d8ca687f77a2c422d96a961d3376b179bc
 
 # Installs the packages that a node needs. On its own, this is a runtime image for an air gap.

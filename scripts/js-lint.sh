@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Lints all JavaScript and TypeScript but the files in .config/unlinted-js. Needs Node.js 20.19.
+# Lints all JavaScript and TypeScript but the files in .config/unlinted-js. Needs Node.js 26.
 # Also checks the types of create-peat-mesh, and those of the console with the same exceptions. The build of the package checks its own.
 set -euo pipefail
 cd "$(dirname "$0")/.."

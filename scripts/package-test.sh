@@ -2,7 +2,7 @@
 # Installs the packages of scripts/package.sh in temporary folders, runs the demo from the wheel and from the npm package, and syncs
 # documents between an x86-64 and an ARM64 node. With the argument amd64 or arm64, tests only these packages.
 # The clients must start a node from these packages, and create-peat-mesh must find them.
-# Needs curl, Python 3.10 with venv, Node.js 20.19, and QEMU for the other architecture (Debian: qemu-user).
+# Needs curl, Python 3.10 with venv, Node.js 26, and QEMU for the other architecture (Debian: qemu-user).
 # A program that claims to start with the oldest glibc runs with that one, which micromamba installs below target/.
 set -euo pipefail
 repository=$(realpath "$(dirname "$0")/..")

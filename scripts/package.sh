@@ -9,7 +9,7 @@
 #
 # What it compiles starts with glibc 2.28. The packages of a given program ask for the glibc that this program needs.
 # Needs Linux, dpkg-deb, binutils, rustup, a C compiler and Python 3 with venv. PROFILE selects another profile of Cargo than `image`.
-# The npm client and create-peat-mesh need Node.js 20.19 with npm. Both clients download their build tools.
+# The npm client and create-peat-mesh need Node.js 26 with npm. Both clients download their build tools.
 # DEBFULLNAME and DEBEMAIL name the maintainer of the Debian package.
 set -euo pipefail
 root=$(realpath "$(dirname "$0")/..")
@@ -220,7 +220,7 @@ make_npm_clients() {
     local folder
     rm -f "$packages"/{,create-}peat-mesh-[0-9]*.tgz
     if ! in_suite has_node_js; then
-        skip "the npm client and create-peat-mesh, because there is no Node.js 20 with npm"
+        skip "the npm client and create-peat-mesh, because there is no Node.js 26 with npm"
     elif ! npm_config_include=dev in_suite install_node_modules clients/js; then
         skip "the npm client and create-peat-mesh, because npm could not install the client's build tools"
     else

@@ -4,7 +4,7 @@
     scripts/released-clients-test.py                   # all
     scripts/released-clients-test.py 0.3 new-package   # only the test files whose label has all these words
 
-tests/released/clients.txt lists the tests that may fail. Needs the history of this repository, Node.js 20.19,
+tests/released/clients.txt lists the tests that may fail. Needs the history of this repository, Node.js 26,
 Python 3.10 with venv, Chromium and certutil. PROGRAMS=target/debug uses `peat-mesh-node` and `sim` of this folder
 instead of compiling them. JOBS is the number of test files that run at once.
 """

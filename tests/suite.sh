@@ -26,7 +26,7 @@ install_venv() { # <folder> <package…>
     echo "${*:2}" >"$1/packages"
 }
 
-has_node_js() { command -v npm >/dev/null && [ "$(node -p 'parseInt(process.versions.node)')" -ge 20 ]; }
+has_node_js() { command -v npm >/dev/null && [ "$(node -p 'parseInt(process.versions.node)')" -ge 26 ]; }
 
 install_node_modules() { # <folder>
     [ "$1/node_modules/.package-lock.json" -nt "$1/package-lock.json" ] || (cd "$1" && npm ci --no-audit --no-fund --loglevel=error)

@@ -30,7 +30,7 @@ jobs:
     # The scripts install their tools only as root on Debian.
     container:
       # A fixed version, because a new lint would fail the build.
-      image: rust:1.95-bookworm
+      image: rust:1.100-bookworm
       # Tests create network namespaces and mount small disks. Init reaps the processes that they orphan.
       options: --privileged --init --shm-size 1g
       volumes:
@@ -52,7 +52,7 @@ jobs:
       # The Node.js of Debian 12 is too old for the npm package.
       - uses: actions/setup-node@v5
         with:
-          node-version: 20
+          node-version: 26
       # `scripts/site.sh` installs its tools from conda-forge.
       - uses: mamba-org/setup-micromamba@v2
         with:

@@ -47,7 +47,7 @@ jobs:
           - { architecture: arm64, runner: ubuntu-24.04-arm }
     runs-on: ${{ matrix.runner }}
     timeout-minutes: 120
-    container: rust:1.95-bookworm
+    container: rust:1.100-bookworm
     steps:
       - uses: actions/checkout@v5
         with:
@@ -61,7 +61,7 @@ jobs:
           path: target/packages/peat?mesh?node*
           if-no-files-found: error
 
-  # Debian 10 has glibc 2.28, and this image of it has npm.
+  # Debian 10 has glibc 2.28, and this image of it has npm. Its Node.js 20 only installs the node's package, not the client.
   oldest-glibc:
     needs: programs
     strategy:
@@ -118,7 +118,7 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-node@v5
         with:
-          node-version: 20
+          node-version: 26
       - run: scripts/package.sh clients
       - uses: actions/upload-artifact@v4
         with:

@@ -3,7 +3,7 @@
 # the digest that the Dockerfile pins. It has the name without the digest, and the build gets this name as an argument:
 #
 #   tests/container/base-images.sh
-#   docker build --build-arg BUILDER_IMAGE=rust:1.93-bookworm --build-arg RUNTIME_IMAGE=debian:bookworm-slim …
+#   docker build --build-arg BUILDER_IMAGE=rust:1.100-bookworm --build-arg RUNTIME_IMAGE=debian:bookworm-slim …
 #
 # Images that the engine already has are not changed.
 #

@@ -246,11 +246,10 @@ fn compose_file_starts_three_nodes_that_sync() {
 
 #[test]
 fn dockerfile_defaults_match_the_workspace() {
-    for base in ["BUILDER_IMAGE", "RUNTIME_IMAGE"].map(argument) {
-        let digest = base.split_once("@sha256:").map(|(_, digest)| digest.len());
-        assert_eq!(digest, Some(64), "{base} is not pinned by digest");
-    }
-    // rust:1.93-bookworm@sha256:…
+    let runtime = argument("RUNTIME_IMAGE");
+    let digest = runtime.split_once("@sha256:").map(|(_, digest)| digest.len());
+    assert_eq!(digest, Some(64), "{runtime} is not pinned by digest");
+    // The builder is pinned only by its tag, such as rust:1.100-bookworm.
     let builder = argument("BUILDER_IMAGE");
     let version = builder.split([':', '-']).nth(1).unwrap();
     let minor = |version: &str| version.split('.').nth(1).unwrap().parse::<u32>().unwrap();

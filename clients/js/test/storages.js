@@ -54,8 +54,6 @@ let installing;
 export function installBrowserGlobals() {
   return (installing ??= (async () => {
     await import('fake-indexeddb/auto');
-    globalThis.WebSocket ??= (await import('ws')).default;
-    globalThis.navigator ??= {};
     // The library never forgets a transaction and scans them all to start the next one, which makes long tests quadratic.
     const { transaction } = IDBDatabase.prototype;
     IDBDatabase.prototype.transaction = function (...parameters) {

@@ -19,9 +19,8 @@ const LAST_OUTPUT_MAX: Duration = Duration::from_secs(2);
 
 /// Returns the program `peat-mesh-node` that Cargo has built for this test.
 pub fn program() -> PathBuf {
-    // Cargo sets this variable for a running test since 1.94. A test program is in `deps`, beside the node.
-    let beside = || std::env::current_exe().unwrap().ancestors().nth(2).unwrap().join("peat-mesh-node");
-    std::env::var_os("CARGO_BIN_EXE_peat-mesh-node").map_or_else(beside, PathBuf::from)
+    let path = std::env::var_os("CARGO_BIN_EXE_peat-mesh-node");
+    path.expect("CARGO_BIN_EXE_peat-mesh-node is not set; run this test with Cargo or nextest").into()
 }
 
 /// Returns the program that was released from this commit; `None` if the test must be skipped.
