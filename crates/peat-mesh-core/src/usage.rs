@@ -82,12 +82,12 @@ impl UsageReport {
     #[must_use]
     pub fn at(&self, now_ms: u64) -> DataUsage {
         let (today, days) = (day_of(now_ms), month_of(self.day));
-        let month = Some(self.month).filter(|_| i64::from(today) < days.end);
+        let month = (i64::from(today) < days.end).then_some(self.month);
         let days_left = (days.end - i64::from(self.day) - 1).unsigned_abs();
         let forecast_bytes = month.zip(self.daily_bytes).map(|(month, daily_bytes)| {
             let rest_of_today = daily_bytes.saturating_sub(self.today.total());
             month.total().saturating_add(rest_of_today).saturating_add(daily_bytes.saturating_mul(days_left))
         });
-        DataUsage { today: Some(self.today).filter(|_| today <= self.day), month, forecast_bytes }
+        DataUsage { today: (today <= self.day).then_some(self.today), month, forecast_bytes }
     }
 }

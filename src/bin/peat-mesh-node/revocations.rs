@@ -15,7 +15,7 @@ const CHECK_EVERY: Duration = Duration::from_secs(2);
 
 /// Reads the file whenever it changes. A file that is not valid changes nothing.
 pub(crate) async fn follow(node: &Node, file: Option<PathBuf>) -> Infallible {
-    let Some(file) = file else { return std::future::pending().await };
+    let Some(file) = file else { std::future::pending().await };
     // The file can have changed since the start has read it, so the first round reads it, too.
     let mut last: Option<Option<(SystemTime, u64)>> = None;
     loop {

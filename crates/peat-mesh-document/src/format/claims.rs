@@ -146,8 +146,8 @@ pub(crate) fn heads(chunk: Chunk<'_>) -> Option<Vec<ChangeHash>> {
         body.actors()?;
         body.hashes()
     };
-    let hashes = read().ok()?.chunks_exact(HASH_BYTES as usize);
-    hashes.map(|hash| Some(ChangeHash(hash.try_into().ok()?))).collect()
+    let (hashes, _) = read().ok()?.as_chunks();
+    Some(hashes.iter().copied().map(ChangeHash).collect())
 }
 
 struct ChunkClaims<'a> {

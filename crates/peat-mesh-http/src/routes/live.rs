@@ -451,7 +451,7 @@ fn live_text(
         head = head.with_version(document);
     }
     if let Some((name, number)) = query {
-        let number = Some(number).filter(|_| is_change(event));
+        let number = is_change(event).then_some(number);
         head = head.with_query(name, number, cursor(event));
     }
     head.text(document.filter(|_| has_document).map(|document| document.json.as_str()))

@@ -228,7 +228,7 @@ mod tests {
         }
 
         fn are_more_expected(&self, _: &BTreeSet<EndpointId>) -> bool {
-            self.0.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |left| left.checked_sub(1)).is_ok()
+            self.0.try_update(Ordering::Relaxed, Ordering::Relaxed, |left| left.checked_sub(1)).is_ok()
         }
 
         fn open(&self, _: EndpointId, _: &'static [u8]) -> BoxFuture<'_, Result<Connection, String>> {

@@ -257,7 +257,7 @@ impl<T> List<T> {
             in_time(&node, read).await.map_err(|error| hide(is_restricted, error))?;
         node.check_rule_since(&settings, &collection)?;
         let documents = found.documents.into_iter().map(convert).collect::<Result<_, _>>()?;
-        let explanation = Some(found.explanation).filter(|_| !is_restricted);
+        let explanation = (!is_restricted).then_some(found.explanation);
         Ok(Page { documents, next: found.next, total, notes, count, explanation })
     }
 }
@@ -360,7 +360,7 @@ impl Aggregate {
             read.map_err(|error| hide(is_restricted, error))?;
         self.node.check_rule_since(&settings, &self.collection)?;
         groups.truncate(self.limit);
-        Ok(Aggregated { groups, explanation: Some(explanation).filter(|_| !is_restricted), notes })
+        Ok(Aggregated { groups, explanation: (!is_restricted).then_some(explanation), notes })
     }
 }
 

@@ -40,7 +40,7 @@ pub(crate) fn is_awaited(settings: &ApplyFile) -> bool {
 
 /// Applies the file, and each change of it.
 pub(crate) async fn watch(node: &Node, settings: Option<ApplyFile>) -> Infallible {
-    let Some(settings) = settings else { return std::future::pending().await };
+    let Some(settings) = settings else { std::future::pending().await };
     let mut applier = FileApplier {
         node,
         settings: &settings,
