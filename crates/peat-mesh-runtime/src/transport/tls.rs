@@ -18,9 +18,16 @@ pub fn use_one_provider() {
 ///
 /// P-384 takes many times the CPU, and rustls chooses it whenever both sides have it, in any order. So it is left out, unless the endpoint
 /// also dials HTTPS: iroh has one provider for both, and some web servers accept no other curve.
+///
+/// X25519MLKEM768 is always left out. Its key adds more than 1 kB in each direction, so the dialer's greeting no longer fits into
+/// the first packet, in which an acceptor of any version looks for the offered protocols.
 pub(super) fn for_endpoint(dials_https: bool) -> Arc<CryptoProvider> {
     let mut provider = Arc::unwrap_or_clone(default_provider());
-    provider.kx_groups.retain(|group| dials_https || group.name() != NamedGroup::secp384r1);
+    provider.kx_groups.retain(|group| match group.name() {
+        NamedGroup::X25519 | NamedGroup::secp256r1 => true,
+        NamedGroup::secp384r1 => dials_https,
+        _ => false,
+    });
     Arc::new(provider)
 }
 
@@ -90,6 +97,12 @@ mod tests {
         assert_eq!(negotiate(for_endpoint(false), for_endpoint(false)), (NamedGroup::X25519, 1));
         assert_eq!(negotiate(for_endpoint(false), default_provider()), (NamedGroup::X25519, 1));
         assert_eq!(negotiate(default_provider(), for_endpoint(false)).0, NamedGroup::X25519);
+    }
+
+    #[test]
+    fn endpoint_that_dials_https_offers_only_the_key_exchanges_of_released_nodes() {
+        let names: Vec<_> = for_endpoint(true).kx_groups.iter().map(|group| group.name()).collect();
+        assert_eq!(names, [NamedGroup::secp384r1, NamedGroup::X25519, NamedGroup::secp256r1]);
     }
 
     #[test]
