@@ -8,6 +8,7 @@
 //! The fields of `iroh-gossip`'s messages are private. So received bytes are checked in a copy of their layout
 //! first, and then converted.
 
+use std::convert::Infallible;
 use std::net::SocketAddr;
 
 use bytes::Bytes;
@@ -54,7 +55,7 @@ pub(crate) fn hint_of(id: &UpdateId) -> Hint {
 pub enum GossipError {
     /// The bytes do not have the layout of a message.
     #[error("invalid gossip message: {0}")]
-    Layout(postcard::Error),
+    Layout(postcard::DeserializerError<postcard::UnexpectedEnd, Infallible>),
     /// The message exceeds a limit.
     #[error("a gossip message has {count} {what}, at most {max} are allowed")]
     TooMuch {
@@ -177,11 +178,11 @@ impl GossipMessage {
     }
 
     pub(crate) fn encode(&self) -> Bytes {
-        postcard::to_allocvec(self).expect("plain data can be encoded in memory").into()
+        postcard::to_vec(self).expect("plain data can be encoded in memory").into()
     }
 
     pub(crate) fn from_proto(message: &proto::Message<GossipId>) -> Self {
-        let bytes = postcard::to_allocvec(message).expect("plain data can be encoded in memory");
+        let bytes = postcard::to_vec(message).expect("plain data can be encoded in memory");
         let full: Full =
             postcard::from_bytes(&bytes).expect("the layout is that of iroh-gossip, see the tests");
         match full.message {
@@ -207,8 +208,8 @@ impl GossipMessage {
             Self::Graft { id, hops } => FullMessage::Gossip(FullGossip::Graft { id, hops }),
             Self::Announce(ids) => FullMessage::Gossip(FullGossip::Announce(ids)),
         };
-        let bytes = postcard::to_allocvec(&Full { topic: TOPIC, message })
-            .expect("plain data can be encoded in memory");
+        let bytes =
+            postcard::to_vec(&Full { topic: TOPIC, message }).expect("plain data can be encoded in memory");
         Some(postcard::from_bytes(&bytes).expect("the layout is that of iroh-gossip, see the tests"))
     }
 
@@ -297,7 +298,7 @@ pub(crate) fn update_id(content: &[u8]) -> UpdateId {
 
 fn encode_addresses(addresses: &[SocketAddr]) -> Bytes {
     let addresses = &addresses[..addresses.len().min(limits::ADDRESSES_PER_NODE_MAX)];
-    postcard::to_allocvec(addresses).expect("plain data can be encoded in memory").into()
+    postcard::to_vec(addresses).expect("plain data can be encoded in memory").into()
 }
 
 /// Decodes the addresses that came with a node's id. Returns none if they are malformed.

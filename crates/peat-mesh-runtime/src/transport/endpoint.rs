@@ -182,6 +182,9 @@ impl Reception {
         let expects_far = offer.has_far_hint && offer.has_distance || offer.has_slow_hint;
         let is_far = expects_far && self.far_failures.1 < FAR_FAILURES_COUNT_MAX;
         // Parts of a blob that take turns end together. The link is then idle until the next requests arrive.
+        // iroh 1.7 says that this setting has no effect, but passes it on to noq, which still obeys it. Its successor,
+        // `SendStream::set_incremental`, needs the dialer's hint wherever we open or accept a stream.
+        #[expect(deprecated)]
         let transport = transport(1, shaper).send_fairness(!offer.has_far_hint);
         let transport =
             if is_far { far(transport) } else { transport.initial_rtt(Duration::from_millis(DIALER_RTT_MS)) };
