@@ -207,6 +207,31 @@ async fn silent_client(rig: &Rig) -> Client {
 }
 
 #[tokio::test]
+async fn handshake_is_accepted_only_with_all_its_headers() {
+    let rig = Rig::new();
+    let (address, _server) = start(&rig, LONG).await;
+    for (from, to, status) in [
+        // Firefox lists two options.
+        ("connection: upgrade", "connection: keep-alive, Upgrade", 101),
+        ("upgrade: websocket", "upgrade: WebSocket", 101),
+        ("dGhlIHNhbXBsZSBub25jZQ==", "short", 101),
+        ("connection: upgrade", "connection: keep-alive", 426),
+        ("upgrade: websocket", "upgrade: h2c", 426),
+        ("version: 13", "version: 8", 426),
+        ("sec-websocket-key", "other", 426),
+        ("GET", "HEAD", 426),
+        ("HTTP/1.1", "HTTP/1.0", 426),
+    ] {
+        let request = format!("GET /api/v1/ws HTTP/1.1\r\nhost: localhost\r\n{UPGRADE}\r\n");
+        let mut client = Client::connect(address).await;
+        client.send(&request.replace(from, to)).await;
+        let head = client.read_to("\r\n\r\n").await;
+        assert_eq!(head.split(' ').nth(1), Some(&*status.to_string()), "{to}: {head}");
+    }
+    rig.stopping.cancel();
+}
+
+#[tokio::test]
 async fn client_that_does_not_read_is_disconnected_early() {
     let rig = Rig::new();
     let _client = silent_client(&rig).await;

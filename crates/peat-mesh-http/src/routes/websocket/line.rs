@@ -4,9 +4,8 @@ use std::time::Duration;
 
 use axum::body::Bytes;
 use axum::extract::FromRequestParts;
-use axum::extract::ws::WebSocketUpgrade;
 use axum::http::request::Parts;
-use axum::http::{StatusCode, header};
+use axum::http::{HeaderValue, Method, StatusCode, Version, header};
 use axum::response::{IntoResponse, Response};
 use futures_util::{SinkExt, StreamExt};
 use hyper::upgrade::{OnUpgrade, Upgraded};
@@ -85,15 +84,33 @@ pub(crate) struct SocketRequest {
 impl<S: Send + Sync> FromRequestParts<S> for SocketRequest {
     type Rejection = ApiError;
 
-    async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, ApiError> {
-        let upgrade = parts.extensions.get::<OnUpgrade>().cloned();
-        let checked = WebSocketUpgrade::from_request_parts(parts, state).await;
-        drop(checked.map_err(|rejection| ApiError::NotAWebSocket(rejection.body_text()))?);
+    /// Checks the opening handshake (RFC 6455, section 4.2.1). The check of tungstenite is stricter about the key, so it
+    /// would reject clients that released nodes accept.
+    async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, ApiError> {
+        let rejected = |reason: &str| ApiError::NotAWebSocket(reason.to_owned());
+        let lowercase = |name| {
+            let value = parts.headers.get(name).map(HeaderValue::as_bytes).unwrap_or_default();
+            String::from_utf8_lossy(value).to_ascii_lowercase()
+        };
+        if parts.version > Version::HTTP_11 {
+            return Err(rejected("the request must use HTTP/1.1"));
+        }
+        if parts.method != Method::GET {
+            return Err(rejected("Request method must be `GET`"));
+        }
+        if !lowercase(header::CONNECTION).contains("upgrade") {
+            return Err(rejected("Connection header did not include 'upgrade'"));
+        }
+        if lowercase(header::UPGRADE) != "websocket" {
+            return Err(rejected("`Upgrade` header did not include 'websocket'"));
+        }
         let key = parts.headers.get(header::SEC_WEBSOCKET_KEY);
-        let request = upgrade
-            .zip(key)
-            .map(|(upgrade, key)| Self { upgrade, accept: derive_accept_key(key.as_bytes()) });
-        request.ok_or_else(|| ApiError::NotAWebSocket("the request must use HTTP/1.1".to_owned()))
+        let key = key.ok_or_else(|| rejected("`Sec-WebSocket-Key` header missing"))?;
+        if lowercase(header::SEC_WEBSOCKET_VERSION) != "13" {
+            return Err(rejected("`Sec-WebSocket-Version` header did not include '13'"));
+        }
+        let upgrade = parts.extensions.remove().ok_or_else(|| rejected("the request must use HTTP/1.1"))?;
+        Ok(Self { upgrade, accept: derive_accept_key(key.as_bytes()) })
     }
 }
 
