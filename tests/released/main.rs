@@ -22,6 +22,7 @@ mod groups;
 mod keys;
 mod latest;
 mod leaves;
+mod locks;
 mod markers;
 mod merges;
 mod migration;

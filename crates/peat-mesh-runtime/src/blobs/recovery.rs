@@ -11,9 +11,9 @@ use std::fs::{self, File};
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use ::redb::Error;
 use peat_mesh_core::index::blob_refs;
 use peat_mesh_core::store::{IndexRange, IndexRow, Store};
+use redb4::Error;
 use tracing::{info, warn};
 
 use super::api::BlobHash;

@@ -52,10 +52,11 @@ fn sum(block: &[u8]) -> u32 {
 }
 
 /// Returns the number of the first whole block in a part of the file, and the whole blocks.
-fn blocks(offset: u64, data: &[u8]) -> (usize, std::slice::ChunksExact<'_, u8>) {
+fn blocks(offset: u64, data: &[u8]) -> (usize, impl Iterator<Item = &[u8]>) {
     let skipped = (offset.next_multiple_of(BLOCK_BYTES as u64) - offset) as usize;
     let first = offset.div_ceil(BLOCK_BYTES as u64) as usize;
-    (first, data.get(skipped..).unwrap_or_default().chunks_exact(BLOCK_BYTES))
+    let (blocks, _) = data.get(skipped..).unwrap_or_default().as_chunks::<BLOCK_BYTES>();
+    (first, blocks.iter().map(|block| &block[..]))
 }
 
 impl CheckedFile {
@@ -135,11 +136,11 @@ pub(super) fn take(folder: &Path) -> Option<Vec<u32>> {
 }
 
 impl StorageBackend for CheckedFile {
-    fn len(&self) -> io::Result<u64> {
+    fn len(&self) -> Result<u64, BackendError> {
         self.0.file.len()
     }
 
-    fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
+    fn read(&self, offset: u64, out: &mut [u8]) -> Result<(), BackendError> {
         self.note_use(offset, out.len());
         self.0.file.read(offset, out)?;
         let (first, blocks) = blocks(offset, out);
@@ -149,10 +150,8 @@ impl StorageBackend for CheckedFile {
             match sums.get_mut(number) {
                 Some(known) if *known != 0 && *known != found => {
                     let at = number * BLOCK_BYTES;
-                    return Err(io::Error::new(
-                        io::ErrorKind::InvalidData,
-                        format!("the page at byte {at} has changed on the disk"),
-                    ));
+                    let reason = format!("the page at byte {at} has changed on the disk");
+                    return Err(io::Error::new(io::ErrorKind::InvalidData, reason).into());
                 }
                 Some(known) => *known = found,
                 None => {
@@ -164,12 +163,12 @@ impl StorageBackend for CheckedFile {
         Ok(())
     }
 
-    fn set_len(&self, len: u64) -> io::Result<()> {
+    fn set_len(&self, len: u64) -> Result<(), BackendError> {
         self.sums().truncate((len / BLOCK_BYTES as u64) as usize);
         self.0.file.set_len(len)
     }
 
-    fn sync_data(&self) -> io::Result<()> {
+    fn sync_data(&self) -> Result<(), BackendError> {
         let synced = self.0.file.sync_data();
         if synced.is_err() {
             // Blocks that the disk lacks can have their earlier content again.
@@ -179,7 +178,7 @@ impl StorageBackend for CheckedFile {
         synced
     }
 
-    fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
+    fn write(&self, offset: u64, data: &[u8]) -> Result<(), BackendError> {
         self.note_use(offset, data.len());
         self.0.file.write(offset, data)?;
         let (first, blocks) = blocks(offset, data);
@@ -197,7 +196,7 @@ impl StorageBackend for CheckedFile {
         Ok(())
     }
 
-    fn close(&self) -> io::Result<()> {
+    fn close(&self) -> Result<(), BackendError> {
         self.0.file.close()
     }
 
@@ -219,7 +218,10 @@ mod tests {
         let mut out = [0; 4096];
         file.read(8192, &mut out).unwrap();
         under.write(8192 + 17, &[8]).unwrap();
-        assert_eq!(file.read(8192, &mut out).unwrap_err().kind(), io::ErrorKind::InvalidData);
+        assert_eq!(
+            io::Error::from(file.read(8192, &mut out).unwrap_err()).kind(),
+            io::ErrorKind::InvalidData
+        );
         file.read(4096, &mut out).unwrap();
         // A block that was never written is known from its first read on.
         file.read(3 * 4096, &mut out).unwrap();
@@ -236,23 +238,23 @@ mod tests {
     struct Shared(Arc<InMemoryBackend>);
 
     impl StorageBackend for Shared {
-        fn len(&self) -> io::Result<u64> {
+        fn len(&self) -> Result<u64, BackendError> {
             self.0.len()
         }
 
-        fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
+        fn read(&self, offset: u64, out: &mut [u8]) -> Result<(), BackendError> {
             self.0.read(offset, out)
         }
 
-        fn set_len(&self, len: u64) -> io::Result<()> {
+        fn set_len(&self, len: u64) -> Result<(), BackendError> {
             self.0.set_len(len)
         }
 
-        fn sync_data(&self) -> io::Result<()> {
+        fn sync_data(&self) -> Result<(), BackendError> {
             self.0.sync_data()
         }
 
-        fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
+        fn write(&self, offset: u64, data: &[u8]) -> Result<(), BackendError> {
             self.0.write(offset, data)
         }
     }

@@ -9,8 +9,8 @@ use std::sync::Arc;
 
 use ::redb::backends::FileBackend;
 use ::redb::{
-    Builder, Database, Durability, Error, Key, ReadTransaction, ReadableDatabase, ReadableTableMetadata,
-    TableDefinition, TableError, TableHandle, Value, WriteTransaction,
+    Builder, Database, Durability, Error, Key, ReadTransaction, ReadableDatabase, ReadableTable,
+    ReadableTableMetadata, TableDefinition, TableError, TableHandle, Value, WriteTransaction,
 };
 
 use super::checked_file::CheckedFile;
@@ -105,7 +105,7 @@ impl<K: Key, V: Value> CopiedTable for TableDefinition<'static, K, V> {
         }
         let mut to = to.open_table(*self)?;
         let first = after.map_or(Bound::Unbounded, |key| Bound::Excluded(K::from_bytes(key)));
-        for entry in from.range::<K::SelfType<'_>>((first, Bound::Unbounded))? {
+        for entry in from.range((first, Bound::Unbounded))? {
             let (key, value) = entry?;
             let (key, value) = (key.value(), value.value());
             to.insert(&key, &value)?;
@@ -139,7 +139,7 @@ impl DenseCopy {
     pub(super) fn begin(original: &Path, guard: &Arc<FolderGuard>) -> Result<Self, Fault> {
         let path = original.with_file_name(FILE);
         let file = private::create_file().truncate(true).open(&path).map_err(Fault::Disk)?;
-        let file = CheckedFile::over(FileBackend::new(file).map_err(Error::from)?, Vec::new());
+        let file = CheckedFile::over(FileBackend::new(file), Vec::new());
         // redb writes when it closes an incomplete copy, which must not reach a lost folder.
         let staged = StagedFile::over(file.clone(), Durable::new(guard));
         staged.release().map_err(Fault::Disk)?;

@@ -124,7 +124,7 @@ pub(super) fn keep(
             dropped.push((tables::unpack_change(seq, packed.value())?.doc, seq));
         }
     }
-    let mut walk = changes.range::<u64>((Bound::Excluded(older.after_seq), Bound::Unbounded))?;
+    let mut walk = changes.range((Bound::Excluded(older.after_seq), Bound::Unbounded))?;
     for _ in 0..WALKED_COUNT_MIN + WALKED_PER_ROW_COUNT * seqs.len() {
         let next = walk.next().transpose()?.map(|(seq, packed)| (seq.value(), packed));
         let Some((seq, packed)) = next.filter(|(seq, _)| *seq <= older.last_seq) else {

@@ -4,10 +4,9 @@
 //! the first byte of a leaf, which says that it is one. So this backend notes the leaves in the first walk, and answers for them in the
 //! second one without the disk. redb empties its cache afterwards.
 //!
-//! That relies on the steps of redb 4.6, which `Cargo.toml` pins. The rest of such a leaf is invalid, so a version that reads more
+//! That relies on the steps of redb 5.0, which `Cargo.toml` pins. The rest of such a leaf is invalid, so a version that reads more
 //! of it fails to open the file, before anything is written.
 
-use std::io;
 use std::ops::Bound;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -120,11 +119,11 @@ impl OnePassFile {
 }
 
 impl StorageBackend for OnePassFile {
-    fn len(&self) -> io::Result<u64> {
+    fn len(&self) -> Result<u64, BackendError> {
         self.0.under.len()
     }
 
-    fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
+    fn read(&self, offset: u64, out: &mut [u8]) -> Result<(), BackendError> {
         let mut walk = self.0.is_repairing.load(Ordering::Acquire).then(|| self.walk());
         if walk.as_ref().is_some_and(|walk| walk.is_second && walk.is_known_leaf(offset))
             && let [kind, rest @ ..] = &mut *out
@@ -142,19 +141,19 @@ impl StorageBackend for OnePassFile {
         Ok(())
     }
 
-    fn set_len(&self, len: u64) -> io::Result<()> {
+    fn set_len(&self, len: u64) -> Result<(), BackendError> {
         self.0.under.set_len(len)
     }
 
-    fn sync_data(&self) -> io::Result<()> {
+    fn sync_data(&self) -> Result<(), BackendError> {
         self.0.under.sync_data()
     }
 
-    fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
+    fn write(&self, offset: u64, data: &[u8]) -> Result<(), BackendError> {
         self.0.under.write(offset, data)
     }
 
-    fn close(&self) -> io::Result<()> {
+    fn close(&self) -> Result<(), BackendError> {
         self.0.under.close()
     }
 

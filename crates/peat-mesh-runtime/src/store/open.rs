@@ -91,13 +91,13 @@ pub(super) fn open_file(
         return Err(OpenError::corrupt(path, &"the file is empty (0 bytes)"));
     }
     let ahead = ReadAhead::new(&file, store_bytes, memory_bytes);
-    let backend = FileBackend::new(file).map_err(|error| OpenError::redb(path, error.into()))?;
+    let backend = FileBackend::new(file);
     #[cfg(test)]
     let backend = super::disk::Tap(backend);
     let file = CheckedFile::over(backend, sums.unwrap_or_default());
     let staged = StagedFile::over(file.clone(), Arc::clone(durable));
     if let Some(header) = header {
-        staged.write(0, &header).map_err(failed)?;
+        staged.write(0, &header).map_err(|error| failed(error.into()))?;
     }
     // redb may panic on corrupt pages. Its writes are only staged at this point.
     let tried = panics::caught(|| {

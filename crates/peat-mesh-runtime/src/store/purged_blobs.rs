@@ -2,7 +2,7 @@
 
 use std::ops::Bound;
 
-use ::redb::{ReadTransaction, TableDefinition, WriteTransaction};
+use ::redb::{ReadTransaction, ReadableTable, TableDefinition, WriteTransaction};
 use peat_mesh_core::id::DocId;
 use peat_mesh_core::store::Purge;
 
@@ -42,7 +42,7 @@ pub(super) fn page(transaction: &ReadTransaction, after: &PurgedBlob) -> Result<
     let mut page = Vec::new();
     let Some(table) = rows::optional(transaction, PURGED_BLOBS)? else { return Ok(page) };
     let range = (Bound::Excluded((after.0.as_str(), after.1)), Bound::Unbounded);
-    for entry in table.range::<(&str, [u8; 32])>(range)?.take(PAGE_ROWS_COUNT_MAX) {
+    for entry in table.range(range)?.take(PAGE_ROWS_COUNT_MAX) {
         let (key, _) = entry?;
         let (doc, hash) = key.value();
         page.push((doc.to_owned(), hash));

@@ -2,7 +2,7 @@
 
 use std::ops::Bound;
 
-use ::redb::{Database, ReadableDatabase};
+use ::redb::{Database, ReadableDatabase, ReadableTable};
 use peat_mesh_core::id::DocId;
 use peat_mesh_core::store::{BatchSize, Direction, DocumentMeta, IdRange, StoredBatch, StoredPage};
 
@@ -23,13 +23,14 @@ pub(super) fn page(
         return Ok(StoredPage { count, ..StoredPage::default() });
     }
     let transaction = database.begin_read()?;
-    let count = transaction.open_table(COLLECTIONS)?.get(collection)?;
+    let counts = transaction.open_table(COLLECTIONS)?;
+    let count = counts.get(collection)?;
     let mut page = StoredPage { count: count.map_or(0, |count| count.value()), ..StoredPage::default() };
     let first = format!("{collection}/{}", after.unwrap_or_default());
     let end = format!("{collection}0"); // '0' is the character after '/'
     let range = (Bound::Excluded(first.as_str()), Bound::Excluded(end.as_str()));
     let mut json_bytes = 0;
-    for entry in transaction.open_table(JSON)?.range::<&str>(range)? {
+    for entry in transaction.open_table(JSON)?.range(range)? {
         let (key, packed) = entry?;
         if size.is_reached(page.documents.len(), json_bytes) {
             page.next = page.documents.last().map(|last| last.doc.key().to_owned());

@@ -306,7 +306,8 @@ impl Store for RedbStore {
         self.with(&|| format!("read the changes after {seq}"), |database| {
             let transaction = database.begin_read()?;
             let removed = tables::number(&transaction.open_table(META)?, &tables::removed_key(None))?;
-            let entries = transaction.open_table(CHANGES)?.range((Bound::Excluded(seq), Bound::Unbounded))?;
+            let table = transaction.open_table(CHANGES)?;
+            let entries = table.range((Bound::Excluded(seq), Bound::Unbounded))?;
             let mut changes = Vec::new();
             for entry in
                 entries.filter(|entry| !matches!(entry, Ok((seq, _)) if seq.value() == removed)).take(limit)
@@ -431,7 +432,8 @@ impl Store for RedbStore {
 
     fn note(&self, name: &str) -> Result<String, StoreError> {
         self.with(&|| format!("read note {name:?}"), |database| {
-            let note = database.begin_read()?.open_table(META)?.get(format!("note/{name}").as_str())?;
+            let meta = database.begin_read()?.open_table(META)?;
+            let note = meta.get(format!("note/{name}").as_str())?;
             Ok(note.map(|note| String::from_utf8_lossy(note.value()).into_owned()).unwrap_or_default())
         })
     }

@@ -109,8 +109,9 @@ pub(super) fn for_each(
     visit: &mut dyn FnMut(DocId, Vec<Bytes>) -> Result<bool, Fault>,
 ) -> Result<bool, Fault> {
     let range = (Bound::Excluded(after), Bound::Excluded(end));
-    let mut texts = transaction.open_table(JSON)?.range::<&str>(range)?.peekable();
-    for entry in transaction.open_table(DOCUMENTS)?.range::<&str>(range)? {
+    let json_table = transaction.open_table(JSON)?;
+    let mut texts = json_table.range(range)?.peekable();
+    for entry in transaction.open_table(DOCUMENTS)?.range(range)? {
         let (key, packed) = entry?;
         let key = key.value();
         let json = texts.next_if(|text| !matches!(text, Ok((of, _)) if of.value() != key)).transpose()?;

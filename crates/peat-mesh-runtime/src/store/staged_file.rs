@@ -96,17 +96,17 @@ impl StagedFile {
     fn write_through(&self, offset: u64, data: &[u8]) -> io::Result<()> {
         self.check_space()?;
         self.0.durable.write(offset, data);
-        self.0.under.write(offset, data)
+        Ok(self.0.under.write(offset, data)?)
     }
 
     fn set_len_through(&self, len: u64) -> io::Result<()> {
         self.check_space()?;
-        self.0.under.set_len(len)
+        Ok(self.0.under.set_len(len)?)
     }
 
     fn sync_through(&self) -> io::Result<()> {
         self.check_space()?;
-        self.0.durable.sync(|| self.0.under.sync_data())
+        self.0.durable.sync(|| Ok(self.0.under.sync_data()?))
     }
 
     /// Keeps a step until the release. Returns `false` if the release was before.
@@ -173,7 +173,7 @@ impl StagedFile {
 }
 
 /// Returns the length of a file with its staged writes.
-fn staged_len(staged: &[StagedWrite], under: &dyn StorageBackend) -> io::Result<u64> {
+fn staged_len(staged: &[StagedWrite], under: &dyn StorageBackend) -> Result<u64, BackendError> {
     let set = staged.iter().rev().find_map(|step| match step {
         StagedWrite::SetLen(len) => Some(*len),
         _ => None,
@@ -191,11 +191,11 @@ fn lay_over(out: &mut [u8], start: u64, offset: u64, data: &[u8]) {
 }
 
 impl StorageBackend for StagedFile {
-    fn len(&self) -> io::Result<u64> {
+    fn len(&self) -> Result<u64, BackendError> {
         staged_len(&self.staged(), &*self.0.under)
     }
 
-    fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
+    fn read(&self, offset: u64, out: &mut [u8]) -> Result<(), BackendError> {
         if self.is_released() {
             return self.0.under.read(offset, out);
         }
@@ -205,7 +205,7 @@ impl StorageBackend for StagedFile {
             return self.0.under.read(offset, out);
         }
         if offset.saturating_add(out.len() as u64) > staged_len(&staged, &*self.0.under)? {
-            return Err(io::ErrorKind::UnexpectedEof.into());
+            return Err(io::Error::from(io::ErrorKind::UnexpectedEof).into());
         }
         // Bytes after the end of the file are zero until they are written.
         let there = self.0.under.len()?.saturating_sub(offset).min(out.len() as u64) as usize;
@@ -226,23 +226,23 @@ impl StorageBackend for StagedFile {
         Ok(())
     }
 
-    fn set_len(&self, len: u64) -> io::Result<()> {
-        if self.stage(|| StagedWrite::SetLen(len)) { Ok(()) } else { self.set_len_through(len) }
+    fn set_len(&self, len: u64) -> Result<(), BackendError> {
+        if self.stage(|| StagedWrite::SetLen(len)) { Ok(()) } else { Ok(self.set_len_through(len)?) }
     }
 
-    fn sync_data(&self) -> io::Result<()> {
-        if self.stage(|| StagedWrite::Sync) { Ok(()) } else { self.sync_through() }
+    fn sync_data(&self) -> Result<(), BackendError> {
+        if self.stage(|| StagedWrite::Sync) { Ok(()) } else { Ok(self.sync_through()?) }
     }
 
-    fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
+    fn write(&self, offset: u64, data: &[u8]) -> Result<(), BackendError> {
         if self.stage(|| StagedWrite::Write(offset, data.into())) {
             Ok(())
         } else {
-            self.write_through(offset, data)
+            Ok(self.write_through(offset, data)?)
         }
     }
 
-    fn close(&self) -> io::Result<()> {
+    fn close(&self) -> Result<(), BackendError> {
         self.0.under.close()
     }
 

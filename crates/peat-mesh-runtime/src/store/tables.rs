@@ -278,8 +278,7 @@ pub(super) fn for_each_chunks(
 ) -> Result<(), Fault> {
     let (documents, mut after) = (transaction.open_table(DOCUMENTS)?, after.to_owned());
     loop {
-        let next =
-            documents.range::<&str>((Bound::Excluded(&*after), Bound::Unbounded))?.next().transpose()?;
+        let next = documents.range((Bound::Excluded(&*after), Bound::Unbounded))?.next().transpose()?;
         let Some((key, _)) = next else { return Ok(()) };
         let doc = parse_doc(&DOCUMENTS, key.value())?;
         let end = format!("{}0", doc.keyspace()); // '0' is the character after '/'
@@ -299,7 +298,7 @@ fn for_each_history(
 ) -> Result<bool, Fault> {
     let range = (Bound::Excluded((after, u32::MAX)), Bound::Excluded((end, 0)));
     let mut found: Option<(DocId, Vec<Bytes>)> = None;
-    for entry in transaction.open_table(CHUNKS)?.range::<(&str, u32)>(range)? {
+    for entry in transaction.open_table(CHUNKS)?.range(range)? {
         let (key, chunk) = entry?;
         let ((doc, _), chunk) = (key.value(), Bytes::copy_from_slice(chunk.value()));
         if let Some((_, chunks)) = found.as_mut().filter(|(found, _)| found.as_str() == doc) {

@@ -2,7 +2,7 @@
 
 use std::sync::{Arc, OnceLock};
 
-use ::redb::{Database, ReadOnlyTable, ReadTransaction, ReadableDatabase};
+use ::redb::{Database, ReadOnlyTable, ReadTransaction, ReadableDatabase, ReadableTable};
 use bytes::Bytes;
 use peat_mesh_core::id::DocId;
 use peat_mesh_core::store::{DocWrite, DocumentMeta, StoredDocument, StoredPlain, StoredRow};

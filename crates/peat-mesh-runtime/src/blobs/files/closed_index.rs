@@ -10,10 +10,6 @@ use std::fs::{self, File};
 use std::io::{self, BufReader, ErrorKind};
 use std::path::Path;
 
-use ::redb::{
-    Builder, Database, Error, ReadableDatabase, ReadableTable, TableDefinition, TypeName, Value,
-    WriteTransaction,
-};
 use bao_tree::io::outboard::PreOrderOutboard;
 use bao_tree::io::sync::{WriteAt, outboard};
 use bao_tree::{BaoTree, BlockSize};
@@ -21,6 +17,10 @@ use iroh_blobs::api::Tag;
 use iroh_blobs::store::fs::options::PathOptions;
 use iroh_blobs::{Hash, HashAndFormat};
 use peat_mesh_core::panics;
+use redb4::{
+    Builder, Database, Error, ReadableDatabase, ReadableTable, TableDefinition, TypeName, Value,
+    WriteTransaction,
+};
 use rustix::io::Errno;
 
 use super::{INDEX, INDEXED_BYTES_MAX, Inventory, store_hash};

@@ -5,8 +5,8 @@
 use std::fs;
 use std::path::Path;
 
-use ::redb::{Builder, Error, ReadableDatabase, ReadableTable, TableDefinition};
 use peat_mesh_core::panics;
+use redb4::{Builder, Error, ReadableDatabase, ReadableTable, TableDefinition};
 use tracing::{info, warn};
 
 use super::delete::blocking;

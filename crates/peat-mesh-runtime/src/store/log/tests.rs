@@ -1,5 +1,6 @@
 use std::fs;
 
+use ::redb::ReadableTable;
 use peat_mesh_core::NodeName;
 use peat_mesh_core::heads::ChangeHash;
 use peat_mesh_core::store::{ChunkWrite, CommitSize, IndexChanges, IndexKey, Origin, Store};

@@ -80,7 +80,7 @@ fn open_old(path: &Path, progress: Option<&StartupProgress>) -> Result<Option<Da
     let failed = |source| OpenError::io(path, source);
     let file = OpenOptions::new().read(true).write(true).open(path).map_err(failed)?;
     let opened = file.try_clone().map_err(failed)?;
-    let backend = FileBackend::new(file).map_err(|error| OpenError::redb(path, error.into()))?;
+    let backend = FileBackend::new(file);
     // The caller has just opened the file, and checked all pages.
     let database = panics::caught(|| {
         file::load(path, (StagedFile::over(backend, Arc::default()), None), cache::BYTES_MIN, false, progress)
@@ -150,7 +150,7 @@ fn open_database(path: &Path) -> Result<Database, Error> {
     let file = private::create_file().truncate(false).open(path)?;
     let mut builder = Builder::new();
     builder.set_cache_size(cache::BYTES_MIN).set_check_integrity_on_open(true);
-    Ok(builder.create_with_backend(FileBackend::new(file)?)?)
+    Ok(builder.create_with_backend(FileBackend::new(file))?)
 }
 
 /// Copies the rows of all documents, in pieces.
@@ -193,7 +193,7 @@ fn copy_table<K: Key + 'static>(
             let mut to = transaction.open_table(table)?;
             let last = to.last()?.map(|(key, _)| K::as_bytes(&key.value()).as_ref().to_vec());
             let after = last.as_deref().map_or(Bound::Unbounded, |key| Bound::Excluded(K::from_bytes(key)));
-            for row in from.range::<K::SelfType<'_>>((after, Bound::Unbounded))? {
+            for row in from.range((after, Bound::Unbounded))? {
                 let (key, value) = row?;
                 let value = convert(&key.value(), value.value())?;
                 to.insert(key.value(), value.as_slice())?;

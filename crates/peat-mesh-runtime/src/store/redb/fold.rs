@@ -1,6 +1,6 @@
 //! Folds the increments of idle documents into their snapshots. Heads and sequence numbers stay, so no peer or reader notices it.
 
-use ::redb::ReadableDatabase;
+use ::redb::{ReadableDatabase, ReadableTable};
 use bytes::Bytes;
 use peat_mesh_core::document::{self, Document};
 use peat_mesh_core::store::{DocumentChange, Store, StoreError};
@@ -51,7 +51,8 @@ impl RedbStore {
     /// Returns how many documents have changed after a sequence number. The numbers themselves have gaps.
     pub(crate) fn changed_count(&self, after_seq: u64) -> Result<u64, StoreError> {
         self.with(&operation, |database| {
-            let mut changes = database.begin_read()?.open_table(CHANGES)?.range(after_seq + 1..)?;
+            let table = database.begin_read()?.open_table(CHANGES)?;
+            let mut changes = table.range(after_seq + 1..)?;
             Ok(changes.try_fold(0, |count, change| change.map(|_| count + 1))?)
         })
     }

@@ -7,12 +7,12 @@ use std::fs::{self, File};
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 
-use ::redb::backends::FileBackend;
-use ::redb::{
+use iroh_blobs::api::Tag;
+use redb4::backends::FileBackend;
+use redb4::{
     Builder, Error, Key, ReadTransaction, ReadableDatabase, ReadableTable, ReadableTableMetadata,
     TableDefinition, Value, WriteTransaction,
 };
-use iroh_blobs::api::Tag;
 use tracing::{info, warn};
 
 use super::super::{FILES_ONLY, INDEX};
