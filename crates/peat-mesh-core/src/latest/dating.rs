@@ -42,7 +42,7 @@ impl Stamp {
 pub(crate) struct DateError {
     /// What must be added to the clock, in milliseconds.
     pub(crate) ms: i64,
-    /// Whether only the deadline moves: a peer can have the write, or the stamp can have been right.
+    /// Whether only the deadline moves: another node can have a copy of the write, or no peer has shown the error.
     pub(crate) keeps_stamp: bool,
     /// Whether the node has restarted since. Then `ms` is wrong by as much as the wall clock was about the time without power.
     pub(crate) is_earlier_run: bool,
@@ -115,11 +115,11 @@ impl Row<'_> {
         Some(row)
     }
 
-    /// Returns the tombstone of an earlier run with the horizon that a right clock would have given to it.
+    /// Returns a tombstone that keeps its stamp with the horizon that a right clock would have given to it.
     fn with_later_end(&self, redating: &Redating<'_>, clock: DeadlineClock) -> Option<Self> {
         let NewestWrite { stamp, node, .. } = self.newest;
         let error =
-            (redating.error)(stamp).filter(|error| error.is_earlier_run && error.ms > STEP_MS_MIN as i64)?;
+            (redating.error)(stamp).filter(|error| error.keeps_stamp && error.ms > STEP_MS_MIN as i64)?;
         let right_ms = stamp.ms().saturating_add_signed(error.ms).min(clock.now_ms);
         let mut row = Some(self).filter(|row| row.was_lasting && node == redating.node)?.clone();
         row.renew(row.next_stamp(right_ms).marked(redating.mark, false), node);
@@ -142,7 +142,9 @@ impl Row<'_> {
                 // A stamp is later than its clock if the row already had a later one.
                 let right = Stamp::at(old.ms().saturating_add_signed(error_ms(old)).min(written_ms));
                 let right = if old == self.newest.stamp { right.max(newest) } else { right };
-                last = (old, right.max(Stamp(old.max(last.1).0 + 1)).marked(mark, old.has_fixed_deadline()));
+                let new = right.max(Stamp(old.max(last.1).0 + 1)).marked(mark, old.has_fixed_deadline());
+                assert!(new > old && new > last.1, "restamping never lowers or reorders stamps");
+                last = (old, new);
             }
             *stamp = last.1;
         }

@@ -163,6 +163,10 @@ impl<'a> Row<'a> {
         };
         row.known.add(&other.known.writers, other.known.floor);
         row.gone.add(&other.gone.writers, other.gone.floor);
+        assert!(
+            row.known.covers(&self.known) && row.known.covers(&other.known),
+            "a merge keeps the known writes of both rows"
+        );
         row.add_keys(self.keys.iter().chain(&other.keys).copied());
         let sides = [self, other].map(|side| Some(side).filter(|side| !row.gone.covers(&side.known)));
         let newest = sides.iter().flatten().map(|side| side.newest.without_deadline()).max();

@@ -166,7 +166,7 @@ impl CommitDraft<'_> {
         let redating = Redating {
             node: node.unwrap_or_else(|| self.node()),
             former: &self.clock.tags,
-            error: &|stamp| self.clock.error(stamp),
+            error: &|stamp| self.clock.error(stamp, stored.seq),
             written_ms: self.clock.corrected_ms(stored.changed_ms),
             newest: Stamp::at(before.ahead_ms.unwrap_or_default()),
             mark: self.clock.mark,

@@ -1,8 +1,9 @@
 //! The bases that the time of this node has had, and which rows must be looked at again because it has changed.
 //!
-//! Until two wall clocks have shown a base, the stamps under it get a mark. If the base turns out wrong, *unsent* writes get new
-//! stamps and deadlines. Writes that a peer can have get only new deadlines, because later writes and deletes refer to their stamps.
-//! So do those of an earlier run, because nobody knows how long the node was off.
+//! Until two wall clocks have shown a base, the stamps under it get a mark. If the base turns out wrong, the marked writes get new
+//! deadlines. Their stamps only rise if a peer's clock shows the error, and if no other node can have a copy, because later writes and
+//! deletes refer to the stamps. A copy can exist once a write was sent or read for a backup, and after a restart, because the disk may
+//! have been restored.
 //!
 //! - `span` has the periods with one base, and the error of each stamp.
 //! - `notes` keeps the doubt of unsent writes on disk.
@@ -122,7 +123,7 @@ impl ClockTimeline {
         let (base, from_ms, to_ms) = (self.reading.base_of(stored.latest_ms), time.now_ms, stored.latest_ms);
         spans.insert(0, ClockSpan { base, from_ms, to_ms, ..ClockSpan::default() });
         let last = spans.pop().unwrap_or_default();
-        self.clock.past = spans.into();
+        (self.clock.past, self.clock.copied_seq) = (spans.into(), seq);
         self.begin(last, continued, time, seq);
     }
 
@@ -134,7 +135,15 @@ impl ClockTimeline {
             before.release();
         }
         self.clock.past = self.clock.past.iter().copied().chain([before]).collect();
-        let span = ClockSpan { base, seq, is_guess, from_ms: now_ms, to_ms: now_ms, ..ClockSpan::default() };
+        let span = ClockSpan {
+            base,
+            seq,
+            is_guess,
+            from_ms: now_ms,
+            to_ms: now_ms,
+            uncopied_ms: now_ms,
+            ..ClockSpan::default()
+        };
         self.clock.present = match continued {
             Some(old) => ClockSpan {
                 base,
@@ -142,6 +151,7 @@ impl ClockTimeline {
                 to_ms: now_ms,
                 marked_from_ms: old.marked_from_ms.min(now_ms),
                 restarted_ms: old.restarted_ms.min(now_ms),
+                uncopied_ms: now_ms,
                 ..old
             },
             None => ClockSpan { mark: self.next_mark(is_guess), marked_from_ms: now_ms, ..span },
@@ -164,7 +174,7 @@ impl ClockTimeline {
         while past.len() > SPANS_COUNT_MAX {
             let span = past.remove(past.iter().position(|span| !span.has_doubt()).unwrap_or(0));
             if let Some(seq) = span.marked_seq.filter(|_| self.has_had_peer || span.is_guess) {
-                self.correct(Misdated { span, is_sent: false, seq });
+                self.correct(span, false, seq);
             }
         }
         self.clock.past = past.into();
@@ -179,7 +189,7 @@ impl ClockTimeline {
         let mut past = self.clock.past.to_vec();
         for span in past.iter_mut().filter(|span| is_meant(span)) {
             if let Some(seq) = span.marked_seq.take() {
-                self.correct(Misdated { span: *span, is_sent: false, seq });
+                self.correct(*span, false, seq);
             }
         }
         self.clock.past = past.into();
@@ -194,7 +204,7 @@ impl ClockTimeline {
             if error_ms.unsigned_abs() > STEP_MS_MIN && (may_be_later || error_ms < 0) {
                 let is_drift = error_ms.unsigned_abs() <= DIFFERENCE_MS_MAX && !span.is_guess;
                 let first_seq = if is_drift { last_seq.saturating_sub(DRIFT_CHANGES_COUNT_MAX) } else { 0 };
-                self.correct(Misdated { span: *span, is_sent: false, seq: seq.max(first_seq) });
+                self.correct(*span, false, seq.max(first_seq));
                 span.marked_seq = None;
             }
             span.release();
@@ -213,15 +223,27 @@ impl ClockTimeline {
         let mut past = self.clock.past.to_vec();
         for span in past.iter_mut().filter(|span| is_wrong(span)) {
             if let Some(seq) = span.sent_seq.take() {
-                self.correct(Misdated { span: *span, is_sent: true, seq });
+                self.correct(*span, true, seq);
             }
         }
         self.clock.past = past.into();
     }
 
-    /// Plans a sweep.
-    fn correct(&mut self, misdated: Misdated) {
+    /// Keeps the stamps of all rows up to the change `seq` from now on, because a backup has them. Their deadlines can still move.
+    pub(super) fn note_backup(&mut self, seq: u64) {
+        let copied =
+            |span: &ClockSpan| ClockSpan { uncopied_ms: span.uncopied_ms.max(span.to_ms + 1), ..*span };
+        let RowClock { present, past, misdated, copied_seq, .. } = &mut self.clock;
+        (*present, *past, *copied_seq) = (copied(present), past.iter().map(copied).collect(), seq);
+        *misdated = misdated.iter().map(|it| Misdated { span: copied(&it.span), ..*it }).collect();
+    }
+
+    /// Plans a sweep for the writes of a span after the change `seq`.
+    fn correct(&mut self, span: ClockSpan, is_sent: bool, seq: u64) {
         let present = &mut self.clock.present;
+        let is_proven =
+            self.state.is_some_and(|it| it.is_agreed && it.base.abs_diff(present.base) <= STEP_MS_MIN);
+        let misdated = Misdated { span, is_sent, is_proven, seq };
         // The corrected stamps get the present mark, and its base can be wrong, too.
         present.marked_from_ms = present.marked_from_ms.min(misdated.span.marked_from_ms);
         self.clock.misdated = self.clock.misdated.iter().copied().chain([misdated]).collect();

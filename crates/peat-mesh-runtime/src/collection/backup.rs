@@ -11,7 +11,8 @@ use tokio::sync::mpsc;
 use tracing::warn;
 
 use crate::error::{ReadError, WriteError};
-use crate::node::Node;
+use crate::node::compaction::WriterStep;
+use crate::node::{Node, NodeQueue, WriterCommand};
 use crate::node::publisher::Publisher;
 use crate::tasks::spawn_blocking;
 
@@ -70,8 +71,9 @@ impl Node {
     ) -> Result<Backup, ReadError> {
         let (store, changes) = (self.shared().store()?, Arc::clone(&self.shared().changes));
         let (sender, pages) = mpsc::channel(PAGES_COUNT_MAX);
+        let commands = self.shared().commands.clone();
         // Ends after the last document, or when the `Backup` is dropped.
-        let _reader = spawn_blocking(move || read(&*store, &changes, &is_wanted, &sender));
+        let _reader = spawn_blocking(move || read(&*store, &changes, commands, &is_wanted, &sender));
         Ok(Backup { pages })
     }
 
@@ -188,13 +190,20 @@ impl Node {
 fn read(
     store: &dyn Store,
     changes: &Publisher,
+    commands: mpsc::Sender<WriterCommand>,
     is_wanted: &dyn Fn(&DocId) -> bool,
     pages: &mpsc::Sender<Result<Vec<SavedDocument>, StoreError>>,
 ) {
-    let (mut page, mut bytes) = (Vec::new(), 0);
+    let (mut page, mut bytes, mut commands) = (Vec::new(), 0, Some(commands));
     let ended = store.for_each_saved(&mut |saved| {
         if !is_wanted(&saved.doc) {
             return true;
+        }
+        // The snapshot exists now. A backup must also work while the disk hangs, so it doesn't wait for the writer. If that has no room
+        // for the message, the next row tries again.
+        if saved.doc.is_row() {
+            let note = || WriterCommand::Step(WriterStep(Box::new(NodeQueue::note_backup)));
+            commands.take_if(|commands| commands.try_send(note()).is_ok());
         }
         bytes += saved.changes.len() + saved.json.as_ref().map_or(0, String::len);
         // A document that is aside has only its history, so that a restore of the contents does not make it visible.

@@ -19,6 +19,8 @@ pub(super) struct ClockSpan {
     pub(super) marked_from_ms: u64,
     /// Earlier stamps are from an earlier run, in milliseconds since 1970.
     pub(super) restarted_ms: u64,
+    /// Earlier stamps never rise, because they can be in a backup or on a copy of the disk, in milliseconds since 1970.
+    pub(super) uncopied_ms: u64,
     pub(super) mark: u8,
     /// Whether the node has no clock, and guesses the time.
     pub(super) is_guess: bool,
@@ -45,6 +47,7 @@ impl ClockSpan {
             seq: last_seq,
             marked_from_ms: from_ms,
             restarted_ms: u64::MAX,
+            uncopied_ms: u64::MAX,
             mark: mark.min(MARKS_COUNT),
             is_guess,
             is_unsent: true,
@@ -83,6 +86,8 @@ pub(super) struct Misdated {
     pub(super) span: ClockSpan,
     /// Whether these are the writes with the span's `sent_marks`, and not those with its `mark`.
     pub(super) is_sent: bool,
+    /// Whether a connected peer has the time by which they are corrected.
+    pub(super) is_proven: bool,
     /// The last sequence number before the first of them.
     pub(super) seq: u64,
 }
@@ -102,6 +107,8 @@ pub(in crate::write) struct RowClock {
     pub(in crate::write) mark: u8,
     /// The tags of the keys that this node has had, including the present one.
     pub(in crate::write) tags: Arc<[NodeTag]>,
+    /// The last change before the start or the last backup. Another node can get a copy of the rows up to that one.
+    pub(super) copied_seq: u64,
     pub(super) present: ClockSpan,
     /// The newest one is last.
     pub(super) past: Arc<[ClockSpan]>,
@@ -116,17 +123,19 @@ impl RowClock {
         changed_ms.saturating_add_signed(span.map_or(0, |span| self.present.base - span.base))
     }
 
-    /// Returns how wrong the clock was that has made a stamp of this node; `None` if the stamp needs no correction.
-    pub(in crate::write) fn error(&self, stamp: Stamp) -> Option<DateError> {
+    /// Returns how wrong the clock was that has made a stamp of this node; `None` if the stamp needs no correction. `seq` is the last
+    /// change of its row.
+    pub(in crate::write) fn error(&self, stamp: Stamp, seq: u64) -> Option<DateError> {
         // Corrected stamps get the present mark, and the sweep comes to their rows again.
         let mark = Some(stamp.mark()).filter(|mark| *mark != self.present.mark)?;
         let has_made = |it: &&Misdated| it.has_mark(mark) && it.span.marked_from_ms <= stamp.ms();
-        let Misdated { span, is_sent, .. } = self.misdated.iter().find(has_made)?;
-        let is_earlier_run = stamp.ms() < span.restarted_ms;
+        let Misdated { span, is_sent, is_proven, .. } = self.misdated.iter().find(has_made)?;
+        // A raised write would beat the edit of someone who has seen a copy of it.
+        let may_be_copied = *is_sent || seq <= self.copied_seq || stamp.ms() < span.uncopied_ms;
         Some(DateError {
             ms: self.present.base - span.base,
-            keeps_stamp: *is_sent || is_earlier_run && !span.is_guess,
-            is_earlier_run,
+            keeps_stamp: may_be_copied || !is_proven,
+            is_earlier_run: stamp.ms() < span.restarted_ms,
         })
     }
 
