@@ -29,6 +29,7 @@ mod migration;
 mod positions;
 mod purges;
 mod readings;
+mod rows;
 mod rules;
 mod schemas;
 mod sleeping;

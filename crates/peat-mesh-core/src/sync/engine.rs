@@ -513,6 +513,7 @@ impl Engine {
     fn found_equal(&mut self, now_ms: u64, conn: ConnId) {
         if let Some(session) = self.sessions.get_mut(&conn) {
             session.supply.finish();
+            session.rows.sent = Default::default();
             self.unstored.forget(&session.hello.name);
             self.set_waiting(now_ms, conn, false);
         }

@@ -24,6 +24,7 @@ pub(super) mod role;
 pub(super) mod rows;
 pub(super) mod rule_checks;
 pub(super) mod scope;
+mod sent_rows;
 pub(super) mod share;
 pub(super) mod supply;
 
@@ -436,7 +437,7 @@ impl Session {
     pub(crate) fn begin_again(&mut self, now_ms: u64) {
         self.repairs.reset();
         self.reconciler.reset(now_ms);
-        (self.rows.has_recalled, self.rows.shared) = Default::default();
+        (self.rows.has_recalled, self.rows.shared, self.rows.sent) = Default::default();
     }
 
     pub(crate) fn is_answering(&self) -> bool {

@@ -95,6 +95,8 @@ impl Engine {
         // The scope or standby may have begun while the documents were read.
         answer.changes.retain(|(doc, _)| session.may_send(doc) && (!session.is_standby() || is_setting(doc)));
         let has_kept = session.keep_answers(now_ms, &mut answer);
+        answer.changes.retain(|(doc, bytes)| session.rows.sent.admit(now_ms, doc, bytes));
+        self.clocks.assert_dated(&answer.changes);
         let sorted = session.far.as_mut().map(|far| far.sort_read(&mut answer));
         session.answered(now_ms, answer.rest, answer.is_begun, sent);
         session.rows.has_undated_reads &= session.repairs.is_reading();
@@ -416,6 +418,7 @@ impl Engine {
         rules: &[RuleCopy],
         may_gossip: bool,
     ) {
+        self.clocks.assert_dated(&documents);
         let me = self.peers.me.tag();
         // Gossip passes through older nodes. So each node forwards rows and markers to all peers that do not get them from elsewhere.
         let is_large = may_gossip && self.peers.keeps_neighbors();

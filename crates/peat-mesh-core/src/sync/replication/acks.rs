@@ -199,7 +199,7 @@ impl Acks {
         let mut requests = Vec::new();
         let mut added_bytes: HashMap<ConnId, usize> = HashMap::new();
         for (conn, id) in std::mem::take(&mut self.to_ask) {
-            let (Some(session), Some(Wait::Document { doc, heads, is_traced, confirmed, .. })) =
+            let (Some(session), Some(Wait::Document { doc, heads, confirmed, .. })) =
                 (sessions.all.get(&conn), self.open.get_mut(&id))
             else {
                 continue;
@@ -212,11 +212,11 @@ impl Acks {
             if confirmed.contains_key(&session.peer) || !session.may_send(doc) || session.is_with_leaf() {
                 continue;
             }
-            let here = sessions.fingerprints.state(doc);
-            // The mirror of a peer also has the versions that its markers have dropped.
-            let is_here = here.is_some_and(|here| {
-                doc.is_row() && *is_traced || here == HeadsHash::of(heads) && !session.offers(doc)
-            });
+            // Only the peer can say whether its row has a write, because equal fingerprints don't prove that. The mirror of a peer also
+            // has the versions that its markers have dropped.
+            let is_here = !doc.is_row()
+                && sessions.fingerprints.state(doc) == Some(HeadsHash::of(heads))
+                && !session.offers(doc);
             if is_here && sessions.is_in_sync(session) && session.compares(sessions.fingerprints, doc) {
                 confirmed.insert(session.peer, session.hello.name.clone());
                 self.version += 1;

@@ -3,10 +3,13 @@
 //! A node that has written while it was apart holds its rows back until it knows the time of a peer, and the writer has corrected
 //! their dates.
 
+use bytes::Bytes;
+
 use super::reach::{HubLink, ReachWatch};
 use crate::clock::{
     ClockReading, ClockState, DIFFERENCE_MS_MAX, Election, PeerClock, StoredClock, TimeSource,
 };
+use crate::id::DocId;
 use crate::sync::session::clock::REPORTED_MS_MIN;
 
 /// Longest wait for a peer that has the same time, in milliseconds. A further peer can decide between two that differ.
@@ -72,6 +75,14 @@ impl Clocks {
     /// Returns whether peers get no rows now.
     pub(crate) fn holds_rows(&self) -> bool {
         self.is_dating() || self.has_undated && self.state().is_some_and(|state| state.is_apart)
+    }
+
+    /// Must be called for all documents that are about to be queued for a peer.
+    pub(crate) fn assert_dated(&self, documents: &[(DocId, Bytes)]) {
+        assert!(
+            !self.holds_rows() || !documents.iter().any(|(doc, _)| doc.is_row()),
+            "no row leaves a node that may still raise its stamps"
+        );
     }
 
     /// Starts the election, and returns its first state.

@@ -272,13 +272,13 @@ impl RowSync {
         // A leaf needs the row even so, to compare it in the place of its own.
         let is_needed =
             session.is_with_leaf() && session.lets_hub_decide() && !session.rows.clock.is_skewed();
-        if let Some(their_ms) = session.rows.clock.ended_ms(clocks.reading, own_ms).filter(|_| !is_needed) {
-            // The peer would ignore these in each reconciliation. A delete still counts against a version that it has.
+        if let Some(their_ms) = session.rows.clock.ended_ms(clocks.reading).filter(|_| !is_needed) {
+            // The peer would ignore these. After a weekend, they can be far more than `SentRows` remembers. A delete still counts
+            // against a version that the peer has.
             answer.changes.retain(|(doc, bytes)| {
-                let is_vain = |row: Lifetime| {
-                    row.has_ended(their_ms) && !(row.is_deleted && answer.compared.contains_key(doc))
-                };
-                !Lifetime::read(bytes).is_some_and(is_vain)
+                Lifetime::read(bytes).is_none_or(|row| {
+                    !row.has_ended(their_ms) || row.is_deleted && answer.compared.contains_key(doc)
+                })
             });
         }
         let deletions = answer.lacked.iter().filter_map(|(doc, stored)| {

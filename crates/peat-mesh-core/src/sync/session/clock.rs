@@ -72,16 +72,9 @@ impl SessionClock {
         self.ahead_ms.unsigned_abs() > SKEW_MS_MAX
     }
 
-    /// Returns a time by which the peer has removed rows, in milliseconds since 1970. `own_ms` is the time of this node.
-    pub(crate) fn ended_ms(&self, reading: ClockReading, own_ms: u64) -> Option<u64> {
-        let told = self.peer.filter(|peer| !peer.is_old).and_then(|peer| peer.ended);
-        let estimated = || own_ms.saturating_add_signed(self.ahead_ms).saturating_sub(SKEW_MS_MAX);
-        // Version 0.2 waits for the wall clock of this node if that is within a day, but not for the other peers of this node.
-        let old_ms =
-            self.peer.filter(|peer| peer.is_old).and_then(|peer| peer.wall).map(|wall| reading.time_of(wall));
-        let of_old = old_ms
-            .map(|ms| if ms.abs_diff(reading.wall_ms) <= SKEW_MS_MAX { ms.min(reading.wall_ms) } else { ms });
-        told.map(|base| reading.time_of(base)).or(of_old).or_else(|| self.is_skewed().then(estimated))
+    /// Returns the time by which the peer says that it has removed rows, in milliseconds since 1970.
+    pub(crate) fn ended_ms(&self, reading: ClockReading) -> Option<u64> {
+        Some(reading.time_of(self.peer.filter(|peer| !peer.is_old)?.ended?))
     }
 
     /// Returns the wall clock of the peer minus that of this node, in whole seconds.

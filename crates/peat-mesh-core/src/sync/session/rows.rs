@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use super::Session;
 use super::clock::SessionClock;
+use super::sent_rows::SentRows;
 use crate::id::DocId;
 use crate::index::fingerprints::{Fingerprints, IdHash};
 use crate::latest::{Lifetime, SharedRows};
@@ -26,6 +27,7 @@ pub(crate) struct PeerRows {
     /// At a leaf: its last change at its last probe.
     pub(crate) probed_seq: u64,
     pub(crate) shared: Arc<SharedRows>,
+    pub(crate) sent: SentRows,
     /// When the peer first requested a row that it can have deleted and created again, on the engine's clock.
     dormant_ms: Option<u64>,
     /// The last offer of this node to remember rows, and its last change then.
