@@ -9,6 +9,7 @@ use peat_mesh_core::membership::{FirstPeer, Keyring, MemberRecord, MemberRights}
 use peat_mesh_core::sync::PeerView;
 
 use crate::site::Site;
+use crate::verdict::{Promise, Violation};
 use crate::world::World;
 
 /// Hubs in one place, and devices that each have a place of their own. The collection `p` keeps no history.
@@ -23,6 +24,12 @@ pub struct FleetWorld {
     /// The secret that signs invitations.
     secret: Keyring,
     first_peers: Vec<FirstPeer>,
+}
+
+impl AsMut<World> for FleetWorld {
+    fn as_mut(&mut self) -> &mut World {
+        &mut self.world
+    }
 }
 
 impl FleetWorld {
@@ -81,9 +88,9 @@ impl FleetWorld {
     ///
     /// # Errors
     /// Returns the first violation, also of earlier steps.
-    pub fn check_leaves(&self, must_be_in_sync: impl Fn(Site) -> bool) -> Result<(), String> {
+    pub fn check_leaves(&self, must_be_in_sync: impl Fn(Site) -> bool) -> Result<(), Violation> {
         let world = &self.world;
-        world.violations().first().cloned().map_or(Ok(()), Err)?;
+        world.verdict().so_far()?;
         let mut at_hubs: BTreeMap<_, Vec<PeerView>> = BTreeMap::new();
         for view in self.hubs.iter().flat_map(|hub| world.leaves(*hub)) {
             at_hubs.entry(view.peer).or_default().push(view);
@@ -96,18 +103,23 @@ impl FleetWorld {
                 || world.topology(leaf).nodes.iter().any(|node| node.node != key && !is_hub(node.node))
                 || peers.len() > self.hubs.len()
             {
-                return Err(format!("{name} knows of other devices"));
+                return Err(Promise::Permissions.broken(format!("{name} knows of other devices")));
             }
             let connected: Vec<&PeerView> = peers.iter().filter(|view| view.conn.is_some()).collect();
             let ([own], Some([theirs])) = (&connected[..], at_hubs.get(&key).map(Vec::as_slice)) else {
-                return Err(format!("{name} does not have exactly one hub: {peers:#?}"));
+                return Err(
+                    Promise::Convergence.broken(format!("{name} does not have exactly one hub: {peers:#?}"))
+                );
             };
             if must_be_in_sync(leaf) && !(own.in_sync && theirs.in_sync) {
-                return Err(format!("{name} is not in sync: {own:#?} {theirs:#?}"));
+                return Err(
+                    Promise::Convergence.broken(format!("{name} is not in sync: {own:#?} {theirs:#?}"))
+                );
             }
             let count = own.ahead_documents.as_ref().map(|documents| documents.len() as u64);
             if must_be_in_sync(leaf) && theirs.ahead.map(|ahead| ahead.count) != count {
-                return Err(format!("{name} is ahead by {count:?}, but its hub says {:?}", theirs.ahead));
+                return Err(Promise::Convergence
+                    .broken(format!("{name} is ahead by {count:?}, but its hub says {:?}", theirs.ahead)));
             }
         }
         Ok(())

@@ -15,6 +15,7 @@ use peat_mesh_core::{DocId, NodeName};
 
 use crate::authored::{self, Authored};
 use crate::site::{Op, Planned};
+use crate::verdict::{Excuse, Promise, Verdict, Violation};
 
 /// The effect of a change, as far as it can be checked.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -48,8 +49,10 @@ struct Made {
     hash: ChangeHash,
     checksum: [u8; 4],
     acknowledged: bool,
-    /// The only disk with this change was replaced, or its commit has failed.
-    lost: bool,
+    /// Whether the commit of this change has failed.
+    has_failed: bool,
+    /// Why the last disk with this change no longer had it, if that has ever happened.
+    lost: Option<Excuse>,
 }
 
 #[derive(Debug, Default)]
@@ -92,7 +95,7 @@ pub(crate) struct Committer<'a> {
 #[derive(Debug, Default)]
 pub(crate) struct Ledger {
     documents: BTreeMap<DocId, History>,
-    pub(crate) violations: Vec<String>,
+    pub(crate) verdict: Verdict,
 }
 
 impl Ledger {
@@ -106,7 +109,8 @@ impl Ledger {
         plan: Option<&Planned>,
     ) {
         let Some(mut changes) = authored::all_changes(&written.new) else {
-            self.violations.push(format!("{by} committed invalid changes to {doc}"));
+            self.verdict
+                .report([Promise::Integrity.broken(format!("{by} committed invalid changes to {doc}"))]);
             return;
         };
         let history = self.documents.entry(doc.clone()).or_default();
@@ -123,11 +127,12 @@ impl Ledger {
                     Some(number) if history.made[*number].checksum == change.checksum => {
                         known.insert(*number);
                     }
-                    _ => self.violations.push(format!("{by} accepted a change to {doc} that no node made")),
+                    _ => self.verdict.report([Promise::Integrity
+                        .broken(format!("{by} accepted a change to {doc} that no node made"))]),
                 }
             }
-            self.violations
-                .extend(history.check_merge(&before, known).map(|what| format!("{by} {what} in {doc}")));
+            self.verdict
+                .report(history.check_merge(&before, known).map(|it| it.at(format_args!("{doc} on {by}"))));
             return;
         }
         // A saved document also has the changes before the new one.
@@ -141,16 +146,20 @@ impl Ledger {
             return;
         }
         let [Authored { actor, seq, checksum }] = &changes[..] else {
-            self.violations.push(format!("{by} made {} changes to {doc} for one request", changes.len()));
+            self.verdict.report([Promise::Integrity
+                .broken(format!("{by} made {} changes to {doc} for one request", changes.len()))]);
             return;
         };
         let [hash] = written.heads.as_slice() else {
-            self.violations.push(format!("{by} has several heads of {doc} after its own write"));
+            self.verdict.report([
+                Promise::Integrity.broken(format!("{by} has several heads of {doc} after its own write"))
+            ]);
             return;
         };
         let number = history.made.len();
         if history.by_author.insert((actor.clone(), *seq), number).is_some() {
-            self.violations.push(format!("{by} used sequence number {seq} for two changes of {doc}"));
+            self.verdict.report([Promise::Integrity
+                .broken(format!("{by} used sequence number {seq} for two changes of {doc}"))]);
         }
         let is_shared_cut = plan.is_some_and(|plan| plan.is_cut)
             && OpSet::load(std::slice::from_ref(&written.new))
@@ -168,7 +177,8 @@ impl Ledger {
             hash: *hash,
             checksum: *checksum,
             acknowledged: false,
-            lost: false,
+            has_failed: false,
+            lost: None,
         });
         known.insert(number);
     }
@@ -181,29 +191,30 @@ impl Ledger {
     /// Records that the commit of a request has failed. A second commit of the request makes another change.
     pub(crate) fn attempt_failed(&mut self, doc: &DocId, op: Op) {
         let made = self.documents.get_mut(doc).into_iter().flat_map(|history| &mut history.made);
-        made.filter(|made| made.op == Some(op)).for_each(|made| made.lost = true);
+        made.filter(|made| made.op == Some(op)).for_each(|made| made.has_failed = true);
     }
 
     /// Checks that a node sends only committed changes.
     pub(crate) fn sent(&mut self, by: &NodeName, doc: &DocId, chunks: &[u8]) {
         let Some(changes) = authored::changes(chunks) else {
-            self.violations.push(format!("{by} sent invalid changes of {doc}"));
+            self.verdict.report([Promise::Integrity.broken(format!("{by} sent invalid changes of {doc}"))]);
             return;
         };
         let history = self.documents.entry(doc.clone()).or_default();
         for change in changes {
             let made = history.by_author.get(&(change.actor, change.seq)).map(|at| &history.made[*at]);
             if made.is_none_or(|made| made.checksum != change.checksum) {
-                self.violations.push(format!("{by} sent a change of {doc} that was never committed"));
+                self.verdict.report([Promise::Integrity
+                    .broken(format!("{by} sent a change of {doc} that was never committed"))]);
             }
         }
     }
 
-    /// Marks changes that are on no disk as lost, after a disk was replaced.
-    pub(crate) fn disk_lost(&mut self, doc_is_known: impl Fn(&DocId, usize) -> bool) {
+    /// Records why the changes that are on no disk are gone.
+    pub(crate) fn disk_lost(&mut self, cause: Excuse, doc_is_known: impl Fn(&DocId, usize) -> bool) {
         for (doc, history) in &mut self.documents {
             for (number, made) in history.made.iter_mut().enumerate() {
-                made.lost |= !doc_is_known(doc, number);
+                made.lost = made.lost.or((!doc_is_known(doc, number)).then_some(cause));
             }
         }
     }
@@ -213,14 +224,34 @@ impl Ledger {
     }
 
     /// Returns acknowledged writes that are missing from the `known` changes.
-    pub(crate) fn missing(&self, doc: &DocId, known: &BTreeSet<usize>) -> Vec<String> {
-        let made = self.documents.get(doc).into_iter().flat_map(|history| history.made.iter().enumerate());
-        made.filter(|(number, made)| made.acknowledged && !made.lost && !known.contains(number))
-            .filter(|(number, _)| !self.documents[doc].is_excused(*number, known))
-            .map(|(_, made)| {
-                format!("{:?} of {} to {doc} was acknowledged, but is missing", made.mark, made.by)
-            })
-            .collect()
+    pub(crate) fn missing(&self, doc: &DocId, known: &BTreeSet<usize>) -> Vec<Violation> {
+        self.absent(doc, known, |number| known.contains(&number), "is missing")
+    }
+
+    /// Returns the acknowledged writes that are not present, unless one of the `markers` has removed them on purpose.
+    #[track_caller]
+    fn absent(
+        &self,
+        doc: &DocId,
+        markers: &BTreeSet<usize>,
+        is_present: impl Fn(usize) -> bool,
+        what: &str,
+    ) -> Vec<Violation> {
+        let (Some(history), mut violations) = (self.documents.get(doc), Vec::new()) else {
+            return Vec::new();
+        };
+        for (number, made) in history.made.iter().enumerate() {
+            if made.acknowledged
+                && !made.has_failed
+                && !is_present(number)
+                && !history.is_purged(number, markers)
+            {
+                let text = format!("{:?} of {} to {doc} was acknowledged, but {what}", made.mark, made.by);
+                let dropped = history.is_reported(number, markers).then_some(Excuse::DroppedByErasure);
+                violations.push(Promise::Durability.broken(text).under(dropped).under(made.lost));
+            }
+        }
+        violations
     }
 
     /// Returns a node that had a rule outside `rules` when it made one of the `known` changes.
@@ -236,14 +267,9 @@ impl Ledger {
     }
 
     /// Returns acknowledged writes that are on no disk.
-    pub(crate) fn nowhere(&self, doc: &DocId, is_known: impl Fn(usize) -> bool) -> Vec<String> {
-        let made = self.documents.get(doc).into_iter().flat_map(|history| history.made.iter().enumerate());
-        made.filter(|(number, made)| made.acknowledged && !made.lost && !is_known(*number))
-            .filter(|(number, _)| !self.documents[doc].is_excused_anywhere(*number))
-            .map(|(_, made)| {
-                format!("{:?} of {} to {doc} was acknowledged, but is on no disk", made.mark, made.by)
-            })
-            .collect()
+    pub(crate) fn nowhere(&self, doc: &DocId, is_known: impl Fn(usize) -> bool) -> Vec<Violation> {
+        let count = self.documents.get(doc).map_or(0, |history| history.made.len());
+        self.absent(doc, &(0..count).collect(), is_known, "is on no disk")
     }
 
     pub(crate) fn hashes(&self, doc: &DocId, known: &BTreeSet<usize>) -> Vec<ChangeHash> {

@@ -3,7 +3,7 @@
 //! A [`World`] has machines, and a network that loses, duplicates and reorders frames. Each machine has a disk in
 //! memory, and a node with the real [`Engine`](peat_mesh_core::sync::Engine) and
 //! [`WriteQueue`](peat_mesh_core::write::WriteQueue). Time is virtual. [`check`] compares the documents on all
-//! nodes with the acknowledged writes.
+//! nodes with the acknowledged writes. A [`Run`] plays a random scenario on such a world.
 //!
 //! ```
 //! use peat_mesh_sim::{World, check};
@@ -21,29 +21,33 @@
 mod asks;
 mod authored;
 mod clock;
+mod feature;
 mod fleet;
 pub mod fuzz;
 mod large;
 mod ledger;
 mod membership;
 mod network;
+mod random;
 pub mod rows;
 mod script;
 mod site;
 pub mod swarm;
+mod tally;
 mod trace;
 mod traffic;
+mod verdict;
 mod weather;
 mod world;
 
+pub use feature::Feature;
 pub use fleet::FleetWorld;
 pub use large::large_document;
-pub use script::{
-    Report, Script, Step, THRESHOLDS, play, play_fleet, play_lifecycle, play_purges, play_recorded,
-    play_rows, play_unsent,
-};
+pub use script::{Kind, NumberedStep, Outcome, Profile, Report, Run, THRESHOLDS, steps};
 pub use site::{Edit, Op, Site};
+pub use tally::Tally;
 pub use traffic::{Count, Traffic};
+pub use verdict::{Excuse, Harm, Promise, Ruling, Violation};
 pub use weather::Weather;
 pub use world::checks::{check, difference};
 pub use world::{ClockKind, OmittedRule, RenewalCosts, Reply, World};

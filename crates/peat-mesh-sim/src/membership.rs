@@ -1,6 +1,6 @@
 //! What a machine makes of its secret file and its data folder at a start, in the order of a real node.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::sync::Arc;
 
@@ -12,6 +12,7 @@ use rand::RngExt;
 use rand::rngs::StdRng;
 
 use crate::site::Machine;
+use crate::verdict::Excuse;
 use crate::world::OmittedRule;
 
 /// What an admin has given to a machine. It outlasts the disk.
@@ -30,8 +31,8 @@ pub(crate) struct SecretFile {
 #[derive(Debug, Clone, Default)]
 pub(crate) struct LeafPast {
     file_number: usize,
-    /// The documents that clients have written, and that the leaf must be able to hand in.
-    pub(crate) written: BTreeSet<DocId>,
+    /// The documents that clients have written, and why the leaf can no longer upload one, if the manual allows that.
+    pub(crate) written: BTreeMap<DocId, Option<Excuse>>,
     /// The addresses at which a hub has accepted or answered the leaf.
     pub(crate) reached: BTreeSet<SocketAddr>,
 }

@@ -1,8 +1,9 @@
 //! The simulated network: delays, reorders, duplicates and loses frames.
 //!
-//! It is worse than QUIC on purpose. The ends of a connection open, close and time out independently. Only connections between
-//! two places keep all their frames in order, as QUIC does: far sessions rely on that. Member records also outlast an outage that their
-//! connection survives, because nodes compare their lists only when they connect.
+//! The ends of a connection open, close and time out independently. By default, the network is worse than QUIC on purpose: it drops
+//! the frames that arrive during an outage, even if the connection survives, and some [weather](Weather) also loses and reorders them.
+//! Only connections between two places always keep all their frames in order, because far sessions rely on that. Member records also
+//! outlast an outage, because nodes compare their lists only when they connect.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
@@ -85,6 +86,8 @@ pub(crate) struct ThinLink {
 #[derive(Debug)]
 pub(crate) struct Network {
     pub(crate) weather: Weather,
+    /// Whether all frames outlast an outage that their connection survives, as with QUIC.
+    pub(crate) keeps_frames: bool,
     links: BTreeSet<(Site, Site)>,
     /// Pairs that can connect, but do not discover each other.
     pub(crate) routes: BTreeSet<(Site, Site)>,
@@ -129,6 +132,7 @@ impl Network {
     pub(crate) fn new() -> Self {
         Self {
             weather: Weather::calm(),
+            keeps_frames: false,
             links: BTreeSet::new(),
             routes: BTreeSet::new(),
             hubs: BTreeMap::new(),
@@ -167,7 +171,7 @@ impl Network {
             && !self.disconnected.contains(&pair(a, b))
     }
 
-    /// Disconnects two sites. Frames that arrive during the outage are lost.
+    /// Disconnects two sites.
     pub(crate) fn disconnect(&mut self, rng: &mut StdRng, now_ms: u64, a: Site, b: Site) -> Plan {
         let mut plan = Vec::new();
         if !self.disconnected.insert(pair(a, b)) {
@@ -283,7 +287,7 @@ impl Network {
 
     /// Keeps a frame that arrives during an outage, if nodes rely on its delivery.
     pub(crate) fn hold(&mut self, conn: ConnId, frame: Vec<u8>) {
-        if (self.distance(conn) == Distance::Far || has_member_records(&frame))
+        if (self.keeps_frames || self.distance(conn) == Distance::Far || has_member_records(&frame))
             && let Some(end) = self.end_mut(conn)
         {
             end.held.push(frame);
@@ -327,7 +331,8 @@ impl Network {
             weather.duplicated = 0.0;
         }
         let mut plan = Vec::new();
-        let through = self.is_through(conn) || crossed_ms.is_some() || has_member_records(frame);
+        let through =
+            self.keeps_frames || self.is_through(conn) || crossed_ms.is_some() || has_member_records(frame);
         let far_admitted_ms = self.far_end(conn).map_or(0, |far| far.admitted_ms);
         let speed = self.speed(conn);
         let Some(end) = self.end_mut(conn) else { return plan };

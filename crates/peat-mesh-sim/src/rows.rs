@@ -11,7 +11,7 @@
 //! 8. Nodes stop sending rows, also while their clocks differ.
 //!
 //! `book` checks the properties 2 to 6. It follows which writes each disk has heard of, and does not trust what a row says about that.
-//! `walk` shows that each rule is needed, and that the checks notice its absence. [`play_rows`](crate::play_rows) runs whole nodes.
+//! `walk` shows that each rule is needed, and that the checks notice its absence. [`Kind::Rows`](crate::Kind::Rows) runs whole nodes.
 
 mod book;
 mod walk;

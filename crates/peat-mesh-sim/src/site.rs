@@ -79,6 +79,8 @@ pub(crate) struct Disk {
     pub(crate) past: LeafPast,
     /// Whether a peer has told the time to a node with this disk.
     pub(crate) has_had_peer: bool,
+    /// In a copy: the error of the clock of its machine when it was made, in milliseconds.
+    pub(crate) copied_error_ms: i64,
     /// The running time that has counted for retention, and what it was at the last change of each document.
     pub(crate) counted: Duration,
     pub(crate) changed: BTreeMap<DocId, Duration>,
@@ -201,6 +203,10 @@ impl Machine {
             running_ms: true_ms - self.started_ms,
             wall_ms: true_ms.saturating_add_signed(self.clock_error_ms),
         }
+    }
+
+    pub(crate) fn copy_disk(&self) -> Disk {
+        Disk { copied_error_ms: self.clock_error_ms, ..self.disk.copy() }
     }
 
     pub(crate) fn capabilities(&self) -> Capabilities {

@@ -40,6 +40,14 @@ impl Trace {
         }
     }
 
+    /// Records an event that is too frequent to describe, unless the trace is printed.
+    pub(crate) fn note_lazily(&mut self, now_ms: u64, number: usize, line: impl FnOnce() -> String) {
+        self.hash = fnv(self.hash ^ number as u64, &now_ms.to_be_bytes());
+        if self.prints {
+            eprintln!("{now_ms:>8} {}", line());
+        }
+    }
+
     pub(crate) fn note_bytes(&mut self, bytes: &[u8]) {
         self.hash = fnv(self.hash, bytes);
     }

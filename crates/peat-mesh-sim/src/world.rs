@@ -8,6 +8,7 @@ mod clocks;
 mod deliveries;
 mod disclosure;
 mod effects;
+mod features;
 mod health;
 mod leaves;
 mod members;
@@ -19,7 +20,9 @@ mod row_acks;
 mod rows;
 mod rules;
 mod run;
+mod settling;
 mod sleep;
+mod state;
 mod taking;
 mod trials;
 mod trouble;
@@ -33,13 +36,11 @@ use std::net::SocketAddr;
 use peat_mesh_core::document::{MarkerKind, Thresholds};
 use peat_mesh_core::index::fingerprints::IdHash;
 use peat_mesh_core::membership::{Capabilities, MemberRights};
-use peat_mesh_core::presence::{PathKind, PathStats, Topology};
+use peat_mesh_core::presence::{PathKind, PathStats};
 use peat_mesh_core::scope::LinkScopes;
-use peat_mesh_core::store::{MemoryStore, Store};
-use peat_mesh_core::sync::PeerView;
 use peat_mesh_core::sync::io::{Event as NodeEvent, Input, WaitFor};
 use peat_mesh_core::write::{AuthorityKey, FormCounts, WriteOp, WriteOptions, WriteRequest};
-use peat_mesh_core::{ConnId, DocId, EndpointId, Heads, NodeName, limits};
+use peat_mesh_core::{ConnId, DocId, EndpointId, NodeName, limits};
 use peat_mesh_history::Recorder;
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
@@ -53,12 +54,15 @@ use self::run::Event;
 pub use self::true_time::ClockKind;
 pub(crate) use self::true_time::ClockPast;
 use crate::clock::Agenda;
+use crate::feature::Feature;
 use crate::ledger::Ledger;
 use crate::network::{Network, pair};
+use crate::random::stream;
 use crate::rows::RowBook;
 use crate::site::{Ask, Disk, Edit, Machine, Op, Site, read};
 use crate::trace::{Trace, number_of};
 use crate::traffic::Traffic;
+use crate::verdict::Excuse;
 use crate::weather::Weather;
 
 /// The outcome of a client's request.
@@ -110,8 +114,8 @@ pub struct World {
     books: BTreeMap<DocId, RowBook>,
     /// How long all machines have slept, in milliseconds.
     skipped_ms: u64,
-    /// How far ahead of the right time nodes may remove rows, in milliseconds.
-    excused_lead_ms: u64,
+    /// How far ahead of the right time each excuse lets nodes remove rows, in milliseconds.
+    leads_ms: BTreeMap<Excuse, u64>,
     omitted: Option<OmittedRule>,
     /// Whether a collection keeps no history. Otherwise, the time does nothing to documents.
     has_rows: bool,
@@ -122,6 +126,10 @@ pub struct World {
     largest_document_bytes: usize,
     peak_unsent_bytes: usize,
     worked_ms: u64,
+    /// When the documents or the member list of a node have last changed.
+    changed_ms: u64,
+    /// What has taken effect so far.
+    pub(crate) features: BTreeSet<Feature>,
     /// Documents written since the last check, see `checks::steps`.
     touched: BTreeSet<(Site, DocId)>,
     /// Maximum duration of a commit, in milliseconds.
@@ -130,17 +138,13 @@ pub struct World {
     answer_ms_max: u64,
     max_peers: usize,
     thresholds: Thresholds,
-    /// No scenario has as many writes as a real backlog. So in each third world, one write is enough.
     backlog_count_min: u64,
-    /// For the same reason, the hubs of each fourth world coalesce all writes of leaves.
     coalescing_count_min: usize,
     /// The writes of all nodes, by the form of their documents.
     pub(crate) forms: FormCounts,
     /// How often a node has prepared writes beside its writer.
     pub(crate) slow_writes_count: u64,
     retired: BTreeSet<DocId>,
-    /// When a row has last left a store.
-    row_ended_ms: u64,
     /// The keys of all secrets that a machine has had, and so can have signed a purge marker with.
     marker_keys: BTreeSet<AuthorityKey>,
     /// The answer of a hub to the question that it has just got.
@@ -167,7 +171,7 @@ impl World {
             ledger: Ledger::default(),
             books: BTreeMap::new(),
             skipped_ms: 0,
-            excused_lead_ms: 0,
+            leads_ms: BTreeMap::new(),
             omitted: None,
             has_rows: false,
             traffic: Traffic::default(),
@@ -177,25 +181,46 @@ impl World {
             largest_document_bytes: 0,
             peak_unsent_bytes: 0,
             worked_ms: 0,
+            changed_ms: 0,
+            features: BTreeSet::new(),
             touched: BTreeSet::new(),
             commit_ms_max: 5,
             answer_ms_max: 5,
             max_peers: usize::MAX / 4,
             thresholds: Thresholds::DEFAULT,
-            backlog_count_min: if seed % 3 == 2 { 1 } else { peat_mesh_core::read::BACKLOG_COUNT_MIN },
-            coalescing_count_min: if seed % 4 == 3 {
-                1
-            } else {
-                peat_mesh_core::sync::COALESCING_FRAMES_COUNT_MIN
-            },
+            backlog_count_min: peat_mesh_core::read::BACKLOG_COUNT_MIN,
+            coalescing_count_min: peat_mesh_core::sync::COALESCING_FRAMES_COUNT_MIN,
             forms: FormCounts::default(),
             slow_writes_count: 0,
             retired: BTreeSet::new(),
-            row_ended_ms: 0,
             marker_keys: BTreeSet::new(),
             last_answer: None,
             renewal_costs: RenewalCosts::default(),
         }
+    }
+
+    /// Creates a mesh for a random scenario. No such scenario writes as much as a real fleet, so in a third of these worlds, one write
+    /// makes a backlog, and in a quarter, hubs coalesce all writes of leaves.
+    #[must_use]
+    pub fn varied(seed: u64) -> Self {
+        let mut world = Self::new(seed);
+        if stream(seed, "backlog").random_ratio(1, 3) {
+            world.backlog_count_min = 1;
+        }
+        if stream(seed, "coalescing").random_ratio(1, 4) {
+            world.coalescing_count_min = 1;
+        }
+        world
+    }
+
+    /// Takes all further delays and losses from these random numbers.
+    pub(crate) fn set_stream(&mut self, rng: StdRng) {
+        self.rng = rng;
+    }
+
+    /// Loses a frame during an outage only together with its connection, as QUIC does.
+    pub fn keep_frames_during_outages(&mut self) {
+        self.net.keeps_frames = true;
     }
 
     /// Prints all events to standard error from now on.
@@ -351,7 +376,7 @@ impl World {
 
     /// Copies the disk of one machine to another, and restarts the node there.
     pub fn copy_disk(&mut self, from: Site, to: Site) {
-        self.machines[to.0].disk = self.machines[from.0].disk.copy();
+        self.machines[to.0].disk = self.machines[from.0].copy_disk();
         self.machines[to.0].readers.clear();
         self.clock_restored(to);
         self.reboot(to);
@@ -438,128 +463,6 @@ impl World {
     #[must_use]
     pub fn get(&self, site: Site, doc: &str) -> Option<Value> {
         read(self.store(site), &parse(doc)).map(Value::Object)
-    }
-}
-
-/// State of the mesh.
-impl World {
-    /// Returns the virtual time since the start, in milliseconds.
-    #[must_use]
-    pub fn now_ms(&self) -> u64 {
-        self.agenda.now_ms()
-    }
-
-    /// Returns a hash of all events. Equal runs have the same hash.
-    #[must_use]
-    pub fn trace_hash(&self) -> u64 {
-        self.trace.hash()
-    }
-
-    /// Returns the frames sent since [`World::reset_traffic`].
-    #[must_use]
-    pub fn traffic(&self) -> &Traffic {
-        &self.traffic
-    }
-
-    /// Returns the size of the frames from one place to another since [`World::reset_traffic`].
-    #[must_use]
-    pub fn crossed_bytes(&self, from: usize, to: usize) -> u64 {
-        self.net.thin_links.get(&(from, to)).map_or(0, |link| link.bytes)
-    }
-
-    /// Resets the traffic counts to 0.
-    pub fn reset_traffic(&mut self) {
-        self.traffic = Traffic::default();
-        self.net.thin_links.values_mut().for_each(|link| link.bytes = 0);
-    }
-
-    /// Returns all machines.
-    #[must_use]
-    pub fn sites(&self) -> Vec<Site> {
-        (0..self.machines.len()).map(Site).collect()
-    }
-
-    /// Returns all links, including those that are down.
-    #[must_use]
-    pub fn links(&self) -> Vec<(Site, Site)> {
-        self.net.links()
-    }
-
-    /// Returns the name of a machine.
-    #[must_use]
-    pub fn name(&self, site: Site) -> &str {
-        self.machines[site.0].name.as_str()
-    }
-
-    /// Returns the store of a machine.
-    #[must_use]
-    pub fn store(&self, site: Site) -> &MemoryStore {
-        &self.machines[site.0].disk.store
-    }
-
-    /// Returns the number of parts of large changes on a machine's disk.
-    #[must_use]
-    pub fn parts_count(&self, site: Site) -> usize {
-        self.machines[site.0].disk.parts.len()
-    }
-
-    /// Returns the heads of a document on a machine's disk.
-    #[must_use]
-    pub fn heads(&self, site: Site, doc: &str) -> Option<Heads> {
-        let record = self.store(site).record(&parse(doc)).expect("a store in memory can be read");
-        record.map(|record| record.heads)
-    }
-
-    /// Returns the peers that a node knows. Empty while the node is down.
-    #[must_use]
-    pub fn peers(&self, site: Site) -> Vec<PeerView> {
-        let process = self.machines[site.0].process.as_ref();
-        process.map(|process| process.engine.peers()).unwrap_or_default()
-    }
-
-    /// Returns the neighbors of a node, or `None` if it connects to all other nodes.
-    #[must_use]
-    pub fn neighbors(&self, site: Site) -> Option<Vec<Site>> {
-        let neighbors = self.machines[site.0].process.as_ref()?.engine.neighbors()?;
-        let sites = (0..self.machines.len()).map(Site);
-        Some(sites.filter(|site| neighbors.contains(&self.machines[site.0].id)).collect())
-    }
-
-    /// Returns the formation as a node knows it. Empty while the node is down.
-    #[must_use]
-    pub fn topology(&self, site: Site) -> Topology {
-        self.machines[site.0].process.as_ref().map(|process| process.engine.topology()).unwrap_or_default()
-    }
-
-    /// Returns the events since the last call, with node and time in milliseconds.
-    pub fn take_news(&mut self) -> Vec<(Site, u64, NodeEvent)> {
-        std::mem::take(&mut self.node_events)
-    }
-
-    /// Returns the maximum of unsent bytes at one end of a connection so far.
-    #[must_use]
-    pub fn peak_unsent_bytes(&self) -> usize {
-        self.peak_unsent_bytes
-    }
-
-    /// Returns the number of connections between two nodes.
-    #[must_use]
-    pub fn connections(&self, a: Site, b: Site) -> usize {
-        self.net.live_between(a, b)
-    }
-
-    pub(crate) fn machine(&self, site: Site) -> &Machine {
-        &self.machines[site.0]
-    }
-
-    /// Adds a line to the trace.
-    pub fn remark(&mut self, line: &str) {
-        self.trace.note(self.agenda.now_ms(), line);
-    }
-
-    pub(super) fn note(&mut self, site: Site, what: &str) {
-        let line = format!("{} {what}", self.machines[site.0].name);
-        self.trace.note(self.agenda.now_ms(), &line);
     }
 }
 

@@ -1,195 +1,161 @@
-//! Runs simulated scenarios from seeds.
-//!
-//! - `sim --seeds 1000 [--from N]` runs many seeds and prints a summary.
-//! - `sim --seed N [--history FILE]` runs one seed, prints its trace, and saves its history.
-//! - `sim check FILE` checks a saved history against the consistency model.
-//!
-//! Each scenario runs three times: with history, without, and with purges. Each seed also has a scenario with wrong clocks, one with
-//! unsent writes, and one with a fleet.
-//! With `--rough`, each scenario has 5 nodes on a network that is worse than QUIC.
+//! Runs simulated scenarios from seeds. `docs/internals/testing.md` explains how to use it.
 
 use std::process::ExitCode;
+use std::str::FromStr;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, PoisonError};
 use std::time::Instant;
 
-use peat_mesh_core::document::Form;
 use peat_mesh_history::{self as history, History};
-use peat_mesh_sim::{
-    Report, Script, THRESHOLDS, play, play_fleet, play_lifecycle, play_purges, play_recorded, play_rows,
-    play_unsent,
-};
+use peat_mesh_sim::{Kind, Profile, Run, Tally};
 
-const USAGE: &str = "usage: sim [--rough] [--seeds COUNT] [--from SEED] | sim [--rough] --seed SEED [--history FILE] | sim check FILE";
+const USAGE: &str = "\
+usage: sim [--seeds COUNT] [--from SEED] [--threads COUNT]   play many seeds, and print a summary
+       sim --seed SEED [--history FILE]                      play one seed, and print its trace
+       sim --seed SEED --shrink                              reduce a failure to a short test
+       sim check FILE                                        check a saved history
 
-/// Creates the scenario of a seed, with the command line flag that selects this function.
-type Scenes = (fn(u64) -> Script, &'static str);
+  --profile ordinary|hostile   the faults that real fleets see (the default), or all faults
+  --only KIND                  play only history, rows, purges, lifecycle, unsent or fleet";
+
+#[derive(Debug)]
+struct Options {
+    profile: Profile,
+    kinds: Vec<Kind>,
+    from: u64,
+    seeds_count: u64,
+    threads_count: usize,
+    seed: Option<u64>,
+    shrinks: bool,
+    history_file: Option<String>,
+}
 
 fn main() -> ExitCode {
-    let mut arguments: Vec<String> = std::env::args().skip(1).collect();
-    let is_rough = arguments.iter().any(|argument| argument == "--rough");
-    arguments.retain(|argument| argument != "--rough");
-    let scenes: Scenes = if is_rough { (Script::random, " --rough") } else { (Script::scaled, "") };
-    let (mut seeds, mut from, mut one, mut file) = (100, 0, None, None);
-    for pair in arguments.chunks(2) {
-        match pair {
-            [name, value] if name == "--seeds" => seeds = number(value),
-            [name, value] if name == "--from" => from = number(value),
-            [name, value] if name == "--seed" => one = Some(number(value)),
-            [name, value] if name == "--history" => file = Some(value.clone()),
-            [name, value] if name == "check" && arguments.len() == 2 => return check(value),
-            _ => {
-                eprintln!("{USAGE}");
-                return ExitCode::FAILURE;
-            }
-        }
-    }
-    match one {
-        Some(seed) => show(scenes, seed, file.as_deref()),
-        None => play_all(scenes, from, seeds),
+    let arguments = Vec::from_iter(std::env::args().skip(1));
+    let has_passed = match &arguments[..] {
+        [command, file] if command == "check" => check(file),
+        _ => Options::parse(&arguments).and_then(|options| match options.seed {
+            Some(seed) if options.shrinks => shrink(&options, seed),
+            Some(seed) => show(&options, seed),
+            None => Ok(play_all(&options)),
+        }),
+    };
+    match has_passed.inspect_err(|error| eprintln!("{error}")) {
+        Ok(true) => ExitCode::SUCCESS,
+        _ => ExitCode::FAILURE,
     }
 }
 
-fn number(text: &str) -> u64 {
-    text.parse().unwrap_or_else(|_| {
-        eprintln!("{text} is not a number; {USAGE}");
-        std::process::exit(1);
-    })
+fn number<T: FromStr>(text: &str) -> Result<T, String> {
+    text.parse().map_err(|_| format!("{text} is not a number"))
+}
+
+impl Options {
+    fn parse(arguments: &[String]) -> Result<Self, String> {
+        let mut options = Self {
+            profile: Profile::Ordinary,
+            kinds: Kind::ALL.to_vec(),
+            from: 0,
+            seeds_count: 100,
+            threads_count: std::thread::available_parallelism().map_or(1, usize::from),
+            seed: None,
+            shrinks: false,
+            history_file: None,
+        };
+        let mut arguments = arguments.iter().map(String::as_str);
+        while let Some(name) = arguments.next() {
+            let mut value = || arguments.next().ok_or_else(|| format!("{name} needs a value\n{USAGE}"));
+            match name {
+                "--profile" => options.profile = value()?.parse()?,
+                "--rough" => options.profile = Profile::Hostile,
+                "--only" => options.kinds = vec![value()?.parse()?],
+                "--from" => options.from = number(value()?)?,
+                "--seeds" => options.seeds_count = number(value()?)?,
+                "--threads" => options.threads_count = number::<std::num::NonZeroUsize>(value()?)?.get(),
+                "--seed" => options.seed = Some(number(value()?)?),
+                "--shrink" => options.shrinks = true,
+                "--history" => options.history_file = Some(value()?.to_owned()),
+                _ => return Err(USAGE.to_owned()),
+            }
+        }
+        if options.seed.is_none() && (options.shrinks || options.history_file.is_some()) {
+            return Err(format!("--shrink and --history need --seed\n{USAGE}"));
+        }
+        Ok(options)
+    }
+
+    fn runs(&self, seed: u64) -> impl Iterator<Item = Run> {
+        self.kinds.iter().map(move |kind| Run::new(*kind, self.profile, seed))
+    }
 }
 
 /// Checks the history in a file.
-fn check(file: &str) -> ExitCode {
+fn check(file: &str) -> Result<bool, String> {
     let text = std::fs::read_to_string(file).map_err(|error| error.to_string());
-    match text.and_then(|text| History::parse(&text)).map(|history| history::check(&history)) {
-        Ok(Ok(summary)) => {
-            println!("{file} conforms to the consistency model: {summary:#?}");
-            ExitCode::SUCCESS
-        }
-        Ok(Err(violations)) => {
+    let history = text.and_then(|text| History::parse(&text));
+    let checked = history::check(&history.map_err(|error| format!("cannot check {file}: {error}"))?);
+    match &checked {
+        Ok(summary) => println!("{file} conforms to the consistency model: {summary:#?}"),
+        Err(violations) => {
             violations.iter().for_each(|violation| println!("{violation}"));
             println!("{file} has {} violations of the model in docs/consistency.md", violations.len());
-            ExitCode::FAILURE
-        }
-        Err(error) => {
-            eprintln!("cannot check {file}: {error}");
-            ExitCode::FAILURE
         }
     }
+    Ok(checked.is_ok())
 }
 
-fn show(scenes: Scenes, seed: u64, file: Option<&str>) -> ExitCode {
-    let script = scenes.0(seed);
-    println!("{script}");
-    let (played, history) = play_recorded(&script, true);
-    if let Some(file) = file
-        && let Err(error) = std::fs::write(file, history.to_string())
-    {
-        eprintln!("cannot write the history to {file}: {error}");
-        return ExitCode::FAILURE;
-    }
-    match played.and_then(|report| {
-        play_rows(&script, true)
-            .and_then(|()| play_purges(&script, None, true))
-            .and_then(|()| play_lifecycle(script.seed, None, true))
-            .and_then(|()| play_unsent(script.seed, None, true))
-            .and_then(|()| play_fleet(script.seed, None, true))
-            .map(|()| report)
-    }) {
-        Ok(report) => {
-            println!("{report:#?}");
-            ExitCode::SUCCESS
+/// Plays one seed with its trace, up to the first kind of run that fails.
+fn show(options: &Options, seed: u64) -> Result<bool, String> {
+    for run in options.runs(seed) {
+        let outcome = run.clone().printing().play();
+        if let Some((file, history)) = options.history_file.as_ref().zip(outcome.history) {
+            std::fs::write(file, history.to_string())
+                .map_err(|error| format!("cannot write the history to {file}: {error}"))?;
         }
-        Err(error) => {
-            println!("{error}");
-            ExitCode::FAILURE
+        if let Err(violation) = outcome.result {
+            println!("{} failed: {violation}", run.kind.name());
+            return Ok(false);
         }
+        println!("{} passed, with the excuses {:?}", run.kind.name(), outcome.excuses);
     }
+    Ok(true)
 }
 
-fn play_all((scenes, flag): Scenes, from: u64, seeds: u64) -> ExitCode {
-    let started = Instant::now();
-    let next = AtomicU64::new(from);
-    let results = Mutex::new(Vec::new());
-    let threads = std::thread::available_parallelism().map_or(1, usize::from);
+/// Prints the first failure of a seed as a short test, and the trace of that test to standard error.
+fn shrink(options: &Options, seed: u64) -> Result<bool, String> {
+    let shrunk = options.runs(seed).find_map(|run| run.shrink());
+    let shrunk = shrunk.ok_or_else(|| format!("seed {seed} passes, so there is nothing to shrink"))?;
+    let outcome = shrunk.clone().printing().play();
+    println!("{}", shrunk.as_test(&outcome));
+    Ok(true)
+}
+
+fn play_all(options: &Options) -> bool {
+    let (started, next, tally) = (Instant::now(), AtomicU64::new(0), Mutex::new(Tally::default()));
+    let program = std::env::args().next().unwrap_or_else(|| "sim".to_owned());
+    let play = |run: Run| {
+        let started = Instant::now();
+        let outcome = run.play();
+        if let Err(violation) = &outcome.result {
+            let (seed, profile, kind) = (run.seed, run.profile.name(), run.kind.name());
+            println!(
+                "SEED={seed} failed in {kind}: {violation}\n\
+                 shrink it with: {program} --profile {profile} --only {kind} --seed {seed} --shrink\n"
+            );
+        }
+        tally.lock().unwrap_or_else(PoisonError::into_inner).add(&run, outcome, started.elapsed());
+    };
     std::thread::scope(|scope| {
-        for _ in 0..threads {
+        for _ in 0..options.threads_count {
             scope.spawn(|| {
-                loop {
-                    let seed = next.fetch_add(1, Ordering::Relaxed);
-                    if seed >= from + seeds {
-                        return;
-                    }
-                    let script = scenes(seed);
-                    let result = play_rows(&script, false)
-                        .and_then(|()| play_purges(&script, None, false))
-                        .and_then(|()| play_lifecycle(seed, None, false))
-                        .and_then(|()| play_unsent(seed, None, false))
-                        .and_then(|()| play_fleet(seed, None, false))
-                        .and_then(|()| play(&script, false));
-                    results.lock().unwrap_or_else(PoisonError::into_inner).push((seed, result));
-                }
+                let numbers = std::iter::repeat_with(|| next.fetch_add(1, Ordering::Relaxed));
+                let numbers = numbers.take_while(|number| *number < options.seeds_count);
+                numbers.flat_map(|number| options.runs(options.from.wrapping_add(number))).for_each(play);
             });
         }
     });
-    let results = results.into_inner().unwrap_or_else(PoisonError::into_inner);
-    let program = std::env::args().next().unwrap_or_else(|| "sim".to_owned());
-    let (mut reports, mut failed) = (Vec::new(), 0);
-    for (seed, result) in results {
-        match result {
-            Ok(report) => reports.push(report),
-            Err(error) => {
-                failed += 1;
-                println!("SEED={seed} failed:\n{error}");
-                println!("replay with: {program}{flag} --seed {seed}\n");
-            }
-        }
-    }
-    print_summary(&reports, failed);
-    println!("wall time       {:.0} s on {threads} threads", started.elapsed().as_secs_f64());
-    if failed == 0 { ExitCode::SUCCESS } else { ExitCode::FAILURE }
-}
-
-fn print_summary(reports: &[Report], failed: usize) {
-    let sum = |value: fn(&Report) -> u64| reports.iter().map(value).sum::<u64>();
-    let mut converged_ms: Vec<u64> = reports.iter().map(|report| report.converged_ms).collect();
-    converged_ms.sort_unstable();
-    let at =
-        |part: usize| converged_ms.get((converged_ms.len() * part / 100).min(converged_ms.len().max(1) - 1));
-    println!("{} seeds passed, {failed} failed", reports.len());
-    let most = reports.iter().map(|report| report.nodes).max().unwrap_or_default();
-    println!("nodes           {}, at most {most} in one mesh", sum(|report| report.nodes as u64));
-    println!("virtual time    {} s", sum(|report| report.virtual_ms) / 1000);
-    println!("writes          {}", sum(|report| report.requests as u64));
-    println!("acknowledged    {}", sum(|report| report.acknowledged as u64));
-    println!("slow writes     {}", sum(|report| report.slow_writes));
-    println!("cuts            {}", sum(|report| report.cuts as u64));
-    println!("crashes         {}", sum(|report| report.crashes as u64));
-    println!("reads checked   {}", sum(|report| report.history.reads as u64));
-    println!("events checked  {}", sum(|report| report.history.events as u64));
-    println!("frames          {}", sum(|report| report.frames));
-    println!("bytes           {}", sum(|report| report.bytes));
-    for (name, thresholds) in THRESHOLDS {
-        let some = || reports.iter().filter(|report| report.thresholds == thresholds);
-        let writes = |form| format!("{form:?} {}", some().map(|report| report.forms.of(form)).sum::<u64>());
-        println!("{name}: {} seeds; writes by form: {}", some().count(), Form::ALL.map(writes).join(", "));
-    }
-    if let (Some(half), Some(most), Some(all)) = (at(50), at(99), at(100)) {
-        println!("converged after {half} ms (p50), {most} ms (p99), {all} ms (max)");
-    }
-    for (what, sizes) in [("up to 16 nodes", 0..17), ("more nodes    ", 17..usize::MAX)] {
-        let some = || reports.iter().filter(|report| sizes.contains(&report.nodes));
-        let mut sends: Vec<f64> = some().flat_map(|report| report.sends_per_node.iter().copied()).collect();
-        sends.sort_unstable_by(f64::total_cmp);
-        let means = some().map(|report| {
-            let mean = report.sends_per_node.iter().sum::<f64>() / report.sends_per_node.len() as f64;
-            mean / report.sends_bound
-        });
-        if let (Some(half), Some(most)) = (sends.get(sends.len() / 2), sends.last()) {
-            let nearest = 100.0 * means.fold(0.0, f64::max);
-            println!(
-                "sends per update and receiving node, {what}: {half:.2} (p50), {most:.2} (max); \
-                 the highest mean of a mesh is {nearest:.0} % of its limit"
-            );
-        }
-    }
+    let tally = tally.into_inner().unwrap_or_else(PoisonError::into_inner);
+    print!("{} seeds from {}: {tally}", options.profile.name(), options.from);
+    println!("wall time: {:.0} s on {} threads", started.elapsed().as_secs_f64(), options.threads_count);
+    tally.has_passed()
 }

@@ -18,6 +18,7 @@ use peat_mesh_core::{DocId, NodeName};
 use super::{History, Ledger, Made, Mark};
 use crate::authored::{self, Authored};
 use crate::site::{Op, Planned};
+use crate::verdict::{Promise, Violation};
 
 impl Made {
     /// Returns a change that is not the write of a client.
@@ -40,7 +41,8 @@ impl Made {
             hash,
             checksum: std::array::from_fn(|at| hash.0[at]),
             acknowledged: false,
-            lost: false,
+            has_failed: false,
+            lost: None,
         }
     }
 
@@ -137,40 +139,38 @@ impl History {
     }
 
     /// Returns what is wrong with the changes that a node has after a merge.
-    pub(super) fn check_merge(
-        &self,
-        before: &BTreeSet<usize>,
-        after: &BTreeSet<usize>,
-    ) -> Option<&'static str> {
+    pub(super) fn check_merge(&self, before: &BTreeSet<usize>, after: &BTreeSet<usize>) -> Option<Violation> {
         before.iter().chain(after).find_map(|at| self.made[*at].marker())?;
         let named = self.named(after);
         let needed = after.iter().filter(|at| !named.is_obsolete(**at));
         let needed: BTreeSet<usize> =
             needed.flat_map(|at| self.made[*at].past.iter().chain([at])).copied().collect();
         if after.iter().any(|at| named.is_erased(*at)) {
-            Some("has an erased write beside its marker")
+            Some(Promise::Erasure.broken("has an erased write beside its marker"))
         } else if before.difference(after).any(|at| !named.is_obsolete(*at)) {
-            Some("has dropped a change that no marker removes")
+            Some(Promise::Durability.broken("has dropped a change that no marker removes"))
         } else if needed != *after {
-            Some("keeps a purged change that no other one needs")
-        } else if before.difference(after).any(|at| !self.is_excused(*at, after)) {
-            Some("has dropped a write without a report")
+            Some(Promise::Erasure.broken("keeps a purged change that no other one needs"))
+        } else if before
+            .difference(after)
+            .any(|at| !self.is_purged(*at, after) && !self.is_reported(*at, after))
+        {
+            Some(Promise::Durability.broken("has dropped a write without a report"))
         } else {
             None
         }
     }
 
-    /// Returns whether a node with the `known` changes may lack this one.
-    pub(super) fn is_excused(&self, number: usize, known: &BTreeSet<usize>) -> bool {
-        let made = &self.made[number];
+    /// Returns whether the markers among the `known` changes remove this change, and an admin who purged the document had seen it.
+    pub(super) fn is_purged(&self, number: usize, known: &BTreeSet<usize>) -> bool {
         // The marker that had seen it can be lost with a disk.
         let was_seen = || self.made.iter().filter_map(Made::marker).any(|(_, named)| named.contains(&number));
-        self.named(known).is_obsolete(number)
-            && (!made.is_write() || self.reported.contains(&made.hash) || was_seen())
+        (!self.made[number].is_write() || was_seen()) && self.named(known).is_obsolete(number)
     }
 
-    pub(super) fn is_excused_anywhere(&self, number: usize) -> bool {
-        self.is_excused(number, &(0..self.made.len()).collect())
+    /// Returns whether those markers remove this write, and a node has reported it as dropped.
+    pub(super) fn is_reported(&self, number: usize, known: &BTreeSet<usize>) -> bool {
+        self.reported.contains(&self.made[number].hash) && self.named(known).is_obsolete(number)
     }
 }
 
@@ -205,7 +205,8 @@ impl Ledger {
             known.insert(number);
         }
         if !before.difference(known).any(|at| history.made[*at].marker().is_some()) {
-            self.violations.push(format!("{by} has replaced changes of {doc} without giving up a marker"));
+            self.verdict.report([Promise::Durability
+                .broken(format!("{by} has replaced changes of {doc} without giving up a marker"))]);
         }
     }
 

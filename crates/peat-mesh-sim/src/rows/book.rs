@@ -1,11 +1,13 @@
 //! All writes of one document without history, and the checks of its rows against them.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use bytes::Bytes;
 use peat_mesh_core::Heads;
 use peat_mesh_core::id::NodeTag;
 use peat_mesh_core::latest::{HORIZON_MS, REMOVED_FIELDS_COUNT_MAX, Row, Stamp, WRITERS_COUNT_MAX, heads_of};
+
+use crate::verdict::{Excuse, Promise, Violation};
 
 /// A leaf that follows the time of its hub ignores a smaller difference, in milliseconds.
 const FOLLOWING_MS_MAX: u64 = 250;
@@ -52,12 +54,16 @@ pub(crate) struct RowBook {
     deleted: BTreeSet<usize>,
     /// The stamp up to which a device that may not read has deleted all writes.
     deleted_until: Stamp,
-    /// Writes that no disk had at some time.
-    lost: BTreeSet<usize>,
-    /// The time up to which the document may have expired, in milliseconds since 1970.
+    /// Writes that such a delete covers because they follow it within the difference of two right clocks.
+    nearly_deleted: BTreeSet<usize>,
+    /// Writes that no disk had at some time, and why.
+    lost: BTreeMap<usize, Excuse>,
+    /// The latest right time at which a node has worked on the document, in milliseconds since 1970.
     latest_ms: u64,
-    /// Whether the dates of a slow clock may stay.
-    has_excused_dates: bool,
+    /// The later times up to which wrong clocks may have let the document expire.
+    ahead_ms: BTreeMap<Excuse, u64>,
+    /// Why the dates that a slow clock has given to writes may remain.
+    slow_clocks: BTreeSet<Excuse>,
 }
 
 pub(super) fn unpack(bytes: &[u8]) -> Row<'_> {
@@ -105,7 +111,7 @@ impl RowBook {
             // Such a delete goes by the stamps, and so also covers a write that follows it within the difference of two right clocks.
             let (stamp, floor) = (row.newest.stamp, self.deleted_until);
             if stamp <= floor && floor.ms() < stamp.ms() + FOLLOWING_MS_MAX {
-                self.deleted.insert(self.writes.len() - 1);
+                self.nearly_deleted.insert(self.writes.len() - 1);
             }
         }
         self.copies.entry(heads_of(bytes)).or_default().add(here);
@@ -144,7 +150,7 @@ impl RowBook {
         theirs: &[u8],
         result: &Heads,
         shows_news: bool,
-    ) -> Result<(), String> {
+    ) -> Option<Violation> {
         if *result == heads_of(theirs) {
             // A new document has replaced the row. Like the end of a delete, that excuses no loss.
             let Row { known, gone, until_ms, .. } = unpack(theirs);
@@ -172,7 +178,7 @@ impl RowBook {
         let is_late = theirs.heard.is_subset(&here.buried);
         here.add(&theirs);
         self.copies.entry(result.clone()).or_default().add(here);
-        if is_late && shows_news { Err("a late copy changes something".to_owned()) } else { Ok(()) }
+        (is_late && shows_news).then(|| Promise::Deletion.broken("a late copy changes something"))
     }
 
     /// Records that a device raises the writes that it has made since its hub got a stamp from the future.
@@ -186,17 +192,26 @@ impl RowBook {
         }
     }
 
-    /// Records that only these writes are still on a disk.
-    pub(crate) fn keep_only(&mut self, is_kept: impl Fn(usize) -> bool) {
-        self.lost.extend((0..self.writes.len()).filter(|number| !is_kept(*number)));
+    /// Records that only these writes are still on a disk, and why the others are not.
+    pub(crate) fn keep_only(&mut self, cause: Excuse, is_kept: impl Fn(usize) -> bool) {
+        for number in (0..self.writes.len()).filter(|number| !is_kept(*number)) {
+            self.lost.entry(number).or_insert(cause);
+        }
     }
 
-    pub(crate) fn note_clock(&mut self, now_ms: u64) {
+    /// Records the right time, in milliseconds since 1970.
+    pub(crate) fn note_time(&mut self, now_ms: u64) {
         self.latest_ms = self.latest_ms.max(now_ms);
     }
 
-    pub(crate) fn excuse_dates(&mut self) {
-        self.has_excused_dates = true;
+    /// Records a later time by which a node has judged the document.
+    pub(crate) fn note_fast_clock(&mut self, cause: Excuse, ms: u64) {
+        let latest_ms = self.ahead_ms.entry(cause).or_default();
+        *latest_ms = ms.max(*latest_ms);
+    }
+
+    pub(crate) fn note_slow_clock(&mut self, cause: Excuse) {
+        self.slow_clocks.insert(cause);
     }
 
     /// Returns whether the node of a write has lost it, and has written again. Rows cannot tell such writes apart.
@@ -208,22 +223,30 @@ impl RowBook {
         })
     }
 
-    fn may_be_gone(&self, number: usize, now_ms: u64) -> bool {
-        let ends_it = |other: &BookedWrite| {
-            let deadlines = [other.true_deadline_ms, other.deadline_ms.filter(|_| self.has_excused_dates)];
-            other.redated.0 >= self.writes[number].deadline_stamp
-                && deadlines.into_iter().flatten().any(|ms| ms <= self.latest_ms.max(now_ms))
-        };
-        // With more writers than a row can name, a delete also removes old writes that it did not know.
-        let later = self.writes.iter().filter(|other| other.stamp >= self.writes[number].stamp);
-        let is_below_floor = later.map(|other| other.node).collect::<BTreeSet<_>>().len() > WRITERS_COUNT_MAX;
-        // A later write that keeps the stamp of a slow clock loses against such a delete, as against any write.
-        let is_misdated = self.has_excused_dates && self.writes[number].redated.0 <= self.deleted_until;
-        is_below_floor
-            || is_misdated
-            || self.deleted.contains(&number)
-            || self.writes.iter().any(ends_it)
-            || self.is_orphan(number)
+    /// Returns `None` if a delete or a deadline has ended a write. Otherwise, returns the limits that can explain its absence.
+    fn absence(&self, number: usize) -> Option<Vec<Excuse>> {
+        let write = &self.writes[number];
+        let later = || self.writes.iter().filter(|other| other.redated.0 >= write.deadline_stamp);
+        let has_passed =
+            |deadline: fn(&BookedWrite) -> Option<u64>, ms| later().filter_map(deadline).any(|it| it <= ms);
+        if self.deleted.contains(&number) || has_passed(|it| it.true_deadline_ms, self.latest_ms) {
+            return None;
+        }
+        let mut causes =
+            Vec::from_iter(self.nearly_deleted.contains(&number).then_some(Excuse::SmallClockError));
+        causes.extend(
+            self.ahead_ms.iter().filter(|(_, ms)| has_passed(|it| it.true_deadline_ms, **ms)).map(|it| it.0),
+        );
+        // A later write that keeps the stamp of a slow clock loses against a blind delete, as against any write.
+        let latest_ms = self.ahead_ms.values().copied().fold(self.latest_ms, u64::max);
+        if write.redated.0 <= self.deleted_until || has_passed(|it| it.deadline_ms, latest_ms) {
+            causes.extend(&self.slow_clocks);
+        }
+        let writers = self.writes.iter().filter(|other| other.stamp >= write.stamp).map(|other| other.node);
+        causes
+            .extend((BTreeSet::from_iter(writers).len() > WRITERS_COUNT_MAX).then_some(Excuse::ManyWriters));
+        causes.extend(self.is_orphan(number).then_some(Excuse::RestoredWriter));
+        Some(causes)
     }
 
     /// Returns whether a later write has removed a field, and the row has no room for that name. A concurrent copy can then bring back
@@ -238,24 +261,27 @@ impl RowBook {
     }
 
     /// Checks a row that clients see.
-    pub(crate) fn check_shown(&self, here: &Knowledge, bytes: &[u8], now_ms: u64) -> Result<(), String> {
+    pub(crate) fn check_shown(&self, here: &Knowledge, bytes: &[u8], now_ms: u64) -> Vec<Violation> {
         let row = unpack(bytes);
         let writers_count = row.known.writers.len().max(row.gone.writers.len());
         if writers_count > WRITERS_COUNT_MAX || row.removed().count() > REMOVED_FIELDS_COUNT_MAX {
-            return Err("a row has too many names".to_owned());
+            return vec![Promise::Cost.broken("a row has too many names")];
         }
         let left: Vec<usize> = here.heard.difference(&here.buried).copied().collect();
         if left.is_empty() {
-            return Err("the document was deleted, and is back".to_owned());
+            return vec![Promise::Deletion.broken("the document was deleted, and is back")];
         }
         let is_alive = |number: &usize| {
-            let replaces =
-                |other: &usize| self.writes[*other].knew.contains(number) && !self.is_orphan(*other);
+            // A patch keeps the deadline, and so any correction of it that arrives later.
+            let replaces = |at: &usize| {
+                let other = &self.writes[*at];
+                other.knew.contains(number) && other.deadline_stamp == other.stamp && !self.is_orphan(*at)
+            };
             self.writes[*number].redated.1.is_none_or(|ms| now_ms < ms) && !left.iter().any(replaces)
         };
         // A write that a delete did not know keeps the deleted ones, and their deadline.
         if !here.heard.iter().rev().any(is_alive) {
-            return Err("the document has expired, and is back".to_owned());
+            return vec![Promise::Expiry.broken("the document has expired, and is back")];
         }
         // This runs at each commit, so a pass over all writes for each write would make a scenario cubic.
         let mut sources = HashMap::<&str, Vec<usize>>::new();
@@ -266,27 +292,32 @@ impl RowBook {
                 }
             }
         }
+        let mut violations = Vec::new();
         for number in left {
             let write = &self.writes[number];
             for (name, _) in write.fields.iter().filter(|(_, value)| value.is_some()) {
                 if let Some(shown) = sources.get(name.as_str())
                     && shown.iter().all(|other| write.knew.contains(other))
-                    && !self.may_be_gone(number, 0)
-                    && !self.is_removal_forgotten(here, &row, number, name)
+                    && let Some(causes) = self.absence(number)
                 {
-                    return Err(format!("write {number} loses against a write that it knew"));
+                    let is_forgotten = self.is_removal_forgotten(here, &row, number, name);
+                    let violation =
+                        Promise::Order.broken(format!("write {number} loses against a write that it knew"));
+                    violations.push(
+                        violation.under(is_forgotten.then_some(Excuse::ManyRemovedFields)).under(causes),
+                    );
                 }
             }
         }
-        Ok(())
+        violations
     }
 
     /// Checks that a row may leave its disk.
-    pub(crate) fn check_ended(&self, here: &Knowledge, now_ms: u64) -> Result<(), String> {
+    pub(crate) fn check_ended(&self, here: &Knowledge, now_ms: u64) -> Option<Violation> {
         let heard = || here.heard.iter().map(|number| &self.writes[*number]);
         let horizon_ms = heard().map(|write| write.stamp.ms()).min().unwrap_or_default() + HORIZON_MS;
         let is_early = heard().any(|write| now_ms < write.deadline_ms.unwrap_or(horizon_ms));
-        if is_early { Err("a row has ended while an older copy can be live".to_owned()) } else { Ok(()) }
+        is_early.then(|| Promise::Deletion.broken("a row has ended while an older copy can be live"))
     }
 
     /// Checks that a row has not taken the last copy of a live write with it.
@@ -294,22 +325,30 @@ impl RowBook {
         &self,
         here: &Knowledge,
         is_last: impl Fn(usize) -> bool,
-    ) -> Result<(), String> {
-        let mut left = here.heard.difference(&here.buried).copied();
-        match left.find(|number| is_last(*number) && !self.may_be_gone(*number, 0)) {
-            Some(number) => Err(format!("write {number} ends before its time: {:?}", self.writes[number])),
-            None => Ok(()),
-        }
+    ) -> Vec<Violation> {
+        let check = |number: usize| {
+            let (causes, write) = (self.absence(number)?, &self.writes[number]);
+            Some(
+                Promise::Lifetime
+                    .broken(format!("write {number} ends before its time: {write:?}"))
+                    .under(causes),
+            )
+        };
+        here.heard
+            .difference(&here.buried)
+            .copied()
+            .filter(|number| is_last(*number))
+            .filter_map(check)
+            .collect()
     }
 
-    /// Checks the row on which nodes agree. `is_due` tells which writes have reached one of them.
+    /// Checks the row on which nodes agree. `is_due` tells which writes must have reached them.
     pub(crate) fn check_complete(
         &self,
         bytes: Option<&[u8]>,
-        now_ms: u64,
         is_due: impl Fn(usize) -> bool,
-    ) -> Result<(), String> {
-        let row = bytes.map(unpack).unwrap_or_default();
+    ) -> Vec<Violation> {
+        let (row, mut violations) = (bytes.map(unpack).unwrap_or_default(), Vec::new());
         for (number, write) in self.writes.iter().enumerate() {
             let is_missing = |(name, value): &(String, Option<String>)| {
                 let wins = |(at, other): (usize, &BookedWrite)| {
@@ -319,12 +358,15 @@ impl RowBook {
                 };
                 value.is_some() && value_of(&row, name) != *value && !self.writes.iter().enumerate().any(wins)
             };
-            let is_owed = is_due(number) && !self.lost.contains(&number);
-            if is_owed && write.fields.iter().any(is_missing) && !self.may_be_gone(number, now_ms) {
-                return Err(format!("write {number} is lost: {write:?}"));
+            if write.fields.iter().any(is_missing)
+                && let Some(causes) = self.absence(number)
+                && is_due(number)
+            {
+                let violation = Promise::Durability.broken(format!("write {number} is lost: {write:?}"));
+                violations.push(violation.under(self.lost.get(&number).copied()).under(causes));
             }
         }
-        Ok(())
+        violations
     }
 }
 

@@ -8,6 +8,7 @@ use rand::{RngExt, SeedableRng};
 use serde_json::{Map, Value};
 
 use super::book::{Knowledge, RowBook, unpack};
+use crate::verdict::{Promise, Verdict, Violation};
 
 const NODES: usize = 3;
 const STEPS: usize = 16;
@@ -52,7 +53,7 @@ struct Walk {
 ///
 /// # Errors
 /// Returns the first violation.
-pub fn walk(seed: u64, broken: Option<BrokenRule>) -> Result<(), String> {
+pub fn walk(seed: u64, broken: Option<BrokenRule>) -> Result<(), Violation> {
     let mut rng = StdRng::seed_from_u64(seed);
     let (expires, skew_ms) =
         (rng.random_bool(0.5), [0, 500, MINUTE_MS, 24 * HORIZON_MS][rng.random_range(0..4)]);
@@ -75,6 +76,10 @@ pub fn walk(seed: u64, broken: Option<BrokenRule>) -> Result<(), String> {
         [other, NODES].into_iter().try_for_each(|away| walk.clone().meet(away))?;
     }
     Ok(())
+}
+
+fn judge(violations: impl IntoIterator<Item = Violation>) -> Result<(), Violation> {
+    Verdict::default().judge(violations)
 }
 
 impl Replica {
@@ -125,12 +130,12 @@ impl Walk {
             row.until_ms = 0;
         }
         let stored = row.pack().0;
-        self.book.merged(here, &bytes, &heads_of(&stored), false).expect("nothing is new");
+        self.book.merged(here, &bytes, &heads_of(&stored), false);
         let is_dropped = field.is_none() && self.broken == Some(BrokenRule::DeletionsLeaveNothing);
         self.nodes[at].row = (!is_dropped).then_some(stored);
     }
 
-    fn receive(&mut self, at: usize, bytes: Option<Bytes>) -> Result<(), String> {
+    fn receive(&mut self, at: usize, bytes: Option<Bytes>) -> Result<(), Violation> {
         let (Some(bytes), before) = (bytes, self.nodes[at].clone()) else { return Ok(()) };
         let (mine, theirs) = (before.row.as_deref().map(unpack).unwrap_or_default(), unpack(&bytes));
         let has_ended = theirs.lifetime().has_ended(before.now_ms);
@@ -140,7 +145,7 @@ impl Walk {
         let now_ms = if has_ended { 0 } else { before.now_ms };
         let mut row = mine.merge(&theirs, now_ms);
         if row != theirs.merge(&mine, now_ms) || row != row.merge(&theirs, now_ms) {
-            return Err("the order or the number of merges matters".to_owned());
+            return Err(Promise::Convergence.broken("the order or the number of merges matters"));
         }
         if self.broken == Some(BrokenRule::OldRowsGiveFields) && !row.is_deleted() {
             let [mine, theirs] = [mine, theirs].map(|side| Row { gone: Default::default(), ..side });
@@ -150,26 +155,26 @@ impl Walk {
         let heads = heads_of(node.row.insert(row.pack().0));
         let shows_news = node.shown().is_some() && node.shown() != before.shown();
         if has_ended && shows_news {
-            return Err("a late copy changes something".to_owned());
+            return Err(Promise::Deletion.broken("a late copy changes something"));
         }
-        self.book.merged(&mut node.here, &bytes, &heads, shows_news)?;
+        judge(self.book.merged(&mut node.here, &bytes, &heads, shows_news))?;
         self.age(at, before.now_ms)
     }
 
     /// Sets the clock of a node, and checks its row.
-    fn age(&mut self, at: usize, now_ms: u64) -> Result<(), String> {
+    fn age(&mut self, at: usize, now_ms: u64) -> Result<(), Violation> {
         let node = &mut self.nodes[at];
         node.now_ms = now_ms;
-        self.book.note_clock(now_ms);
+        self.book.note_time(now_ms);
         if node.row.take_if(|row| unpack(row).lifetime().has_ended(now_ms)).is_some() {
-            return self.book.check_ended(&std::mem::take(&mut node.here), now_ms);
+            return judge(self.book.check_ended(&std::mem::take(&mut node.here), now_ms));
         }
         node.shown()
             .and(node.row.as_ref())
-            .map_or(Ok(()), |row| self.book.check_shown(&node.here, row, now_ms))
+            .map_or(Ok(()), |row| judge(self.book.check_shown(&node.here, row, now_ms)))
     }
 
-    fn meet(mut self, away: usize) -> Result<(), String> {
+    fn meet(mut self, away: usize) -> Result<(), Violation> {
         let group: Vec<usize> = (0..NODES).filter(|at| *at != away).collect();
         let heard: Vec<usize> = group.iter().flat_map(|at| self.nodes[*at].here.heard.clone()).collect();
         // The wrong clock is corrected.
@@ -177,12 +182,13 @@ impl Walk {
         for turn in 0..4 * NODES {
             let row = self.nodes[group[turn % group.len()]].row.clone();
             if group.iter().all(|at| self.nodes[*at].row == row) {
-                return self
-                    .book
-                    .check_complete(row.as_deref(), 0, |number| away == NODES || heard.contains(&number));
+                return judge(
+                    self.book
+                        .check_complete(row.as_deref(), |number| away == NODES || heard.contains(&number)),
+                );
             }
             self.receive(group[(turn + 1) % group.len()], row)?;
         }
-        Err("the nodes never agree".to_owned())
+        Err(Promise::Convergence.broken("the nodes never agree"))
     }
 }

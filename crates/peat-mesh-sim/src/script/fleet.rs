@@ -14,10 +14,12 @@
 //! 12. No write ends before its time, although the clocks of some devices stand still while they are off.
 //! 13. A leaf with a sync interval hangs up, and its syncs move all that a lasting connection would.
 //!
-//! In half of the scenarios, an admin also manages `groups`. In a third, leaves `sleep`.
+//! In half of the scenarios, an admin also manages `groups`. Independently of that, hubs purge documents in half of them, and leaves
+//! `sleep` in 40 %.
 
 mod checks;
 mod deliveries;
+mod draw;
 mod groups;
 mod lost_settings;
 mod parking;
@@ -32,35 +34,64 @@ use peat_mesh_core::latest::{HORIZON_MS, SETTINGS};
 use peat_mesh_core::membership::{Capabilities, MemberRights};
 use peat_mesh_core::{DocId, Heads};
 use rand::rngs::StdRng;
-use rand::seq::IndexedRandom;
 use rand::{RngExt, SeedableRng};
 use serde_json::json;
 
+use self::draw::draw_rights;
+pub use self::groups::AdminStep;
+use super::step::Step;
+use super::{Report, Run, Scenario, pick};
 use crate::fleet::FleetWorld;
 use crate::site::{Edit, Site};
+use crate::verdict::{Excuse, Promise, Violation};
 use crate::weather::Weather;
 use crate::world::{ClockKind, OmittedRule, World, parse};
 
-const ROUNDS_COUNT: usize = 3;
-const STEPS_COUNT: usize = 40;
 /// The names of the devices, and one more prefix.
 const PREFIXES: [&str; 4] = ["truck-7", "truck-70", "truck-8", "depot"];
-const KEYSPACES: [&str; 8] = ["p~", "p~", "p~", "d", "d", "wages", BLOCKED, "_repairs"];
-/// Shares of leaves in bytes: for no document, for one, for a few, and for all.
-const SHARES: [u64; 6] = [0, 400, 800, 1_500, u64::MAX, u64::MAX];
 /// The lives of the rows that expire: shorter than a step, than a sleep, and than neither, in milliseconds.
 const TTLS_MS: [u64; 3] = [20_000, HORIZON_MS / 4, 100 * HORIZON_MS];
 /// 400 days, in milliseconds.
 const AWAY_MS: u64 = 400 * 86_400_000;
-/// Longer than the slowest redial, and the pause between two reconciliations of a leaf, in milliseconds.
-const SETTLE_MS: u64 = 100_000;
 
-struct FleetScenario {
+/// A step that only a fleet takes. Machines are given by number.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum FleetStep {
+    /// Frames are late, and connections break, until the faults end.
+    PoorLinks,
+    /// A hub limits the share of each leaf to this many bytes.
+    Share(usize, u64),
+    /// A device restarts with this sync interval in milliseconds. With 0 it stays connected, and with `None` its group decides.
+    Interval(usize, Option<u64>),
+    /// A client of a device begins or stops to wait for a hub.
+    NeedHub(usize, bool),
+    /// A device removes the documents outside its permissions.
+    RemoveHidden(usize),
+    /// An admin at a hub orders a leaf to drop what it is ahead by.
+    DropAhead(usize, usize),
+    /// A device gets an earlier invitation, one with other permissions and any key, or another enrollment line.
+    Reinvite(usize),
+    /// All faults end, and the fleet is checked.
+    EndFaults,
+    /// After the faults, a hub edits the documents of which a leaf has another version. With `true`, it drops them instead.
+    Overrule(usize, usize, bool),
+    /// After the faults, a leaf is parked for over a year.
+    Park(usize),
+}
+
+pub(super) struct FleetScenario {
+    /// While the fleet settles, its list of devices leaves out the revoked ones.
     fleet: FleetWorld,
+    all_devices: Vec<Site>,
+    /// The number and the random stream of the present step.
+    number: u32,
     rng: StdRng,
+    /// Whether the faults have ended, and the fleet has been checked since.
+    is_settled: bool,
     /// The invitations that each device has had: their rights, and the numbers of their keys.
     invitations: BTreeMap<Site, Vec<(MemberRights, usize)>>,
-    docs: Vec<DocId>,
+    docs: BTreeSet<DocId>,
     /// The documents that a client has deleted, or given a deadline.
     deleted: BTreeSet<DocId>,
     /// The documents that each disk must still have, unless they are deleted.
@@ -72,58 +103,67 @@ struct FleetScenario {
     /// The nodes whose disk may have stored a commit that it reported as failed.
     doubting: BTreeSet<Site>,
     omitted: Option<OmittedRule>,
-    /// `None` in a scenario without purge markers.
-    purge_rng: Option<StdRng>,
-    /// `None` in a scenario in which all leaves stay connected.
-    sleep_rng: Option<StdRng>,
+    is_hostile: bool,
+    has_purges: bool,
+    has_sleep: bool,
     has_groups: bool,
     admin: groups::AdminPast,
 }
 
-/// Runs the scenario of a seed. `prints` enables the trace.
-///
-/// # Errors
-/// Returns the first violation.
-pub fn play_fleet(seed: u64, omitted: Option<OmittedRule>, prints: bool) -> Result<(), String> {
-    let mut scenario = FleetScenario::new(seed, omitted, prints);
-    let played = (0..ROUNDS_COUNT).try_for_each(|_| scenario.play_round());
-    let played = played.and_then(|()| if scenario.has_groups { scenario.play_slips() } else { Ok(()) });
-    played.map_err(|error| format!("fleet, at {} ms: {error}", scenario.fleet.world.now_ms()))
+impl AsMut<World> for FleetScenario {
+    fn as_mut(&mut self) -> &mut World {
+        &mut self.fleet.world
+    }
 }
 
-/// Returns rights with any mix of whole collections, prefixes and directions.
-fn draw_rights(rng: &mut StdRng, name: &str, is_leaf: bool) -> MemberRights {
-    let (mut read, mut write) = (Vec::new(), Vec::new());
-    for collection in ["p", "d"] {
-        let (own, other) = (format!("{collection}/{name}"), PREFIXES[rng.random_range(0..PREFIXES.len())]);
-        let (other, whole) = (format!("{collection}/{other}"), collection.to_owned());
-        let both = format!("{own},{other}");
-        let (reads, writes) = match rng.random_range(0..12) {
-            0..3 => (own.clone(), own),
-            3..5 => (both.clone(), both),
-            5 => (whole.clone(), whole),
-            6 => (both, own),
-            7 => (whole, own),
-            8 => (other, own),
-            9 => (String::new(), [own, both, whole].choose(rng).cloned().unwrap_or_default()),
-            10 => ([own, whole].choose(rng).cloned().unwrap_or_default(), String::new()),
-            _ => (String::new(), String::new()),
-        };
-        read.push(reads);
-        write.push(writes);
+impl Scenario for FleetScenario {
+    fn world(&mut self) -> &mut World {
+        &mut self.fleet.world
     }
-    MemberRights::new(&read.join(","), &write.join(",")).expect("valid rights").leaf(is_leaf)
+
+    fn draw(&mut self, turn: usize, rng: &mut StdRng) -> Option<Vec<Step>> {
+        self.draw_turn(turn, rng)
+    }
+
+    fn take(&mut self, number: u32, step: &Step, rng: &mut StdRng) -> Result<(), Violation> {
+        (self.number, self.rng) = (number, rng.fork());
+        match *step {
+            Step::Fleet(FleetStep::EndFaults) => return self.end_faults(),
+            Step::Fleet(FleetStep::Overrule(hub, leaf, drops)) => {
+                return self.end_faults().and_then(|()| self.overrule(Site(hub), Site(leaf), drops));
+            }
+            Step::Fleet(FleetStep::Park(leaf)) => {
+                return self.end_faults().and_then(|()| self.park(Site(leaf)));
+            }
+            Step::Admin(AdminStep::Slip(slip)) => return self.end_faults().and_then(|()| self.slip(slip)),
+            _ => {}
+        }
+        self.is_settled = false;
+        self.fleet.devices.clone_from(&self.all_devices);
+        match step {
+            Step::Fleet(step) => self.take_own(step),
+            Step::Admin(step) => self.manage(step)?,
+            _ => self.take_shared(step),
+        }
+        // No other step lets a node work.
+        if matches!(step, Step::Wait(_)) {
+            self.check_disks()?;
+            self.check_claims()?;
+            self.check_revocations()?;
+        }
+        Ok(())
+    }
+
+    fn finish(&mut self, rng: &mut StdRng) -> Result<Option<Report>, Violation> {
+        (self.number, self.rng) = (u32::MAX, rng.fork());
+        self.end_faults().map(|()| None)
+    }
 }
 
 impl FleetScenario {
-    fn new(seed: u64, omitted: Option<OmittedRule>, prints: bool) -> Self {
-        let (mut world, mut rng) = (World::new(seed), StdRng::seed_from_u64(seed ^ 3));
-        if prints {
-            world.print_trace();
-        }
-        if let Some(rule) = omitted {
-            world.omit(rule);
-        }
+    pub(super) fn new(run: &Run, mut world: World) -> Self {
+        let (mut rng, omitted) = (run.stream("setup"), run.omitted);
+        let has = |feature, probability| run.stream(feature).random_bool(probability);
         world.set_disk_ms(rng.random_range(1..=50), rng.random_range(0..=50));
         let mut fleet = FleetWorld::new(world, rng.random_range(1..=3));
         for setting in ["_tokens/reader", "_schemas/p", "_schemas/other", &format!("{SETTINGS}/other")] {
@@ -136,21 +176,21 @@ impl FleetScenario {
         let (mut invitations, mut convoy) = (BTreeMap::new(), Vec::new());
         let has_groups = match omitted {
             Some(rule) => matches!(rule, OmittedRule::Group(_) | OmittedRule::Reached),
-            None => seed % 4 >= 2,
+            None => has("groups", 0.5),
         };
         if has_groups {
             fleet.invite_to_port(groups::FIRST_PORT);
         }
-        let leaves_part = if !has_groups && rng.random_bool(0.25) { 0.2 } else { 1.0 };
+        let leaves_part = if !has_groups && has("convoy", 0.25) { 0.2 } else { 1.0 };
         for name in &PREFIXES[..3] {
+            let rng = &mut run.stream(name);
             let is_leaf = rng.random_bool(leaves_part);
-            let rights = draw_rights(&mut rng, name, is_leaf);
+            let rights = draw_rights(rng, name, is_leaf);
             let device = fleet.add([((*name).to_owned(), rights.clone())])[0];
             if rng.random_bool(0.25) {
                 fleet.world.set_place(&[device], 0);
             }
-            let clock =
-                [ClockKind::Battery, ClockKind::Stopping, ClockKind::Forgetting][rng.random_range(0..3)];
+            let clock = pick(rng, &[ClockKind::Battery, ClockKind::Stopping, ClockKind::Forgetting]);
             fleet.world.set_clock_kind(device, clock);
             if !is_leaf {
                 fleet.world.leave_nat(device);
@@ -161,14 +201,18 @@ impl FleetScenario {
         fleet.world.link_all(&convoy);
         fleet.world.run_for(5_000);
         fleet.world.wait_for_row_acks();
-        let (docs, deleted, held, dropped, anchored, doubting, admin) = Default::default();
-        let purge_rng = purges::rng_of(seed, omitted);
-        if purge_rng.is_some() {
+        // That rule is omitted by giving all sessions the capabilities of version 0.3.
+        let has_purges = has("purges", 0.5) && omitted != Some(OmittedRule::HubsDecide);
+        if has_purges {
             fleet.world.wait_for_all_acks();
         }
+        let (all_devices, docs, deleted, held, dropped, anchored, doubting, admin) = Default::default();
         let mut scenario = Self {
             fleet,
+            all_devices,
+            number: 0,
             rng,
+            is_settled: false,
             invitations,
             docs,
             deleted,
@@ -177,19 +221,21 @@ impl FleetScenario {
             anchored,
             doubting,
             omitted,
-            purge_rng,
-            sleep_rng: sleep::rng_of(seed, omitted),
+            is_hostile: run.is_hostile(),
+            has_purges,
+            has_sleep: has("sleep", 0.4) && omitted.is_none(),
             has_groups,
             admin,
         };
         if has_groups {
             scenario.begin_groups();
         }
+        scenario.all_devices = scenario.fleet.devices.clone();
         scenario
     }
 
     fn pick<T: Clone>(&mut self, choices: &[T]) -> T {
-        choices.choose(&mut self.rng).expect("there is a choice").clone()
+        pick(&mut self.rng, choices)
     }
 
     /// Returns the hubs, and the devices that take part.
@@ -197,116 +243,121 @@ impl FleetScenario {
         [&self.fleet.hubs[..], &self.fleet.devices].concat()
     }
 
-    fn play_round(&mut self) -> Result<(), String> {
-        let weather = self.pick(&[Weather::calm(), Weather::streams()]);
-        self.fleet.world.set_weather(weather);
-        if self.has_groups {
-            self.recall_devices();
-        }
-        self.begin_sleep();
-        // One node goes back to an older version, until the faults end.
-        let older = Some(self.pick(&self.fleet.world.sites())).filter(|_| self.rng.random_bool(0.2));
-        if let Some(site) = older {
-            let is_previous = self.has_groups && self.rng.random_bool(0.8);
-            let version = if is_previous {
-                self.pick(&[Capabilities::VERSION_0_4, Capabilities::VERSION_0_5])
-            } else {
-                Capabilities::VERSION_0_3
-            };
-            self.fleet.world.set_capabilities(site, version);
-        }
-        for hub in self.fleet.hubs.clone() {
-            let bytes = self.pick(&SHARES);
-            self.fleet.world.set_leaf_share(hub, bytes);
-        }
-        for _ in 0..STEPS_COUNT {
-            if self.rng.random_bool(0.6) {
-                self.write();
-            } else {
-                self.trouble();
+    /// Takes a step that all kinds of run share, and notes what the checks must expect after it.
+    fn take_shared(&mut self, step: &Step) {
+        match step {
+            Step::Edit(site, doc, _)
+            | Step::Set(site, doc, ..)
+            | Step::Put(site, doc, ..)
+            | Step::Delete(site, doc)
+            | Step::Purge(site, doc, _) => {
+                let doc = parse(doc);
+                // The node of a real client checks this.
+                let rights = self.fleet.world.client_rights(Site(*site));
+                if !rights.may_write_document(&doc) {
+                    return;
+                }
+                // The world checks when a row ends. In a collection that a device writes without reading all of it, its PUT deletes the
+                // earlier writes, and so the copies of other such devices.
+                let stays = matches!(step, Step::Edit(..) | Step::Set(.., None))
+                    || matches!(step, Step::Put(.., None)) && !rights.are_limited();
+                self.deleted.extend((!stays).then(|| doc.clone()));
+                self.docs.insert(doc);
             }
-            self.purge();
-            self.disturb_sleep();
-            if self.has_groups {
-                self.manage()?;
+            Step::Restore(site) | Step::ReplaceDisk(site) => {
+                self.held.remove(&Site(*site));
+                self.anchored.remove(&Site(*site));
             }
-            // Short steps end in the middle of handshakes, and long ones have sync checkpoints.
-            let ms = self.pick(&[2, 40, 300, 300, 2_000, 2_000, 8_000, 70_000]);
-            self.fleet.world.run_for(ms);
-            self.check_disks()?;
-            self.check_claims()?;
+            Step::FailAfterCommit(site) => _ = self.doubting.insert(Site(*site)),
+            _ => {}
+        }
+        step.take(self.number, &mut self.fleet.world);
+    }
+
+    fn take_own(&mut self, step: &FleetStep) {
+        let world = &mut self.fleet.world;
+        match *step {
+            FleetStep::PoorLinks => world.set_weather(Weather::streams()),
+            FleetStep::Share(hub, bytes) => world.set_leaf_share(Site(hub), bytes),
+            FleetStep::Interval(device, interval_ms) => {
+                world.set_sync_interval(Site(device), interval_ms);
+                world.set_hub_needed(Site(device), false);
+            }
+            FleetStep::NeedHub(device, is_needed) => world.set_hub_needed(Site(device), is_needed),
+            FleetStep::RemoveHidden(device) => self.remove_hidden(Site(device)),
+            FleetStep::DropAhead(hub, leaf) => self.drop_ahead(Site(hub), Site(leaf)),
+            FleetStep::Reinvite(device) if self.replace_line(Site(device)) => {}
+            FleetStep::Reinvite(device) => self.replace_invitation(Site(device)),
+            FleetStep::EndFaults | FleetStep::Overrule(..) | FleetStep::Park(_) => {
+                unreachable!("this is no fault")
+            }
+        }
+    }
+
+    /// Ends all faults and checks the fleet, unless nothing has happened since the last time.
+    fn end_faults(&mut self) -> Result<(), Violation> {
+        if std::mem::replace(&mut self.is_settled, true) {
+            return Ok(());
         }
         let world = &mut self.fleet.world;
-        world.remark("the faults end");
         world.set_weather(Weather::calm());
-        world.heal_all();
+        world.end_disk_failures();
+        world.end_outages();
         for site in world.sites() {
-            world.set_disk_failing(site, false);
-            world.store(site).free_disk();
-            world.store(site).end_failures();
-            world.restart(site);
-        }
-        for hub in &self.fleet.hubs {
-            world.set_leaf_share(*hub, u64::MAX);
-        }
-        if let Some(site) = older {
-            world.set_capabilities(site, Capabilities::ALL);
-        }
-        // Such a hub gives no anchors until its next start.
-        for hub in
-            std::mem::take(&mut self.doubting).into_iter().filter(|site| self.fleet.hubs.contains(site))
-        {
-            world.crash(hub);
-            world.restart(hub);
+            let is_hub = self.fleet.hubs.contains(&site);
+            if is_hub {
+                world.set_leaf_share(site, u64::MAX);
+            }
+            // A hub in doubt gives no anchors until its next start.
+            if self.doubting.remove(&site) && is_hub
+                || world.machine(site).capabilities() != Capabilities::ALL
+            {
+                world.set_capabilities(site, Capabilities::ALL);
+            }
         }
         if self.has_groups {
             self.admit_devices()?;
         }
         self.settle_asleep()?;
         self.replace_lost_settings()?;
-        self.settle()?;
-        if self.rng.random_bool(0.6) {
-            self.overrule()?;
-        }
-        if self.rng.random_bool(0.4) { self.park() } else { Ok(()) }
+        self.settle()
     }
 
     /// Lets a hub edit or drop the documents of which a leaf has another version.
-    fn overrule(&mut self) -> Result<(), String> {
-        let hub = self.pick(&self.fleet.hubs.clone());
-        let leaf = self.pick(&self.fleet.devices.clone());
-        let is_dropped = self.rng.random();
-        if is_dropped {
+    fn overrule(&mut self, hub: Site, leaf: Site, drops: bool) -> Result<(), Violation> {
+        if !self.fleet.devices.contains(&leaf) {
+            return Ok(());
+        }
+        if drops {
             self.drop_ahead(hub, leaf);
         }
         let mut edited = Vec::new();
-        for doc in self.docs.clone().iter().filter(|_| !is_dropped) {
+        for doc in self.docs.clone().into_iter().filter(|_| !drops) {
             let [own, theirs] = [leaf, hub].map(|site| self.fleet.world.get(site, doc.as_str()));
-            if own.is_some() && own != theirs && !self.has_lost_cut(leaf, doc) {
-                self.edit(hub, doc);
-                edited.push(doc.clone());
+            if own.is_some() && own != theirs {
+                self.edit(hub, &doc, None);
+                edited.push(doc);
             }
         }
         self.settle()?;
         let world = &self.fleet.world;
-        let rights = &world.machine(leaf).rights;
-        for doc in edited
-            .iter()
-            .filter(|doc| rights.is_leaf() && rights.may_read_document(doc) && doc.collection() != BLOCKED)
-        {
-            if world.heads(leaf, doc.as_str()) != world.heads(hub, doc.as_str()) {
-                return Err(format!("{} hides a change of its hub in {doc:?}", world.name(leaf)));
-            }
-        }
-        match self.fleet.world.ahead(leaf).iter().find(|doc| is_dropped && doc.collection() != BLOCKED) {
-            Some(doc) => Err(format!("{} has not dropped {doc:?}", self.fleet.world.name(leaf))),
+        let (rights, name) = (&world.machine(leaf).rights, world.name(leaf));
+        let is_hidden = |doc: &&DocId| {
+            let is_read = rights.is_leaf() && rights.may_read_document(doc) && doc.collection() != BLOCKED;
+            is_read && world.heads(leaf, doc.as_str()) != world.heads(hub, doc.as_str())
+        };
+        world.verdict().judge(edited.iter().filter(is_hidden).map(|doc| {
+            let violation = Promise::Delivery.broken(format!("{name} hides a change of its hub in {doc:?}"));
+            violation.under(self.has_lost_cut(leaf, doc).then_some(Excuse::CutLostByHubs))
+        }))?;
+        match world.ahead(leaf).iter().find(|doc| drops && doc.collection() != BLOCKED) {
+            Some(doc) => Err(Promise::Convergence.broken(format!("{name} has not dropped {doc:?}"))),
             None => Ok(()),
         }
     }
 
     fn drop_ahead(&mut self, hub: Site, leaf: Site) {
         let world = &mut self.fleet.world;
-        world.note(leaf, "is told to drop what it is ahead by");
         world.drop_ahead(hub, leaf);
         if self.omitted != Some(OmittedRule::LastCopies) {
             let ahead = world.ahead(leaf);
@@ -316,127 +367,28 @@ impl FleetScenario {
         }
     }
 
-    /// Creates, changes or deletes a document at a node that may do that.
-    fn write(&mut self) {
-        let site = self.pick(&self.fleet.world.sites());
-        let (kind, number, world) = (self.rng.random_range(0..6), self.docs.len(), &mut self.fleet.world);
-        let rights = world.client_rights(site).clone();
-        let enrolled =
-            self.fleet.devices.iter().map(|it| world.name(*it)).filter(|it| !PREFIXES.contains(it));
-        let prefixes = Vec::from_iter(PREFIXES.into_iter().chain(enrolled));
-        let mut docs: Vec<DocId> = if kind < 3 {
-            let ids =
-                |keyspace| prefixes.iter().map(move |prefix| parse(&format!("{keyspace}/{prefix}:{number}")));
-            KEYSPACES.into_iter().flat_map(ids).collect()
+    /// Writes a document as a part of the present step.
+    fn edit(&mut self, site: Site, doc: &DocId, ttl_ms: Option<u64>) {
+        let (name, field) = (doc.as_str().to_owned(), self.rng.random_range(0..3));
+        let step = if doc.is_row() {
+            Step::Set(site.0, name, field, ttl_ms)
         } else {
-            self.docs.iter().filter(|doc| world.get(site, doc.as_str()).is_some()).cloned().collect()
+            Step::Edit(site.0, name, Edit::Field)
         };
-        docs.retain(|doc| rights.may_write_document(doc));
-        let Some(doc) = docs.choose(&mut self.rng).cloned() else { return };
-        if kind == 5 && doc.collection() != BLOCKED {
-            self.delete(site, &doc)
-        } else if doc.is_row() && self.rng.random_bool(0.25) {
-            let ttl_ms = self.pick(&TTLS_MS);
-            self.write_expiring(site, &doc, ttl_ms)
-        } else {
-            self.edit(site, &doc)
-        }
-        self.docs.extend((kind < 3).then_some(doc));
-    }
-
-    fn edit(&mut self, site: Site, doc: &DocId) {
-        let world = &mut self.fleet.world;
-        world.note(site, &format!("writes {doc:?}"));
-        if doc.is_row() {
-            let field = format!("f{}", self.rng.random_range(0..3));
-            world.set_fields(site, doc.as_str(), json!({ field: world.now_ms() }), None);
-        } else {
-            world.edit(site, doc.as_str(), Edit::Field);
-        }
-    }
-
-    fn write_expiring(&mut self, site: Site, doc: &DocId, ttl_ms: u64) {
-        let world = &mut self.fleet.world;
-        world.note(site, &format!("writes {doc:?} for {ttl_ms} ms"));
-        world.set_fields(site, doc.as_str(), json!({ "f0": world.now_ms() }), Some(ttl_ms));
-        // The world checks when it ends.
-        self.deleted.insert(doc.clone());
+        self.fleet.world.remark(&format!("{step:?}"));
+        self.take_shared(&step);
     }
 
     fn delete(&mut self, site: Site, doc: &DocId) {
-        let world = &mut self.fleet.world;
-        world.note(site, &format!("deletes {doc:?}"));
-        if doc.is_row() {
-            world.delete_row(site, doc.as_str());
-        } else {
-            world.delete(site, doc.as_str());
-        }
-        self.deleted.insert(doc.clone());
+        self.fleet.world.note(site, &format!("deletes {doc:?}"));
+        self.take_shared(&Step::Delete(site.0, doc.as_str().to_owned()));
     }
 
-    fn trouble(&mut self) {
-        let (hub, device) = (self.pick(&self.fleet.hubs.clone()), self.pick(&self.fleet.devices.clone()));
-        let (site, (a, b)) = (self.pick(&[hub, device]), self.pick(&self.fleet.world.links()));
-        let (kind, world) = (self.rng.random_range(0..25), &mut self.fleet.world);
-        world.remark(&format!(
-            "trouble {kind} with {}, {} or {}",
-            world.name(site),
-            world.name(a),
-            world.name(b)
-        ));
-        match kind {
-            0 | 1 => world.disconnect(a, b),
-            2 => world.heal_all(),
-            3 => world.break_connections(a, b),
-            4 => world.crash(site),
-            5 | 6 => world.sites().into_iter().for_each(|site| world.restart(site)),
-            7 => world.backup(site),
-            8 => world.backup_for(hub, *self.fleet.hubs.choose(&mut self.rng).unwrap_or(&hub)),
-            9 | 10 => {
-                world.restore_backup(site);
-                self.held.remove(&site);
-                self.anchored.remove(&site);
-            }
-            11 => match self.rng.random_range(0..4) {
-                0 => world.set_disk_failing(hub, true),
-                1 => world.fill_disk(site, self.rng.random_range(0..1_000)),
-                _ => {
-                    world.set_disk_failing(hub, false);
-                    world.store(site).free_disk();
-                }
-            },
-            12 => {
-                world.fail_after_next_commit(site);
-                self.doubting.insert(site);
-            }
-            13 => world.skip_ms(2 * HORIZON_MS),
-            14 => world.skip_ms(AWAY_MS),
-            15 => self.remove_hidden(device),
-            16 | 17 => {
-                for hub in &self.fleet.hubs {
-                    world.backup(*hub);
-                }
-            }
-            18 => {
-                for hub in &self.fleet.hubs {
-                    world.restore_backup(*hub);
-                    self.held.remove(hub);
-                }
-            }
-            19 => {
-                world.replace_disk(site);
-                self.held.remove(&site);
-                self.anchored.remove(&site);
-            }
-            20 => self.drop_ahead(hub, device),
-            // Each new line discards what the groups have done.
-            22.. if self.has_groups => {}
-            _ if self.replace_line(device) => {}
-            _ => self.replace_invitation(device),
-        }
+    /// Returns the address of a row that no other step writes.
+    fn new_row(&self, prefix: &str, name: impl std::fmt::Display) -> DocId {
+        parse(&format!("p~/{prefix}:{name}-{}", self.number))
     }
 
-    /// Gives a device an earlier invitation, or one with other rights and any key.
     fn replace_invitation(&mut self, device: Site) {
         let mut invitations = self.invitations[&device].clone();
         let (mut rights, mut key_number) = self.pick(&invitations);

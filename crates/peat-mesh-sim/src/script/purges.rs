@@ -1,165 +1,156 @@
-//! Runs a scenario while admins erase, cut and purge its documents, and retention deletes and purges them. Its later edits reuse their ids.
+//! Runs the faults of a mesh while admins erase, cut and purge its documents, and retention deletes and purges them. Later edits reuse
+//! their ids.
 //!
 //! The ledger checks each commit. Also, traffic ends, and an older node gets no marker, syncs other collections, and converges after its upgrade.
 
-use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::time::Duration;
-
 use peat_mesh_core::document::MarkerKind;
 use peat_mesh_core::membership::{Capabilities, Keyring};
-use peat_mesh_core::retention::RetentionPolicy;
+use rand::RngExt;
 use rand::rngs::StdRng;
-use rand::{RngExt, SeedableRng};
 
-use super::play::{CONVERGED_MS_MAX_LARGE, take_step};
-use super::{Script, name};
+use super::history::CONVERGED_MS_MAX_LARGE;
+use super::mesh::{Mesh, doc};
+use super::step::Step;
+use super::{Report, Run, Scenario, pick};
 use crate::site::{Edit, Site};
+use crate::verdict::{Promise, Violation};
 use crate::weather::Weather;
-use crate::world::{OmittedRule, World, checks};
+use crate::world::{World, checks};
 
 /// The kinds of purges, by their frequency.
 pub(super) const KINDS: [MarkerKind; 4] =
     [MarkerKind::Soft, MarkerKind::Soft, MarkerKind::Cut, MarkerKind::Erase];
-/// Longer than the slowest redial and a reconciliation, in milliseconds.
-const SETTLE_MS: u64 = 60_000;
+/// An older node never gets in sync, so it gets this time for the slowest redial and a reconciliation, in milliseconds.
+const OLDER_SYNC_MS: u64 = 60_000;
 /// Longer than the first reconciliation of a new connection, in milliseconds.
 const FIRST_SYNC_MS: u64 = 10_000;
-
-const HOUR: Duration = Duration::from_secs(3_600);
 /// A reserve for the deletes and the markers of all documents, in bytes.
 const RESERVE_BYTES: u64 = 100_000;
 
-/// Runs a scenario with purge markers. `prints` enables the trace.
-///
-/// # Errors
-/// Returns the violations, one per line. A panic is a violation, too.
-pub fn play_purges(script: &Script, omitted: Option<OmittedRule>, prints: bool) -> Result<(), String> {
-    let mut world = World::new(script.seed);
-    if prints {
-        world.print_trace();
-    }
-    if let Some(rule) = omitted {
-        world.omit(rule);
-    }
-    let played = catch_unwind(AssertUnwindSafe(|| play_through(&mut world, script)));
-    let played = played.unwrap_or_else(|_| Err("a node panicked; the message is above".to_owned()));
-    played.map_err(|error| format!("with purges, at {} ms: {error}", world.now_ms()))
+pub(super) struct PurgeScenario {
+    world: World,
+    mesh: Mesh,
+    /// An additional node of version 0.2 or 0.3.
+    older: Option<Site>,
+    kinds: &'static [MarkerKind],
+    has_retention: bool,
 }
 
-fn play_through(world: &mut World, script: &Script) -> Result<(), String> {
-    let rng = &mut StdRng::seed_from_u64(script.seed ^ 4);
-    let (sites, older) = build(world, rng, script);
-    // Retention alone must drop no edit.
-    let kinds = if rng.random_bool(0.25) { &KINDS[..1] } else { &KINDS[..] };
-    let has_retention = rng.random_bool(0.5);
-    for (number, step) in script.steps.iter().enumerate() {
-        world.remark(&step.to_string());
-        take_step(world, &sites, step);
-        let site = sites[rng.random_range(0..sites.len())];
-        let doc = format!("d/{}", rng.random_range(0..script.documents));
-        match (rng.random_range(0..24), older) {
-            (0..3, _) => world.purge_at_random(rng, site, &doc, kinds),
-            (3, Some(older)) => _ = world.edit(older, &doc, Edit::Field),
-            (4..7, _) if has_retention => walk_at_random(world, rng, site),
+/// Returns the steps that purge a document with any of these kinds. A soft marker mostly follows a new delete.
+pub(super) fn draw_purge(rng: &mut StdRng, site: usize, doc: String, kinds: &[MarkerKind]) -> Vec<Step> {
+    let kind = pick(rng, kinds);
+    let delete = (kind == MarkerKind::Soft && rng.random_bool(0.7)).then(|| Step::Delete(site, doc.clone()));
+    delete.into_iter().chain([Step::Purge(site, doc, kind)]).collect()
+}
+
+/// Returns the steps that let a node walk, and that sometimes set the retention of the collection `d` first.
+pub(super) fn draw_walk(rng: &mut StdRng, world: &World, site: usize) -> Vec<Step> {
+    let is_set = world.get(Site(site), "_retention/d").is_none() || rng.random_bool(0.1);
+    let policy = is_set.then(|| Step::Retain(site, rng.random_range(1..=3), rng.random_range(1..=3)));
+    policy.into_iter().chain([Step::Walk(site, rng.random_range(0..=3))]).collect()
+}
+
+impl Scenario for PurgeScenario {
+    fn world(&mut self) -> &mut World {
+        &mut self.world
+    }
+
+    fn draw(&mut self, turn: usize, rng: &mut StdRng) -> Option<Vec<Step>> {
+        let mut steps = vec![self.mesh.steps.get(turn)?.clone()];
+        let (site, doc) = (rng.random_range(0..self.mesh.nodes), self.mesh.any_doc(rng));
+        match (rng.random_range(0..96), self.older) {
+            (0..12, _) => steps.extend(draw_purge(rng, site, doc, self.kinds)),
+            (12..16, Some(older)) => steps.push(Step::Edit(older.0, doc, Edit::Field)),
+            (16..28, _) if self.has_retention => steps.extend(draw_walk(rng, &self.world, site)),
+            (28, _) if self.mesh.is_like_quic() => steps.push(Step::Downgrade(site, rng.random_range(5..=6))),
             _ => {}
         }
-        checks::check_step(world, number).map_err(|error| format!("after step {number}, {step}: {error}"))?;
+        Some(steps)
     }
-    world.remark("the faults end");
-    world.heal_all();
-    world.set_weather(Weather::calm());
-    for site in &sites {
-        world.store(*site).end_failures();
-        world.store(*site).free_disk();
-        world.restart(*site);
-        world.take(*site, "*");
+
+    fn take(&mut self, number: u32, step: &Step, _: &mut StdRng) -> Result<(), Violation> {
+        step.take(number, &mut self.world);
+        checks::check_step(&mut self.world, number)
     }
-    if let Some(older) = older {
-        check_other_collections(world, sites[0], older)?;
-        world.set_capabilities(older, Capabilities::ALL);
+
+    fn finish(&mut self, rng: &mut StdRng) -> Result<Option<Report>, Violation> {
+        let world = &mut self.world;
+        world.set_weather(Weather::calm());
+        world.end_disk_failures();
+        world.end_outages();
+        if let Some(older) = self.older {
+            check_other_collections(world, Site(0), older)?;
+            world.set_capabilities(older, Capabilities::ALL);
+        }
+        world.settle_converged()?;
+        world.check_idle()?;
+        checks::check(world)?;
+        if self.has_retention {
+            self.check_retention_on_full_disk(Site(rng.random_range(0..self.mesh.nodes)))?;
+        }
+        Ok(None)
     }
-    world.run_until_converged(CONVERGED_MS_MAX_LARGE)?;
-    world.run_for(SETTLE_MS);
-    world.check_idle()?;
-    checks::check(world)?;
-    if has_retention {
-        check_retention_on_full_disk(world, sites[rng.random_range(0..sites.len())], script.documents)?;
-    }
-    Ok(())
 }
 
-/// Sets the retention of the collection `d` at a node, or lets the node walk.
-pub(super) fn walk_at_random(world: &mut World, rng: &mut StdRng, site: Site) {
-    if world.get(site, "_retention/d").is_none() || rng.random_bool(0.1) {
-        let [deleted, purged] = [(); 2].map(|()| HOUR * rng.random_range(1..=3));
-        world.set_retention(site, "d", RetentionPolicy::default().delete_after(deleted).purge_after(purged));
+impl PurgeScenario {
+    pub(super) fn new(run: &Run, mut world: World) -> Self {
+        let (mesh, rng) = (Mesh::draw(run), &mut run.stream("older node"));
+        let sites = mesh.add_nodes(&mut world);
+        let has_older = run.is_hostile() && mesh.is_like_quic() && (rng.random_bool(0.5) || mesh.is_large());
+        let older = has_older.then(|| world.node("older"));
+        let secret = Keyring::of_secret(&[1; 32]).to_text();
+        for site in world.sites() {
+            world.set_secret(site, &secret);
+        }
+        if let Some(older) = older {
+            let capabilities =
+                if rng.random_bool(0.7) { Capabilities::VERSION_0_3 } else { Capabilities::NONE };
+            world.set_capabilities(older, capabilities);
+            sites.iter().for_each(|site| world.link(*site, older));
+        }
+        mesh.connect(&mut world);
+        world.wait_for_all_acks();
+        // Retention alone must drop no edit.
+        let kinds = if run.stream("kinds").random_bool(0.25) { &KINDS[..1] } else { &KINDS[..] };
+        Self { world, mesh, older, kinds, has_retention: run.stream("retention").random_bool(0.5) }
     }
-    world.walk_retention(site, HOUR * rng.random_range(0..=3));
-}
 
-/// Checks that retention deletes and purges all documents at a node whose disk is full, and that all nodes follow.
-fn check_retention_on_full_disk(world: &mut World, site: Site, documents: usize) -> Result<(), String> {
-    let docs: Vec<String> = (0..documents).map(|number| format!("d/{number}")).collect();
-    world.set_retention(site, "d", RetentionPolicy::default().delete_after(HOUR).purge_after(HOUR));
-    docs.iter().for_each(|doc| _ = world.edit(site, doc, Edit::Field));
-    world.run_until_converged(CONVERGED_MS_MAX_LARGE)?;
-    world.fill_disk(site, RESERVE_BYTES);
-    // One walk notes the time of a change, and the next one finds it due. That is so for the edits, and then for the deletes.
-    for _ in 0..4 {
-        world.walk_retention(site, HOUR);
-        world.run_for(FIRST_SYNC_MS);
+    /// Checks that retention deletes and purges all documents at a node whose disk is full, and that all nodes follow.
+    fn check_retention_on_full_disk(&mut self, site: Site) -> Result<(), Violation> {
+        let (world, docs) = (&mut self.world, Vec::from_iter((0..self.mesh.documents).map(doc)));
+        Step::Retain(site.0, 1, 1).take(0, world);
+        docs.iter().for_each(|doc| _ = world.edit(site, doc, Edit::Field));
+        world.run_until_converged(CONVERGED_MS_MAX_LARGE)?;
+        world.fill_disk(site, RESERVE_BYTES);
+        // One walk notes the time of a change, and the next one finds it due. That is so for the edits, and then for the deletes.
+        for _ in 0..4 {
+            Step::Walk(site.0, 1).take(0, world);
+            world.run_for(FIRST_SYNC_MS);
+        }
+        if let Some(doc) =
+            docs.iter().find(|doc| world.get(site, doc).is_some() || world.marks(site, doc).is_empty())
+        {
+            let text = format!("retention has not purged {doc} on the full disk of {}", world.name(site));
+            return Err(Promise::Erasure.broken(text));
+        }
+        world.store(site).free_disk();
+        world.run_until_converged(CONVERGED_MS_MAX_LARGE)?;
+        checks::check(world)
     }
-    if let Some(doc) =
-        docs.iter().find(|doc| world.get(site, doc).is_some() || world.marks(site, doc).is_empty())
-    {
-        return Err(format!("retention has not purged {doc} on the full disk of {}", world.name(site)));
-    }
-    world.store(site).free_disk();
-    world.run_until_converged(CONVERGED_MS_MAX_LARGE)?;
-    checks::check(world)
-}
-
-/// Returns the nodes of the script, and in some scenarios an additional one of version 0.2 or 0.3.
-fn build(world: &mut World, rng: &mut StdRng, script: &Script) -> (Vec<Site>, Option<Site>) {
-    world.set_max_peers(script.max_peers);
-    world.set_thresholds(script.thresholds);
-    let sites: Vec<Site> = (0..script.nodes).map(|number| world.node(&name(number))).collect();
-    // A scope needs a connection that loses no frame.
-    let is_like_quic = script.weather.lost == 0.0 && script.weather.reordered == 0.0;
-    let has_older = is_like_quic && (rng.random_bool(0.5) || script.nodes > script.max_peers);
-    let older = has_older.then(|| world.node("older"));
-    let secret = Keyring::of_secret(&[1; 32]).to_text();
-    for site in world.sites() {
-        world.set_secret(site, &secret);
-    }
-    for (site, place) in sites.iter().zip(&script.places) {
-        world.set_place(&[*site], *place);
-    }
-    for (a, b) in &script.links {
-        world.link(sites[*a], sites[*b]);
-    }
-    if let Some(older) = older {
-        let capabilities = if rng.random_bool(0.7) { Capabilities::VERSION_0_3 } else { Capabilities::NONE };
-        world.set_capabilities(older, capabilities);
-        sites.iter().for_each(|site| world.link(*site, older));
-    }
-    world.wait_for_all_acks();
-    world.set_weather(script.weather.clone());
-    world.set_disk_ms(rng.random_range(1..=100), rng.random_range(0..=50));
-    (sites, older)
 }
 
 /// Checks that new collections cross between an older node and the others, and nothing else does after that.
-fn check_other_collections(world: &mut World, newer: Site, older: Site) -> Result<(), String> {
+fn check_other_collections(world: &mut World, newer: Site, older: Site) -> Result<(), Violation> {
     let has_mirrors = world.machine(older).capabilities().has(Capabilities::MIRRORS);
     let docs = ["down/1", if has_mirrors { "up/1" } else { "down/2" }];
-    world.run_for(SETTLE_MS);
+    world.run_for(OLDER_SYNC_MS);
     world.edit(newer, docs[0], Edit::Field);
     world.edit(older, docs[1], Edit::Field);
-    world.run_for(2 * SETTLE_MS);
+    world.run_for(2 * OLDER_SYNC_MS);
     for site in world.sites() {
         if let Some(doc) = docs.iter().find(|doc| world.get(site, doc).is_none()) {
-            return Err(format!("{doc} does not reach {} before the upgrade", world.name(site)));
+            let text = format!("{doc} does not reach {} before the upgrade", world.name(site));
+            return Err(Promise::Delivery.broken(text));
         }
     }
     // In a large formation, the older node finds no neighbor, and tries one node after the other. Each gets its purged changes once.

@@ -1,164 +1,195 @@
-//! Runs the faults of a scenario on documents without history, and adds expiry, wrong clocks, readers, nodes that are away for months, and
-//! copies of disks that are put back.
-
-use std::panic::{AssertUnwindSafe, catch_unwind};
+//! Runs the faults of a mesh on documents without history, and checks their [properties](crate::rows). It adds expiry, wrong clocks,
+//! readers, nodes that are away for months, and copies of disks that are put back.
 
 use peat_mesh_core::latest::HORIZON_MS;
+use rand::RngExt;
 use rand::rngs::StdRng;
-use rand::{RngExt, SeedableRng};
 use serde_json::json;
 
-use super::play::{CONVERGED_MS_MAX_LARGE, take_step};
-use super::{Script, Step, name};
+use super::mesh::Mesh;
+use super::step::Step;
+use super::{Report, Run, Scenario, pick};
 use crate::site::Site;
+use crate::verdict::Violation;
 use crate::weather::Weather;
 use crate::world::{World, checks};
 
 const YEAR_MS: i64 = 12 * HORIZON_MS as i64;
+/// The errors of clocks that NTP keeps right, in milliseconds.
+pub(super) const SMALL_ERRORS_MS: [i64; 4] = [0, 700, -3_000, 3_000];
+const SMALL_ERROR_MS_MAX: i64 = 3_000;
 const CLOCK_ERRORS_MS: [i64; 8] = [0, 700, -3_000, 40_000, -600_000, 7_200_000, 2 * YEAR_MS, -2 * YEAR_MS];
 const TTLS_MS: [u64; 4] = [500, 8_000, 90_000, 10 * HORIZON_MS];
 
-/// Runs a scenario with rows, and checks the [properties](crate::rows). `prints` enables the trace.
-///
-/// # Errors
-/// Returns the violations, one per line. A panic is a violation, too.
-pub fn play_rows(script: &Script, prints: bool) -> Result<(), String> {
-    let mut world = World::new(script.seed);
-    if prints {
-        world.print_trace();
-    }
-    let played = catch_unwind(AssertUnwindSafe(|| play_through(&mut world, script)));
-    let played = played.unwrap_or_else(|_| Err("a node panicked; the message is above".to_owned()));
-    played.map_err(|error| format!("with rows: {error}"))
+/// A step that only a run with rows takes. Its first argument is a machine.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum RowStep {
+    /// A client adds 20 fields to a row with this ttl, and removes them again.
+    Churn(usize, String, Option<u64>),
+    /// An admin restores the row that the write with this number has made from an archive.
+    RestoreCopy(usize, String, usize),
+    /// All nodes meet. Then the first machine is off for three months, while the second one deletes a row.
+    AwayForMonths(usize, usize, String),
+    /// A node evicts its rows, and is put back on a copy of its disk from before or during the eviction.
+    UndoEviction(usize),
+    /// A bad GPS fix throws the clock 19 years ahead for a few seconds.
+    BadFix(usize),
 }
 
-fn play_through(world: &mut World, script: &Script) -> Result<(), String> {
-    let rng = &mut StdRng::seed_from_u64(script.seed ^ 3);
-    world.set_max_peers(script.max_peers);
-    let sites: Vec<Site> = (0..script.nodes).map(|number| world.node(&name(number))).collect();
-    sites.iter().zip(&script.places).for_each(|(site, place)| world.set_place(&[*site], *place));
-    world.keep_latest(sites[0], "d");
-    world.preload(sites[0], [("_tokens/reader".to_owned(), json!({}))]);
-    sites[1..].iter().for_each(|site| world.copy_disk(sites[0], *site));
-    sites.iter().for_each(|site| world.backup(*site));
-    if script.old_nodes > 0 || script.nodes > script.max_peers {
-        // An additional node, because rows do not pass through it.
-        let old = world.node("old");
-        world.downgrade(old);
-        sites.iter().for_each(|site| world.link(*site, old));
-    }
-    script.links.iter().for_each(|(a, b)| world.link(sites[*a], sites[*b]));
-    world.wait_for_row_acks();
-    world.set_weather(script.weather.clone());
-    world.set_disk_ms(rng.random_range(1..=100), rng.random_range(0..=50));
-    for (number, step) in script.steps.iter().enumerate() {
-        world.remark(&step.to_string());
-        match step {
-            Step::Edit(site, doc, _) => edit(world, rng, sites[*site], *doc, number),
-            Step::Delete(site, doc) => world.delete_row(sites[*site], &format!("d~/{doc}")),
-            _ => _ = take_step(world, &sites, step),
-        }
-        let site = sites[rng.random_range(0..sites.len())];
-        world.read_on(site, "d", number % 4);
-        match rng.random_range(0..150) {
-            0..3 => {
-                world.set_clock_error_ms(site, CLOCK_ERRORS_MS[rng.random_range(0..CLOCK_ERRORS_MS.len())])
-            }
-            3 => world.skip_ms(HORIZON_MS * rng.random_range(1..6) / 2),
-            4 => {
-                meet(world, &sites)?;
-                world.remark(&format!("{} is away for months", world.name(site)));
-                world.crash(site);
-                let other = sites[rng.random_range(0..sites.len())];
-                world.delete_row(other, &format!("d~/{}", rng.random_range(0..script.documents)));
-                world.run_for(3_000);
-                world.skip_ms(3 * HORIZON_MS);
-                world.set_weather(script.weather.clone());
-            }
-            5 => {
-                undo_eviction(world, rng, &sites, site, script.nodes <= script.max_peers)?;
-                world.set_weather(script.weather.clone());
-            }
-            7 => {
-                let error_ms = world.machine(site).clock_error_ms;
-                world.set_clock_error_ms(site, 19 * YEAR_MS);
-                world.run_for(3_000);
-                world.set_clock_error_ms(site, error_ms);
-            }
-            6 => world.backup_for(sites[rng.random_range(0..sites.len())], site),
-            _ => {}
-        }
-    }
-    meet(world, &sites)
+pub(super) struct RowScenario {
+    world: World,
+    mesh: Mesh,
+    sites: Vec<Site>,
+    is_hostile: bool,
 }
 
-/// Changes a document. Those with even numbers never expire, 1 and 5 always do, and the others sometimes.
-fn edit(world: &mut World, rng: &mut StdRng, site: Site, doc: usize, number: usize) {
-    let expires = doc % 4 == 1 || doc % 4 == 3 && rng.random_bool(0.5);
-    let ttl_ms = expires.then(|| TTLS_MS[rng.random_range(0..TTLS_MS.len())]);
-    let (doc, field) = (format!("d~/{doc}"), format!("f{}", rng.random_range(0..6)));
+fn row_of(doc: &str) -> String {
+    doc.replacen('/', "~/", 1)
+}
+
+impl Scenario for RowScenario {
+    fn world(&mut self) -> &mut World {
+        &mut self.world
+    }
+
+    fn draw(&mut self, turn: usize, rng: &mut StdRng) -> Option<Vec<Step>> {
+        let first = match self.mesh.steps.get(turn)? {
+            Step::Edit(site, doc, _) => draw_edit(rng, *site, row_of(doc)),
+            Step::Delete(site, doc) => Step::Delete(*site, row_of(doc)),
+            step => step.clone(),
+        };
+        let [site, other] = [(); 2].map(|()| rng.random_range(0..self.mesh.nodes));
+        let stays_up = self.world.is_up(Site(site)) && first != Step::Crash(site);
+        let second = match rng.random_range(0..150) {
+            0..3 if self.is_hostile => Some(Step::SetClock(site, pick(rng, &CLOCK_ERRORS_MS))),
+            0..3 => stays_up.then(|| Step::SetClock(site, pick(rng, &SMALL_ERRORS_MS))),
+            3 => Some(Step::Skip(HORIZON_MS * rng.random_range(1..6) / 2)),
+            4 => Some(Step::Rows(RowStep::AwayForMonths(site, other, row_of(&self.mesh.any_doc(rng))))),
+            5 if self.is_hostile => Some(Step::Rows(RowStep::UndoEviction(site))),
+            6 if self.is_hostile => Some(Step::BackupFor(other, site)),
+            7 if self.is_hostile => Some(Step::Rows(RowStep::BadFix(site))),
+            _ => None,
+        };
+        Some([first].into_iter().chain(second).collect())
+    }
+
+    fn take(&mut self, number: u32, step: &Step, rng: &mut StdRng) -> Result<(), Violation> {
+        let world = &mut self.world;
+        match *step {
+            Step::Rows(RowStep::Churn(site, ref doc, ttl_ms)) => {
+                let names = (0..20).map(|at| format!("_{number}-{at}"));
+                world.set_fields(Site(site), doc, names.clone().map(|name| (name, 0)).collect(), ttl_ms);
+                world.remove_fields(Site(site), doc, names);
+            }
+            Step::Rows(RowStep::RestoreCopy(site, ref doc, copy)) => {
+                world.merge_old_copy(Site(site), doc, copy)
+            }
+            Step::Rows(RowStep::AwayForMonths(site, other, ref doc)) => {
+                self.leave_for_months(site, other, doc)?
+            }
+            Step::Rows(RowStep::UndoEviction(site)) => self.undo_eviction(Site(site), rng)?,
+            Step::Rows(RowStep::BadFix(site)) => {
+                let error_ms = world.machine(Site(site)).clock_error_ms;
+                world.set_clock_error_ms(Site(site), 19 * YEAR_MS);
+                world.run_for(3_000);
+                world.set_clock_error_ms(Site(site), error_ms);
+            }
+            _ => _ = step.take(number, world),
+        }
+        self.world.read_on(pick(rng, &self.sites), "d", rng.random_range(0..4));
+        Ok(())
+    }
+
+    fn finish(&mut self, _: &mut StdRng) -> Result<Option<Report>, Violation> {
+        self.meet().map(|()| None)
+    }
+}
+
+/// Returns a change of a row. Those with even numbers never expire, 1 and 5 always do, and the others sometimes.
+fn draw_edit(rng: &mut StdRng, site: usize, doc: String) -> Step {
+    let expires = doc.ends_with(['1', '5']) || doc.ends_with(['3', '7']) && rng.random_bool(0.5);
+    let (ttl_ms, field) = (expires.then(|| pick(rng, &TTLS_MS)), rng.random_range(0..6));
     match rng.random_range(0..12) {
-        0 => world.merge_old_copy(site, &doc, rng.random_range(0..8)),
-        1 => world.remove_fields(site, &doc, [field]),
-        2 => {
-            let names = (0..20).map(|at| format!("_{number}-{at}"));
-            world.set_fields(site, &doc, names.clone().map(|name| (name, 0)).collect(), ttl_ms);
-            world.remove_fields(site, &doc, names);
+        0 => Step::Rows(RowStep::RestoreCopy(site, doc, rng.random_range(0..8))),
+        1 => Step::Remove(site, doc, field),
+        2 => Step::Rows(RowStep::Churn(site, doc, ttl_ms)),
+        _ => Step::Set(site, doc, field, ttl_ms),
+    }
+}
+
+impl RowScenario {
+    pub(super) fn new(run: &Run, mut world: World) -> Self {
+        let mesh = Mesh::draw(run);
+        let sites = mesh.add_nodes(&mut world);
+        world.keep_latest(sites[0], "d");
+        world.preload(sites[0], [("_tokens/reader".to_owned(), json!({}))]);
+        sites[1..].iter().for_each(|site| world.copy_disk(sites[0], *site));
+        sites.iter().for_each(|site| world.backup(*site));
+        if mesh.has_old_node || mesh.is_large() && run.is_hostile() {
+            // An additional node, because rows do not pass through it.
+            let old = world.node("old");
+            world.downgrade(old);
+            sites.iter().for_each(|site| world.link(*site, old));
         }
-        // A reference to a blob, so that rows have keys in an index.
-        _ => world.set_fields(site, &doc, json!({ field: { "$blob": format!("{number:064x}") } }), ttl_ms),
+        mesh.connect(&mut world);
+        world.wait_for_row_acks();
+        Self { world, mesh, sites, is_hostile: run.is_hostile() }
     }
-}
 
-/// Evicts the rows of a node, and puts back a copy of its disk from before or during the eviction. `may_be_0_2`: the node meets all
-/// its peers, as one of version 0.2 must.
-fn undo_eviction(
-    world: &mut World,
-    rng: &mut StdRng,
-    sites: &[Site],
-    site: Site,
-    may_be_0_2: bool,
-) -> Result<(), String> {
-    let is_0_2 = may_be_0_2 && rng.random_bool(0.5);
-    world.set_vouches(site, !is_0_2);
-    meet(world, sites)?;
-    world.remark(&format!("{} evicts by mistake; version 0.2: {is_0_2}", world.name(site)));
-    world.backup(site);
-    world.take(site, "other");
-    world.run_for(rng.random_range(0..2_000));
-    if !is_0_2 && rng.random_bool(0.5) {
+    fn leave_for_months(&mut self, site: usize, deleter: usize, doc: &str) -> Result<(), Violation> {
+        self.meet()?;
+        let world = &mut self.world;
+        world.crash(Site(site));
+        world.delete_row(Site(deleter), doc);
+        world.run_for(3_000);
+        world.skip_ms(3 * HORIZON_MS);
+        world.set_weather(self.mesh.weather.clone());
+        Ok(())
+    }
+
+    fn undo_eviction(&mut self, site: Site, rng: &mut StdRng) -> Result<(), Violation> {
+        // A node of version 0.2 must meet all its peers.
+        let is_0_2 = !self.mesh.is_large() && rng.random_bool(0.5);
+        self.world.set_vouches(site, !is_0_2);
+        self.meet()?;
+        let world = &mut self.world;
+        world.note(site, &format!("evicts by mistake; version 0.2: {is_0_2}"));
         world.backup(site);
+        world.take(site, "other");
+        world.run_for(rng.random_range(0..2_000));
+        if !is_0_2 && rng.random_bool(0.5) {
+            world.backup(site);
+        }
+        world.run_for(rng.random_range(0..20_000));
+        if is_0_2 {
+            world.restore_backup_beside_fingerprints(site);
+        } else {
+            world.restore_backup(site);
+        }
+        world.run_for(20_000);
+        world.set_vouches(site, true);
+        self.meet()?;
+        self.world.set_weather(self.mesh.weather.clone());
+        Ok(())
     }
-    world.run_for(rng.random_range(0..20_000));
-    if is_0_2 {
-        world.restore_backup_beside_fingerprints(site);
-    } else {
-        world.restore_backup(site);
-    }
-    world.run_for(20_000);
-    world.set_vouches(site, true);
-    meet(world, sites)
-}
 
-/// Ends all faults, and checks the result.
-fn meet(world: &mut World, sites: &[Site]) -> Result<(), String> {
-    world.remark("all nodes meet");
-    world.heal_all();
-    world.set_weather(Weather::calm());
-    for site in sites {
-        world.store(*site).free_disk();
-        world.restart(*site);
-        world.take(*site, "*");
+    /// Ends all faults, and checks the result.
+    fn meet(&mut self) -> Result<(), Violation> {
+        let (world, sites) = (&mut self.world, &self.sites);
+        world.remark("all nodes meet");
+        world.set_weather(Weather::calm());
+        world.end_outages();
+        let mut wrong = sites.clone();
+        wrong.retain(|site| world.machine(*site).clock_error_ms.abs() > SMALL_ERROR_MS_MAX);
+        if !wrong.is_empty() {
+            world.run_until_rows_rest()?;
+        }
+        for site in wrong {
+            world.set_clock_error_ms(site, SMALL_ERROR_MS_MAX * world.machine(site).clock_error_ms.signum());
+        }
+        world.settle_converged()?;
+        sites.iter().try_for_each(|site| world.check_reader(*site, "d"))?;
+        checks::check(world)
     }
-    if sites.iter().any(|site| world.machine(*site).clock_error_ms.abs() > 3_000) {
-        world.run_until_rows_rest()?;
-    }
-    for site in sites {
-        world.set_clock_error_ms(*site, world.machine(*site).clock_error_ms.clamp(-3_000, 3_000));
-    }
-    world.run_until_converged(CONVERGED_MS_MAX_LARGE)?;
-    world.run_for(12_000);
-    world.run_until_converged(CONVERGED_MS_MAX_LARGE)?;
-    sites.iter().try_for_each(|site| world.check_reader(*site, "d"))?;
-    checks::check(world)
 }

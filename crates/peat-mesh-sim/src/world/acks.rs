@@ -11,6 +11,7 @@ use peat_mesh_core::write::WriteOutcome;
 
 use super::World;
 use crate::site::{Op, Site};
+use crate::verdict::Promise;
 
 /// Most waits at a time. The oldest one ends first, as if by its timeout.
 const WAITS_COUNT_MAX: usize = 8;
@@ -85,15 +86,13 @@ impl World {
                     && !wait.holders.contains(&peer)
                     && ledger.is_dropped(&wait.doc, wait.number, known(peer))
                 {
-                    ledger
-                        .violations
-                        .push(format!("{name} counts for a write to {} that its marker drops", wait.doc));
+                    ledger.verdict.report([Promise::Acks
+                        .broken(format!("{name} counts for a write to {} that its marker drops", wait.doc))]);
                 }
             }
             if process.engine.is_dropped(wait.id) && !ledger.can_be_dropped(&wait.doc, wait.number) {
-                ledger
-                    .violations
-                    .push(format!("{} fails a write to {} that no marker drops", machine.name, wait.doc));
+                ledger.verdict.report([Promise::Integrity
+                    .broken(format!("{} fails a write to {} that no marker drops", machine.name, wait.doc))]);
             }
         }
     }

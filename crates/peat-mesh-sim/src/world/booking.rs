@@ -11,6 +11,7 @@ use peat_mesh_core::write::{Source, WriteOp, WriteOutcome, WriteRequest};
 use super::{World, checks};
 use crate::ledger::Committer;
 use crate::site::{Site, SiteReport};
+use crate::verdict::Excuse;
 
 fn rule_of(doc: &DocId) -> DocId {
     DocId::new(RULES, doc.collection()).expect("a valid address")
@@ -27,6 +28,7 @@ impl World {
         wanted: &[WriteOutcome],
         report: &SiteReport,
     ) {
+        self.note_requests(site, jobs, wanted);
         let machine = &mut self.machines[site.0];
         let plans = machine.process.as_ref().expect("a commit belongs to a process that runs").plans_of(jobs);
         self.addresses.extend(jobs.iter().map(|job| (IdHash::of(&job.doc), job.doc.clone())));
@@ -75,14 +77,14 @@ impl World {
             }
         }
         if jobs.iter().any(|job| job.options().replaces.is_some() || job.options().gives_up.is_some()) {
-            self.changes_lost();
+            self.changes_lost(Excuse::HubsDecide);
         }
         self.book_rows(site, jobs, wanted, report.changes.iter().map(|(.., content)| content), has_failed);
         if !has_failed {
             self.book_ages(site, jobs, wanted);
             let found =
                 checks::check_rules(self, site, histories().map(|doc| (doc, applied.get(&rule_of(doc)))));
-            self.ledger.violations.extend(found);
+            self.ledger.verdict.report(found);
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Checks the invariants of a `World`, and returns violations as text.
+//! Checks the invariants of a `World`.
 
 pub(super) mod groups;
 mod rules;
@@ -17,10 +17,11 @@ use serde_json::{Map, Value};
 
 use crate::ledger::Expected;
 use crate::site::Site;
+use crate::verdict::{Promise, Violation};
 use crate::world::World;
 
 pub(crate) use rules::check_rules;
-pub(crate) use steps::check_step;
+pub(crate) use steps::{check_step, check_touched};
 
 /// Returns a difference between the running nodes, or `None` if they are equal and no commit is pending.
 #[must_use]
@@ -67,26 +68,30 @@ pub(crate) fn absence(world: &World) -> Option<String> {
 /// Checks all invariants. Requires that all nodes run, no link is down, and the mesh is idle.
 ///
 /// # Errors
-/// Returns the violations, one per line.
-pub fn check(world: &World) -> Result<(), String> {
-    let mut violations: Vec<String> = world.ledger.violations.clone();
-    violations.extend(difference(world));
+/// Returns the most harmful violation, followed by the others.
+pub fn check(world: &World) -> Result<(), Violation> {
+    world.verdict().so_far()?;
+    let mut violations = Vec::from_iter(difference(world).map(|what| Promise::Convergence.broken(what)));
     for site in world.sites() {
         check_disk(world, site, &mut violations);
-        violations.extend(world.check_rows(site));
+        violations.extend(world.check_rows(site, |_, _| false));
         for doc in world.ledger.documents() {
             check_document(world, site, doc, &mut violations);
         }
     }
     check_connections(world, &mut violations);
-    if violations.is_empty() { Ok(()) } else { Err(violations.join("\n")) }
+    world.verdict().judge(violations)
 }
 
 /// Checks that the stored heads match the chunks on disk and the fingerprints in memory.
-fn check_disk(world: &World, site: Site, violations: &mut Vec<String>) {
+fn check_disk(world: &World, site: Site, violations: &mut Vec<Violation>) {
     let (store, name) = (world.store(site), world.name(site));
-    violations
-        .extend(Indexes::default().check(store).err().map(|difference| format!("{name}: {difference}")));
+    violations.extend(
+        Indexes::default()
+            .check(store)
+            .err()
+            .map(|difference| Promise::Integrity.broken(format!("{name}: {difference}"))),
+    );
     let mut held = Vec::new();
     store.for_each_heads(&mut |doc, heads| held.push((doc, heads))).expect("a store in memory can be read");
     for (doc, heads) in held {
@@ -96,49 +101,56 @@ fn check_disk(world: &World, site: Site, violations: &mut Vec<String>) {
         if let Some(process) = &world.machine(site).process
             && process.engine.fingerprints().state(&doc) != Some(HeadsHash::of(&heads))
         {
-            violations.push(format!("the fingerprints of {name} have other heads of {doc} than the disk"));
+            violations.push(
+                Promise::Integrity
+                    .broken(format!("the fingerprints of {name} have other heads of {doc} than the disk")),
+            );
         }
     }
 }
 
 /// Checks that a document loads from its chunks, matches the stored JSON and heads, and has all committed changes.
-fn check_chunks(world: &World, site: Site, doc: &DocId, heads: &Heads, violations: &mut Vec<String>) {
+fn check_chunks(world: &World, site: Site, doc: &DocId, heads: &Heads, violations: &mut Vec<Violation>) {
     let (store, name) = (world.store(site), world.name(site));
     let chunks = store.chunks(doc).expect("a store in memory can be read");
     let loaded = Document::load(chunks.iter().map(|chunk| &chunk[..]), &ActorId::from([0; 16]));
     let document = match loaded {
         Ok(document) => document,
         Err(error) => {
-            violations.push(format!("{doc} on {name} does not load: {error}"));
+            violations.push(Promise::Integrity.broken(format!("{doc} on {name} does not load: {error}")));
             return;
         }
     };
     let stored = store.document(doc).expect("a store in memory can be read");
     let json = document.to_json().ok().filter(|_| !document.is_deleted());
     if stored.map(|stored| stored.json) != json {
-        violations.push(format!("{doc} on {name} has other JSON than its chunks"));
+        violations.push(Promise::Integrity.broken(format!("{doc} on {name} has other JSON than its chunks")));
     }
     if document.heads() != *heads {
-        violations.push(format!("{doc} on {name} has other heads than its chunks"));
+        violations
+            .push(Promise::Integrity.broken(format!("{doc} on {name} has other heads than its chunks")));
     }
     let known = world.machine(site).disk.known.get(doc).cloned().unwrap_or_default();
     let is_gone = |hash| !document.knows(hash);
     if world.ledger.hashes(doc, &known).iter().any(is_gone) {
-        violations.push(format!("{doc} on {name} has lost a change that was committed there"));
+        violations.push(
+            Promise::Durability.broken(format!("{doc} on {name} has lost a change that was committed there")),
+        );
     }
 }
 
 /// Checks that a document has all acknowledged writes, and the content that the ledger expects.
-fn check_document(world: &World, site: Site, doc: &DocId, violations: &mut Vec<String>) {
+fn check_document(world: &World, site: Site, doc: &DocId, violations: &mut Vec<Violation>) {
     let none = BTreeSet::new();
     let known = world.machine(site).disk.known.get(doc).unwrap_or(&none);
     let name = world.name(site);
-    violations.extend(world.ledger.missing(doc, known).into_iter().map(|what| format!("on {name}: {what}")));
+    violations
+        .extend(world.ledger.missing(doc, known).into_iter().map(|it| it.at(format_args!("on {name}"))));
     check_content(world, site, doc, violations);
 }
 
 /// Checks that a document matches the changes that were committed on this disk.
-fn check_content(world: &World, site: Site, doc: &DocId, violations: &mut Vec<String>) {
+fn check_content(world: &World, site: Site, doc: &DocId, violations: &mut Vec<Violation>) {
     let Some(known) = world.machine(site).disk.known.get(doc).filter(|known| !known.is_empty()) else {
         return;
     };
@@ -148,14 +160,21 @@ fn check_content(world: &World, site: Site, doc: &DocId, violations: &mut Vec<St
     if world.heads(site, doc.as_str()).unwrap_or(Heads::none())
         != expected.heads.clone().unwrap_or(Heads::none())
     {
-        violations.push(format!("{doc} on {name} has other heads than its committed changes"));
+        violations.push(
+            Promise::Integrity.broken(format!("{doc} on {name} has other heads than its committed changes")),
+        );
     }
     match found {
-        None if expected.lives => violations.push(format!("{doc} is missing on {name}, but was not deleted")),
-        Some(_) if !expected.lives => violations.push(format!("{doc} exists on {name}, but was deleted")),
+        None if expected.lives => violations
+            .push(Promise::Durability.broken(format!("{doc} is missing on {name}, but was not deleted"))),
+        Some(_) if !expected.lives => {
+            violations.push(Promise::Deletion.broken(format!("{doc} exists on {name}, but was deleted")))
+        }
         Some(Value::Object(found)) if !expected.free => {
             violations.extend(
-                compare(&expected, &found).into_iter().map(|what| format!("{doc} on {name}: {what}")),
+                compare(&expected, &found)
+                    .into_iter()
+                    .map(|what| Promise::Durability.broken(format!("{doc} on {name}: {what}"))),
             );
         }
         _ => {}
@@ -186,11 +205,15 @@ fn compare(expected: &Expected, found: &Map<String, Value>) -> Vec<String> {
 }
 
 /// Checks that each pair of linked nodes has at most one connection.
-fn check_connections(world: &World, violations: &mut Vec<String>) {
+fn check_connections(world: &World, violations: &mut Vec<Violation>) {
     for (a, b) in world.links() {
         let count = world.connections(a, b);
         if count > 1 {
-            violations.push(format!("{} and {} hold {count} connections", world.name(a), world.name(b)));
+            violations.push(Promise::Integrity.broken(format!(
+                "{} and {} hold {count} connections",
+                world.name(a),
+                world.name(b)
+            )));
         }
     }
 }

@@ -76,7 +76,7 @@ impl World {
         self.note(site, &format!("has a clock that is wrong by {error_ms} ms"));
         self.clock_setting(site, error_ms);
         self.machines[site.0].clock_error_ms = error_ms;
-        self.excuse_fast_clocks();
+        self.note_fast_clocks();
         self.wake_for_clock(site);
     }
 
@@ -116,7 +116,7 @@ impl World {
     /// Records the rows that a step has corrected or hidden, also if its commit has reported an error.
     pub(super) fn book_redated(&mut self, site: Site, outcomes: &[WriteOutcome]) {
         if !outcomes.is_empty() {
-            self.excuse_wrong_peers(site, None);
+            self.note_wrong_peers(site, None);
         }
         let disk = &self.machines[site.0].disk;
         for WriteOutcome { doc, .. } in outcomes {

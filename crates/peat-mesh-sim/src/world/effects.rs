@@ -12,8 +12,10 @@ use rand::RngExt;
 
 use super::run::Event;
 use super::{OmittedRule, World};
+use crate::feature::Feature;
 use crate::network::{EndState, Happening, unsent_bytes_max};
 use crate::site::{Ask, Machine, Site};
+use crate::verdict::Promise;
 
 /// Network effects.
 impl World {
@@ -26,12 +28,14 @@ impl World {
             Effect::Close { conn, reason } => {
                 let far = self.net.far_end(conn).map(|far| far.site);
                 self.renewal_costs.closed.extend(far.filter(|far| self.machines[far.0].rights.is_leaf()));
+                let is_asleep = self.sleep(site).is_some_and(|sleep| sleep.is_asleep);
+                self.features.extend(is_asleep.then_some(Feature::Sleep));
                 let said = match reason {
                     Disconnect::Violation { reason, .. } | Disconnect::Other(reason) => {
-                        self.ledger.violations.push(format!(
+                        self.ledger.verdict.report([Promise::Integrity.broken(format!(
                             "{} closed a connection after a protocol violation: {reason}",
                             self.name(site)
-                        ));
+                        ))]);
                         Disconnect::Other(reason)
                     }
                     known => known,
@@ -82,8 +86,9 @@ impl World {
                 if self.omitted == Some(OmittedRule::Anchors) && self.machine(site).rights.is_leaf() => {}
             Effect::Rows(note) => self.take_note(site, note),
             Effect::Notify(NodeEvent::DuplicateIdentity { detail }) => {
-                let line = format!("{} reports a duplicate identity: {detail}", self.name(site));
-                self.ledger.violations.push(line);
+                let line = Promise::Integrity
+                    .broken(format!("{} reports a duplicate identity: {detail}", self.name(site)));
+                self.ledger.verdict.report([line]);
             }
             Effect::Notify(node_events) => {
                 self.note(site, &format!("{node_events:?}"));
@@ -112,7 +117,7 @@ impl World {
         }
     }
 
-    fn send(&mut self, site: Site, conn: ConnId, frame: &[u8]) {
+    fn send(&mut self, site: Site, conn: ConnId, frame: &Bytes) {
         let Some(end) = self.net.end(conn) else { return };
         if end.state != EndState::Open {
             return;
@@ -122,8 +127,9 @@ impl World {
         self.peak_unsent_bytes = self.peak_unsent_bytes.max(unsent);
         let limit = unsent_bytes_max(self.largest_document_bytes);
         if unsent > limit {
-            let line = format!("{} has {unsent} bytes unsent, more than {limit}", self.name(site));
-            self.ledger.violations.push(line);
+            let line = Promise::Cost
+                .broken(format!("{} has {unsent} bytes unsent, more than {limit}", self.name(site)));
+            self.ledger.verdict.report([line]);
         }
         self.count(site, conn, frame);
         self.trace.note_bytes(frame);
@@ -131,10 +137,10 @@ impl World {
         self.plan(plan);
     }
 
-    fn count(&mut self, site: Site, conn: ConnId, frame: &[u8]) {
-        let decoded = Frame::decode(frame[0], frame[HEADER_BYTES..].to_vec().into());
+    fn count(&mut self, site: Site, conn: ConnId, frame: &Bytes) {
+        let decoded = Frame::decode(frame[0], frame.slice(HEADER_BYTES..));
         let Ok(decoded) = decoded else {
-            self.ledger.violations.push("a node sent an invalid frame".to_owned());
+            self.ledger.verdict.report([Promise::Integrity.broken("a node sent an invalid frame")]);
             return;
         };
         self.traffic.count(decoded.name(), frame.len());

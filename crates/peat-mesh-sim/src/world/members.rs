@@ -18,6 +18,7 @@ use super::disclosure::{are_returned, is_outline, may_get, tells_of_others};
 use super::{OmittedRule, World};
 use crate::membership::SecretFile;
 use crate::site::Site;
+use crate::verdict::{Promise, Violation};
 
 /// One end of a connection at the time of the dial.
 #[derive(Debug)]
@@ -73,8 +74,8 @@ impl World {
 
     /// Returns what the checks of single steps have found so far.
     #[must_use]
-    pub fn violations(&self) -> &[String] {
-        &self.ledger.violations
+    pub fn violations(&self) -> &[Violation] {
+        self.verdict().faults()
     }
 }
 
@@ -161,9 +162,12 @@ impl World {
         let Some(list) = self.members(site).cloned() else { return };
         let stored = self.machines[site.0].disk.members.replace(Arc::clone(&list));
         let Some(stored) = stored.filter(|stored| !Arc::ptr_eq(stored, &list)) else { return };
+        self.changed_ms = self.now_ms();
         if !includes(&list, &stored, Capabilities::ALL) || stored.group_records_since(&list).next().is_some()
         {
-            self.ledger.violations.push(format!("{} has lost a record", self.name(site)));
+            self.ledger
+                .verdict
+                .report([Promise::Durability.broken(format!("{} has lost a record", self.name(site)))]);
         }
     }
 
@@ -172,7 +176,10 @@ impl World {
         let (Effect::Send { conn, .. } | Effect::Merge { conn, .. }) = effect else { return };
         let frames = self.frames_in(effect);
         if let Some(breach) = self.breach(site, *conn, effect, &frames) {
-            self.ledger.violations.push(format!("{} {breach}: {effect:?} {frames:?}", self.name(site)));
+            self.ledger
+                .verdict
+                .report([Promise::Permissions
+                    .broken(format!("{} {breach}: {effect:?} {frames:?}", self.name(site)))]);
         }
     }
 

@@ -9,11 +9,10 @@ use peat_mesh_core::sync::io::Input;
 use peat_mesh_core::write::{
     self, AuthorityKey, FORMER_KEYS, FormerKeys, MarkerAuthority, Source, WriteOp, WriteOutcome,
 };
-use rand::RngExt;
-use rand::rngs::StdRng;
 
 use super::{OmittedRule, World, parse};
 use crate::site::{Ask, Op, Site};
+use crate::verdict::{Promise, Violation};
 
 /// Longer than the wait after which a node requests a version again, in milliseconds.
 const IDLE_MS: u64 = 70_000;
@@ -54,17 +53,6 @@ impl World {
     pub fn purge(&mut self, site: Site, doc: &str, kind: MarkerKind) -> Op {
         self.note(site, &format!("purges {doc}: {kind:?}"));
         self.client(site, doc, WriteOp::Purge(kind))
-    }
-
-    /// Purges a document with any of these kinds, if the node can. A soft marker mostly follows a new delete.
-    pub(crate) fn purge_at_random(&mut self, rng: &mut StdRng, site: Site, doc: &str, kinds: &[MarkerKind]) {
-        let kind = kinds[rng.random_range(0..kinds.len())];
-        if kind == MarkerKind::Soft && rng.random_bool(0.7) {
-            self.delete(site, doc);
-        }
-        if self.knows_markers(site) {
-            self.purge(site, doc, kind);
-        }
     }
 
     /// Lets a node that has just caught up pass on the keys that verify the markers of its former secrets.
@@ -110,13 +98,14 @@ impl World {
     ///
     /// # Errors
     /// Returns the first violation, or how often a document was sent in this time.
-    pub fn check_idle(&mut self) -> Result<(), String> {
+    pub fn check_idle(&mut self) -> Result<(), Violation> {
         let before = self.traffic.sends();
         self.run_for(IDLE_MS);
-        self.violations().first().cloned().map_or(Ok(()), Err)?;
+        self.verdict().so_far()?;
         match self.traffic.sends() - before {
             0 => Ok(()),
-            count => Err(format!("the traffic does not end: an idle mesh has sent {count} documents")),
+            count => Err(Promise::Cost
+                .broken(format!("the traffic does not end: an idle mesh has sent {count} documents"))),
         }
     }
 

@@ -9,6 +9,7 @@ use peat_mesh_core::store::Store;
 
 use super::{OmittedRule, World};
 use crate::site::Site;
+use crate::verdict::{Promise, Violation};
 
 /// Changes in one read. So few that a first copy is often interrupted.
 const PAGE_CHANGES_COUNT: usize = 3;
@@ -64,7 +65,7 @@ impl World {
     ///
     /// # Errors
     /// Returns the difference.
-    pub fn check_reader(&mut self, site: Site, collection: &str) -> Result<(), String> {
+    pub fn check_reader(&mut self, site: Site, collection: &str) -> Result<(), Violation> {
         self.read_on(site, collection, usize::MAX);
         let Some(keyspace) = self.visible_keyspace(site, collection) else { return Ok(()) };
         let page = self.store(site).list(&keyspace, None, usize::MAX).expect("a store in memory can be read");
@@ -74,7 +75,8 @@ impl World {
         if *copy == fresh {
             return Ok(());
         }
-        Err(format!("a reader of {} has {copy:?}, and a fresh read {fresh:?}", self.name(site)))
+        Err(Promise::Convergence
+            .broken(format!("a reader of {} has {copy:?}, and a fresh read {fresh:?}", self.name(site))))
     }
 
     /// Returns the keyspace that clients of a node see; `None` if it is down, or does not take the collection.

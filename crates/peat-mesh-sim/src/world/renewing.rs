@@ -13,6 +13,7 @@ use rand::RngExt;
 
 use super::run::Event;
 use super::{OmittedRule, World, address};
+use crate::feature::Feature;
 use crate::site::{Machine, Process, Site};
 
 /// Longest wait of a leaf for an answer that does not come, in milliseconds.
@@ -249,6 +250,7 @@ impl World {
             }
             self.count_reached(leaf, answer.from).into_iter().for_each(|peer| _ = kept.reached(peer));
             self.check_renewal(leaf, &kept);
+            self.features.insert(Feature::Renewal);
             let rights = kept.present_rights();
             self.note(leaf, &format!("is renewed: {:?} {rights:?}", kept.place()));
             self.machines[leaf.0].disk.kept = Some(kept.encode().to_vec());

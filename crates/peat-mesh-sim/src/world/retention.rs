@@ -14,6 +14,7 @@ use peat_mesh_core::write::{WriteOp, WriteOutcome, WriteRequest};
 
 use super::World;
 use crate::site::{Ask, Op, Site};
+use crate::verdict::Promise;
 
 /// Retention.
 impl World {
@@ -69,9 +70,10 @@ impl World {
             let age =
                 machine.disk.counted - machine.disk.changed.get(&request.doc).copied().unwrap_or_default();
             if job.is_none_or(|job| age < job.age) {
-                self.ledger
-                    .violations
-                    .push(format!("retention takes {} on {} after only {age:?}", request.doc, machine.name));
+                self.ledger.verdict.report([Promise::Lifetime.broken(format!(
+                    "retention takes {} on {} after only {age:?}",
+                    request.doc, machine.name
+                ))]);
             }
         }
         let jobs =

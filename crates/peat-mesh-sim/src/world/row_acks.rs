@@ -11,6 +11,7 @@ use peat_mesh_core::write::{Source, WriteOutcome};
 
 use super::World;
 use crate::site::{Machine, Site};
+use crate::verdict::Promise;
 
 /// Most waits at a time. The oldest one ends first, as if by its timeout.
 const WAITS_COUNT_MAX: usize = 4;
@@ -101,7 +102,7 @@ impl World {
                     let line =
                         format!("{name} confirms a write to {} that it lacks, in wait {}", wait.doc, wait.id);
                     self.trace.note(self.agenda.now_ms(), &line);
-                    self.ledger.violations.push(line);
+                    self.ledger.verdict.report([Promise::Acks.broken(line)]);
                 }
             }
         }

@@ -12,8 +12,10 @@ use peat_mesh_core::write::{
 };
 use serde_json::{Value, json};
 
+use super::true_time::note_right_time;
 use super::{World, object, parse};
 use crate::site::{Ask, BEGINNING_MS, Site};
+use crate::verdict::{Excuse, Promise, Violation};
 
 fn living(ttl_ms: Option<u64>) -> WriteOptions {
     WriteOptions { expiry: ttl_ms.map(RowExpiry::After), ..WriteOptions::default() }
@@ -77,6 +79,8 @@ impl World {
     pub fn merge_old_copy(&mut self, site: Site, doc: &str, number: usize) {
         if let Some(row) = self.books.get(&parse(doc)).and_then(|book| book.rows.get(number)) {
             self.ask_row(site, doc, WriteOp::Merge(row.clone()), WriteOptions::default());
+            // Any node can have made the archive.
+            self.machines.iter_mut().flat_map(|it| &mut it.process).for_each(|it| it.queue.note_backup());
             self.note(site, &format!("restores copy {number} of {doc}"));
         }
     }
@@ -95,27 +99,20 @@ impl World {
     /// Records that a node has met a peer, and takes the dates of its writes for final.
     pub(super) fn book_dated(&mut self, site: Site) {
         self.machines[site.0].disk.has_had_peer = true;
-        self.excuse_wrong_peers(site, None);
-    }
-
-    /// Returns how long ago a row has last left a store, in milliseconds.
-    pub(crate) fn since_row_ended_ms(&self) -> u64 {
-        self.now_ms() - self.row_ended_ms
+        self.note_wrong_peers(site, None);
     }
 
     /// Checks the rows that have left the store of a node.
     pub(super) fn book_ended(&mut self, site: Site, docs: &[DocId]) {
-        let (node_ms, removable_ms) = (self.node_ms(site), self.removable_ms(site).max(self.judged_ms()));
+        let node_ms = self.node_ms(site);
         for doc in docs.iter().filter(|doc| doc.is_row()) {
-            self.row_ended_ms = self.now_ms();
+            self.note_removal_time(site, doc);
             let here = self.machines[site.0].disk.rows.remove(doc).unwrap_or_default();
             let copies = || self.machines.iter().filter_map(|machine| machine.disk.rows.get(doc));
-            let book = self.books.entry(doc.clone()).or_default();
-            book.note_clock(removable_ms);
             let is_last = |number: usize| !copies().any(|copy| copy.heard.contains(&number));
-            let verdict =
-                book.check_ended(&here, node_ms).and_then(|()| book.check_last_copy(&here, is_last));
-            self.judge(site, doc, verdict);
+            let mut violations = self.books[doc].check_last_copy(&here, is_last);
+            violations.extend(self.books[doc].check_ended(&here, node_ms));
+            self.report(site, doc, violations);
         }
     }
 
@@ -128,8 +125,8 @@ impl World {
         mut contents: impl Iterator<Item = &'a ContentChange>,
         has_failed: bool,
     ) {
-        let (node_ms, lag_ms, judged_ms) = (self.node_ms(site), self.lag_ms(site), self.judged_ms());
-        let mut known = BTreeMap::new();
+        let (node_ms, lag_ms, true_ms) = (self.node_ms(site), self.lag_ms(site), self.true_ms());
+        let (mut known, mut has_replaced) = (BTreeMap::new(), false);
         for (job @ WriteRequest { doc, work, .. }, outcome) in jobs.iter().zip(outcomes) {
             let Ok(written) = &outcome.result else { continue };
             let content = written.seq.and_then(|_| contents.next());
@@ -137,28 +134,32 @@ impl World {
                 continue;
             }
             if outcome.source == Source::Client && written.seq.is_some() {
-                self.excuse_wrong_peers(site, Some(doc));
+                self.note_wrong_peers(site, Some(doc));
             }
             let stored = || self.machines[site.0].disk.rows.get(doc).cloned().unwrap_or_default();
             let (here, book) =
                 (known.entry(doc).or_insert_with(stored), self.books.entry(doc.clone()).or_default());
-            // A node whose time is ahead edits and merges a document as an expired one.
-            let is_changed = written.seq.is_some() && *work != WriteOp::Expire;
-            book.note_clock(if is_changed { node_ms.max(judged_ms) } else { judged_ms });
+            note_right_time(book, true_ms);
+            if written.seq.is_some() && *work != WriteOp::Expire {
+                book.note_fast_clock(Excuse::EditWhileAhead, node_ms);
+            }
             let lag_ms = if matches!(job.options().expiry, Some(RowExpiry::At(_))) { 0 } else { lag_ms };
             let rights = &self.machines[site.0].rights;
             let is_replaced =
                 job.options().replaces.is_some() || rights.is_leaf() && !rights.may_write_document(doc);
             match work {
                 WriteOp::Expire => {}
-                _ if is_replaced && written.seq.is_some() => book.replaced(here, &written.heads),
+                _ if is_replaced && written.seq.is_some() => {
+                    book.replaced(here, &written.heads);
+                    has_replaced = true;
+                }
                 _ if is_replaced => {}
                 _ if job.options().adopted.is_some() && written.seq.is_none() => {}
                 _ if job.options().adopted.is_some() => {
                     // An adopted write has not known the stored row.
                     book.wrote(&mut Default::default(), &written.new, true, 0);
-                    let verdict = book.merged(here, &written.new, &written.heads, false);
-                    self.judge(site, doc, verdict);
+                    let violation = book.merged(here, &written.new, &written.heads, false);
+                    self.report(site, doc, violation);
                 }
                 WriteOp::Merge(theirs)
                     if matches!(written.fate, WriteFate::RowHeld(_) | WriteFate::RowReplaced) =>
@@ -170,8 +171,8 @@ impl World {
                     let shows_news = content.is_some_and(|ContentChange { before, after, .. }| {
                         after != before && *after != JsonSnapshot::Absent && !was_hidden(before)
                     });
-                    let verdict = book.merged(here, theirs, &written.heads, shows_news);
-                    self.judge(site, doc, verdict);
+                    let violation = book.merged(here, theirs, &written.heads, shows_news);
+                    self.report(site, doc, violation);
                 }
                 _ if written.seq.is_some() => book.wrote(here, &written.new, written.created, lag_ms),
                 _ => {}
@@ -181,49 +182,60 @@ impl World {
             let row = self.store(site).row(doc).expect("a store in memory can be read");
             let is_live = |bytes: &[u8]| Lifetime::read(bytes).is_some_and(|row| row.is_live(node_ms));
             if let Some(row) = row.filter(|row| row.is_live && is_live(&row.bytes)) {
-                self.judge(site, doc, self.books[doc].check_shown(&here, &row.bytes, node_ms));
+                self.report(site, doc, self.books[doc].check_shown(&here, &row.bytes, node_ms));
             }
             if self.machines[site.0].is_old {
-                self.judge(site, doc, Err("a node of version 0.1 got a row".to_owned()));
+                self.report(site, doc, [Promise::Integrity.broken("a node of version 0.1 got a row")]);
             }
             self.machines[site.0].disk.rows.insert(doc.clone(), here);
         }
         if has_failed {
-            self.rows_lost();
+            self.rows_lost(Excuse::OnlyCopyLost);
+        } else if has_replaced {
+            self.rows_lost(Excuse::HubsDecide);
         }
     }
 
-    /// Excuses the writes that no disk has.
-    pub(super) fn rows_lost(&mut self) {
+    /// Records why the writes that no disk has any more are gone.
+    pub(super) fn rows_lost(&mut self, cause: Excuse) {
         for (doc, book) in &mut self.books {
             let disks = || self.machines.iter().filter_map(|machine| machine.disk.rows.get(doc));
-            book.keep_only(|number| disks().any(|here| here.heard.contains(&number)));
+            book.keep_only(cause, |number| disks().any(|here| here.heard.contains(&number)));
         }
     }
 
-    fn judge(&mut self, site: Site, doc: &DocId, verdict: Result<(), String>) {
-        let line = verdict.err().map(|error| format!("{doc:?} on {}: {error}", self.name(site)));
-        if let Some(line) = line {
-            self.remark(&line);
-            self.ledger.violations.push(line);
+    fn report(&mut self, site: Site, doc: &DocId, violations: impl IntoIterator<Item = Violation>) {
+        let (name, count) = (&self.machines[site.0].name, self.violations().len());
+        self.ledger.verdict.report(violations.into_iter().map(|it| it.at(format_args!("{doc:?} on {name}"))));
+        if let Some(fault) = self.violations().get(count) {
+            self.remark(&fault.to_string());
         }
     }
 
-    /// Returns the violations on a disk that has all rows.
-    pub(super) fn check_rows(&self, site: Site) -> Vec<String> {
+    /// Returns the violations on a disk that must have all rows. A write need not be there if all machines that have it are unable to send it.
+    pub(crate) fn check_rows(&self, site: Site, is_silent: impl Fn(Site, &DocId) -> bool) -> Vec<Violation> {
         /// How long after its deadline a store can still list a document, in milliseconds.
         const LATE_MS_MAX: u64 = 200;
         let mut violations = Vec::new();
         for (doc, book) in self.books.iter().filter(|_| !self.machines[site.0].is_old) {
-            let row = self.store(site).row(doc).expect("a store in memory can be read");
-            let mut verdict =
-                book.check_complete(row.as_ref().map(|row| &row.bytes[..]), self.judged_ms(), |_| true);
+            let (row, mut book) =
+                (self.store(site).row(doc).expect("a store in memory can be read"), book.clone());
+            note_right_time(&mut book, self.true_ms());
+            let is_due = |number: usize| {
+                let has = |site: &Site| {
+                    self.machine(*site).disk.rows.get(doc).is_some_and(|it| it.heard.contains(&number))
+                };
+                let holders = Vec::from_iter(self.sites().into_iter().filter(has));
+                holders.is_empty() || !holders.into_iter().all(|holder| is_silent(holder, doc))
+            };
+            let mut found = book.check_complete(row.as_ref().map(|row| &row.bytes[..]), is_due);
             if let Some(row) = row.filter(|row| row.is_live) {
                 let (here, then_ms) =
                     (&self.machines[site.0].disk.rows[doc], self.node_ms(site).saturating_sub(LATE_MS_MAX));
-                verdict = verdict.and(book.check_shown(here, &row.bytes, then_ms));
+                found.extend(book.check_shown(here, &row.bytes, then_ms));
             }
-            violations.extend(verdict.err().map(|error| format!("{doc:?} on {}: {error}", self.name(site))));
+            violations
+                .extend(found.into_iter().map(|it| it.at(format_args!("{doc:?} on {}", self.name(site)))));
         }
         violations
     }

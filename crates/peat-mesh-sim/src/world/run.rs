@@ -1,7 +1,7 @@
 //! Virtual time: passes scheduled events to the nodes.
 
 use peat_mesh_core::fleet::ReceiptDraft;
-use peat_mesh_core::membership::TrialOrder;
+use peat_mesh_core::membership::{Capabilities, TrialOrder};
 use peat_mesh_core::parts::PartReply;
 use peat_mesh_core::read::{ReadRequest, WithdrawalRead, answer};
 use peat_mesh_core::sync::io::{DialError, Disconnect, Distance, GroupInput, Input};
@@ -12,8 +12,10 @@ use peat_mesh_core::{ConnId, EndpointId};
 
 use super::renewing::RenewalStep;
 use super::{OmittedRule, World};
+use crate::feature::Feature;
 use crate::network::{EndState, Happening};
-use crate::site::Site;
+use crate::site::{Machine, Site};
+use crate::verdict::{Promise, Violation};
 use crate::world::checks;
 
 /// The mesh is idle after this time with periodic messages only, in milliseconds.
@@ -74,16 +76,16 @@ impl World {
     ///
     /// # Errors
     /// Returns a difference that is left after `limit_ms`, or earlier violations.
-    pub fn run_until_converged(&mut self, limit_ms: u64) -> Result<u64, String> {
+    pub fn run_until_converged(&mut self, limit_ms: u64) -> Result<u64, Violation> {
         let start_ms = self.agenda.now_ms();
         loop {
-            if !self.ledger.violations.is_empty() {
-                return Err(self.ledger.violations.join("\n"));
-            }
+            self.verdict().so_far()?;
             match checks::difference(self) {
                 None => return Ok(self.agenda.now_ms() - start_ms),
                 Some(what) if self.agenda.now_ms() - start_ms >= limit_ms => {
-                    return Err(format!("not converged after {limit_ms} ms: {what}"));
+                    return Err(
+                        Promise::Convergence.broken(format!("not converged after {limit_ms} ms: {what}"))
+                    );
                 }
                 Some(_) => self.run_for(LOOK_MS),
             }
@@ -94,7 +96,7 @@ impl World {
     ///
     /// # Errors
     /// When that takes more than five minutes.
-    pub fn run_until_rows_rest(&mut self) -> Result<(), String> {
+    pub fn run_until_rows_rest(&mut self) -> Result<(), Violation> {
         const REST_MS: u64 = 15_000;
         self.run_for(REST_MS);
         for _ in 0..300_000 / REST_MS {
@@ -104,7 +106,7 @@ impl World {
                 return Ok(());
             }
         }
-        Err("nodes send rows again and again".to_owned())
+        Err(Promise::Cost.broken("nodes send rows again and again"))
     }
 
     /// Restores all links, waits until the mesh has converged and is idle, and checks all invariants.
@@ -130,7 +132,7 @@ impl World {
     }
 }
 
-fn is_work(event: &Event) -> bool {
+pub(super) fn is_work(event: &Event) -> bool {
     !matches!(
         event,
         Event::Tick { .. }
@@ -190,7 +192,9 @@ impl World {
                 self.worked_ms = self.agenda.now_ms();
                 let answer = answer(&self.machines[site.0].disk.store, requests);
                 for (doc, error) in &answer.failed {
-                    self.ledger.violations.push(format!("cannot read {doc}: {error}"));
+                    self.ledger
+                        .verdict
+                        .report([Promise::Integrity.broken(format!("cannot read {doc}: {error}"))]);
                 }
                 self.feed(site, epoch, Input::ReadDone { conn, answer: Box::new(answer) });
             }
@@ -230,6 +234,7 @@ impl World {
                 self.net.take_held(conn).into_iter().for_each(|frame| self.deliver(conn, frame));
             }
             (Happening::Close { why, sure, .. }, _) if sure || !self.net.is_through(conn) => {
+                self.features.extend((!sure).then_some(Feature::Partition));
                 self.close_end(conn, why);
             }
             _ => {}
@@ -252,6 +257,8 @@ impl World {
                 port.into_iter().for_each(|at| self.note_reached(site, at));
                 let (peer, address) =
                     (self.machines[peer.0].id, port.or(Some(self.machines[peer.0].address)));
+                let is_older = self.machines[site.0].capabilities() != Capabilities::ALL;
+                self.features.extend(is_older.then_some(Feature::OlderNode));
                 self.net.open(conn);
                 inputs.into_iter().for_each(|input| self.feed(site, epoch, input));
                 self.feed(site, epoch, Input::Connected { conn, peer, hello, dialed, address, distance });
@@ -287,7 +294,10 @@ impl World {
                 }
                 self.feed(site, epoch, Input::Received { conn, frame });
             }
-            Err(error) => self.ledger.violations.push(format!("cannot decode a frame: {error}")),
+            Err(error) => self
+                .ledger
+                .verdict
+                .report([Promise::Integrity.broken(format!("cannot decode a frame: {error}"))]),
         }
     }
 
@@ -315,9 +325,9 @@ impl World {
         }
         self.watch_disk(site, &input);
         self.note_own_writes(site, &input);
-        let (name, reading) = (self.machines[site.0].name.clone(), self.reading(site));
-        let Some(process) = self.machines[site.0].process.as_mut() else { return };
-        self.trace.note(now_ms, &format!("{name} {}", describe(&input)));
+        let reading = self.reading(site);
+        let Machine { name, process: Some(process), .. } = &mut self.machines[site.0] else { return };
+        self.trace.note_lazily(now_ms, site.0, || format!("{name} {}", describe(&input)));
         process.engine.set_clock(reading);
         if process.engine.next_look_ms().is_some_and(|due_ms| due_ms <= now_ms) {
             process.engine.look_at_leaves(now_ms, &mut |_, _| {});

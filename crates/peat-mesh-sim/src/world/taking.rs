@@ -9,6 +9,7 @@ use peat_mesh_core::write::WriterNews;
 
 use super::World;
 use crate::site::{Machine, Site};
+use crate::verdict::{Excuse, Promise};
 
 /// Evictions.
 impl World {
@@ -72,7 +73,10 @@ impl World {
         let is_safe = !leaf.evicting.contains(doc.keyspace())
             || self.machines.iter().filter(|it| !it.rights.are_limited()).any(has_it);
         if leaf.client_rights.holds(doc) {
-            self.ledger.violations.push(format!("{} has removed {doc:?} within its rights", leaf.name));
+            self.ledger
+                .verdict
+                .report([Promise::Durability
+                    .broken(format!("{} has removed {doc:?} within its rights", leaf.name))]);
         }
         self.note(site, &format!("removes {doc:?}"));
         self.machines[site.0].removed.push((doc.clone(), is_safe));
@@ -99,21 +103,17 @@ impl World {
                 let machine = &mut self.machines[site.0];
                 page.iter().for_each(|(doc, _)| _ = machine.disk.known.remove(doc));
                 page.iter().for_each(|(doc, _)| _ = machine.disk.rows.remove(doc));
-                let is_keeper_lost = !machine.evicting.contains(&step.keyspace);
-                if is_keeper_lost {
-                    self.rows_lost();
+                if !machine.evicting.contains(&step.keyspace) {
+                    self.changes_lost(Excuse::OnlyCopyLost);
                 }
                 let is_known = |doc: &_, number| {
                     self.machines
                         .iter()
                         .any(|it| it.disk.known.get(doc).is_some_and(|known| known.contains(&number)))
                 };
-                if is_keeper_lost {
-                    self.ledger.disk_lost(is_known);
-                }
                 for (doc, _) in page {
                     let lost = self.ledger.nowhere(doc, |number| is_known(doc, number));
-                    self.ledger.violations.extend(lost);
+                    self.ledger.verdict.report(lost);
                 }
                 self.record_loss(site);
             }

@@ -1,4 +1,4 @@
-//! Violations: outages, crashes, restored backups and changed addresses.
+//! Faults: outages, crashes, restored backups and changed addresses.
 
 use std::collections::BTreeSet;
 
@@ -10,9 +10,11 @@ use rand::RngExt;
 
 use super::run::Event;
 use super::{OmittedRule, Reply, World, address};
+use crate::feature::Feature;
 use crate::site::{Disk, Site};
+use crate::verdict::Excuse;
 
-/// Violations.
+/// Faults.
 impl World {
     /// Takes down the link between two machines.
     pub fn disconnect(&mut self, a: Site, b: Site) {
@@ -161,7 +163,7 @@ impl World {
 
     /// Copies the disk of a machine, for a [`World::restore_backup`] of another one.
     pub fn backup_for(&mut self, from: Site, to: Site) {
-        self.machines[to.0].backup = Some(self.machines[from.0].disk.copy());
+        self.machines[to.0].backup = Some(self.machines[from.0].copy_disk());
     }
 
     /// Sets whether a node vouches for its fingerprints and has capabilities; those of version 0.2 do not. Restarts the node.
@@ -194,8 +196,22 @@ impl World {
                 machine.disk.store.remember(&key, &value).expect("a store in memory keeps checkpoints");
             }
         }
+        let disk = &machine.disk;
+        let mut heard =
+            lost.rows.iter().map(|(doc, old)| (&old.heard, disk.rows.get(doc).map(|new| &new.heard)));
+        let mut known = lost.known.iter().map(|(doc, old)| (old, disk.known.get(doc)));
+        let has_more = |(old, new): (&BTreeSet<usize>, Option<&_>)| {
+            new.map_or(!old.is_empty(), |new| !old.is_subset(new))
+        };
+        if heard.any(has_more) || known.any(has_more) {
+            self.features.insert(if machine.rights.are_limited() {
+                Feature::DeviceRestore
+            } else {
+                Feature::HubRestore
+            });
+        }
         self.clock_restored(site);
-        self.changes_lost();
+        self.changes_lost(Excuse::OnlyCopyLost);
         self.restart(site);
     }
 
@@ -206,13 +222,13 @@ impl World {
         self.machines[site.0].backup = backup;
     }
 
-    /// Excuses the writes that no disk has.
-    pub(super) fn changes_lost(&mut self) {
+    /// Records why the writes that no disk has any more are gone.
+    pub(super) fn changes_lost(&mut self, cause: Excuse) {
         let disks: Vec<&Disk> = self.machines.iter().map(|machine| &machine.disk).collect();
         let knows = |disk: &&Disk, doc: &DocId, number: &usize| {
             disk.known.get(doc).is_some_and(|known| known.contains(number))
         };
-        self.ledger.disk_lost(|doc, number| disks.iter().any(|disk| knows(disk, doc, &number)));
-        self.rows_lost();
+        self.ledger.disk_lost(cause, |doc, number| disks.iter().any(|disk| knows(disk, doc, &number)));
+        self.rows_lost(cause);
     }
 }

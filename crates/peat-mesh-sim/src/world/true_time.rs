@@ -1,14 +1,16 @@
 //! Judges the expiry of rows by the right time, which no node knows.
 //!
-//! A write may end early only in the cases that `docs/reference/clocks.md` lists under "What needs a right clock". Each excuse here
-//! names its case, and follows from the clocks of the machines, not from what a node has concluded.
+//! A write may end early only in the cases that `docs/reference/clocks.md` lists under "What needs a right clock". This file
+//! notes which of them have occurred. That follows from the clocks of the machines, not from what a node has concluded.
 
 use peat_mesh_core::DocId;
 use peat_mesh_core::clock::{DIFFERENCE_MS_MAX, STEP_MS_MIN};
 use peat_mesh_core::latest::SKEW_MS_MAX;
 
 use super::World;
+use crate::rows::RowBook;
 use crate::site::Site;
+use crate::verdict::Excuse;
 
 /// Nodes do not correct a smaller error of a clock in each case, in milliseconds.
 const TOLERANCE_MS: u64 = DIFFERENCE_MS_MAX + STEP_MS_MIN;
@@ -30,13 +32,19 @@ pub enum ClockKind {
 /// What has happened to the clock of a machine.
 #[derive(Debug, Default)]
 pub(crate) struct ClockPast {
-    kind: ClockKind,
+    pub(crate) kind: ClockKind,
     /// The right times of the last stop, of the last step of the clock, and since which it is ahead, in milliseconds since 1970.
     stopped_ms: u64,
     set_ms: u64,
     ahead_since_ms: Option<u64>,
     /// Whether the present process has been behind although it had peers.
     is_misled: bool,
+}
+
+/// Records the right time, and the error that nodes may leave in a deadline.
+pub(super) fn note_right_time(book: &mut RowBook, true_ms: u64) {
+    book.note_time(true_ms);
+    book.note_fast_clock(Excuse::SmallClockError, true_ms + TOLERANCE_MS);
 }
 
 /// The right time.
@@ -51,37 +59,36 @@ impl World {
         self.true_ms() as i64 - self.node_ms(site) as i64
     }
 
-    /// Returns the right time, plus the error that nodes may leave in a deadline.
-    pub(super) fn judged_ms(&self) -> u64 {
-        self.true_ms() + TOLERANCE_MS
-    }
-
-    /// Returns the time up to which a node may remove rows.
-    pub(super) fn removable_ms(&mut self, site: Site) -> u64 {
-        self.excuse_fast_clocks();
-        self.node_ms(site).min(self.true_ms() + self.excused_lead_ms) + TOLERANCE_MS
+    /// Notes the times by which a node may remove a row now.
+    pub(super) fn note_removal_time(&mut self, site: Site, doc: &DocId) {
+        self.note_fast_clocks();
+        let (node_ms, true_ms) = (self.node_ms(site), self.true_ms());
+        let book = self.books.entry(doc.clone()).or_default();
+        note_right_time(book, true_ms);
+        for (cause, lead_ms) in &self.leads_ms {
+            book.note_fast_clock(*cause, node_ms.min(true_ms + lead_ms) + TOLERANCE_MS);
+        }
     }
 
     /// Must be called before the clock of a machine gets another error.
     pub(super) fn clock_setting(&mut self, site: Site, error_ms: i64) {
-        self.excuse_fast_clocks();
+        self.note_fast_clocks();
         let (true_ms, machine) = (self.true_ms(), &mut self.machines[site.0]);
         let since_ms = machine.clock.ahead_since_ms.unwrap_or(true_ms);
         machine.clock.ahead_since_ms = (error_ms > TOLERANCE_MS as i64).then_some(since_ms);
         machine.clock.set_ms = true_ms;
         if machine.process.is_none() && error_ms > machine.clock_error_ms {
-            // The clock is set while the node is stopped.
-            self.excuse_dates(site);
+            self.note_slow_clock(site, Excuse::ClockSetWhileStopped);
         }
     }
 
     pub(super) fn clock_stopped(&mut self, site: Site) {
         let (true_ms, machine) = (self.true_ms(), &mut self.machines[site.0]);
         (machine.clock.stopped_ms, machine.clock.is_misled) = (true_ms, false);
-        // The node has never had a peer, or the clock is set while it stops.
-        let is_invited = machine.rights.are_limited();
-        if !is_invited && !machine.disk.has_had_peer || true_ms < machine.clock.set_ms + NOTICE_MS {
-            self.excuse_dates(site);
+        if true_ms < machine.clock.set_ms + NOTICE_MS {
+            self.note_slow_clock(site, Excuse::ClockSetWhileStopped);
+        } else if !machine.rights.are_limited() && !machine.disk.has_had_peer {
+            self.note_slow_clock(site, Excuse::NeverHadAPeer);
         }
     }
 
@@ -95,15 +102,16 @@ impl World {
         }
     }
 
-    /// Must be called when a machine gets another disk. Its node cannot know what the clock has done since that disk was in use.
+    /// Must be called when a machine gets a copy of a disk. For that copy, the node has been stopped since it was made.
     pub(super) fn clock_restored(&mut self, site: Site) {
-        self.excuse_dates(site);
-        let lead_ms = self.machines[site.0].clock_error_ms.max(0).unsigned_abs();
-        self.excused_lead_ms = self.excused_lead_ms.max(lead_ms);
+        let machine = self.machine(site);
+        if machine.clock_error_ms > machine.disk.copied_error_ms {
+            self.note_slow_clock(site, Excuse::ClockSetWhileStopped);
+        }
     }
 
     /// Must be called when a node decides about the dates of its writes. `only` is the document that it has just written.
-    pub(super) fn excuse_wrong_peers(&mut self, site: Site, only: Option<&DocId>) {
+    pub(super) fn note_wrong_peers(&mut self, site: Site, only: Option<&DocId>) {
         if self.lag_ms(site) <= 0 {
             return;
         }
@@ -117,26 +125,32 @@ impl World {
         let clock = &mut self.machines[site.0].clock;
         clock.is_misled |= is_misled;
         match only {
-            Some(doc) if clock.is_misled => self.books.entry(doc.clone()).or_default().excuse_dates(),
-            None if is_misled => self.excuse_dates(site),
+            Some(doc) if clock.is_misled => {
+                self.books.entry(doc.clone()).or_default().note_slow_clock(Excuse::SentWithSlowClock)
+            }
+            None if is_misled => self.note_slow_clock(site, Excuse::SentWithSlowClock),
             _ => {}
         }
     }
 
-    /// Lets the rows on the disk of a machine end by the dates that a slow clock has given them.
-    fn excuse_dates(&mut self, site: Site) {
+    /// Notes why the rows on the disk of a machine can keep the dates that a slow clock has given them.
+    fn note_slow_clock(&mut self, site: Site, cause: Excuse) {
         for doc in self.machines[site.0].disk.rows.keys() {
-            self.books.entry(doc.clone()).or_default().excuse_dates();
+            self.books.entry(doc.clone()).or_default().note_slow_clock(cause);
         }
     }
 
-    /// Accepts the lead of a clock that has been ahead for a day, or that a second clock shares.
-    pub(super) fn excuse_fast_clocks(&mut self) {
-        let ahead = || self.machines.iter().filter(|machine| machine.clock.ahead_since_ms.is_some());
-        let has_lasted = |since_ms: u64| since_ms + SKEW_MS_MAX <= self.true_ms();
-        let excused =
-            ahead().filter(|it| ahead().count() > 1 || it.clock.ahead_since_ms.is_some_and(has_lasted));
-        let leads = excused.map(|machine| machine.clock_error_ms.max(0).unsigned_abs());
-        self.excused_lead_ms = leads.fold(self.excused_lead_ms, u64::max);
+    /// Notes the lead of a clock that has been ahead for a day, or that is not the only one.
+    pub(super) fn note_fast_clocks(&mut self) {
+        let true_ms = self.true_ms();
+        let ahead =
+            || self.machines.iter().filter_map(|it| Some((it.clock.ahead_since_ms?, it.clock_error_ms)));
+        for (since_ms, error_ms) in ahead() {
+            let has_lasted = (since_ms + SKEW_MS_MAX <= true_ms).then_some(Excuse::ClockAheadForADay);
+            if let Some(cause) = has_lasted.or((ahead().count() > 1).then_some(Excuse::ClocksAheadTogether)) {
+                let lead_ms = self.leads_ms.entry(cause).or_default();
+                *lead_ms = error_ms.max(0).unsigned_abs().max(*lead_ms);
+            }
+        }
     }
 }

@@ -11,7 +11,9 @@ use rand::RngExt;
 
 use super::run::Event;
 use super::{OmittedRule, Reply, World};
+use crate::feature::Feature;
 use crate::site::{Ask, Op, Site, SiteReport, Told};
+use crate::verdict::{Excuse, Promise};
 
 /// Most slow writes that a node prepares at the same time.
 const SLOW_COUNT_MAX: usize = 2;
@@ -153,11 +155,15 @@ impl World {
                 (None, Some(WriterNews::Dated(_))) => self.book_dated(site),
                 (None, _) => {}
             }
+            self.note_news(report.event.as_ref());
             self.note_row_holder(site);
             let is_commit = matches!(report.event, Some(WriterNews::Committed(_)));
             self.announce(site, report);
             match &mut self.machines[site.0].commits_left {
-                Some(0) if is_commit => return self.crash(site),
+                Some(0) if is_commit => {
+                    self.features.insert(Feature::PowerCut);
+                    return self.crash(site);
+                }
                 Some(count) if is_commit => *count -= 1,
                 _ => {}
             }
@@ -264,14 +270,14 @@ impl World {
     }
 
     fn check_merge(&mut self, site: Site, outcome: &WriteOutcome, commit: &[WriteOutcome]) {
-        if let Err(WriteError::Refused { chunks: Some(chunks), .. }) = &outcome.result
-            && chunks.unverified.is_some()
-            && self.lacks_marker_key(site, commit)
-        {
+        let Err(error @ (WriteError::Refused { .. } | WriteError::Damaged { .. })) = &outcome.result else {
             return;
-        }
-        if let Err(error @ (WriteError::Refused { .. } | WriteError::Damaged { .. })) = &outcome.result {
-            self.ledger.violations.push(format!("{} refused a peer's changes: {error}", self.name(site)));
-        }
+        };
+        let is_unverified =
+            matches!(error, WriteError::Refused { chunks: Some(it), .. } if it.unverified.is_some());
+        let excuse =
+            (is_unverified && self.lacks_marker_key(site, commit)).then_some(Excuse::UnknownMarkerKey);
+        let text = format!("{} refused a peer's changes: {error}", self.name(site));
+        self.ledger.verdict.report([Promise::Integrity.broken(text).under(excuse)]);
     }
 }

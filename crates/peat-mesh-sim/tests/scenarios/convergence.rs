@@ -1,55 +1,48 @@
-//! Random edits and faults on 5 nodes, from seeds.
-//!
-//! A failure prints `SEED=…`. With this variable in the environment, the test runs only that seed and prints its trace.
-
-use std::thread;
+//! Random edits and faults in meshes whose documents have a history.
 
 use peat_mesh_core::document::{Form, Thresholds};
-use peat_mesh_sim::{Report, Script, Weather, World, check, play};
+use peat_mesh_sim::{Kind, Profile, Run, Weather, World, check};
 
-use crate::SIM;
+use crate::random::{assert_all_pass, runs};
 
-const SEEDS: u64 = 200;
-const THREADS: u64 = 2;
+const SEEDS: u64 = 100;
 
-fn run(seed: u64, prints: bool) -> Report {
-    let script = Script::random(seed);
-    play(&script, prints).unwrap_or_else(|error| {
-        panic!("SEED={seed}\nreplay with: {SIM} --rough --seed {seed}\n{error}\n{script}")
-    })
+#[test]
+fn random_meshes_keep_all_invariants_after_each_step() {
+    assert_all_pass(Kind::History, 5);
 }
 
 #[test]
 #[ignore = "extended: a large simulation"]
 fn all_nodes_converge_and_no_acknowledged_write_is_missing() {
-    if let Ok(seed) = std::env::var("SEED") {
-        run(seed.parse().expect("SEED is a number"), true);
+    let reports = Vec::from_iter(runs(Kind::History, SEEDS).map(|run| run.assert_passes().report.unwrap()));
+    if std::env::var("SEED").is_ok() {
         return;
     }
-    let reports: Vec<Report> = thread::scope(|scope| {
-        let run_part =
-            |part| (part..SEEDS).step_by(THREADS as usize).map(|seed| run(seed, false)).collect::<Vec<_>>();
-        let threads: Vec<_> = (0..THREADS).map(|part| scope.spawn(move || run_part(part))).collect();
-        threads.into_iter().flat_map(|thread| thread.join().unwrap()).collect()
-    });
     // The scenarios must have tested what their thresholds are for.
     let seeds_with = |thresholds, form| {
         reports.iter().filter(|report| report.thresholds == thresholds && report.forms.of(form) > 0).count()
             as u64
     };
     for form in Form::ALL {
-        assert!(seeds_with(Thresholds::TINY, form) > SEEDS / 6, "few documents become {form:?}");
+        assert!(seeds_with(Thresholds::TINY, form) > SEEDS / 3, "few documents become {form:?}");
         assert_eq!(seeds_with(Thresholds::AUTOMERGE_ALONE, form) > 0, form == Form::Automerge, "{form:?}");
     }
 }
 
 #[test]
+fn a_node_accepts_writes_after_a_failed_commit() {
+    use peat_mesh_sim::steps::{FailAfterCommit, FailCommit};
+    let run = runs(Kind::History, 10).next().unwrap();
+    run.with_steps([(0, FailCommit(0)), (1, FailAfterCommit(1))]).assert_passes();
+}
+
+#[test]
 fn the_same_seed_gives_the_same_run() {
     for seed in [3, 5, 8] {
-        let script = Script::random(seed);
-        let [first, second] = [play(&script, false).unwrap(), play(&script, false).unwrap()];
+        let play = |seed| Run::new(Kind::History, Profile::Hostile, seed).assert_passes().report.unwrap();
+        let [first, second, other] = [seed, seed, seed + 1].map(play);
         assert_eq!(first, second);
-        let other = play(&Script::random(seed + 1), false).unwrap();
         assert_ne!(first.trace_hash, other.trace_hash);
     }
 }

@@ -77,7 +77,7 @@ impl Workshop {
 /// Replaces the disk of a device three times, so that it also meets the hidden documents of its earlier disks.
 fn play(seed: u64, omitted: Option<OmittedRule>) -> Result<(), String> {
     let mut rng = StdRng::seed_from_u64(seed);
-    let mut world = World::new(seed);
+    let mut world = World::varied(seed);
     if let Some(rule) = omitted {
         world.omit(rule);
     }

@@ -25,8 +25,10 @@ mod verdict;
 use peat_mesh_core::NodeName;
 use peat_mesh_core::latest::HORIZON_MS;
 use peat_mesh_core::membership::MemberRights;
-use peat_mesh_sim::{FleetWorld, OmittedRule, Site, World, play_fleet};
+use peat_mesh_sim::{FleetWorld, Kind, OmittedRule, Promise, Site, World};
 use serde_json::json;
+
+use crate::random::{assert_all_pass, assert_noticed, runs};
 
 /// Longer than the pause between two reconciliations or sync checkpoints of a new leaf, in milliseconds.
 const SETTLE_MS: u64 = 130_000;
@@ -129,27 +131,18 @@ fn hub_asks_a_write_only_leaf_again_for_an_edit_that_its_disk_has_refused() {
     fleet.check_leaves(|_| true).unwrap();
 }
 
-/// Returns the first violation of each seed. `SEED` replays one scenario with its trace, and `FLEET_SEEDS` sets their number.
-fn play_seeds(omitted: Option<OmittedRule>) -> Vec<String> {
-    let number = |name| std::env::var(name).ok().map(|text| text.parse::<u64>().unwrap());
-    let seeds = number("SEED").map_or(0..number("FLEET_SEEDS").unwrap_or(24), |seed| seed..seed + 1);
-    let play =
-        |seed| Some(format!("SEED={seed} {}", play_fleet(seed, omitted, number("SEED").is_some()).err()?));
-    seeds.filter_map(play).collect()
-}
-
 #[test]
 fn random_fleets_keep_their_properties() {
-    let failures = play_seeds(None);
-    assert!(failures.is_empty(), "{}", failures.join("\n"));
+    assert_all_pass(Kind::Fleet, 12);
 }
 
 #[test]
 fn random_fleets_with_connections_of_version_0_3_claim_no_false_delivery() {
-    let mut failures = play_seeds(Some(OmittedRule::HubsDecide));
-    // Other properties need that rule.
-    failures.retain(|failure| failure.contains("that did not happen"));
-    assert!(failures.is_empty(), "{}", failures.join("\n"));
+    for run in runs(Kind::Fleet, 12) {
+        // Other properties need that rule.
+        let result = run.clone().omitting(OmittedRule::HubsDecide).play().result;
+        assert_eq!(result.err().filter(|violation| violation.promise == Promise::Acks), None, "{run:?}");
+    }
 }
 
 #[test]
@@ -191,8 +184,7 @@ fn each_omitted_rule_breaks_its_property() {
         (OmittedRule::ReturnedMarkers, "the hubs lack a marker"),
         (OmittedRule::OlderNodes, "gets a marker"),
     ] {
-        let fails = |seed| play_fleet(seed, Some(rule), false).is_err_and(|error| error.contains(violation));
-        assert!((0..300).any(fails), "{rule:?}: {violation}");
+        assert_noticed(Kind::Fleet, 150, rule, violation);
     }
 }
 
@@ -288,7 +280,7 @@ fn revoked_leaf_is_out_at_all_hubs() {
     fleet.world.put(leaves[0], "orders/truck-0:1", json!({}));
     fleet.world.run_for(SETTLE_MS);
     assert!(fleet.hubs.iter().all(|hub| !has(&fleet, *hub, "orders/truck-0:1")));
-    assert_eq!(fleet.world.violations(), [""; 0]);
+    assert_eq!(fleet.world.violations(), []);
 }
 
 /// `LEAVES` sets another number.

@@ -1,7 +1,7 @@
 //! The history checker finds violations, names the operations, and accepts everything that the model allows.
 
 use peat_mesh_history::{History, Promise, Record, Recorder, Violation, check};
-use peat_mesh_sim::{Script, play_recorded};
+use peat_mesh_sim::Kind;
 use serde_json::{Map, Value, json};
 
 const DOC: &str = "d/1";
@@ -331,9 +331,8 @@ fn lose_a_key(history: &mut History) -> Option<String> {
 #[ignore = "extended: a large simulation"]
 fn a_key_removed_from_a_simulated_history_is_missed() {
     const SEEDS: u64 = 12;
-    let found = (0..SEEDS).filter(|seed| {
-        let (played, mut history) = play_recorded(&Script::random(*seed), false);
-        played.unwrap();
+    let found = crate::random::runs(Kind::History, SEEDS).take(SEEDS as usize).filter(|run| {
+        let mut history = run.assert_passes().history.unwrap();
         let Some(key) = lose_a_key(&mut history) else { return false };
         // In some histories, a write with unknown effects may have removed the key.
         let missed = format!("shows {key} missing");
@@ -346,10 +345,11 @@ fn a_key_removed_from_a_simulated_history_is_missed() {
 
 #[test]
 fn a_history_survives_printing_and_parsing() {
-    let (played, history) = play_recorded(&Script::random(3), false);
+    let outcome = crate::random::runs(Kind::History, 10).next().unwrap().assert_passes();
+    let history = outcome.history.unwrap();
     let again = History::parse(&history.to_string()).unwrap();
     assert_eq!(again, history);
-    assert_eq!(check(&again).unwrap(), played.unwrap().history);
+    assert_eq!(check(&again).unwrap(), outcome.report.unwrap().history);
     let error = History::parse("{\"type\":\"quiet\"}\n{\"type\":\"rumor\"}\n").unwrap_err();
     assert!(error.starts_with("line 2: ") && error.contains("rumor"), "{error}");
 }

@@ -7,6 +7,7 @@ mod convergence;
 mod corpus;
 mod cost;
 mod crash;
+mod findings;
 mod first_contact;
 mod fleet;
 mod formation;
@@ -15,13 +16,10 @@ mod load;
 mod partition;
 mod presence;
 mod purges;
-mod scale;
+mod random;
 mod scope;
 mod sites;
 mod swarm;
 mod thin_link;
 mod tombstone;
 mod writer;
-
-/// The program that replays a seed. Cargo builds it together with these tests.
-const SIM: &str = env!("CARGO_BIN_EXE_sim");

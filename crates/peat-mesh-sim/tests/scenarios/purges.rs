@@ -2,8 +2,10 @@
 
 use peat_mesh_core::document::{MarkerKind, PurgeRule};
 use peat_mesh_core::membership::{Capabilities, Keyring};
-use peat_mesh_sim::{Edit, OmittedRule, Script, Site, World, large_document, play_purges};
+use peat_mesh_sim::{Edit, Kind, OmittedRule, Site, World, large_document};
 use serde_json::json;
+
+use crate::random::{assert_all_pass, assert_noticed};
 
 const DOC: &str = "orders/1";
 const SETTLE_MS: u64 = 30_000;
@@ -32,17 +34,9 @@ fn lengthen(world: &mut World, site: Site) {
     world.run_for(SETTLE_MS);
 }
 
-/// `SEED` replays one scenario with its trace, and `PURGE_SEEDS` sets their number.
 #[test]
 fn random_purges_keep_their_properties() {
-    let number = |name| std::env::var(name).ok().map(|text| text.parse::<u64>().unwrap());
-    let seeds = number("SEED").map_or(0..number("PURGE_SEEDS").unwrap_or(7), |seed| seed..seed + 1);
-    let play = |script: Script| {
-        Some(format!("SEED={} {}", script.seed, play_purges(&script, None, number("SEED").is_some()).err()?))
-    };
-    let scripts = seeds.flat_map(|seed| [Script::scaled(seed), Script::random(seed)]);
-    let failures: Vec<String> = scripts.filter_map(play).collect();
-    assert!(failures.is_empty(), "{}", failures.join("\n"));
+    assert_all_pass(Kind::Purges, 7);
 }
 
 #[test]
@@ -59,9 +53,7 @@ fn each_omitted_rule_breaks_its_property() {
         (OmittedRule::DroppedAcks, "that its marker drops"),
         (OmittedRule::ObsoleteHeads, "the traffic does not end"),
     ] {
-        let mut scripts = (0..100).map(Script::scaled).filter(|script| script.nodes <= 8);
-        let fails = |script| play_purges(&script, Some(rule), false).is_err_and(|it| it.contains(violation));
-        assert!(scripts.any(fails), "{rule:?}: {violation}");
+        assert_noticed(Kind::Purges, 100, rule, violation);
     }
 }
 
@@ -100,7 +92,7 @@ fn gossip_brings_no_marker_to_older_nodes() {
     world.run_for(SETTLE_MS);
     world.put(sites[19], "other/1", json!({}));
     world.run_for(2 * SETTLE_MS);
-    assert_eq!(world.violations(), [""; 0]);
+    assert_eq!(world.violations(), []);
     for (number, site) in sites.into_iter().enumerate() {
         assert_eq!(
             [DOC, "other/1"].map(|doc| world.get(site, doc).is_some()),

@@ -195,6 +195,6 @@ fn scoped_link_syncs_on_a_network_that_duplicates_frames() {
     clusters.world.set_weather(Weather { duplicated: 1.0, ..Weather::calm() });
     clusters.write(1);
     clusters.settle();
-    assert_eq!(clusters.world.violations(), [""; 0]);
+    assert_eq!(clusters.world.violations(), []);
     clusters.check_crossed("tracks/a1", true);
 }

@@ -262,6 +262,24 @@ fn acks_of_2000_writes_count_far_nodes_during_a_backlog() {
 }
 
 #[test]
+fn far_node_in_sync_is_asked_for_the_ack_of_a_row_at_a_small_cost() {
+    with_sides(1, |world, a, b| {
+        world.keep_latest(a[0], "p");
+        world.run_for(30_000);
+        world.put_row(a[0], "p~/truck-7", json!({ "speed": 62 }), None);
+        world.run_for(30_000);
+        assert!(world.peers(a[0])[0].sync.in_sync && world.get(b[0], "p~/truck-7").is_some());
+        world.reset_traffic();
+        world.wait_for_acks(a[0], "p~/truck-7", 1);
+        assert_eq!(world.acks_count(a[0], 1), 0, "only the peer may confirm");
+        within(world, 500, |world| world.acks_count(a[0], 1) == 1);
+        let bytes = world.crossed_bytes(0, 1) + world.crossed_bytes(1, 0);
+        println!("{bytes} bytes");
+        assert!(bytes < 200, "{bytes}");
+    });
+}
+
+#[test]
 fn idle_sides_send_almost_nothing() {
     with_sides(3, |world, _, _| {
         world.run_for(600_000);

@@ -6,8 +6,10 @@ use peat_mesh_core::document::Thresholds;
 use peat_mesh_core::membership::Keyring;
 use peat_mesh_core::retention::RetentionPolicy;
 use peat_mesh_core::write::QueueRule;
-use peat_mesh_sim::{Edit, OmittedRule, Reply, Script, Site, World, large_document, play, play_purges};
+use peat_mesh_sim::{Edit, Kind, OmittedRule, Reply, Site, World, large_document};
 use serde_json::json;
+
+use crate::random::{assert_noticed, runs};
 
 const HOUR: Duration = Duration::from_secs(3_600);
 const DOCUMENTS_COUNT: usize = 12;
@@ -75,8 +77,8 @@ fn no_document_overtakes_a_rule_with_a_large_history() {
 
 #[test]
 fn tiny_thresholds_make_slow_writes() {
-    let scripts = (0..6).map(Script::random).filter(|script| script.thresholds == Thresholds::TINY);
-    assert!(scripts.map(|script| play(&script, false).unwrap().slow_writes).sum::<u64>() > 0);
+    let mut reports = runs(Kind::History, 12).map(|run| run.assert_passes().report.unwrap());
+    assert!(reports.any(|report| report.thresholds == Thresholds::TINY && report.slow_writes > 0));
 }
 
 #[test]
@@ -85,11 +87,6 @@ fn random_scenarios_fail_without_a_rule_of_the_queue() {
         (QueueRule::SettingsFirst, "but lacks a rule"),
         (QueueRule::SmallCommits, "retention has not purged"),
     ] {
-        let mut scripts = (0..30).map(Script::scaled).filter(|script| script.nodes <= 8);
-        let fails = |script| {
-            play_purges(&script, Some(OmittedRule::Queue(rule)), false)
-                .is_err_and(|it| it.contains(violation))
-        };
-        assert!(scripts.any(fails), "{rule:?}: {violation}");
+        assert_noticed(Kind::Purges, 30, OmittedRule::Queue(rule), violation);
     }
 }

@@ -12,10 +12,10 @@
 //! 9. An admin who heeds each warning strands no leaf.
 //! 10. No edit of addresses changes a right.
 //!
-//! The world checks 4, 7, 8 and the falling versions as they happen. `verdict` has the checks after the faults, and `slips` has 9 and 10.
+//! The world checks 4, 7, 8 and the falling versions as they happen. `settled` has the checks after the faults, and `slips` has 9 and 10.
 
+mod settled;
 mod slips;
-mod verdict;
 
 use std::time::Duration;
 
@@ -24,30 +24,67 @@ use peat_mesh_core::membership::{
     EnrollmentLine, GroupEdit, GroupRecord, KeptMembership, Keyring, ListRecord, MemberKind, derived_name,
 };
 use rand::RngExt;
+use rand::rngs::StdRng;
 
 use super::FleetScenario;
+use crate::script::pick;
+use crate::script::rows::SMALL_ERRORS_MS;
+use crate::script::step::Step;
 use crate::site::Site;
+use crate::verdict::{Promise, Violation};
 
 const GROUPS: [&str; 2] = ["vans", "trucks"];
 /// The port in the secret files. The admin opens it again for a leaf that cannot know another one.
 pub(super) const FIRST_PORT: u16 = 1;
 /// The ports in groups. The last one is a typo, and never open.
 const PORTS: [u16; 4] = [FIRST_PORT, 2, 3, 9];
-const OPEN_PORTS: [&[u16]; 5] = [&[1, 2, 3], &[1, 2], &[2, 3], &[2], &[3]];
+const OPEN_PORTS: [&str; 5] = ["123", "12", "23", "2", "3"];
 const OWN: [&str; 5] = ["", "p", "d", "p,d", "p,d"];
 const SHARED: [&str; 10] = ["", "", "", "", "p", "d", "p/depot", "d/depot", "p/depot,d", "p,d/depot"];
 const REFUSED: [&str; 5] = ["p", "d", "p/depot", "d/depot", "*"];
 /// The errors of clocks, in milliseconds.
 const CLOCK_ERRORS_MS: [i64; 4] = [-3_600_000, -60_000, 0, 3_600_000];
 
+/// A step of the admin of a fleet with groups. Most begin with the hub at which the admin works, and the name of a group. Those that
+/// edit a group end with a new sync interval in milliseconds, if they change that, too.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum AdminStep {
+    /// Some hubs get their next secret file, or all go back to the last one.
+    ChangeSecret,
+    /// The hubs can be reached at these of the ports 1 to 3, one digit for each.
+    OpenPorts(String),
+    /// The clock of a hub is set so that it has this error, in milliseconds.
+    SetHubClock(usize, i64),
+    /// Sets the collections in which each device owns its prefix. With `true`, devices remove what they may no longer read.
+    SetOwn(usize, String, String, bool, Option<u64>),
+    /// Sets what all devices of the group read.
+    SetRead(usize, String, String, bool, Option<u64>),
+    /// Sets what all devices of the group write.
+    SetWrite(usize, String, String, bool, Option<u64>),
+    /// Ends former write permissions.
+    Refuse(usize, String, String, Option<u64>),
+    /// Names this port in the addresses of the hubs.
+    NamePort(usize, String, u16, Option<u64>),
+    /// Moves a device into the group.
+    Place(usize, String, usize),
+    /// Makes an enrollment line.
+    MakeLine(usize, String),
+    /// A new device asks the hub once.
+    Visit(usize),
+    /// Revokes a device, or an enrollment key.
+    Revoke(usize, usize),
+    /// After all faults, makes a slip: 0 moves the hubs, 1 swaps secrets, and 2 edits a group at restored hubs.
+    Slip(u8),
+}
+
 /// What the admin has done so far.
 #[derive(Debug, Default)]
 pub(super) struct AdminPast {
-    /// All devices. While the fleet settles, its own list lacks the revoked ones.
-    devices: Vec<Site>,
     lines: Vec<EnrollmentLine>,
     edits: Vec<GroupRecord>,
     has_had_wrong_clock: bool,
+    has_begun_slips: bool,
     /// The steps of the secret that each hub has made.
     steps_counts: Vec<usize>,
     /// Whether a line depends on the newest secret, so that the hubs cannot go back.
@@ -84,76 +121,100 @@ impl FleetScenario {
         }
         let line = self.pick(&self.admin.lines.clone());
         self.fleet.add_enrolling("van-1", &line);
-        self.admin.devices = self.fleet.devices.clone();
     }
 
-    /// Lets the revoked devices take part again.
-    pub(super) fn recall_devices(&mut self) {
-        self.fleet.devices.clone_from(&self.admin.devices);
-    }
-
-    /// Makes one step of the admin.
-    pub(super) fn manage(&mut self) -> Result<(), String> {
-        let (hub, device) = (self.pick(&self.fleet.hubs.clone()), self.pick(&self.fleet.devices.clone()));
-        let (group, kind) = (self.pick(&GROUPS), self.rng.random_range(0..40));
-        let can_sign = self.fleet.world.is_up(hub) && self.fleet.world.machine(hub).knows_groups();
-        let mut edit = GroupEdit { removes_data: matches!(kind, 7 | 9 | 11 | 12), ..GroupEdit::default() };
-        match kind {
-            0..3 => self.change_secret(),
-            3 | 4 => {
-                let ports = self.pick(&OPEN_PORTS);
-                self.fleet.set_ports(ports);
+    pub(super) fn draw_admin_step(&self, rng: &mut StdRng) -> Option<Step> {
+        let (hub, device, group) = (self.any_hub(rng), self.any_device(rng), pick(rng, &GROUPS).to_owned());
+        let shared = if rng.random_bool(0.05) { "*" } else { pick(rng, &SHARED) }.to_owned();
+        let (removes, interval_ms) = (rng.random(), self.draw_interval_ms(rng));
+        let errors_ms = if self.is_hostile { &CLOCK_ERRORS_MS } else { &SMALL_ERRORS_MS };
+        let step = match rng.random_range(0..40) {
+            0..3 => AdminStep::ChangeSecret,
+            3 | 4 => AdminStep::OpenPorts(pick(rng, &OPEN_PORTS).to_owned()),
+            5 if self.is_hostile || self.fleet.world.is_up(Site(hub)) => {
+                AdminStep::SetHubClock(hub, pick(rng, errors_ms))
             }
-            5 => {
-                let error_ms = self.pick(&CLOCK_ERRORS_MS);
-                self.fleet.world.set_clock_error_ms(hub, error_ms);
+            6 | 7 => AdminStep::SetOwn(hub, group, pick(rng, &OWN).to_owned(), removes, interval_ms),
+            8 | 9 => AdminStep::SetRead(hub, group, shared, removes, interval_ms),
+            10 | 11 => AdminStep::SetWrite(hub, group, shared, removes, interval_ms),
+            12 => AdminStep::Refuse(hub, group, pick(rng, &REFUSED).to_owned(), interval_ms),
+            13..16 => AdminStep::NamePort(hub, group, pick(rng, &PORTS), interval_ms),
+            16..19 => AdminStep::Place(hub, group, device),
+            19 => AdminStep::MakeLine(hub, group),
+            20..23 => AdminStep::Visit(hub),
+            23 => AdminStep::Revoke(hub, device),
+            _ => return None,
+        };
+        self.has_groups.then_some(Step::Admin(step))
+    }
+
+    pub(super) fn manage(&mut self, step: &AdminStep) -> Result<(), Violation> {
+        let can_sign =
+            |hub| self.fleet.world.is_up(Site(hub)) && self.fleet.world.machine(Site(hub)).knows_groups();
+        let edit = |removes_data, interval_ms: Option<u64>| GroupEdit {
+            removes_data,
+            sync_interval: interval_ms.map(|ms| Some(Duration::from_millis(ms)).filter(|it| !it.is_zero())),
+            ..GroupEdit::default()
+        };
+        match step.clone() {
+            AdminStep::ChangeSecret => self.change_secret(),
+            AdminStep::OpenPorts(digits) => {
+                self.fleet.set_ports(&Vec::from_iter(digits.bytes().map(|digit| u16::from(digit - b'0'))));
+            }
+            AdminStep::SetHubClock(hub, error_ms) => {
+                self.fleet.world.set_clock_error_ms(Site(hub), error_ms);
                 self.admin.has_had_wrong_clock |= error_ms != 0;
             }
-            _ if !can_sign => {}
-            6 | 7 => edit.own = Some(self.pick(&OWN).to_owned()),
-            8 | 9 => edit.read = Some(self.draw_shared()),
-            10 | 11 => edit.write = Some(self.draw_shared()),
-            12 => edit.refuse = Some(self.pick(&REFUSED).to_owned()),
-            13..16 => {
-                let port = self.pick(&PORTS);
-                edit.hubs = Some(self.fleet.addresses(port));
+            AdminStep::SetOwn(hub, group, own, removes, ms) if can_sign(hub) => {
+                self.set_group(hub, &group, &GroupEdit { own: Some(own), ..edit(removes, ms) })?;
             }
-            16..19 => {
+            AdminStep::SetRead(hub, group, read, removes, ms) if can_sign(hub) => {
+                self.set_group(hub, &group, &GroupEdit { read: Some(read), ..edit(removes, ms) })?;
+            }
+            AdminStep::SetWrite(hub, group, write, removes, ms) if can_sign(hub) => {
+                self.set_group(hub, &group, &GroupEdit { write: Some(write), ..edit(removes, ms) })?;
+            }
+            AdminStep::Refuse(hub, group, refuse, ms) if can_sign(hub) => {
+                self.set_group(hub, &group, &GroupEdit { refuse: Some(refuse), ..edit(true, ms) })?;
+            }
+            AdminStep::NamePort(hub, group, port, ms) if can_sign(hub) => {
+                self.set_group(
+                    hub,
+                    &group,
+                    &GroupEdit { hubs: Some(self.fleet.addresses(port)), ..edit(false, ms) },
+                )?;
+            }
+            AdminStep::Place(hub, group, device) if can_sign(hub) => {
                 // A hub refuses this if it has lost the group, or has revoked the device.
-                for record in self.fleet.set_places(hub, &[device], group).unwrap_or_default() {
-                    self.check_edit(hub, record, true)?;
+                for record in self.fleet.set_places(Site(hub), &[Site(device)], &group).unwrap_or_default() {
+                    self.check_edit(Site(hub), record, true)?;
                 }
             }
-            19 => self.make_line(hub, group),
-            20..23 => self.visit(hub),
-            23 => self.revoke(hub, device),
+            AdminStep::MakeLine(hub, group) if can_sign(hub) => self.make_line(Site(hub), &group),
+            AdminStep::Visit(hub) if can_sign(hub) => self.visit(Site(hub)),
+            AdminStep::Revoke(hub, device) if can_sign(hub) => self.revoke(Site(hub), Site(device)),
             _ => {}
         }
-        if let Some(interval_ms) = self.draw_interval_ms().filter(|_| (6..16).contains(&kind)) {
-            edit.sync_interval = Some(Some(Duration::from_millis(interval_ms)).filter(|it| !it.is_zero()));
-        }
-        if can_sign
-            && (6..16).contains(&kind)
-            && let Ok(Some(record)) = self.fleet.set_group(hub, group, &edit)
-        {
-            self.check_edit(hub, record, edit.hubs.is_none())?;
-        }
-        self.check_revocations()
+        Ok(())
     }
 
-    fn draw_shared(&mut self) -> String {
-        if self.rng.random_bool(0.05) { "*" } else { self.pick(&SHARED) }.to_owned()
+    fn set_group(&mut self, hub: usize, group: &str, edit: &GroupEdit) -> Result<(), Violation> {
+        match self.fleet.set_group(Site(hub), group, edit) {
+            Ok(Some(record)) => self.check_edit(Site(hub), record, edit.hubs.is_none()),
+            _ => Ok(()),
+        }
     }
 
     /// `names_rights`: it is no edit of addresses, whose record leaves the rights to others.
-    fn check_edit(&mut self, hub: Site, edit: GroupRecord, names_rights: bool) -> Result<(), String> {
+    fn check_edit(&mut self, hub: Site, edit: GroupRecord, names_rights: bool) -> Result<(), Violation> {
         let world = &self.fleet.world;
         if world
             .members(hub)
             .and_then(|list| list.winner_for(&edit))
             .is_none_or(|it| it.body() != edit.body())
         {
-            return Err(format!("an edit at {} loses against what that hub has seen", world.name(hub)));
+            return Err(Promise::Order
+                .broken(format!("an edit at {} loses against what that hub has seen", world.name(hub))));
         }
         // The kind and the subject.
         let is_rival = |it: &&GroupRecord| it.head()[..33] == edit.head()[..33];
@@ -162,14 +223,16 @@ impl FleetScenario {
             && edit.version() > 0
             && self.admin.edits.iter().filter(is_rival).any(|it| it.body() > edit.body())
         {
-            return Err(format!("an edit at {} loses against an earlier one", world.name(hub)));
+            return Err(
+                Promise::Order.broken(format!("an edit at {} loses against an earlier one", world.name(hub)))
+            );
         }
         self.admin.edits.push(edit);
         Ok(())
     }
 
     /// Checks that each revocation in the files of a hub counts, whichever secret has signed it.
-    fn check_revocations(&self) -> Result<(), String> {
+    pub(super) fn check_revocations(&self) -> Result<(), Violation> {
         let world = &self.fleet.world;
         for hub in self.fleet.hubs.iter().copied().filter(|hub| world.machine(*hub).knows_groups()) {
             let Some(list) = world.members(hub) else { continue };
@@ -179,7 +242,11 @@ impl FleetScenario {
                     && record.kind() == MemberKind::Revoked
                     && !list.is_revoked(record.key())
                 {
-                    return Err(format!("{} has lost the revocation of {}", world.name(hub), record.name()));
+                    return Err(Promise::Permissions.broken(format!(
+                        "{} has lost the revocation of {}",
+                        world.name(hub),
+                        record.name()
+                    )));
                 }
             }
         }
@@ -192,7 +259,7 @@ impl FleetScenario {
         let (least, most) = (counts.iter().min().copied(), counts.iter().max().copied());
         let (least, most) = least.zip(most).expect("a fleet has a hub");
         // The newest secret signs markers.
-        let is_used = self.admin.is_secret_used || self.purge_rng.is_some();
+        let is_used = self.admin.is_secret_used || self.has_purges;
         let goes_back = most % 2 == 1 && !is_used && self.rng.random_bool(0.3);
         for number in 0..self.fleet.hubs.len() {
             if goes_back {
@@ -247,7 +314,7 @@ impl FleetScenario {
         let enrollment = self.pick(&self.admin.lines.clone()).enrollment().key;
         let world = &mut self.fleet.world;
         let (name, key) = match world.machine(device) {
-            _ if device == self.admin.devices[0] => (derived_name(enrollment), enrollment),
+            _ if device == self.all_devices[0] => (derived_name(enrollment), enrollment),
             machine => (machine.name.clone(), machine.id),
         };
         let Some(Ok(records)) = world.members(hub).map(|list| list.keyring().revoke(&name, key)) else {

@@ -1,21 +1,22 @@
 //! All hubs have lost the rule of a collection, or its setting `latest`.
 
+use peat_mesh_core::DocId;
 use peat_mesh_core::required::RequiredSetting;
 use serde_json::json;
 
-use super::{FleetScenario, PREFIXES, SETTLE_MS};
+use super::{FleetScenario, PREFIXES};
 use crate::site::Site;
-use crate::world::parse;
+use crate::verdict::{Promise, Violation};
 
 impl FleetScenario {
     /// Checks that the leaves wait for each lost setting, and then sets it again.
-    pub(super) fn replace_lost_settings(&mut self) -> Result<(), String> {
+    pub(super) fn replace_lost_settings(&mut self) -> Result<(), Violation> {
         for setting in [RequiredSetting::Latest("p".to_owned()), RequiredSetting::Rule("p".to_owned())] {
             let doc = setting.address();
             if self.fleet.hubs.iter().any(|hub| self.fleet.world.get(*hub, doc.as_str()).is_some()) {
                 continue;
             }
-            self.fleet.world.run_for(SETTLE_MS);
+            self.run_until(|_| Ok(()))?;
             for device in self.fleet.devices.clone() {
                 self.check_paused(device, &setting)?;
             }
@@ -33,20 +34,24 @@ impl FleetScenario {
         Ok(())
     }
 
-    fn check_paused(&mut self, leaf: Site, setting: &RequiredSetting) -> Result<(), String> {
+    fn check_paused(&mut self, leaf: Site, setting: &RequiredSetting) -> Result<(), Violation> {
         let world = &self.fleet.world;
         let rights = world.client_rights(leaf);
         let knows_setting = rights.is_leaf() && world.get(leaf, setting.address().as_str()).is_some();
-        let rows = PREFIXES.map(|prefix| parse(&format!("p~/{prefix}:{}", self.docs.len())));
+        let rows = PREFIXES.map(|prefix| {
+            self.new_row(prefix, format_args!("{}-{}", setting.address().collection(), leaf.0))
+        });
         let Some(row) = rows.into_iter().find(|row| knows_setting && rights.may_write_document(row)) else {
             return Ok(());
         };
-        self.edit(leaf, &row);
-        self.docs.push(row.clone());
-        self.fleet.world.run_for(SETTLE_MS);
+        self.edit(leaf, &row, None);
+        self.run_until(|this| this.check_waiting(leaf, setting, &row))
+    }
+
+    fn check_waiting(&self, leaf: Site, setting: &RequiredSetting, row: &DocId) -> Result<(), Violation> {
         let world = &self.fleet.world;
         if self.fleet.hubs.iter().any(|hub| world.get(*hub, row.as_str()).is_some()) {
-            return Err(format!("a hub has taken {row:?} without {setting}"));
+            return Err(Promise::Permissions.broken(format!("a hub has taken {row:?} without {setting}")));
         }
         match self.fleet.uplink(leaf) {
             Some((_, view))
@@ -54,9 +59,10 @@ impl FleetScenario {
             {
                 Ok(())
             }
-            uplink => {
-                Err(format!("{} is unready, or does not wait for {setting}: {uplink:#?}", world.name(leaf)))
-            }
+            uplink => Err(Promise::Convergence.broken(format!(
+                "{} is unready, or does not wait for {setting}: {uplink:#?}",
+                world.name(leaf)
+            ))),
         }
     }
 }

@@ -3,23 +3,23 @@
 
 use peat_mesh_core::DocId;
 use rand::RngExt;
-use serde_json::json;
 
-use super::{AWAY_MS, FleetScenario, SETTLE_MS, TTLS_MS};
+use super::{AWAY_MS, FleetScenario, TTLS_MS};
 use crate::site::Site;
-use crate::world::parse;
+use crate::verdict::{Promise, Violation};
 
 /// Longer than a new hub needs to catch up, and than two reconciliations of hubs, in milliseconds.
 const HUBS_SETTLE_MS: u64 = 15_000;
 
 impl FleetScenario {
     /// Parks a leaf of a settled fleet, and checks that it brings back no document.
-    pub(super) fn park(&mut self) -> Result<(), String> {
-        let leaf = self.pick(&self.fleet.devices.clone());
+    pub(super) fn park(&mut self, leaf: Site) -> Result<(), Violation> {
         let hubs = self.fleet.hubs.clone();
         let hub = self.pick(&hubs);
         let world = &mut self.fleet.world;
-        if !self.fleet.devices.iter().all(|device| world.lets_hubs_decide(*device, &hubs)) {
+        if !self.fleet.devices.contains(&leaf)
+            || !self.fleet.devices.iter().all(|device| world.lets_hubs_decide(*device, &hubs))
+        {
             return Ok(());
         }
         let rights = world.machine(leaf).rights.clone();
@@ -35,30 +35,27 @@ impl FleetScenario {
         let has_hub_version = |doc: &DocId| world.heads(leaf, doc.as_str()) == world.heads(hub, doc.as_str());
         own.retain(|doc| world.client_rights(leaf).may_write_document(doc) && has_hub_version(doc));
         // The power fails before the leaf compares this one.
-        let last = parse(&format!("p~/{}:{}", world.name(leaf), self.docs.len()));
-        world.set_fields(hub, last.as_str(), json!({ "at": world.now_ms() }), None);
+        let name = world.name(leaf).to_owned();
+        let last = self.new_row(&name, "last");
+        self.edit(hub, &last, None);
+        let world = &mut self.fleet.world;
         world.run_for(1_000);
         world.note(leaf, &format!("is parked, and a hub deletes {doomed:?} and {last:?}"));
         world.split(&[leaf], &hubs);
         own.iter().for_each(|doc| self.delete(leaf, doc));
         self.fleet.world.run_for(1_000);
         self.fleet.world.crash(leaf);
-        self.docs.push(last.clone());
         doomed.push(last.clone());
         for doc in &doomed {
             self.delete(hub, doc);
         }
-        self.fleet.world.run_for(SETTLE_MS);
+        self.run_until(|_| Ok(()))?;
         self.replace_hubs(&hubs);
         self.fleet.world.skip_ms(AWAY_MS);
         self.fleet.world.run_for(HUBS_SETTLE_MS);
         self.replace_hubs(&hubs);
         self.fleet.world.restart(leaf);
-        let fresh = parse(&format!("p~/{}:{}", self.fleet.world.name(leaf), self.docs.len()));
-        if self.fleet.world.client_rights(leaf).may_write_document(&fresh) {
-            self.write_expiring(leaf, &fresh, TTLS_MS[1]);
-            self.docs.push(fresh);
-        }
+        self.edit(leaf, &self.new_row(&name, "fresh"), Some(TTLS_MS[1]));
         self.fleet.world.run_for(1_000);
         self.fleet.world.crash(leaf);
         self.fleet.world.restart(leaf);
@@ -66,15 +63,20 @@ impl FleetScenario {
         self.settle()?;
         let world = &self.fleet.world;
         if let Some(doc) = own.iter().find(|doc| world.get(hub, doc.as_str()).is_some()) {
-            return Err(format!("the parked leaf has forgotten its delete of {doc:?}"));
+            return Err(
+                Promise::Deletion.broken(format!("the parked leaf has forgotten its delete of {doc:?}"))
+            );
         }
         for doc in &doomed {
             if world.get(hub, doc.as_str()).is_some() {
-                return Err(format!("{doc:?} was deleted, and a parked leaf has brought it back"));
+                return Err(Promise::Deletion
+                    .broken(format!("{doc:?} was deleted, and a parked leaf has brought it back")));
             }
             let is_told = doc.is_row() || rights.may_read_document(doc);
             if is_told && *doc != last && world.get(leaf, doc.as_str()).is_some() {
-                return Err(format!("{doc:?} was deleted, but the parked leaf keeps it"));
+                return Err(
+                    Promise::Deletion.broken(format!("{doc:?} was deleted, but the parked leaf keeps it"))
+                );
             }
         }
         Ok(())

@@ -3,72 +3,55 @@
 //! The other checks need a connection, so all leaves are kept awake for them.
 
 use peat_mesh_core::DocId;
+use rand::RngExt;
 use rand::rngs::StdRng;
-use rand::seq::IndexedRandom;
-use rand::{RngExt, SeedableRng};
 use serde_json::Value;
 
-use super::{FleetScenario, SETTLE_MS};
-use crate::world::OmittedRule;
+use super::{FleetScenario, FleetStep};
+use crate::script::pick;
+use crate::script::step::Step;
+use crate::verdict::{Promise, Violation};
 
 /// The intervals of devices and groups, in milliseconds. With 0, a leaf stays connected.
 const INTERVALS_MS: [Option<u64>; 4] = [None, Some(0), Some(10_000), Some(40_000)];
 
-/// Returns the random numbers for sleep, in every third scenario.
-pub(super) fn rng_of(seed: u64, omitted: Option<OmittedRule>) -> Option<StdRng> {
-    (seed % 3 == 1 && omitted.is_none()).then(|| StdRng::seed_from_u64(seed ^ 5))
-}
-
 impl FleetScenario {
-    /// Gives the devices new intervals, and lets them sleep.
-    pub(super) fn begin_sleep(&mut self) {
-        let Some(rng) = &mut self.sleep_rng else { return };
-        for &device in &self.fleet.devices {
-            let choices = &INTERVALS_MS[if self.has_groups { 0 } else { 1 }..];
-            self.fleet.world.set_sync_interval(device, choices.choose(rng).copied().flatten());
-            self.fleet.world.set_hub_needed(device, false);
-        }
+    /// Returns the steps that give the devices new intervals, and let them sleep.
+    pub(super) fn draw_intervals(&self, rng: &mut StdRng) -> Vec<Step> {
+        let (devices, choices) = (self.all_devices.iter(), &INTERVALS_MS[usize::from(!self.has_groups)..]);
+        let intervals = devices.map(|device| Step::Fleet(FleetStep::Interval(device.0, pick(rng, choices))));
+        intervals.filter(|_| self.has_sleep).collect()
     }
 
     /// Sometimes returns an interval for an edit of a group.
-    pub(super) fn draw_interval_ms(&mut self) -> Option<u64> {
-        self.sleep_rng.as_mut().and_then(|rng| INTERVALS_MS.choose(rng).copied().flatten())
+    pub(super) fn draw_interval_ms(&self, rng: &mut StdRng) -> Option<u64> {
+        pick(rng, &INTERVALS_MS).filter(|_| self.has_sleep)
     }
 
-    /// Lets a client begin or stop to wait for a hub.
-    pub(super) fn disturb_sleep(&mut self) {
-        let Some(rng) = &mut self.sleep_rng else { return };
-        if let Some(&device) = self.fleet.devices.choose(rng).filter(|_| rng.random_bool(0.3)) {
-            self.fleet.world.set_hub_needed(device, rng.random_bool(0.3));
-        }
+    /// Sometimes returns a step in which a client begins or stops to wait for a hub.
+    pub(super) fn draw_waking(&self, rng: &mut StdRng) -> Option<Step> {
+        let step = FleetStep::NeedHub(self.any_device(rng), rng.random_bool(0.3));
+        (self.has_sleep && rng.random_bool(0.3)).then_some(Step::Fleet(step))
     }
 
     /// Checks that each leaf with an interval hangs up, and that its syncs have moved all that a lasting connection moves. Keeps the
     /// leaves awake afterwards.
-    pub(super) fn settle_asleep(&mut self) -> Result<(), String> {
-        if self.sleep_rng.is_none() {
+    pub(super) fn settle_asleep(&mut self) -> Result<(), Violation> {
+        if !self.has_sleep {
             return Ok(());
         }
         self.set_hubs_needed(false);
-        self.run_until_quiet()?;
-        let since_ms = self.fleet.world.now_ms();
-        self.fleet.world.run_for(2 * SETTLE_MS);
-        let world = &self.fleet.world;
-        for &leaf in &self.fleet.devices {
-            if world.sleep(leaf).is_some() && !world.has_synced_since(leaf, since_ms) {
-                return Err(format!("{} finishes no sync: {:#?}", world.name(leaf), world.peers(leaf)));
-            }
-        }
+        self.run_until(|_| Ok(()))?;
         let asleep = self.contents();
         self.set_hubs_needed(true);
-        self.run_until_quiet()?;
+        self.run_until(|_| Ok(()))?;
         // A row can reach its deadline meanwhile.
         let may_end = |doc: &DocId| doc.is_row() && self.deleted.contains(doc);
         let mut pairs = asleep.into_iter().zip(self.contents());
         match pairs.find(|(((_, doc), old), (_, new))| old != new && !(new.is_none() && may_end(doc))) {
-            Some(((what, old), (_, new))) => {
-                Err(format!("{what:?} was {old:?} after the syncs, and is {new:?} with a lasting connection"))
-            }
+            Some(((what, old), (_, new))) => Err(Promise::Delivery.broken(format!(
+                "{what:?} was {old:?} after the syncs, and is {new:?} with a lasting connection"
+            ))),
             None => Ok(()),
         }
     }

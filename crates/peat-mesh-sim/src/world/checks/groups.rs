@@ -9,6 +9,7 @@ use peat_mesh_core::write::Source;
 use peat_mesh_core::{DocId, EndpointId};
 
 use crate::site::Site;
+use crate::verdict::{Excuse, Promise};
 use crate::world::World;
 use crate::world::disclosure::{are_returned, may_get};
 
@@ -40,11 +41,11 @@ impl World {
             }
             _ => return,
         };
-        let line = format!("{} enrolls {} {breach}", self.name(hub), place.name);
-        self.ledger.violations.push(line);
+        let line = Promise::Permissions.broken(format!("{} enrolls {} {breach}", self.name(hub), place.name));
+        self.ledger.verdict.report([line]);
     }
 
-    /// Checks the membership that a leaf is about to store, and excuses the writes that it need not hand in any more.
+    /// Checks the membership that a leaf is about to store, and notes which of its writes it may no longer upload.
     pub(in crate::world) fn check_renewal(&mut self, leaf: Site, new: &KeptMembership) {
         let machine = self.machine(leaf);
         let Some((old, file)) = self.kept(leaf).zip(machine.file.as_ref()) else { return };
@@ -66,12 +67,22 @@ impl World {
                 && (line.needs_approval || is_revoked)
         });
         if has_secret && has_fallen {
-            self.ledger.violations.push(format!("a version falls on {}", self.name(leaf)));
+            self.ledger
+                .verdict
+                .report([Promise::Membership.broken(format!("a version falls on {}", self.name(leaf)))]);
         }
         let written = &mut self.machines[leaf.0].disk.past.written;
         let (invitation, _) = keyring.invitations().next().expect("a leaf has an invitation");
-        let is_carried = |doc: &DocId| invitation.record().rights().may_write_document(doc);
-        written.retain(|doc| is_carried(doc) || has_secret && !is_foreign && !group.refused.has(doc));
+        for (doc, cause) in written {
+            let causes = [
+                (group.refused.has(doc), Excuse::RefusedCollection),
+                (!has_secret, Excuse::RetiredSecret),
+                (is_foreign, Excuse::ForeignLine),
+            ];
+            if !invitation.record().rights().may_write_document(doc) {
+                *cause = cause.or(causes.into_iter().find_map(|(applies, it)| applies.then_some(it)));
+            }
+        }
     }
 
     /// Records the writes that a leaf has acknowledged.
@@ -82,7 +93,7 @@ impl World {
         {
             let own = outcomes.iter().filter(|it| it.source == Source::Client && it.is_stored());
             let own = own.map(|it| &it.doc).filter(|doc| machine.client_rights.may_write_document(doc));
-            machine.disk.past.written.extend(own.cloned());
+            machine.disk.past.written.extend(own.map(|doc| (doc.clone(), None)));
         }
     }
 }

@@ -8,6 +8,7 @@ use peat_mesh_core::store::{Store, StoredDocument};
 use serde_json::Map;
 
 use crate::site::Site;
+use crate::verdict::{Promise, Violation};
 use crate::world::World;
 
 /// Checks the documents of a commit: a client that only has the right to read must not see a document on this node, if the node
@@ -17,7 +18,7 @@ pub(crate) fn check_rules<'a>(
     world: &World,
     site: Site,
     documents: impl Iterator<Item = (&'a DocId, Option<&'a BTreeSet<usize>>)>,
-) -> Vec<String> {
+) -> Vec<Violation> {
     let machine = world.machine(site);
     let Some(process) = machine.process.as_ref().filter(|_| !machine.is_old) else { return Vec::new() };
     let none = Default::default();
@@ -28,8 +29,9 @@ pub(crate) fn check_rules<'a>(
             && is_visible(&machine.disk.store, &process.access, doc)
         {
             let name = world.name(site);
-            violations
-                .push(format!("{name} shows {doc}, but lacks a rule that {writer} had when it wrote that"));
+            violations.push(Promise::Permissions.broken(format!(
+                "{name} shows {doc}, but lacks a rule that {writer} had when it wrote that"
+            )));
         }
     }
     violations

@@ -8,23 +8,32 @@ use peat_mesh_core::{DocId, limits};
 
 use super::{check_chunks, check_content};
 use crate::site::Site;
+use crate::verdict::{Promise, Violation};
 use crate::world::World;
 
 /// Number of nodes whose memory limits are checked after each step, in turn.
 const BOUNDS_SITES: usize = 8;
 
 /// Checks the documents written since the last call, and the memory of some nodes, which `step` selects.
-///
-/// # Errors
-/// Returns the violations, one per line.
-pub(crate) fn check_step(world: &mut World, step: usize) -> Result<(), String> {
-    let touched = world.take_touched();
-    let mut violations = world.ledger.violations.clone();
+pub(crate) fn check_step(world: &mut World, step: u32) -> Result<(), Violation> {
+    check_touched(world)?;
+    let (count, mut violations) = (world.sites().len(), Vec::new());
+    for number in 0..count.min(BOUNDS_SITES) {
+        check_bounds(world, Site((step as usize * BOUNDS_SITES + number) % count), &mut violations);
+    }
+    world.verdict().judge(violations)
+}
+
+/// Checks the documents with history that were written since the last call.
+pub(crate) fn check_touched(world: &mut World) -> Result<(), Violation> {
+    let (touched, mut violations) = (world.take_touched(), Vec::new());
     for (site, doc) in &touched {
         match world.heads(*site, doc.as_str()) {
             Some(heads) => check_chunks(world, *site, doc, &heads, &mut violations),
             None if world.machine(*site).disk.known.get(doc).is_none_or(BTreeSet::is_empty) => {}
-            None => violations.push(format!("{doc} is missing on the disk of {}", world.name(*site))),
+            None => violations.push(
+                Promise::Durability.broken(format!("{doc} is missing on the disk of {}", world.name(*site))),
+            ),
         }
         check_content(world, *site, doc, &mut violations);
     }
@@ -35,15 +44,11 @@ pub(crate) fn check_step(world: &mut World, step: usize) -> Result<(), String> {
         let is_known = |number| known.iter().any(|known| known.contains(&number));
         violations.extend(world.ledger.nowhere(doc, is_known));
     }
-    let count = world.sites().len();
-    for number in 0..count.min(BOUNDS_SITES) {
-        check_bounds(world, Site((step * BOUNDS_SITES + number) % count), &mut violations);
-    }
-    if violations.is_empty() { Ok(()) } else { Err(violations.join("\n")) }
+    world.verdict().judge(violations)
 }
 
 /// Checks the queues, caches and tables of one node. Unsent bytes are checked at each frame.
-fn check_bounds(world: &World, site: Site, violations: &mut Vec<String>) {
+fn check_bounds(world: &World, site: Site, violations: &mut Vec<Violation>) {
     let Some(process) = &world.machine(site).process else { return };
     let nodes = world.sites().len() as u64;
     let documents = process.engine.fingerprints().len();
@@ -73,7 +78,9 @@ fn check_bounds(world: &World, site: Site, violations: &mut Vec<String>) {
     ];
     for (what, found, most) in rules {
         if found > most {
-            violations.push(format!("{} has {found} {what}, more than {most}", world.name(site)));
+            violations.push(
+                Promise::Cost.broken(format!("{} has {found} {what}, more than {most}", world.name(site))),
+            );
         }
     }
 }

@@ -137,7 +137,7 @@ fn one_way_rights_get_in_sync_whatever_the_hub_has() {
                     "{doc} {round} {views:#?}"
                 );
             }
-            assert_eq!(fleet.world.violations(), [""; 0]);
+            assert_eq!(fleet.world.violations(), []);
             bytes(&fleet, device)
         });
         println!("{doc}, leaf: {is_leaf}: {few} and {many} bytes");

@@ -2,10 +2,11 @@
 
 use peat_mesh_core::document::MarkerKind;
 use peat_mesh_core::membership::{Capabilities, GroupEdit, GroupRule};
-use peat_mesh_sim::{FleetWorld, OmittedRule, Site, World, play_fleet};
+use peat_mesh_sim::{FleetWorld, Kind, OmittedRule, Site, World};
 use serde_json::json;
 
 use super::{SETTLE_MS, has, settle, truck};
+use crate::random::assert_noticed;
 
 /// Longer than the wait of a leaf that hubs have refused for some minutes, in milliseconds.
 const REFUSED_MS: u64 = 900_000;
@@ -58,10 +59,7 @@ fn each_omitted_rule_of_groups_breaks_its_property() {
     ];
     let all = of_hubs.map(|(rule, violation)| (OmittedRule::Group(rule), violation));
     for (rule, violation) in all.into_iter().chain([(OmittedRule::Reached, "is locked out")]) {
-        let fails = |seed: &u64| play_fleet(*seed, Some(rule), false).is_err_and(|it| it.contains(violation));
-        let seed = (0..300).find(fails);
-        println!("{rule:?}: seed {seed:?}");
-        assert!(seed.is_some(), "{rule:?}: {violation}");
+        assert_noticed(Kind::Fleet, 150, rule, violation);
     }
 }
 

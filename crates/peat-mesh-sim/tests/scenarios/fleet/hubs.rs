@@ -50,7 +50,7 @@ fn writes_reach_the_other_hub_within_30_s() {
             (0..30).all(|number| has(&fleet, other, &format!("orders/truck-0:{number}"))),
             "{name} {seed}"
         );
-        assert_eq!(fleet.world.violations(), [""; 0]);
+        assert_eq!(fleet.world.violations(), []);
     }
 }
 

@@ -129,7 +129,7 @@ fn stolen_leaf_erases_nothing() {
         fleet.world.run_for(SETTLE_MS);
         assert_eq!([hub, leaf].map(|site| has(&fleet, site, DOC)), [true, false]);
         let [refusal] = fleet.world.violations() else { panic!("{:?}", fleet.world.violations()) };
-        assert!(refusal.contains("is not signed"), "{refusal}");
+        assert!(refusal.text.contains("is not signed"), "{refusal}");
     }
 }
 

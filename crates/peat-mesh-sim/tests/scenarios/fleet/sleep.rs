@@ -39,7 +39,7 @@ pub(super) fn next_sync(fleet: &mut FleetWorld, leaf: Site, limit_ms: u64) -> u6
         fleet.world.run_for(500);
     }
     fleet.world.run_for(1_000);
-    assert_eq!(fleet.world.violations(), [""; 0]);
+    assert_eq!(fleet.world.violations(), []);
     fleet.world.now_ms() - since_ms
 }
 

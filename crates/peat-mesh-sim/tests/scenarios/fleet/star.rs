@@ -46,6 +46,6 @@ fn star_keeps_its_links_and_stops_dialing() {
         world.put(devices[0], "positions/new", json!({}));
         world.run_for(2_000);
         assert!(devices.iter().all(|device| world.get(*device, "positions/new").is_some()));
-        assert_eq!(world.violations(), [""; 0]);
+        assert_eq!(world.violations(), []);
     }
 }

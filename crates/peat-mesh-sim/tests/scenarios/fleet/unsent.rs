@@ -3,10 +3,11 @@
 use peat_mesh_core::clock::ClockRule;
 use peat_mesh_core::latest::{HORIZON_MS, Lifetime};
 use peat_mesh_core::store::Store;
-use peat_mesh_sim::{ClockKind, FleetWorld, OmittedRule, Site, Weather, World, play_unsent};
+use peat_mesh_sim::{ClockKind, FleetWorld, Kind, OmittedRule, Site, Weather, World};
 use serde_json::json;
 
 use super::{SETTLE_MS, has, rights, settle, truck};
+use crate::random::{assert_all_pass, assert_noticed};
 
 const HOUR_MS: u64 = 3_600_000;
 const DAY_MS: u64 = 24 * HOUR_MS;
@@ -449,10 +450,7 @@ fn write_into_a_dead_link_is_counted() {
 #[test]
 #[ignore = "extended: a large simulation"]
 fn unsent_writes_arrive_in_random_scenarios() {
-    let count = std::env::var("UNSENT_SEEDS").map_or(100, |count| count.parse().unwrap());
-    let failed =
-        (0..count).filter_map(|seed| Some(format!("SEED={seed}: {}", play_unsent(seed, None, false).err()?)));
-    assert_eq!(Vec::from_iter(failed).join("\n"), "");
+    assert_all_pass(Kind::Unsent, 100);
 }
 
 #[test]
@@ -464,10 +462,7 @@ fn random_scenarios_notice_each_omitted_rule() {
         (ClockRule::Floor, "earlier than the last time of its hub"),
         (ClockRule::Renewal, "the delete of"),
     ] {
-        let omitted = Some(OmittedRule::Clock(rule));
-        let is_noticed =
-            |seed| play_unsent(seed, omitted, false).is_err_and(|error| error.contains(violation));
-        assert!((0..500).any(is_noticed), "{rule:?}: {violation}");
+        assert_noticed(Kind::Unsent, 250, OmittedRule::Clock(rule), violation);
     }
 }
 

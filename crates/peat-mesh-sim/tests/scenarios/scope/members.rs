@@ -75,7 +75,7 @@ fn settle(world: &mut World) {
 #[test]
 fn revoked_key_stays_out_after_partitions_and_old_disks() {
     for seed in seeds() {
-        let (world, rng) = (&mut World::new(seed), &mut StdRng::seed_from_u64(seed));
+        let (world, rng) = (&mut World::varied(seed), &mut StdRng::seed_from_u64(seed));
         if seed % 4 == 3 {
             world.set_max_peers(4);
         }
@@ -171,7 +171,7 @@ fn lists_cost_only_their_difference() {
 fn change_of_the_secret_never_separates_two_nodes() {
     let new = Keyring::of_secret(&[2; 32]).to_text();
     for seed in seeds() {
-        let (world, rng) = (&mut World::new(seed), &mut StdRng::seed_from_u64(seed));
+        let (world, rng) = (&mut World::varied(seed), &mut StdRng::seed_from_u64(seed));
         let mut sites = ["a", "b", "c", "d"].map(|name| server(world, name));
         world.set_place(&sites[2..], seed as usize % 2);
         world.link_all(&sites);
@@ -198,7 +198,7 @@ fn change_of_the_secret_never_separates_two_nodes() {
 #[ignore = "extended: a large simulation"]
 fn limited_device_gets_and_brings_only_its_collections() {
     for seed in seeds() {
-        let (world, rng) = (&mut World::new(seed), &mut StdRng::seed_from_u64(seed));
+        let (world, rng) = (&mut World::varied(seed), &mut StdRng::seed_from_u64(seed));
         if seed % 4 >= 2 {
             world.set_max_peers(4);
         }

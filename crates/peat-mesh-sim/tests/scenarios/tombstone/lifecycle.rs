@@ -3,8 +3,10 @@
 use peat_mesh_core::latest::{HORIZON_MS, Lifetime, RowExpiry};
 use peat_mesh_core::store::Store;
 use peat_mesh_core::write::QueueRule;
-use peat_mesh_sim::{OmittedRule, Site, Weather, World, play_lifecycle};
+use peat_mesh_sim::{Kind, OmittedRule, Site, Weather, World};
 use serde_json::json;
+
+use crate::random::{assert_all_pass, assert_noticed};
 
 const HOUR_MS: u64 = 3_600_000;
 const ROW: &str = "p~/a";
@@ -27,8 +29,7 @@ fn deadline_ms(world: &World, site: Site) -> Option<u64> {
 #[test]
 #[ignore = "extended: a large simulation"]
 fn promises_hold_in_random_episodes() {
-    let seeds = std::env::var("SEED").map_or(0..=19, |seed| seed.parse().map(|seed| seed..=seed).unwrap());
-    seeds.for_each(|seed| assert_eq!(play_lifecycle(seed, None, false), Ok(()), "SEED={seed}"));
+    assert_all_pass(Kind::Lifecycle, 20);
 }
 
 #[test]
@@ -44,9 +45,7 @@ fn each_omitted_rule_breaks_a_promise() {
         (OmittedRule::Rebirth, "a new document has no fields of the old one"),
         (OmittedRule::Gaps, "and a fresh read"),
     ] {
-        let is_noticed =
-            |seed| play_lifecycle(seed, Some(rule), false).is_err_and(|error| error.contains(violation));
-        assert!((0..100).any(is_noticed), "{rule:?}: {violation}");
+        assert_noticed(Kind::Lifecycle, 100, rule, violation);
     }
 }
 

@@ -5,8 +5,10 @@ use peat_mesh_core::latest::HORIZON_MS;
 use peat_mesh_core::membership::{Keyring, MemberRights};
 use peat_mesh_core::store::Store;
 use peat_mesh_sim::rows::{BrokenRule, walk};
-use peat_mesh_sim::{Script, Site, World, check, play_rows};
+use peat_mesh_sim::{Kind, Site, World, check};
 use serde_json::json;
+
+use crate::random::assert_all_pass;
 
 /// Returns nodes that are all connected, and remember that they have the rows `a` and `b`.
 fn formation<const N: usize>(prepare: impl Fn(&mut World, [Site; N])) -> (World, [Site; N]) {
@@ -53,17 +55,14 @@ fn each_broken_rule_violates_a_property() {
         (BrokenRule::ExpiredRowsGoEarly, "an older copy can be live"),
         (BrokenRule::LateCopiesAreMerged, "a late copy changes something"),
     ] {
-        let is_noticed = |seed| walk(seed, Some(rule)).is_err_and(|error| error.contains(violation));
+        let is_noticed = |seed| walk(seed, Some(rule)).is_err_and(|error| error.text.contains(violation));
         assert!((0..500).any(is_noticed), "{rule:?}");
     }
 }
 
 #[test]
 fn properties_hold_in_scenarios_with_faults() {
-    let seeds = std::env::var("SEED").map_or(0..=5, |seed| seed.parse().map(|seed| seed..=seed).unwrap());
-    for script in seeds.flat_map(|seed| [Script::scaled(seed), Script::random(seed)]) {
-        assert_eq!(play_rows(&script, false), Ok(()), "SEED={}", script.seed);
-    }
+    assert_all_pass(Kind::Rows, 6);
 }
 
 #[test]

@@ -5,10 +5,13 @@
 use peat_mesh_core::membership::{Group, GroupEdit, Keyring};
 use peat_mesh_core::wire::LeafWarning;
 use rand::RngExt;
+use rand::rngs::StdRng;
 use rand::seq::SliceRandom;
 
-use super::{GROUPS, PORTS};
+use super::{AdminStep, GROUPS, PORTS};
 use crate::script::fleet::FleetScenario;
+use crate::script::step::Step;
+use crate::verdict::{Promise, Violation};
 
 const GROUP: &str = GROUPS[0];
 /// A port that is never open.
@@ -18,22 +21,25 @@ const LOOK_MS: u64 = 20_000;
 /// Most looks until warnings have ended, or devices have returned.
 const LOOKS_COUNT_MAX: usize = 60;
 
-type AdminSlip = fn(&mut FleetScenario) -> Result<(), String>;
-
 impl FleetScenario {
-    pub(in crate::script::fleet) fn play_slips(&mut self) -> Result<(), String> {
-        self.fleet.world.remark("the slips begin");
-        self.fleet.set_ports(&PORTS[..3]);
-        self.name_port(PORTS[0]);
-        let (hub, devices) = (self.fleet.hubs[0], self.fleet.devices.clone());
-        self.fleet.set_places(hub, &devices, GROUP).map_err(|error| error.to_string())?;
-        self.expect_return("the faults")?;
-        let mut slips: [AdminSlip; 3] = [Self::move_hubs, Self::swap_secrets, Self::edit_at_restored_hubs];
-        slips.shuffle(&mut self.rng);
-        slips.into_iter().try_for_each(|slip| slip(self))
+    pub(in crate::script::fleet) fn draw_slips(&self, rng: &mut StdRng) -> Vec<Step> {
+        let mut slips = [0, 1, 2].map(|slip| Step::Admin(AdminStep::Slip(slip)));
+        slips.shuffle(rng);
+        slips.into()
     }
 
-    fn move_hubs(&mut self) -> Result<(), String> {
+    pub(in crate::script::fleet) fn slip(&mut self, slip: u8) -> Result<(), Violation> {
+        if !std::mem::replace(&mut self.admin.has_begun_slips, true) {
+            self.fleet.set_ports(&PORTS[..3]);
+            self.name_port(PORTS[0]);
+            let (hub, devices) = (self.fleet.hubs[0], self.fleet.devices.clone());
+            self.fleet.set_places(hub, &devices, GROUP).expect("no remaining device is revoked");
+            self.expect_return("the faults")?;
+        }
+        [Self::move_hubs, Self::swap_secrets, Self::edit_at_restored_hubs][usize::from(slip)](self)
+    }
+
+    fn move_hubs(&mut self) -> Result<(), Violation> {
         let port = self.open_further_port();
         let typed = self.pick(&[port, DEAD_PORT]);
         self.name_port(typed);
@@ -48,7 +54,7 @@ impl FleetScenario {
         self.expect_return("a move of the hubs")
     }
 
-    fn swap_secrets(&mut self) -> Result<(), String> {
+    fn swap_secrets(&mut self) -> Result<(), Violation> {
         let (ending, text) = (self.list().keyring().newest().id(), self.list().keyring().to_text());
         let old = text.lines().next().expect("a hub has a secret");
         let [mut new, third] = [200, 201].map(|byte| Keyring::of_secret(&[byte; 32]).to_text().to_string());
@@ -75,7 +81,7 @@ impl FleetScenario {
         self.expect_return("a change of the secret")
     }
 
-    fn edit_at_restored_hubs(&mut self) -> Result<(), String> {
+    fn edit_at_restored_hubs(&mut self) -> Result<(), Violation> {
         let hubs = self.fleet.hubs.clone();
         self.edit_group(&GroupEdit { read: Some("d,wages".to_owned()), ..GroupEdit::default() });
         self.pass_time();
@@ -90,10 +96,13 @@ impl FleetScenario {
         self.expect_return("a restore")?;
         match self.list().group(GROUP) {
             Some(after) if after.hubs != self.fleet.addresses(port) => {
-                Err(format!("an edit of addresses is lost: {after:?}"))
+                Err(Promise::Durability.broken(format!("an edit of addresses is lost: {after:?}")))
             }
             Some(after) if *after == (Group { hubs: after.hubs.clone(), ..before }) => Ok(()),
-            after => Err(format!("an edit of addresses has changed a right: {after:?}")),
+            after => {
+                Err(Promise::Permissions
+                    .broken(format!("an edit of addresses has changed a right: {after:?}")))
+            }
         }
     }
 
@@ -136,37 +145,40 @@ impl FleetScenario {
     }
 
     /// Waits until a look of the admin finds no warning.
-    fn heed(&mut self, what: &str, mut is_safe: impl FnMut(&mut Self) -> bool) -> Result<(), String> {
+    fn heed(&mut self, what: &str, mut is_safe: impl FnMut(&mut Self) -> bool) -> Result<(), Violation> {
         for _ in 0..LOOKS_COUNT_MAX {
             self.pass_time();
             if is_safe(self) {
                 return Ok(());
             }
         }
-        Err(format!("the warnings after {what} do not end: {:?}", self.warnings()))
+        Err(Promise::Membership
+            .broken(format!("the warnings after {what} do not end: {:?}", self.warnings())))
     }
 
     /// Switches all devices on, and waits until each has a hub, and no warning.
-    fn expect_return(&mut self, what: &str) -> Result<(), String> {
+    fn expect_return(&mut self, what: &str) -> Result<(), Violation> {
         for device in &self.fleet.devices {
             self.fleet.world.crash(*device);
             self.fleet.world.restart(*device);
         }
         for _ in 0..LOOKS_COUNT_MAX {
             self.fleet.world.run_for(LOOK_MS);
-            self.fleet.world.violations().first().cloned().map_or(Ok(()), Err)?;
+            self.fleet.world.verdict().so_far()?;
             if self.fleet.devices.iter().all(|it| self.fleet.uplink(*it).is_some())
                 && self.warnings().is_empty()
             {
                 return Ok(());
             }
         }
-        Err(match self.fleet.devices.iter().find(|it| self.fleet.uplink(**it).is_none()) {
-            Some(device) => format!(
-                "{} does not return after {what}, and no warning has said so",
-                self.fleet.world.name(*device)
-            ),
-            None => format!("the warnings after {what} do not end: {:?}", self.warnings()),
-        })
+        Err(Promise::Membership.broken(
+            match self.fleet.devices.iter().find(|it| self.fleet.uplink(**it).is_none()) {
+                Some(device) => format!(
+                    "{} does not return after {what}, and no warning has said so",
+                    self.fleet.world.name(*device)
+                ),
+                None => format!("the warnings after {what} do not end: {:?}", self.warnings()),
+            },
+        ))
     }
 }

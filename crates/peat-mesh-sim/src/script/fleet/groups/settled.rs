@@ -9,8 +9,10 @@ use peat_mesh_core::wire::LeafWarning;
 use rand::RngExt;
 
 use super::{FIRST_PORT, GROUPS};
-use crate::script::fleet::{FleetScenario, SETTLE_MS};
+use crate::script::fleet::FleetScenario;
 use crate::site::Site;
+use crate::verdict::{Promise, Violation};
+use crate::world::World;
 
 /// Longer than two waits of a refused leaf between its questions, in milliseconds. It shows itself with one, and is approved for the next.
 const ADMITTED_MS_MAX: u64 = 3 * 3_600_000;
@@ -23,18 +25,21 @@ impl FleetScenario {
     }
 
     /// Ends the step of the secret that is under way, and waits until each device that is not revoked has a hub.
-    pub(in crate::script::fleet) fn admit_devices(&mut self) -> Result<(), String> {
+    pub(in crate::script::fleet) fn admit_devices(&mut self) -> Result<(), Violation> {
         let most = self.admin.steps_counts.iter().max().copied().unwrap_or_default();
         for (number, hub) in self.fleet.hubs.clone().into_iter().enumerate() {
-            self.fleet.world.set_clock_error_ms(hub, 0);
+            if self.fleet.world.machine(hub).clock_error_ms != 0 {
+                self.fleet.world.set_clock_error_ms(hub, 0);
+            }
             if self.admin.steps_counts[number] < most {
                 self.set_steps(number, most);
             }
         }
-        self.fleet.world.run_for(SETTLE_MS);
+        let hubs = self.fleet.hubs.clone();
+        World::settle(self, &hubs, |this| this.check_lists())?;
         self.check_revocations()?;
         let is_revoked = |device: &Site| self.list().is_revoked(self.fleet.world.machine(*device).id);
-        self.fleet.devices = self.admin.devices.iter().copied().filter(|it| !is_revoked(it)).collect();
+        self.fleet.devices = self.all_devices.iter().copied().filter(|it| !is_revoked(it)).collect();
         let (until_ms, restarts) = (self.fleet.world.now_ms() + ADMITTED_MS_MAX, self.rng.random_bool(0.8));
         loop {
             let mut absent = self.fleet.devices.clone();
@@ -42,11 +47,15 @@ impl FleetScenario {
                 |device: &Site| self.fleet.world.has_synced_since(*device, until_ms - ADMITTED_MS_MAX);
             absent.retain(|device| self.fleet.uplink(*device).is_none() && !has_synced(device));
             let world = &self.fleet.world;
-            world.violations().first().cloned().map_or(Ok(()), Err)?;
+            world.verdict().so_far()?;
             match absent.first() {
                 None => return Ok(()),
                 Some(&device) if world.now_ms() >= until_ms => {
-                    return Err(format!("{} is locked out: {:#?}", world.name(device), world.peers(device)));
+                    return Err(Promise::Membership.broken(format!(
+                        "{} is locked out: {:#?}",
+                        world.name(device),
+                        world.peers(device)
+                    )));
                 }
                 Some(_) => {}
             }
@@ -91,40 +100,53 @@ impl FleetScenario {
         !has_way || needs_place
     }
 
-    /// Checks a settled fleet: all have the same records, and each leaf runs with them.
-    pub(in crate::script::fleet) fn check_groups(&self) -> Result<(), String> {
-        let (world, list) = (&self.fleet.world, self.list());
-        if let Some(hub) =
-            self.fleet.hubs.iter().find(|it| world.members(**it).map(|it| it.hashes()) != Some(list.hashes()))
-        {
-            return Err(format!("{} has another member list than the first hub", world.name(*hub)));
+    fn check_lists(&self) -> Result<(), Violation> {
+        let (world, hashes) = (&self.fleet.world, Some(self.list().hashes()));
+        match self.fleet.hubs.iter().find(|it| world.members(**it).map(|it| it.hashes()) != hashes) {
+            Some(hub) => Err(Promise::Membership
+                .broken(format!("{} has another member list than the first hub", world.name(*hub)))),
+            None => Ok(()),
         }
+    }
+
+    /// Checks a settled fleet: all have the same records, and each leaf runs with them.
+    pub(in crate::script::fleet) fn check_groups(&self) -> Result<(), Violation> {
+        self.check_lists()?;
+        let (world, list) = (&self.fleet.world, self.list());
         for &device in &self.fleet.devices {
             let (machine, name) = (world.machine(device), world.name(device));
-            let kept = world.kept(device).ok_or_else(|| format!("{name} does not run"))?;
+            let kept = world
+                .kept(device)
+                .ok_or_else(|| Promise::Membership.broken(format!("{name} does not run")))?;
             let is_winner =
                 |own: &GroupRecord| list.winner_for(own).is_some_and(|it| it.body() == own.body());
             if kept.place() != list.place(machine.id) || !kept.place_and_group().all(is_winner) {
-                return Err(format!("{name} has another place or group than the hubs"));
+                return Err(
+                    Promise::Membership.broken(format!("{name} has another place or group than the hubs"))
+                );
             }
             // With that right, the other checks require the write at the hubs.
-            let is_stranded =
-                |doc: &&_| !machine.rights.may_write_document(doc) && !self.is_handed_in(device, doc);
-            if let Some(doc) = machine.disk.past.written.iter().find(is_stranded) {
-                return Err(format!("a write of {doc:?} is stranded on {name}"));
-            }
+            let mut written = Vec::from_iter(&machine.disk.past.written);
+            written.retain(|(doc, _)| {
+                !machine.rights.may_write_document(doc) && !self.is_handed_in(device, doc)
+            });
+            world.verdict().judge(written.into_iter().map(|(doc, cause)| {
+                Promise::Delivery.broken(format!("a write of {doc:?} is stranded on {name}")).under(*cause)
+            }))?;
             if !list.keyring().trusted().iter().all(|keys| kept.token_keys().any(|key| key == keys.token)) {
-                return Err(format!("{name} refuses the logins of a secret"));
+                return Err(Promise::Membership.broken(format!("{name} refuses the logins of a secret")));
             }
             let Some((_, group)) = list.group_of(machine.id) else { continue };
             if machine.client_rights != group.rights(&machine.name) {
-                return Err(format!("{name} has other rights than its group: {:?}", machine.client_rights));
+                return Err(Promise::Permissions
+                    .broken(format!("{name} has other rights than its group: {:?}", machine.client_rights)));
             }
             // The admin can have left a dead address in the group.
             if let Some(warning) =
                 list.renewal_warnings(machine.id).iter().find(|it| **it != LeafWarning::HubsUnreached)
             {
-                return Err(format!("the hubs list {name} as {warning:?}: {:?}", list.holding(machine.id)));
+                return Err(Promise::Membership
+                    .broken(format!("the hubs list {name} as {warning:?}: {:?}", list.holding(machine.id))));
             }
         }
         Ok(())
