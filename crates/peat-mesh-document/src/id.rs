@@ -3,6 +3,7 @@
 //! Constructors check text from users, files and peers. A [`NameError`] shows the first character that is not
 //! allowed.
 
+use std::cmp::Ordering;
 use std::fmt;
 use std::str::FromStr;
 use std::sync::Arc;
@@ -343,8 +344,24 @@ impl fmt::Debug for NodeName {
 }
 
 /// The Ed25519 public key of a node. Identifies the peer of a connection.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Clone, Copy, PartialEq, Eq, Hash)]
 pub struct EndpointId(pub [u8; 32]);
+
+/// The order of the bytes. The first 8 nearly always decide, which saves a call of `memcmp` at each step of a lookup.
+impl Ord for EndpointId {
+    #[inline]
+    fn cmp(&self, other: &Self) -> Ordering {
+        let first = |id: &Self| u64::from_be_bytes(std::array::from_fn(|at| id.0[at]));
+        first(self).cmp(&first(other)).then_with(|| self.0.cmp(&other.0))
+    }
+}
+
+impl PartialOrd for EndpointId {
+    #[inline]
+    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
+        Some(self.cmp(other))
+    }
+}
 
 impl EndpointId {
     /// Returns the first 10 hex digits, the form in log lines.

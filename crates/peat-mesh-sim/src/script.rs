@@ -108,7 +108,7 @@ pub struct Outcome {
     /// What a successful run with history has measured.
     pub report: Option<Report>,
     /// A description of each machine before the first step.
-    machines: Vec<String>,
+    pub machines: Vec<String>,
 }
 
 /// What each kind of run implements.

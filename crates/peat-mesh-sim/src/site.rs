@@ -132,6 +132,8 @@ pub(crate) struct Process {
     pub(crate) confirmed_ms: u64,
     /// When discovery has listed all peers. `None` once the node has caught up.
     pub(crate) listed_ms: Option<u64>,
+    /// When the node has last checked whether it has caught up, and whether an input has come since.
+    pub(crate) looked: Option<(u64, bool)>,
 }
 
 #[derive(Debug)]
@@ -295,6 +297,7 @@ impl Machine {
             tick_ms: None,
             upkeep_ms: None,
             confirmed_ms: 0,
+            looked: None,
             listed_ms: catches_up.then_some(now_ms + DISCOVERY_MS),
         });
     }

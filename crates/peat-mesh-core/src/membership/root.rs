@@ -14,7 +14,11 @@ use crate::id::{EndpointId, NodeName};
 
 /// A formation secret, or the private key of an invitation.
 #[derive(Clone)]
-pub struct RootSecret(pub(super) Zeroizing<Vec<u8>>);
+pub struct RootSecret {
+    pub(super) bytes: Zeroizing<Vec<u8>>,
+    /// Deriving this key takes a multiplication on the curve, and each check of a member list needs it.
+    authority: Box<SigningKey>,
+}
 
 /// Names a secret without revealing it: the start of the public key that checks its records.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -34,17 +38,22 @@ pub struct PublicKeys {
     pub lan_tag: [u8; 16],
 }
 
+fn derive(secret: &[u8], context: &[&[u8]]) -> Zeroizing<[u8; 32]> {
+    let mut key = Zeroizing::new([0; 32]);
+    Hkdf::<Sha256>::new(None, secret)
+        .expand_multi_info(context, &mut *key)
+        .expect("HKDF-SHA256 can return 32 bytes");
+    key
+}
+
 impl RootSecret {
     pub(super) fn new(bytes: &[u8]) -> Self {
-        Self(Zeroizing::new(bytes.to_vec()))
+        let authority = Box::new(SigningKey::from_bytes(&derive(bytes, &[b"peat-mesh/2 authority"])));
+        Self { bytes: Zeroizing::new(bytes.to_vec()), authority }
     }
 
     fn derive(&self, context: &[&[u8]]) -> Zeroizing<[u8; 32]> {
-        let mut key = Zeroizing::new([0; 32]);
-        Hkdf::<Sha256>::new(None, &self.0)
-            .expand_multi_info(context, &mut *key)
-            .expect("HKDF-SHA256 can return 32 bytes");
-        key
+        derive(&self.bytes, context)
     }
 
     pub(super) fn node_key(&self, name: &NodeName) -> SigningKey {
@@ -52,7 +61,7 @@ impl RootSecret {
     }
 
     pub(crate) fn authority(&self) -> SigningKey {
-        SigningKey::from_bytes(&self.derive(&[b"peat-mesh/2 authority"]))
+        (*self.authority).clone()
     }
 
     /// Returns the id of this secret.

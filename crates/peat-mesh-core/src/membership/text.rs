@@ -149,7 +149,7 @@ impl Keyring {
             let invitation = enrolling
                 .or_else(|| line.invitation.as_ref().map(Invitation::to_text))
                 .map(|it| it.to_string());
-            pieces.push(invitation.unwrap_or_else(|| BASE64.encode(&line.root.0)));
+            pieces.push(invitation.unwrap_or_else(|| BASE64.encode(&line.root.bytes)));
         }
         pieces.extend(self.revoked.iter().map(|record| format!("\n{record}")));
         pieces.extend(self.successions.iter().map(|succession| format!("\n{succession}")));
@@ -212,7 +212,7 @@ fn secret<'a>(
         _ if text.trim_end_matches('=').contains('=') => Err(SecretError::Unmarked),
         bytes if bytes < SECRET_BYTES_MIN => Err(SecretError::TooShort { bytes }),
         bytes if bytes > SECRET_BYTES_MAX => Err(SecretError::TooLong { bytes }),
-        _ => Ok(RootSecret(decoded)),
+        _ => Ok(RootSecret::new(&decoded)),
     }
 }
 

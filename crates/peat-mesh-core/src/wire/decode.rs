@@ -201,9 +201,11 @@ impl FrameBody {
     }
 
     pub(super) fn array<const N: usize>(&mut self) -> Result<[u8; N], WireError> {
-        let bytes = self.take(N)?;
-        let mut array = [0; N];
-        array.copy_from_slice(&bytes);
+        // `take` would change a reference count twice for each byte of a number.
+        let Some(&array) = self.rest.first_chunk() else {
+            return Err(WireError::Length { frame: self.frame, what: "too short" });
+        };
+        self.rest.advance(N);
         Ok(array)
     }
 

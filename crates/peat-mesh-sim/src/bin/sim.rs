@@ -9,6 +9,10 @@ use std::time::Instant;
 use peat_mesh_history::{self as history, History};
 use peat_mesh_sim::{Kind, Profile, Run, Tally};
 
+/// The allocator of the node. That of the system takes a tenth of a run.
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
 const USAGE: &str = "\
 usage: sim [--seeds COUNT] [--from SEED] [--threads COUNT]   play many seeds, and print a summary
        sim --seed SEED [--history FILE]                      play one seed, and print its trace

@@ -21,10 +21,23 @@ use crate::verdict::Promise;
 impl World {
     pub(super) fn perform(&mut self, site: Site, effect: Effect) {
         let (now_ms, epoch) = (self.agenda.now_ms(), self.machines[site.0].epoch);
-        self.check_effect(site, &effect);
+        let mut sent = None;
+        if let Effect::Send { frame, .. } = &effect {
+            let decoded = Frame::decode(frame[0], frame.slice(HEADER_BYTES..));
+            let Ok(decoded) = decoded else {
+                return self
+                    .ledger
+                    .verdict
+                    .report([Promise::Integrity.broken("a node sent an invalid frame")]);
+            };
+            sent = Some(decoded);
+        }
+        self.check_effect(site, &effect, sent.as_ref());
         match effect {
             Effect::Dial { peer, addresses } => self.dial(site, peer, &addresses),
-            Effect::Send { conn, frame } => self.send(site, conn, &frame),
+            Effect::Send { conn, frame } => {
+                sent.into_iter().for_each(|sent| self.send(site, conn, &frame, &sent))
+            }
             Effect::Close { conn, reason } => {
                 let far = self.net.far_end(conn).map(|far| far.site);
                 self.renewal_costs.closed.extend(far.filter(|far| self.machines[far.0].rights.is_leaf()));
@@ -117,7 +130,7 @@ impl World {
         }
     }
 
-    fn send(&mut self, site: Site, conn: ConnId, frame: &Bytes) {
+    fn send(&mut self, site: Site, conn: ConnId, frame: &[u8], decoded: &Frame) {
         let Some(end) = self.net.end(conn) else { return };
         if end.state != EndState::Open {
             return;
@@ -131,22 +144,17 @@ impl World {
                 .broken(format!("{} has {unsent} bytes unsent, more than {limit}", self.name(site)));
             self.ledger.verdict.report([line]);
         }
-        self.count(site, conn, frame);
+        self.count(site, conn, frame, decoded);
         self.trace.note_bytes(frame);
         let plan = self.net.send(&mut self.rng, self.agenda.now_ms(), conn, frame, cost);
         self.plan(plan);
     }
 
-    fn count(&mut self, site: Site, conn: ConnId, frame: &Bytes) {
-        let decoded = Frame::decode(frame[0], frame.slice(HEADER_BYTES..));
-        let Ok(decoded) = decoded else {
-            self.ledger.verdict.report([Promise::Integrity.broken("a node sent an invalid frame")]);
-            return;
-        };
+    fn count(&mut self, site: Site, conn: ConnId, frame: &[u8], decoded: &Frame) {
         self.traffic.count(decoded.name(), frame.len());
         let Some(to) = self.net.far_end(conn).map(|far| far.site) else { return };
         self.traffic.count_ends([site, to], frame.len());
-        if let Frame::Gossip { bytes, .. } = &decoded
+        if let Frame::Gossip { bytes, .. } = decoded
             && Topic::of(bytes) == Topic::Update
         {
             self.traffic.count_gossiped();

@@ -9,7 +9,7 @@ use peat_mesh_core::membership::{
 };
 use peat_mesh_core::sync::LaneReader;
 use peat_mesh_core::sync::io::{DialError, Effect, Input};
-use peat_mesh_core::wire::{FarFrame, Frame, HEADER_BYTES, HubFrame};
+use peat_mesh_core::wire::{FarFrame, Frame, HubFrame};
 use peat_mesh_core::write::{AuthorityKey, are_markers};
 use peat_mesh_core::{ConnId, EndpointId};
 
@@ -171,26 +171,21 @@ impl World {
         }
     }
 
-    /// Checks that an effect violates no rule of membership.
-    pub(super) fn check_effect(&mut self, site: Site, effect: &Effect) {
+    /// Checks that an effect violates no rule of membership. `sent` is its frame, if it sends one.
+    pub(super) fn check_effect(&mut self, site: Site, effect: &Effect, sent: Option<&Frame>) {
         let (Effect::Send { conn, .. } | Effect::Merge { conn, .. }) = effect else { return };
-        let frames = self.frames_in(effect);
-        if let Some(breach) = self.breach(site, *conn, effect, &frames) {
-            self.ledger
-                .verdict
-                .report([Promise::Permissions
-                    .broken(format!("{} {breach}: {effect:?} {frames:?}", self.name(site)))]);
+        let completed = sent.and_then(|frame| self.completed_by(*conn, frame));
+        let frames = completed.as_deref().unwrap_or(sent.map(std::slice::from_ref).unwrap_or_default());
+        if let Some(breach) = self.breach(site, *conn, effect, frames) {
+            let text = format!("{} {breach}: {effect:?} {frames:?}", self.name(site));
+            self.ledger.verdict.report([Promise::Permissions.broken(text)]);
         }
     }
 
-    /// Returns the frames that an effect sends. For a limited device, these are the ones that a piece completes.
-    fn frames_in(&mut self, effect: &Effect) -> Vec<Frame> {
-        let Effect::Send { conn, frame } = effect else { return Vec::new() };
-        let Some(end) = self.handshakes.get_mut(&other_end(*conn)) else { return Vec::new() };
-        match (Frame::decode(frame[0], frame.slice(HEADER_BYTES..)), &mut end.lanes) {
-            (Ok(Frame::Far(FarFrame::Piece(piece))), Some(lanes)) => lanes.read(&piece).unwrap_or_default(),
-            (frame, _) => Vec::from_iter(frame),
-        }
+    /// Returns the frames that a piece for a limited device completes, or `None` for any other frame.
+    fn completed_by(&mut self, conn: ConnId, frame: &Frame) -> Option<Vec<Frame>> {
+        let Frame::Far(FarFrame::Piece(piece)) = frame else { return None };
+        Some(self.handshakes.get_mut(&other_end(conn))?.lanes.as_mut()?.read(piece).unwrap_or_default())
     }
 
     fn breach(&self, site: Site, conn: ConnId, effect: &Effect, frames: &[Frame]) -> Option<&'static str> {

@@ -144,7 +144,7 @@ impl World {
         let (keeper, file) = machine.keeper().zip(machine.file.as_ref())?;
         let peer = keeper.running.peers(&file.keyring).into_iter().find(|it| it.address == at.to_string())?;
         machine.disk.past.reached.insert(at);
-        Some(peer).filter(|_| self.omitted != Some(OmittedRule::Reached))
+        (self.omitted != Some(OmittedRule::Reached)).then_some(peer)
     }
 
     /// Notes at a leaf that a hub has accepted it at an address.

@@ -23,6 +23,9 @@ const QUIET_MS: u64 = 3_000;
 /// Interval between two checks for convergence, in milliseconds.
 const LOOK_MS: u64 = 50;
 
+/// Like a real node, a starting one checks at most this often whether it has caught up, in milliseconds.
+const READINESS_EVERY_MS: u64 = 100;
+
 /// A scheduled event. The epoch identifies its process.
 #[derive(Debug)]
 pub(super) enum Event {
@@ -348,6 +351,14 @@ impl World {
         let now_ms = self.agenda.now_ms();
         let Some(process) = self.machines[site.0].process.as_mut() else { return };
         let is_listed = process.listed_ms <= Some(now_ms);
+        if let Some((at_ms, has_news)) = &mut process.looked
+            && now_ms < *at_ms + READINESS_EVERY_MS
+            && process.engine.catch_up_wakeup().is_none_or(|due_ms| now_ms < due_ms)
+        {
+            *has_news = true;
+            return;
+        }
+        process.looked = process.listed_ms.map(|_| (now_ms, false));
         let Some(progress) = process.engine.advance_catch_up(now_ms, is_listed) else { return };
         if process.listed_ms.take_if(|_| progress.is_ready).is_some() {
             self.share_former_keys(site);
@@ -376,6 +387,7 @@ impl World {
             process.engine.catch_up_wakeup(),
             process.engine.next_look_ms(),
             listed_ms,
+            process.looked.filter(|(_, has_news)| *has_news).map(|(at_ms, _)| at_ms + READINESS_EVERY_MS),
         ];
         let Some(at_ms) = timers.into_iter().flatten().min() else { return };
         let at_ms = at_ms.max(now_ms + 1);

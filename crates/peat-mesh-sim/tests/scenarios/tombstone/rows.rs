@@ -117,7 +117,7 @@ fn restored_or_evicted_copy_deletes_nothing_unless_it_keeps_its_sync_checkpoints
         }
         world.run_for(60_000);
         assert_eq!(rows_count(&world, bob), if keeps_checkpoints { 0 } else { 2 });
-        assert_eq!(check(&world).is_err_and(|error| error.contains("is lost")), keeps_checkpoints);
+        assert_eq!(check(&world).is_err_and(|error| error.text.contains("is lost")), keeps_checkpoints);
     }
 }
 
