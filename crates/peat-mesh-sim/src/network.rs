@@ -2,8 +2,8 @@
 //!
 //! The ends of a connection open, close and time out independently. By default, the network is worse than QUIC on purpose: it drops
 //! the frames that arrive during an outage, even if the connection survives, and some [weather](Weather) also loses and reorders them.
-//! Only connections between two places always keep all their frames in order, because far sessions rely on that. Member records also
-//! outlast an outage, because nodes compare their lists only when they connect.
+//! Only connections between two places always keep all their frames in order, because far sessions rely on that. Member records and
+//! receipts also outlast an outage, because nodes never repeat them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
@@ -120,8 +120,12 @@ fn is_scope(frame: &[u8]) -> bool {
     matches!(Frame::decode(frame[0], frame[HEADER_BYTES..].to_vec().into()), Ok(Frame::Scope(_)))
 }
 
-fn has_member_records(frame: &[u8]) -> bool {
-    matches!(Frame::decode(frame[0], frame[HEADER_BYTES..].to_vec().into()), Ok(Frame::Members(_)))
+/// Returns whether nodes send a frame only once in a session, and so rely on QUIC to deliver it.
+fn is_sent_once(frame: &[u8]) -> bool {
+    matches!(
+        Frame::decode(frame[0], frame[HEADER_BYTES..].to_vec().into()),
+        Ok(Frame::Members(_) | Frame::Hubs(_))
+    )
 }
 
 fn silence() -> Disconnect {
@@ -287,7 +291,7 @@ impl Network {
 
     /// Keeps a frame that arrives during an outage, if nodes rely on its delivery.
     pub(crate) fn hold(&mut self, conn: ConnId, frame: Vec<u8>) {
-        if (self.keeps_frames || self.distance(conn) == Distance::Far || has_member_records(&frame))
+        if (self.keeps_frames || self.distance(conn) == Distance::Far || is_sent_once(&frame))
             && let Some(end) = self.end_mut(conn)
         {
             end.held.push(frame);
@@ -332,7 +336,7 @@ impl Network {
         }
         let mut plan = Vec::new();
         let through =
-            self.keeps_frames || self.is_through(conn) || crossed_ms.is_some() || has_member_records(frame);
+            self.keeps_frames || self.is_through(conn) || crossed_ms.is_some() || is_sent_once(frame);
         let far_admitted_ms = self.far_end(conn).map_or(0, |far| far.admitted_ms);
         let speed = self.speed(conn);
         let Some(end) = self.end_mut(conn) else { return plan };

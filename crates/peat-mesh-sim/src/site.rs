@@ -124,6 +124,8 @@ pub(crate) struct Process {
     pub(crate) plans: Vec<Planned>,
     /// Whether a turn for waiting writes is scheduled.
     pub(crate) committing: bool,
+    /// Whether a document of a peer has not fitted on the disk, and the writer has not reported new space since.
+    pub(crate) has_rejected: bool,
     pub(crate) told: VecDeque<Told>,
     pub(crate) told_ms: u64,
     pub(crate) tick_ms: Option<u64>,
@@ -291,6 +293,7 @@ impl Machine {
             decided: clock,
             waiting: VecDeque::new(),
             committing: false,
+            has_rejected: false,
             plans: Vec::new(),
             told: VecDeque::new(),
             told_ms: 0,

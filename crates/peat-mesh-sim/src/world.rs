@@ -126,7 +126,7 @@ pub struct World {
     largest_document_bytes: usize,
     peak_unsent_bytes: usize,
     worked_ms: u64,
-    /// When the documents or the member list of a node have last changed.
+    /// When the documents or the member list of a node have last changed, or when a writer repeats a failed commit.
     changed_ms: u64,
     /// What has taken effect so far.
     pub(crate) features: BTreeSet<Feature>,

@@ -138,6 +138,11 @@ impl RowBook {
         }
     }
 
+    /// Returns whether a row with these heads has all writes of a copy. A write that has lost against another one leaves no trace in it.
+    pub(crate) fn includes(&self, row: &Heads, copy: &Knowledge) -> bool {
+        self.copies.get(row).is_some_and(|known| copy.heard.is_subset(&known.heard))
+    }
+
     /// Records that a leaf has taken another copy in the place of its own.
     pub(crate) fn replaced(&self, here: &mut Knowledge, copy: &Heads) {
         *here = self.copies.get(copy).cloned().unwrap_or_default();

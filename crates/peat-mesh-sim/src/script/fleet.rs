@@ -98,6 +98,8 @@ pub(super) struct FleetScenario {
     held: BTreeMap<Site, BTreeSet<DocId>>,
     /// The documents that an admin has told a leaf to drop.
     dropped: BTreeSet<(Site, DocId)>,
+    /// The rows that a device has given up while it could not read them, because other nodes had replaced them.
+    outdated: BTreeSet<(Site, DocId)>,
     /// The versions that each device had in common with its hub when the fleet last settled.
     anchored: BTreeMap<Site, BTreeMap<DocId, Heads>>,
     /// The nodes whose disk may have stored a commit that it reported as failed.
@@ -218,6 +220,7 @@ impl FleetScenario {
             deleted,
             held,
             dropped,
+            outdated: BTreeSet::new(),
             anchored,
             doubting,
             omitted,
@@ -257,10 +260,8 @@ impl FleetScenario {
                 if !rights.may_write_document(&doc) {
                     return;
                 }
-                // The world checks when a row ends. In a collection that a device writes without reading all of it, its PUT deletes the
-                // earlier writes, and so the copies of other such devices.
-                let stays = matches!(step, Step::Edit(..) | Step::Set(.., None))
-                    || matches!(step, Step::Put(.., None)) && !rights.are_limited();
+                // The world checks when a row ends.
+                let stays = matches!(step, Step::Edit(..) | Step::Set(.., None) | Step::Put(.., None));
                 self.deleted.extend((!stays).then(|| doc.clone()));
                 self.docs.insert(doc);
             }

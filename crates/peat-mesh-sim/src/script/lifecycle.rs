@@ -221,7 +221,7 @@ impl LifecycleScenario {
         deadline_ms: u64,
         tolerance_ms: u64,
     ) -> Result<(), Violation> {
-        self.run(deadline_ms - tolerance_ms - self.world.true_ms());
+        self.run((deadline_ms - tolerance_ms).saturating_sub(self.world.true_ms()));
         self.expect(Some(expected), Promise::Lifetime, "a write lives as long as its ttl")?;
         self.run(2 * tolerance_ms);
         self.expect(None, Promise::Expiry, "a write lives no longer than its ttl")

@@ -290,7 +290,9 @@ impl UnsentScenario {
         let before = BTreeMap::from_iter(self.docs.iter().map(|doc| (doc, world.heads(device, doc))));
         world.restore_backup(device);
         let is_kept = |doc: &String| before[doc].is_some() && before[doc] == world.heads(device, doc);
-        self.written.retain(|write| is_kept(&write.doc));
+        // If the clock was set since the copy, the node takes that step for time without power.
+        let was_set = world.machine(device).clock_error_ms > world.machine(device).disk.copied_error_ms;
+        self.written.retain(|write| is_kept(&write.doc) && !was_set);
         self.deleted.retain(is_kept);
         self.lasting.retain(is_kept);
         let off_ms = world.true_ms() - copied_ms;

@@ -1,4 +1,4 @@
-//! Notices which [features](Feature) take effect in a commit.
+//! Notices which [features](Feature) take effect in a commit, and when the nodes have last changed.
 
 use peat_mesh_core::document::Marks;
 use peat_mesh_core::latest::heads_of;
@@ -11,6 +11,8 @@ use crate::site::Site;
 
 /// A clock that is behind by less is as good as one that NTP keeps right, in milliseconds.
 const BEHIND_MS_MIN: i64 = 3_000;
+/// The writer repeats its own work this long after a failed commit, in milliseconds.
+const RETRY_MS: u64 = 5_000;
 
 impl World {
     /// Must be called with the requests of each commit, and the outcomes that they have if it succeeds.
@@ -37,11 +39,13 @@ impl World {
     }
 
     /// Must be called with the result of each step of a writer.
-    pub(super) fn note_news(&mut self, news: Option<&WriterNews>) {
+    pub(super) fn note_news(&mut self, site: Site, news: Option<&WriterNews>) {
+        let Some(process) = &mut self.machines[site.0].process else { return };
         let has_changed = match news {
             Some(WriterNews::Committed(outcomes)) => {
                 let is_full =
                     |it: &WriteOutcome| matches!(&it.result, Err(WriteError::Store(it)) if it.is_full());
+                process.has_rejected |= outcomes.iter().any(|it| is_full(it) && it.source != Source::Client);
                 self.features.extend(outcomes.iter().any(is_full).then_some(Feature::FullDisk));
                 // Hiding a row doesn't change its bytes.
                 let is_hidden =
@@ -49,13 +53,17 @@ impl World {
                 let has_expired =
                     outcomes.iter().any(|it| it.doc.is_row() && it.result.as_ref().is_ok_and(is_hidden));
                 self.features.extend(has_expired.then_some(Feature::Expiry));
+                if outcomes.iter().any(|it| matches!(it.result, Err(WriteError::Store(_)))) {
+                    self.changed_ms = self.now_ms() + RETRY_MS;
+                }
                 outcomes.iter().any(WriteOutcome::is_stored)
             }
+            Some(WriterNews::Full(false)) => std::mem::take(&mut process.has_rejected),
             Some(WriterNews::Ended(_) | WriterNews::Unreported(_)) => true,
             _ => false,
         };
         if has_changed {
-            self.changed_ms = self.now_ms();
+            self.changed_ms = self.changed_ms.max(self.now_ms());
         }
     }
 }

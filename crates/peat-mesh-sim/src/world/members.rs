@@ -162,7 +162,7 @@ impl World {
         let Some(list) = self.members(site).cloned() else { return };
         let stored = self.machines[site.0].disk.members.replace(Arc::clone(&list));
         let Some(stored) = stored.filter(|stored| !Arc::ptr_eq(stored, &list)) else { return };
-        self.changed_ms = self.now_ms();
+        self.changed_ms = self.changed_ms.max(self.now_ms());
         if !includes(&list, &stored, Capabilities::ALL) || stored.group_records_since(&list).next().is_some()
         {
             self.ledger

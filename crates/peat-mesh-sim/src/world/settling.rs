@@ -1,5 +1,6 @@
 //! Ends faults, and waits until the nodes have nothing left to do.
 
+use peat_mesh_core::limits::BACKOFF_MS_MAX;
 use peat_mesh_core::sync::{PeerState, PeerView, SyncVerdict};
 
 use super::run::{Event, is_work};
@@ -22,6 +23,8 @@ const DIFFERENT_MS: u64 = 60_000;
 impl World {
     /// Restores all links, frees all disks, starts all nodes, and lets them take all collections.
     pub(crate) fn end_outages(&mut self) {
+        // An earlier sync proves nothing.
+        self.changed_ms = self.changed_ms.max(self.now_ms());
         self.heal_all();
         for site in self.sites() {
             self.machines[site.0].commits_left = None;
@@ -53,12 +56,19 @@ impl World {
         sites: &[Site],
         mut check: impl FnMut(&mut S) -> Result<(), Violation>,
     ) -> Result<(), Violation> {
-        let until_ms = scenario.as_mut().now_ms() + SETTLED_MS_MAX;
+        let since_ms = scenario.as_mut().now_ms();
+        let mut limit_ms = SETTLED_MS_MAX;
         loop {
             let world = scenario.as_mut();
             world.run_for(LOOK_MS);
             world.verdict().so_far()?;
-            let (unrest, is_late) = (world.unrest(sites), world.now_ms() >= until_ms);
+            // The manual says that a single document which didn't fit is retried after pauses of up to 30 minutes.
+            if world.now_ms() >= since_ms + SETTLED_MS_MAX
+                && world.machines.iter().flat_map(|it| &it.process).any(|it| it.has_rejected)
+            {
+                limit_ms = SETTLED_MS_MAX + BACKOFF_MS_MAX;
+            }
+            let (unrest, is_late) = (world.unrest(sites), world.now_ms() >= since_ms + limit_ms);
             if unrest.is_some() && !is_late {
                 continue;
             }
@@ -68,7 +78,7 @@ impl World {
                     let world = scenario.as_mut();
                     let (name, mut peers) = (world.name(site), world.peers(site));
                     peers.retain(|view| !view.sync.in_sync);
-                    let text = format!("{name} {what} after {SETTLED_MS_MAX} ms: {peers:?}");
+                    let text = format!("{name} {what} after {limit_ms} ms: {peers:?}");
                     return Err(Promise::Convergence.broken(text));
                 }
                 (Err(violation), _) if is_late => return Err(violation),

@@ -2,6 +2,7 @@
 
 use peat_mesh_core::DocId;
 use peat_mesh_core::read::WithdrawalRead;
+use peat_mesh_core::store::Store;
 use peat_mesh_core::sync::io::Input;
 use peat_mesh_core::take::{EvictStep, EvictWork, Eviction};
 use peat_mesh_core::withdrawn::WithdrawalNews;
@@ -67,7 +68,11 @@ impl World {
     fn note_removed(&mut self, site: Site, doc: &DocId) {
         let leaf = &self.machines[site.0];
         let has_it = |hub: &Machine| match leaf.disk.rows.get(doc) {
-            Some(own) => hub.disk.rows.get(doc).is_some_and(|it| own.heard.is_subset(&it.heard)),
+            Some(own) => {
+                let row = hub.disk.store.row(doc).expect("a store in memory can be read");
+                hub.disk.rows.get(doc).is_some_and(|it| own.heard.is_subset(&it.heard))
+                    || row.is_some_and(|row| self.books[doc].includes(&row.heads, own))
+            }
             None => hub.disk.known.contains_key(doc),
         };
         let is_safe = !leaf.evicting.contains(doc.keyspace())

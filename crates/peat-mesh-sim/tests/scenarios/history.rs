@@ -1,7 +1,7 @@
 //! The history checker finds violations, names the operations, and accepts everything that the model allows.
 
 use peat_mesh_history::{History, Promise, Record, Recorder, Violation, check};
-use peat_mesh_sim::Kind;
+use peat_mesh_sim::{Kind, Profile, Run};
 use serde_json::{Map, Value, json};
 
 const DOC: &str = "d/1";
@@ -331,7 +331,8 @@ fn lose_a_key(history: &mut History) -> Option<String> {
 #[ignore = "extended: a large simulation"]
 fn a_key_removed_from_a_simulated_history_is_missed() {
     const SEEDS: u64 = 12;
-    let found = crate::random::runs(Kind::History, SEEDS).take(SEEDS as usize).filter(|run| {
+    let is_rough = |run: &Run| run.profile == Profile::Hostile && run.mesh_size() == 5;
+    let found = crate::random::runs(Kind::History, 100).filter(is_rough).take(SEEDS as usize).filter(|run| {
         let mut history = run.assert_passes().history.unwrap();
         let Some(key) = lose_a_key(&mut history) else { return false };
         // In some histories, a write with unknown effects may have removed the key.

@@ -9,7 +9,7 @@ use peat_mesh_sim::{Kind, OmittedRule, Profile, Run};
 const NODES_MAX: usize = 8;
 
 /// Returns the runs of a kind for the first seeds, in both profiles.
-pub fn runs(kind: Kind, seeds_count: u64) -> impl Iterator<Item = Run> {
+pub(crate) fn runs(kind: Kind, seeds_count: u64) -> impl Iterator<Item = Run> {
     let seed = std::env::var("SEED").ok().map(|text| text.parse::<u64>().expect("SEED is a number"));
     let seeds = seed.map_or(0..seeds_count, |seed| seed..seed + 1);
     let runs = seeds.flat_map(move |seed| Profile::ALL.map(|profile| Run::new(kind, profile, seed)));
@@ -18,13 +18,13 @@ pub fn runs(kind: Kind, seeds_count: u64) -> impl Iterator<Item = Run> {
         .map(move |run| if seed.is_some() { run.printing() } else { run })
 }
 
-pub fn assert_all_pass(kind: Kind, seeds_count: u64) {
+pub(crate) fn assert_all_pass(kind: Kind, seeds_count: u64) {
     runs(kind, seeds_count).for_each(|run| _ = run.assert_passes());
 }
 
 /// Checks that one of the first seeds fails with this text if the nodes don't follow a rule.
 #[track_caller]
-pub fn assert_noticed(kind: Kind, seeds_count: u64, rule: OmittedRule, text: &str) {
+pub(crate) fn assert_noticed(kind: Kind, seeds_count: u64, rule: OmittedRule, text: &str) {
     let fails = |run: &Run| run.clone().omitting(rule).play().result.is_err_and(|it| it.text.contains(text));
     let run = runs(kind, seeds_count).find(fails);
     println!("{rule:?}: {:?}", run.as_ref().map(|run| (run.profile, run.seed)));

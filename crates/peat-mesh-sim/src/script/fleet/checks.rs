@@ -23,6 +23,13 @@ impl FleetScenario {
                 if world.has(site, doc) {
                     held.insert(doc.clone());
                 } else if held.contains(doc) || world.heads(site, doc.as_str()).is_some() {
+                    // The world checks that no write is lost that way.
+                    if doc.is_row() && !world.machine(site).rights.may_read_document(doc) {
+                        self.outdated.insert((site, doc.clone()));
+                    }
+                    if self.outdated.contains(&(site, doc.clone())) {
+                        continue;
+                    }
                     let text = format!("{doc:?} is gone on {}, but nobody has deleted it", world.name(site));
                     let is_dropped = self.dropped.contains(&(site, doc.clone()));
                     violations.push(

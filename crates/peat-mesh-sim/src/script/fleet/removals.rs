@@ -24,13 +24,17 @@ impl FleetScenario {
     pub(super) fn check_copies(&self) -> Result<(), Violation> {
         let world = &self.fleet.world;
         for &leaf in self.fleet.devices.iter().filter(|it| world.machine(**it).rights.is_leaf()) {
-            for list in self.fleet.hubs.iter().filter_map(|hub| world.members(*hub)) {
+            for (hub, list) in
+                self.fleet.hubs.iter().filter_map(|hub| Some((world.name(*hub), world.members(*hub)?)))
+            {
                 let copies = list.copies(world.machine(leaf).id);
                 if let Some(doc) =
                     self.docs.iter().find(|doc| !copies.has(doc) && world.get(leaf, doc.as_str()).is_some())
                 {
-                    return Err(Promise::Erasure
-                        .broken(format!("a hub does not know that {} can have {doc:?}", world.name(leaf))));
+                    return Err(Promise::Erasure.broken(format!(
+                        "{hub} does not know that {} can have {doc:?}, but only {copies:?}",
+                        world.name(leaf)
+                    )));
                 }
             }
         }

@@ -125,6 +125,10 @@ impl LifecycleScenario {
         self.world.set_clock_error_ms(edge, error_ms);
         self.put(edge, json!({ "state": "installed" }), None);
         self.world.set_clock_error_ms(edge, 0);
+        // Each node continues the stamp from the moment at which it gets it. The manual promises no order between nodes that get it
+        // at different times, so the box must not meet the display first.
+        self.world.heal(edge, hub);
+        self.settle()?;
         self.meet()?;
         let other = self.pick(&[edge, self.edge[1]]);
         let (first, last) = self.pick(&[(other, hub), (hub, other)]);

@@ -37,7 +37,7 @@ fn promises_hold_in_random_episodes() {
 fn each_omitted_rule_breaks_a_promise() {
     for (rule, violation) in [
         (OmittedRule::Election, "a write lives as long as its ttl"),
-        (OmittedRule::Queue(QueueRule::Confirmation), "what a jump has hidden does not show again"),
+        (OmittedRule::Queue(QueueRule::Confirmation), "ends before its time"),
         (OmittedRule::Queue(QueueRule::Retiming), "what a jump has hidden does not show again"),
         (OmittedRule::Queue(QueueRule::Retiming), "a write lives as long as its ttl"),
         (OmittedRule::OneWay, "the later write of a device wins"),
