@@ -29,7 +29,8 @@ fn hub(folder: &Path) -> Setup {
 
 /// Returns a device that a running hub has invited with these options.
 fn device(hub: &Process, folder: &Path, name: &str, options: &[&str]) -> Setup {
-    let (invite, entry) = (Setup::empty().set("PEAT_BROKER_PORT", &hub.broker().port().to_string()), hub.entry());
+    let (invite, entry) =
+        (Setup::empty().set("PEAT_BROKER_PORT", &hub.broker().port().to_string()), hub.entry());
     let invitation = invite.arguments(&[&["invite", name, "--peer", &entry], options].concat()).run().out;
     let device = node(name, &folder.join(name)).set("PEAT_FORMATION_SECRET", &invitation);
     device.unset("PEAT_DISCOVERY").unset("PEAT_STATIC_PEERS")
@@ -119,7 +120,10 @@ fn restored_device_without_a_clock_does_not_undo_a_correction_at_a_hub_of_0_6() 
         let scale = setup.serve();
         put(&scale, &format!("p/scale:2?{ACKS}"), &json!({}));
         until_in_sync(&scale);
-        assert_eq!([&hub, &scale].map(|node| node.document("p/scale:1")), [(); 2].map(|()| Some(json!({"kg": 400}))));
+        assert_eq!(
+            [&hub, &scale].map(|node| node.document("p/scale:1")),
+            [(); 2].map(|()| Some(json!({"kg": 400})))
+        );
     }
 }
 
@@ -140,7 +144,8 @@ fn row_that_a_device_of_0_6_ignores_is_sent_less_and_less_often() {
     let hub = hub(folder.path()).serve();
     keep_latest(&hub);
     put(&hub, "p/hall", &json!({"lunch": "soup"}));
-    let display = device(&hub, folder.path(), "display", &["--read", "p", "--mesh"]).program(&program).serve();
+    let display =
+        device(&hub, folder.path(), "display", &["--read", "p", "--mesh"]).program(&program).serve();
     display.until_document("p/hall", &json!({"lunch": "soup"}));
     hub.stop();
 

@@ -12,8 +12,8 @@ use tracing::warn;
 
 use crate::error::{ReadError, WriteError};
 use crate::node::compaction::WriterStep;
-use crate::node::{Node, NodeQueue, WriterCommand};
 use crate::node::publisher::Publisher;
+use crate::node::{Node, NodeQueue, WriterCommand};
 use crate::tasks::spawn_blocking;
 
 /// Pages that are read ahead.

@@ -163,6 +163,11 @@ impl World {
         let stored = self.machines[site.0].disk.members.replace(Arc::clone(&list));
         let Some(stored) = stored.filter(|stored| !Arc::ptr_eq(stored, &list)) else { return };
         self.changed_ms = self.changed_ms.max(self.now_ms());
+        for record in list.group_records_since(&stored) {
+            let (name, version) = (&self.machines[site.0].name, record.version());
+            let line = || format!("{name} learns {:?} of version {version}", record.fact());
+            self.trace.note_lazily(self.agenda.now_ms(), site.0, line);
+        }
         if !includes(&list, &stored, Capabilities::ALL) || stored.group_records_since(&list).next().is_some()
         {
             self.ledger

@@ -77,6 +77,7 @@ impl World {
                 (Ok(()), Some((site, what))) => {
                     let world = scenario.as_mut();
                     let (name, mut peers) = (world.name(site), world.peers(site));
+                    peers.extend(world.leaves(site));
                     peers.retain(|view| !view.sync.in_sync);
                     let text = format!("{name} {what} after {limit_ms} ms: {peers:?}");
                     return Err(Promise::Convergence.broken(text));
@@ -119,11 +120,15 @@ impl World {
         }
         let is_reachable =
             |peer: Site| sites.contains(&peer) && self.is_up(peer) && self.net.reaches(site, peer);
-        let views = self.peers(site);
+        let mut views = self.peers(site);
         if self.machine(site).rights.is_leaf() {
             let has_hub = views.iter().any(|view| view.conn.is_some());
-            let has_slept =
-                !self.machine(site).needs_hub && self.has_synced_since(site, self.changed_ms + SYNC_MS);
+            // A document that did not fit on the disk stays behind until its pause ends.
+            let has_left_some = self.machine(site).process.as_ref().is_some_and(|it| it.has_rejected)
+                && self.sleep(site).is_some_and(|sleep| sleep.unfinished.is_some());
+            let has_slept = !self.machine(site).needs_hub
+                && !has_left_some
+                && self.has_synced_since(site, self.changed_ms + SYNC_MS);
             if has_slept || !self.net.neighbors(site).into_iter().any(is_reachable) {
                 return None;
             }
@@ -141,12 +146,16 @@ impl World {
             |site: Site| self.machine(site).rights.are_limited() && !self.machine(site).rights.is_leaf();
         let may_differ = |view: &PeerView| {
             let peer = view.conn.and_then(|conn| self.net.far_end(conn));
-            self.now_ms() >= self.changed_ms.max(view.since_ms) + DIFFERENT_MS
-                && (is_meshed(site) || peer.is_some_and(|it| is_meshed(it.site)))
+            let quiet_ms = self.now_ms().saturating_sub(self.changed_ms.max(view.since_ms));
+            quiet_ms >= DIFFERENT_MS && (is_meshed(site) || peer.is_some_and(|it| is_meshed(it.site)))
+                // With a paused collection, a view never says that the others are in sync.
+                || quiet_ms >= 2 * SYNC_MS && view.has_paused() && !self.machine(site).rights.is_leaf()
         };
         let is_behind = |view: &PeerView| {
             view.conn.is_some() && !view.sync.in_sync && view.verdict_since(u64::MAX) == SyncVerdict::Behind
         };
+        // A leaf does not know what its hub has got since they last compared.
+        views.extend(self.leaves(site));
         views.iter().any(|view| is_behind(view) && !may_differ(view)).then_some("is not in sync")
     }
 }

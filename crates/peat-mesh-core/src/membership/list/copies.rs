@@ -28,12 +28,13 @@ impl MemberList {
         if let GroupNote::Copies(_, copies) = self.note((COPIES_NOTE, key.0))? { Some(copies) } else { None }
     }
 
-    /// Signs what the leaf that shows a record can have, unless the list says that already. `withdrawn` is `None` for a leaf that cannot
-    /// tell, whose note therefore only grows.
+    /// Signs what the leaf that shows a record can have, unless the list says that already and `may_repeat` is false.
+    /// `withdrawn` is `None` for a leaf that cannot tell, whose note therefore only grows.
     pub(crate) fn note_copies(
         &self,
         shown: &MemberRecord,
         withdrawn: Option<&Collections>,
+        may_repeat: bool,
         now_ms: u64,
     ) -> Option<GroupRecord> {
         let (key, rights) = (shown.key(), shown.rights());
@@ -43,7 +44,7 @@ impl MemberList {
             None => rights.read.or(&rights.write).or(&known),
         };
         // Only in a group do the rights of a key change.
-        let needs_note = self.noted_copies(key).is_none() && self.place(key).is_some();
+        let needs_note = may_repeat || self.noted_copies(key).is_none() && self.place(key).is_some();
         // The set of all stands for one that does not fit into a record.
         let sets = [copies, Collections::All].into_iter().take_while(|copies| needs_note || *copies != known);
         sets.filter(|copies| copies.entries().count() <= limits::SCOPE_COLLECTIONS_COUNT_MAX)

@@ -152,9 +152,16 @@ impl Engine {
         if *theirs == own {
             let has_differed = told.take().is_some();
             let holding = list.confirm_holding(&admission.record, is_fresh, self.clocks.now_ms());
+            let was_outdated = list.holding(key).is_some_and(|it| it.confirmed.is_some())
+                && list.current_holding(key).is_none();
             // The leaf stays outdated until it has tried its addresses.
-            if !self.order_trial(now_ms, conn, own) {
-                self.learn(now_ms, None, Vec::from_iter(holding.map(Into::into)));
+            if !self.order_trial(now_ms, conn, own)
+                && let Some(holding) = holding
+            {
+                self.learn(now_ms, None, vec![holding.into()]);
+                if was_outdated {
+                    self.repeat_copies(now_ms, conn);
+                }
             }
             self.order_removal(now_ms, conn, key);
             self.tell_interval(now_ms, conn, key);

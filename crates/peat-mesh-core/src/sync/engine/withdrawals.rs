@@ -157,10 +157,20 @@ impl Engine {
 impl Engine {
     /// Lets all hubs know what a leaf can have on its disk.
     fn note_copies(&mut self, now_ms: u64, conn: ConnId) {
+        self.sign_copies(now_ms, conn, false);
+    }
+
+    /// Notes the copies of a leaf whose rights may have changed, even if this hub has the same note. Another hub can have made a later
+    /// one for the earlier rights, which would win when the two meet.
+    pub(super) fn repeat_copies(&mut self, now_ms: u64, conn: ConnId) {
+        self.sign_copies(now_ms, conn, true);
+    }
+
+    fn sign_copies(&mut self, now_ms: u64, conn: ConnId, may_repeat: bool) {
         let Some(roster) = &self.roster else { return };
         let Some(shown) = roster.admitted.get(&conn).map(|admission| &admission.record) else { return };
-        let note =
-            roster.list.note_copies(shown, self.leaf_withdrawals.heard.get(&conn), self.clocks.now_ms());
+        let withdrawn = self.leaf_withdrawals.heard.get(&conn);
+        let note = roster.list.note_copies(shown, withdrawn, may_repeat, self.clocks.now_ms());
         self.learn(now_ms, None, Vec::from_iter(note.map(Into::into)));
     }
 

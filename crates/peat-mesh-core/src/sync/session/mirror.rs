@@ -25,6 +25,7 @@ use crate::index::fingerprints::{Fingerprints, HeadsHash, IdHash, Mirror, Prefix
 use crate::limits;
 use crate::membership::Capabilities;
 use crate::read::{ReadReply, ReadRequest};
+use crate::store::Action;
 use crate::wire::{Digest, Frame, RangeGroup, RangeItems, Want};
 use crate::write::{Committed, WriteFate};
 
@@ -175,8 +176,11 @@ impl Session {
             return;
         }
         let state = HeadsHash::of(&written.heads);
+        // Only a request tells the peer about a delete, and the rows of a backlog come without one.
+        let has_told = written.action == Action::Put || self.scope.has_asked(doc);
         if let WriteFate::RowHeld(theirs) = &written.fate
             && repair
+            && has_told
             && *theirs != written.heads.version()
         {
             if self.one_way.merged.len() >= limits::SCOPE_ASKED_COUNT_MAX {

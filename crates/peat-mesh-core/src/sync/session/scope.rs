@@ -298,6 +298,11 @@ impl AgreedScope {
         }
     }
 
+    /// Returns whether this node has recently requested a document that it cannot send back.
+    pub(crate) fn has_asked(&self, doc: &DocId) -> bool {
+        matches!(self, Self::Bound(bounds) if bounds.asked.contains_key(&IdHash::of(doc)))
+    }
+
     /// Returns whether this node requests a version of a document that it cannot send back, and notes that.
     pub(crate) fn is_worth_asking(
         &mut self,
