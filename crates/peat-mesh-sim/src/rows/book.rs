@@ -138,9 +138,14 @@ impl RowBook {
         }
     }
 
-    /// Returns whether a row with these heads has all writes of a copy. A write that has lost against another one leaves no trace in it.
-    pub(crate) fn includes(&self, row: &Heads, copy: &Knowledge) -> bool {
-        self.copies.get(row).is_some_and(|known| copy.heard.is_subset(&known.heard))
+    /// Returns whether a row has had or has deleted all writes of a copy. A write that has lost against another one leaves no trace in it.
+    pub(crate) fn includes(&self, row: &[u8], copy: &Knowledge) -> bool {
+        let (known, floor) = (self.copies.get(&heads_of(row)), unpack(row).gone.floor);
+        let is_deleted =
+            |number: &usize| self.deleted.contains(number) && self.writes[*number].stamp <= floor;
+        copy.heard
+            .iter()
+            .all(|number| known.is_some_and(|it| it.heard.contains(number)) || is_deleted(number))
     }
 
     /// Records that a leaf has taken another copy in the place of its own.

@@ -63,9 +63,7 @@ impl World {
             world.run_for(LOOK_MS);
             world.verdict().so_far()?;
             // The manual says that a single document which didn't fit is retried after pauses of up to 30 minutes.
-            if world.now_ms() >= since_ms + SETTLED_MS_MAX
-                && world.machines.iter().flat_map(|it| &it.process).any(|it| it.has_rejected)
-            {
+            if world.now_ms() >= since_ms + SETTLED_MS_MAX && world.has_rejected() {
                 limit_ms = SETTLED_MS_MAX + BACKOFF_MS_MAX;
             }
             let (unrest, is_late) = (world.unrest(sites), world.now_ms() >= since_ms + limit_ms);
@@ -102,6 +100,11 @@ impl World {
         })
     }
 
+    /// Returns whether a node may still pause a document that did not fit on its disk.
+    fn has_rejected(&self) -> bool {
+        self.machines.iter().flat_map(|it| &it.process).any(|it| it.has_rejected)
+    }
+
     /// Returns a node that is not quiet, and why.
     fn unrest(&self, sites: &[Site]) -> Option<(Site, &'static str)> {
         let is_pending = |event: &Event| is_work(event) && !matches!(event, Event::DialFails { .. });
@@ -123,9 +126,10 @@ impl World {
         let mut views = self.peers(site);
         if self.machine(site).rights.is_leaf() {
             let has_hub = views.iter().any(|view| view.conn.is_some());
-            // A document that did not fit on the disk stays behind until its pause ends.
-            let has_left_some = self.machine(site).process.as_ref().is_some_and(|it| it.has_rejected)
-                && self.sleep(site).is_some_and(|sleep| sleep.unfinished.is_some());
+            // A document that did not fit on a disk stays behind until its pause ends.
+            let has_left_some = self.has_rejected()
+                && self.now_ms() < self.changed_ms + BACKOFF_MS_MAX
+                && views.iter().all(|view| view.last_in_step_ms < Some(self.changed_ms));
             let has_slept = !self.machine(site).needs_hub
                 && !has_left_some
                 && self.has_synced_since(site, self.changed_ms + SYNC_MS);

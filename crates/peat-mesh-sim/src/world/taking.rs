@@ -71,7 +71,7 @@ impl World {
             Some(own) => {
                 let row = hub.disk.store.row(doc).expect("a store in memory can be read");
                 hub.disk.rows.get(doc).is_some_and(|it| own.heard.is_subset(&it.heard))
-                    || row.is_some_and(|row| self.books[doc].includes(&row.heads, own))
+                    || row.is_some_and(|row| self.books[doc].includes(&row.bytes, own))
             }
             None => hub.disk.known.contains_key(doc),
         };
