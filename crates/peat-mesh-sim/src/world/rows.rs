@@ -171,6 +171,7 @@ impl World {
                     let shows_news = content.is_some_and(|ContentChange { before, after, .. }| {
                         after != before && *after != JsonSnapshot::Absent && !was_hidden(before)
                     });
+                    has_replaced |= written.fate == WriteFate::RowReplaced && !rights.may_write_document(doc);
                     let violation = book.merged(here, theirs, &written.heads, shows_news);
                     self.report(site, doc, violation);
                 }
