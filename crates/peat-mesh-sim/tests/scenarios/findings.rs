@@ -72,3 +72,66 @@ fn note_about_the_earlier_rights_of_a_leaf_does_not_win_after_its_renewal() {
     ];
     Run::new(Kind::Fleet, Profile::Ordinary, 300_471).with_steps(steps).assert_passes();
 }
+
+#[test]
+fn hub_requests_a_paused_document_as_soon_as_the_share_of_its_leaf_has_space() {
+    // Node 3 is a leaf that sleeps, and writes `d` without reading it. Node 2 is its hub.
+    let steps = [
+        (0, Fleet(Interval(3, Some(10_000)))),
+        (5, Fleet(Share(2, 0))),
+        (17, Wait(8000)),
+        (21, Wait(70_000)),
+        (27, Wait(70_000)),
+        (49, Wait(70_000)),
+        (50, Edit(3, "d/truck-70:shared".into(), Field)),
+        (52, Wait(70_000)),
+        (53, Edit(2, "d/truck-70:shared".into(), Field)),
+        (58, Wait(2000)),
+        (61, Wait(8000)),
+        (75, Wait(2000)),
+        (78, Edit(3, "d/truck-8:30".into(), Field)),
+        (87, Wait(8000)),
+        (100, Wait(70_000)),
+    ];
+    Run::new(Kind::Fleet, Profile::Hostile, 701_302).with_steps(steps).assert_passes();
+}
+
+// The following runs still break a promise. Each test fails once its run is repaired, and should then move up.
+
+/// The node raises the stamp of its write after a volume snapshot, which it cannot notice. Once it is restored, its delete only names
+/// the old stamp. A delete that covered the new stamp would also remove real writes that the node has lost.
+#[test]
+#[should_panic(expected = "the document was deleted, and is back")]
+fn delete_on_a_restored_snapshot_misses_the_raised_copy_of_a_write() {
+    // Node 2 is a leaf whose clock starts in 1970.
+    let steps = [
+        (128, Crash(0)),
+        (140, Fleet(Reinvite(2))),
+        (142, Fleet(Reinvite(1))),
+        (156, Set(2, "p~/truck-70:lasting".into(), 0, None)),
+        (190, Wait(8000)),
+        (191, Backup(2)),
+        (194, Fleet(Overrule(0, 1, false))),
+        (201, Restore(0)),
+        (211, Restore(2)),
+        (291, Delete(2, "p~/truck-70:lasting".into())),
+    ];
+    Run::new(Kind::Fleet, Profile::Hostile, 701_030).with_steps(steps).assert_passes();
+}
+
+/// The leaf follows a hub whose clock is an hour ahead, so its PUT covers what the hub writes after its clock was set back.
+#[test]
+#[should_panic(expected = "write 1 is lost")]
+fn blind_put_with_the_wrong_time_of_its_hub_covers_a_later_write() {
+    let steps = [
+        (127, Admin(SetWrite(0, "vans".into(), "p/depot".into(), false, Some(0)))),
+        (158, Fleet(Interval(1, Some(10_000)))),
+        (190, Admin(SetHubClock(0, 3_600_000))),
+        (193, Admin(Place(0, "vans".into(), 1))),
+        (197, Wait(70_000)),
+        (247, Put(1, "p~/depot:lasting".into(), 2, None)),
+        (249, Wait(2000)),
+        (322, Set(0, "p~/depot:lasting".into(), 0, None)),
+    ];
+    Run::new(Kind::Fleet, Profile::Hostile, 701_328).with_steps(steps).assert_passes();
+}

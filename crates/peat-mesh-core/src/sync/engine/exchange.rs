@@ -107,7 +107,10 @@ impl Engine {
         // A leaf learns from a request of its hub that it has more.
         let is_deciding = session.is_with_leaf() && session.lets_hub_decide();
         wants.retain(|want| is_deciding || session.scope.may_receive(&want.doc) || session.offers(&want.doc));
-        wants.retain(|want| !self.unstored.rests(now_ms, &session.hello.name, &want.doc));
+        // A request that is not sent must not count as one when the pause ends.
+        for want in wants.extract_if(.., |want| self.unstored.rests(now_ms, &session.hello.name, &want.doc)) {
+            session.scope.forget_request(&want.doc);
+        }
         for want in &mut wants {
             session.limit(want);
         }

@@ -291,7 +291,7 @@ impl AgreedScope {
         }
     }
 
-    /// Lets this node request a document again at once, because its store has failed to take the answer.
+    /// Lets this node request a document again at once, because it has not sent the request or could not store the answer.
     pub(crate) fn forget_request(&mut self, doc: &DocId) {
         if let Self::Bound(bounds) = self {
             bounds.asked.remove(&IdHash::of(doc));
