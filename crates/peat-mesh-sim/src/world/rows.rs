@@ -14,6 +14,7 @@ use serde_json::{Value, json};
 
 use super::true_time::note_right_time;
 use super::{World, object, parse};
+use crate::rows::RowBook;
 use crate::site::{Ask, BEGINNING_MS, Site};
 use crate::verdict::{Excuse, Promise, Violation};
 
@@ -126,6 +127,7 @@ impl World {
         has_failed: bool,
     ) {
         let (node_ms, lag_ms, true_ms) = (self.node_ms(site), self.lag_ms(site), self.true_ms());
+        let skew_ms = self.hub_skew_ms();
         let (mut known, mut has_replaced) = (BTreeMap::new(), false);
         for (job @ WriteRequest { doc, work, .. }, outcome) in jobs.iter().zip(outcomes) {
             let Ok(written) = &outcome.result else { continue };
@@ -140,6 +142,7 @@ impl World {
             let (here, book) =
                 (known.entry(doc).or_insert_with(stored), self.books.entry(doc.clone()).or_default());
             note_right_time(book, true_ms);
+            book.note_skew(skew_ms);
             if written.seq.is_some() && *work != WriteOp::Expire {
                 book.note_fast_clock(Excuse::EditWhileAhead, node_ms);
             }
@@ -203,6 +206,12 @@ impl World {
             let disks = || self.machines.iter().filter_map(|machine| machine.disk.rows.get(doc));
             book.keep_only(cause, |number| disks().any(|here| here.heard.contains(&number)));
         }
+    }
+
+    /// Returns whether the PUT of a device that may not read has deleted the earlier writes of a row. After a restore,
+    /// a third device can bring that delete to the hubs without the PUT.
+    pub(crate) fn has_blind_put(&self, doc: &DocId) -> bool {
+        self.books.get(doc).is_some_and(RowBook::has_blind_put)
     }
 
     fn report(&mut self, site: Site, doc: &DocId, violations: impl IntoIterator<Item = Violation>) {

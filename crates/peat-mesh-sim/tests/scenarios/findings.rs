@@ -96,6 +96,28 @@ fn hub_requests_a_paused_document_as_soon_as_the_share_of_its_leaf_has_space() {
     Run::new(Kind::Fleet, Profile::Hostile, 701_302).with_steps(steps).assert_passes();
 }
 
+#[test]
+fn leaf_goes_to_sleep_although_its_hub_has_not_answered_a_probe() {
+    // Node 1 is a leaf that loses all its read rights, and removes its last document.
+    let steps = [
+        (14, Admin(Place(0, "trucks".into(), 2))),
+        (36, Admin(SetWrite(0, "trucks".into(), "p,d/depot".into(), false, Some(10_000)))),
+        (115, Fleet(EndFaults)),
+        (146, Edit(2, "d/depot:50".into(), Field)),
+        (147, Wait(70_000)),
+        (160, Admin(ChangeSecret)),
+        (235, Fleet(Interval(1, Some(10_000)))),
+        (248, Admin(OpenPorts("2".into()))),
+        (263, ReplaceDisk(0)),
+        (273, Wait(70_000)),
+        (274, Skip(34_560_000_000)),
+        (275, Admin(ChangeSecret)),
+        (324, Admin(OpenPorts("12".into()))),
+        (337, Admin(SetWrite(0, "trucks".into(), "p/depot".into(), true, None))),
+    ];
+    Run::new(Kind::Fleet, Profile::Ordinary, 730_184).with_steps(steps).assert_passes();
+}
+
 // The following runs still break a promise. Each test fails once its run is repaired, and should then move up.
 
 /// The node raises the stamp of its write after a volume snapshot, which it cannot notice. Once it is restored, its delete only names

@@ -124,11 +124,14 @@ impl Reconciler {
     }
 
     /// Schedules the next reconciliation early, because a caller waits until both sides are in sync. The last probe
-    /// must be answered first.
+    /// must be answered first, unless a later probe of the peer has found both sides equal. The peer does not answer a probe
+    /// if it only finds documents that it may not send.
     pub(crate) fn hurry(&mut self, now_ms: u64) {
-        if !self.is_waiting {
+        if !self.is_waiting || self.equal_at_ms > Some(self.asked_at_ms) {
             let at_ms = if self.asked_count == 0 {
                 0
+            } else if self.is_waiting {
+                self.asked_at_ms + limits::RECONCILE_EVERY_MS
             } else {
                 self.asked_at_ms + (HURRY_MS << self.rounds_without_progress)
             };

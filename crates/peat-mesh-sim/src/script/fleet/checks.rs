@@ -27,7 +27,7 @@ impl FleetScenario {
                     if doc.is_row() && !world.machine(site).rights.may_read_document(doc) {
                         self.outdated.insert((site, doc.clone()));
                     }
-                    if self.outdated.contains(&(site, doc.clone())) {
+                    if self.outdated.contains(&(site, doc.clone())) || world.has_blind_put(doc) {
                         continue;
                     }
                     let text = format!("{doc:?} is gone on {}, but nobody has deleted it", world.name(site));

@@ -45,6 +45,9 @@ impl FleetScenario {
         own.iter().for_each(|doc| self.delete(leaf, doc));
         self.fleet.world.run_for(1_000);
         self.fleet.world.crash(leaf);
+        // A leaf that may not read can still have its own copy of a row that has expired at the hubs. Deleting that does nothing.
+        doomed
+            .retain(|doc| self.fleet.world.get(hub, doc.as_str()).is_some() || rights.may_read_document(doc));
         doomed.push(last.clone());
         for doc in &doomed {
             self.delete(hub, doc);
