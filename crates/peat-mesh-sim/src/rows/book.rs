@@ -54,10 +54,6 @@ pub(crate) struct RowBook {
     deleted: BTreeSet<usize>,
     /// The stamp up to which a device that may not read has deleted all writes.
     deleted_until: Stamp,
-    /// The right time of the last such delete, in milliseconds since 1970.
-    deleted_ms: Option<u64>,
-    /// How far the right clocks of the hubs have been apart, in milliseconds.
-    skew_ms: u64,
     /// Writes that such a delete covers because they follow it within the difference of two right clocks.
     nearly_deleted: BTreeSet<usize>,
     /// Writes that no disk had at some time, and why.
@@ -88,8 +84,6 @@ impl RowBook {
         let is_covered = |number: &usize| deletes_all || self.writes[*number].stamp <= row.gone.floor;
         self.deleted.extend((0..self.writes.len()).filter(is_covered));
         self.deleted_until = self.deleted_until.max(row.gone.floor);
-        let deleted_ms = self.deleted_ms;
-        self.deleted_ms = deleted_ms.max(deletes_all.then_some(self.latest_ms));
         if row.is_deleted() {
             self.deleted.extend(&here.heard);
         } else {
@@ -116,9 +110,7 @@ impl RowBook {
             here.heard.insert(self.writes.len() - 1);
             // Such a delete goes by the stamps, and so also covers a write that follows it within the difference of two right clocks.
             let (stamp, floor) = (row.newest.stamp, self.deleted_until);
-            if stamp <= floor && floor.ms() < stamp.ms() + FOLLOWING_MS_MAX
-                || deleted_ms.is_some_and(|ms| self.latest_ms < ms + self.skew_ms)
-            {
+            if stamp <= floor && floor.ms() < stamp.ms() + FOLLOWING_MS_MAX {
                 self.nearly_deleted.insert(self.writes.len() - 1);
             }
         }
@@ -222,12 +214,8 @@ impl RowBook {
         self.latest_ms = self.latest_ms.max(now_ms);
     }
 
-    pub(crate) fn note_skew(&mut self, ms: u64) {
-        self.skew_ms = self.skew_ms.max(ms);
-    }
-
     pub(crate) fn has_blind_put(&self) -> bool {
-        self.deleted_ms.is_some()
+        self.deleted_until > Stamp::default()
     }
 
     /// Records a later time by which a node has judged the document.

@@ -44,7 +44,7 @@ excuses! {
     OnlyCopyLost: "consistency.md#across-nodes" => Durability,
     /// The write builds on an erased one, and a node has reported it as dropped.
     DroppedByErasure: "reference/deleting.md#dropped-writes" => Durability,
-    /// A device has taken its hub's version of a document that it may only read, or has dropped it on an admin's order.
+    /// A leaf has taken its hub's version of a document that it may only read, or has dropped it on an admin's order.
     HubsDecide: RESTORED_HUBS => Durability,
     /// A leaf keeps a cut that the restored hubs have lost, so their edits of the earlier history don't apply there.
     CutLostByHubs: "reference/deleting.md#dropped-writes" => Delivery,

@@ -127,7 +127,6 @@ impl World {
         has_failed: bool,
     ) {
         let (node_ms, lag_ms, true_ms) = (self.node_ms(site), self.lag_ms(site), self.true_ms());
-        let skew_ms = self.hub_skew_ms();
         let (mut known, mut has_replaced) = (BTreeMap::new(), false);
         for (job @ WriteRequest { doc, work, .. }, outcome) in jobs.iter().zip(outcomes) {
             let Ok(written) = &outcome.result else { continue };
@@ -142,7 +141,6 @@ impl World {
             let (here, book) =
                 (known.entry(doc).or_insert_with(stored), self.books.entry(doc.clone()).or_default());
             note_right_time(book, true_ms);
-            book.note_skew(skew_ms);
             if written.seq.is_some() && *work != WriteOp::Expire {
                 book.note_fast_clock(Excuse::EditWhileAhead, node_ms);
             }
@@ -174,7 +172,6 @@ impl World {
                     let shows_news = content.is_some_and(|ContentChange { before, after, .. }| {
                         after != before && *after != JsonSnapshot::Absent && !was_hidden(before)
                     });
-                    has_replaced |= written.fate == WriteFate::RowReplaced && !rights.may_write_document(doc);
                     let violation = book.merged(here, theirs, &written.heads, shows_news);
                     self.report(site, doc, violation);
                 }

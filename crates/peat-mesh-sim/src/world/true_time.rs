@@ -14,8 +14,6 @@ use crate::verdict::Excuse;
 
 /// Nodes do not correct a smaller error of a clock in each case, in milliseconds.
 const TOLERANCE_MS: u64 = DIFFERENCE_MS_MAX + STEP_MS_MIN;
-/// The largest error of a clock that counts as right, in milliseconds.
-const RIGHT_MS_MAX: u64 = 3_000;
 /// A node that stops within this time after its clock was set may not have stored that, in milliseconds.
 const NOTICE_MS: u64 = 100;
 
@@ -59,12 +57,6 @@ impl World {
     /// Returns how far the time of a running node is behind, in milliseconds.
     pub(super) fn lag_ms(&self, site: Site) -> i64 {
         self.true_ms() as i64 - self.node_ms(site) as i64
-    }
-
-    /// Returns the largest error of a right clock on a node with the secret, in milliseconds.
-    pub(super) fn hub_skew_ms(&self) -> u64 {
-        let hubs = self.machines.iter().filter(|it| !it.rights.are_limited());
-        hubs.map(|it| it.clock_error_ms.unsigned_abs()).filter(|ms| *ms <= RIGHT_MS_MAX).max().unwrap_or(0)
     }
 
     /// Notes the times by which a node may remove a row now.

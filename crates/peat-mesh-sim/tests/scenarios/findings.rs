@@ -118,6 +118,22 @@ fn leaf_goes_to_sleep_although_its_hub_has_not_answered_a_probe() {
     Run::new(Kind::Fleet, Profile::Ordinary, 730_184).with_steps(steps).assert_passes();
 }
 
+#[test]
+fn hub_repeats_a_request_that_its_leaf_has_held_back_after_a_full_disk() {
+    // Node 3 is a leaf that sleeps, and comes to write `d/depot` without reading it.
+    let steps = [
+        (27, Admin(Place(0, "vans".into(), 2))),
+        (104, Admin(SetRead(0, "vans".into(), "p".into(), false, Some(40_000)))),
+        (109, Wait(8000)),
+        (112, Edit(3, "d/depot:shared".into(), Field)),
+        (113, Edit(3, "d/truck-7:26".into(), Field)),
+        (115, Edit(2, "d/depot:shared".into(), Field)),
+        (119, FillDisk(0, 252)),
+        (125, Wait(70_000)),
+    ];
+    Run::new(Kind::Fleet, Profile::Ordinary, 750_928).with_steps(steps).assert_passes();
+}
+
 // The following runs still break a promise. Each test fails once its run is repaired, and should then move up.
 
 /// The node raises the stamp of its write after a volume snapshot, which it cannot notice. Once it is restored, its delete only names
@@ -156,4 +172,73 @@ fn blind_put_with_the_wrong_time_of_its_hub_covers_a_later_write() {
         (322, Set(0, "p~/depot:lasting".into(), 0, None)),
     ];
     Run::new(Kind::Fleet, Profile::Hostile, 701_328).with_steps(steps).assert_passes();
+}
+
+/// The clock of hub 0 is three seconds behind. The leaf raises its PUT above a write that has followed it after 40 ms.
+#[test]
+#[should_panic(expected = "write 1 is lost")]
+fn blind_put_covers_a_write_that_follows_within_the_error_of_a_right_clock() {
+    let steps = [
+        (0, Fleet(PoorLinks)),
+        (13, Admin(ChangeSecret)),
+        (14, Wait(2)),
+        (53, Admin(ChangeSecret)),
+        (57, Admin(SetWrite(1, "trucks".into(), "p/depot".into(), false, Some(40_000)))),
+        (58, Wait(70_000)),
+        (66, Admin(ChangeSecret)),
+        (71, Restore(0)),
+        (72, Restore(1)),
+        (82, ReplaceDisk(2)),
+        (84, Admin(SetHubClock(0, -3000))),
+        (85, Wait(2000)),
+        (118, Put(3, "p~/depot:lasting".into(), 2, None)),
+        (120, Wait(40)),
+        (121, Set(2, "p~/depot:lasting".into(), 0, None)),
+        (124, Wait(300)),
+    ];
+    Run::new(Kind::Fleet, Profile::Ordinary, 730_193).with_steps(steps).assert_passes();
+}
+
+/// After the restore, only node 4 has the write, and it may not send it. It drops that write for the hub's new document of the same id.
+#[test]
+#[should_panic(expected = "write 0 is lost")]
+fn reader_that_is_no_leaf_gives_up_the_last_copy_of_an_old_row() {
+    let steps = [
+        (7, Fleet(Reinvite(4))),
+        (137, Set(2, "p~/depot:55".into(), 2, None)),
+        (161, Wait(2000)),
+        (291, Restore(0)),
+        (292, Restore(1)),
+        (293, Restore(2)),
+        (322, Skip(5_184_000_000)),
+        (325, Fleet(Overrule(0, 4, false))),
+    ];
+    Run::new(Kind::Fleet, Profile::Ordinary, 700_242).with_steps(steps).assert_passes();
+}
+
+/// Node 4 may only read, and has a write that the hubs have lost. It ignores their copy, because that is 60 days older.
+#[test]
+#[should_panic(expected = "on the first hub")]
+fn reader_that_is_no_leaf_ignores_the_old_row_of_restored_hubs() {
+    let steps = [
+        (38, Fleet(Reinvite(4))),
+        (43, Fleet(Reinvite(3))),
+        (49, Fleet(Reinvite(4))),
+        (159, Fleet(Reinvite(4))),
+        (193, Set(1, "p~/truck-8:passing".into(), 1, None)),
+        (194, Wait(2000)),
+        (195, Skip(5_184_000_000)),
+        (221, CutPower(3, 2)),
+        (223, Set(1, "p~/truck-70:89".into(), 1, Some(648_000_000))),
+        (224, Wait(70_000)),
+        (236, Restore(0)),
+        (237, Restore(1)),
+        (238, Restore(2)),
+        (291, Set(0, "p~/truck-8:passing".into(), 2, None)),
+        (300, Wait(70_000)),
+        (301, Restore(0)),
+        (302, Restore(1)),
+        (303, Restore(2)),
+    ];
+    Run::new(Kind::Fleet, Profile::Ordinary, 750_146).with_steps(steps).assert_passes();
 }

@@ -267,7 +267,8 @@ impl Session {
             now_ms,
             at,
             Some((theirs.digest(at), mine.filter(|_| doc.is_row()))),
-        ) {
+        ) || self.scope.is_worth_asking_again(at)
+        {
             reply.asks.push(doc);
         }
     }

@@ -5,12 +5,12 @@
 //! go in at least one direction.
 //!
 //! If a collection only goes in one direction, the receiver can have more than the sender, see `mirror`. The receiver requests
-//! each version of such a document at most once a minute, unless its store has failed.
+//! each version of such a document at most once a minute, unless its store has failed or the sender offers it again.
 
 #[cfg(test)]
 mod tests;
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{BTreeSet, HashMap, HashSet};
 
 use bytes::Bytes;
 
@@ -53,6 +53,8 @@ pub(crate) struct Bounds {
     refused_last: Option<DocId>,
     /// The last requested version of each document that this node only receives. For a row, also the version here then.
     asked: HashMap<IdHash, (Digest, Option<HeadsHash>)>,
+    /// Those of them that were requested a second time.
+    asked_again: HashSet<IdHash>,
     asked_since_ms: u64,
 }
 
@@ -93,6 +95,7 @@ impl Bounds {
             refused: 0,
             refused_last: None,
             asked: HashMap::new(),
+            asked_again: HashSet::new(),
             asked_since_ms: now_ms,
         }
     }
@@ -303,6 +306,13 @@ impl AgreedScope {
         matches!(self, Self::Bound(bounds) if bounds.asked.contains_key(&IdHash::of(doc)))
     }
 
+    /// Returns whether this node repeats a recent request, and notes that. It does so once, because a leaf holds its answers back until
+    /// it knows that its hub has space again.
+    pub(crate) fn is_worth_asking_again(&mut self, at: IdHash) -> bool {
+        let Self::Bound(bounds) = self else { return true };
+        bounds.asked_again.insert(at)
+    }
+
     /// Returns whether this node requests a version of a document that it cannot send back, and notes that.
     pub(crate) fn is_worth_asking(
         &mut self,
@@ -315,6 +325,7 @@ impl AgreedScope {
             || bounds.asked.len() >= limits::SCOPE_ASKED_COUNT_MAX
         {
             bounds.asked.clear();
+            bounds.asked_again.clear();
             bounds.asked_since_ms = now_ms;
         }
         bounds.asked.insert(at, versions) != Some(versions)

@@ -2,6 +2,8 @@
 //!
 //! The other checks need a connection, so all leaves are kept awake for them.
 
+use std::collections::BTreeMap;
+
 use peat_mesh_core::DocId;
 use rand::RngExt;
 use rand::rngs::StdRng;
@@ -47,9 +49,10 @@ impl FleetScenario {
         self.run_until(|_| Ok(()))?;
         // A row can reach its deadline meanwhile.
         let may_end = |doc: &DocId| doc.is_row() && self.deleted.contains(doc);
-        let mut pairs = asleep.into_iter().zip(self.contents());
-        match pairs.find(|(((_, doc), old), (_, new))| old != new && !(new.is_none() && may_end(doc))) {
-            Some(((what, old), (_, new))) => Err(Promise::Delivery.broken(format!(
+        let awake = self.contents();
+        let mut pairs = asleep.into_iter().filter_map(|(what, old)| Some((awake.get(&what)?, what, old)));
+        match pairs.find(|(new, (_, doc), old)| old != *new && !(new.is_none() && may_end(doc))) {
+            Some((new, what, old)) => Err(Promise::Delivery.broken(format!(
                 "{what:?} was {old:?} after the syncs, and is {new:?} with a lasting connection"
             ))),
             None => Ok(()),
@@ -60,11 +63,13 @@ impl FleetScenario {
         self.fleet.devices.iter().for_each(|device| self.fleet.world.set_hub_needed(*device, is_needed));
     }
 
-    /// Returns the name of each node with each document, and its content there.
-    fn contents(&self) -> Vec<((String, DocId), Option<Value>)> {
+    /// Returns the name of each node with each document that it shows, and its content there.
+    fn contents(&self) -> BTreeMap<(String, DocId), Option<Value>> {
         let world = &self.fleet.world;
         let all = self.nodes().into_iter().flat_map(|site| self.docs.iter().map(move |doc| (site, doc)));
-        all.map(|(site, doc)| ((world.name(site).to_owned(), doc.clone()), world.get(site, doc.as_str())))
+        // A leaf removes withdrawn documents in passes with pauses, so that can take several syncs.
+        all.filter(|(site, doc)| world.client_rights(*site).holds(doc))
+            .map(|(site, doc)| ((world.name(site).to_owned(), doc.clone()), world.get(site, doc.as_str())))
             .collect()
     }
 }
