@@ -134,6 +134,22 @@ fn hub_repeats_a_request_that_its_leaf_has_held_back_after_a_full_disk() {
     Run::new(Kind::Fleet, Profile::Ordinary, 750_928).with_steps(steps).assert_passes();
 }
 
+#[test]
+fn reader_takes_a_cut_from_its_hub_after_it_has_declined_the_bare_marker_of_a_device() {
+    // The devices are no leaves. Node 2 may only read the document, and its cut keeps nothing because of the purge.
+    let steps = [
+        (266, Edit(1, "d/truck-7:107".into(), Field)),
+        (268, Wait(2000)),
+        (269, Crash(2)),
+        (282, Purge(0, "d/truck-7:107".into(), Cut)),
+        (306, Delete(0, "d/truck-7:107".into())),
+        (307, Purge(0, "d/truck-7:107".into(), Soft)),
+        (312, Wait(8000)),
+        (317, Restore(0)),
+    ];
+    Run::new(Kind::Fleet, Profile::Ordinary, 780_090).with_steps(steps).assert_passes();
+}
+
 // The following runs still break a promise. Each test fails once its run is repaired, and should then move up.
 
 /// The node raises the stamp of its write after a volume snapshot, which it cannot notice. Once it is restored, its delete only names

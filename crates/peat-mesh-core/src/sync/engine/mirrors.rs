@@ -25,7 +25,8 @@ impl Engine {
             return Some(frame);
         }
         let is_empty = wants.is_empty();
-        let to_look_up = |doc: &DocId, heads: &Heads| self.markers.to_look_up(doc, heads);
+        let is_limited = session.one_way.is_peer_limited;
+        let to_look_up = |doc: &DocId, heads: &Heads| self.markers.to_look_up(doc, heads, is_limited);
         let (reply, requests) = session.offered(now_ms, &mut self.fingerprints, offers, to_look_up);
         self.effects.extend((!requests.is_empty()).then_some(Effect::Read { conn, requests }));
         self.reply(now_ms, conn, reply);

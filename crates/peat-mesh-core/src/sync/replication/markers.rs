@@ -33,6 +33,8 @@ pub(crate) struct KnownMarkers {
     has_declined: bool,
     /// For the heads in `obsolete` that are the kept part of a declined cut: the markers on which they build.
     under_declined: HashMap<(IdHash, ChangeHash), Vec<ChangeHash>>,
+    /// The heads in `obsolete` that are declined markers of cuts. This node still needs them from a peer that has the secret.
+    bare_cuts: HashSet<(IdHash, ChangeHash)>,
 }
 
 impl KnownMarkers {
@@ -95,6 +97,8 @@ impl KnownMarkers {
             }
             let (cuts, others) = split_cuts(chunks.clone());
             self.add_obsolete(doc, cuts.as_slice(), &[]);
+            let declined = cuts.as_slice().iter().take(limits::HEADS_COUNT_MAX);
+            self.bare_cuts.extend(declined.map(|cut| (IdHash::of(doc), *cut)));
             *chunks = others;
             !chunks.is_empty()
         });
@@ -105,6 +109,7 @@ impl KnownMarkers {
         self.obsolete.clear();
         self.lost.clear();
         self.under_declined.clear();
+        self.bare_cuts.clear();
     }
 
     /// Returns the heads that no marker is known to remove; `None` in a collection without markers.
@@ -115,11 +120,14 @@ impl KnownMarkers {
     }
 
     /// Works like [`Self::unpurged`], and puts the markers under a declined cut in its place. Otherwise, its device would seem to lack them.
-    pub(crate) fn to_look_up(&self, doc: &DocId, heads: &Heads) -> Option<Heads> {
+    /// `is_limited`: the peer that has these heads is a device.
+    pub(crate) fn to_look_up(&self, doc: &DocId, heads: &Heads, is_limited: bool) -> Option<Heads> {
         let (others, at) = (self.unpurged(doc, heads)?, IdHash::of(doc));
         let markers =
             heads.as_slice().iter().filter_map(|head| self.under_declined.get(&(at, *head))).flatten();
-        Some(Heads::new(others.as_slice().iter().chain(markers).copied().collect()))
+        let cuts =
+            heads.as_slice().iter().filter(|head| !is_limited && self.bare_cuts.contains(&(at, **head)));
+        Some(Heads::new(others.as_slice().iter().chain(markers).chain(cuts).copied().collect()))
     }
 
     /// Returns whether markers are known to remove all of these heads.
