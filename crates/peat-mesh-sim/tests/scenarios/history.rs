@@ -306,16 +306,17 @@ fn events_prove_what_a_put_replaced() {
     story.breaks(Promise::Durability, &[lost]);
 }
 
-/// Removes a key from all final reads, as if all nodes had lost it. Returns the key.
+/// Removes a key from all final reads, as if all nodes had lost it. Returns the key. It is the newest one of its document, because the
+/// checker must allow for each later delete that may have seen it.
 fn lose_a_key(history: &mut History) -> Option<String> {
     let quiet = history.records.iter().position(|record| *record == Record::Quiet)?;
     let last = &mut history.records[quiet..];
-    let is_own = |key: &&String| key.strip_prefix('k').is_some_and(|rest| rest.parse::<u64>().is_ok());
+    let numbered = |key: &String| Some((key.strip_prefix('k')?.parse::<u64>().ok()?, key.clone()));
     let read = last.iter().find_map(|record| match record {
-        Record::Ok(answer) => answer.value.as_ref()?.keys().find(is_own).cloned(),
+        Record::Ok(answer) => answer.value.as_ref()?.keys().filter_map(numbered).max(),
         _ => None,
     });
-    let key = read?;
+    let (_, key) = read?;
     for record in last {
         if let Record::Ok(answer) = record
             && let Some(value) = &mut answer.value
