@@ -258,3 +258,40 @@ fn reader_that_is_no_leaf_ignores_the_old_row_of_restored_hubs() {
     ];
     Run::new(Kind::Fleet, Profile::Ordinary, 750_146).with_steps(steps).assert_passes();
 }
+
+/// The leaf accepts the write between its renewal and its restart, and its group refuses all former rights.
+#[test]
+#[should_panic(expected = "is stranded")]
+fn write_just_after_a_renewal_stays_on_a_leaf_whose_group_refuses_it() {
+    let steps = [
+        (73, Wait(300)),
+        (79, Admin(Place(1, "vans".into(), 2))),
+        (216, Admin(Refuse(0, "vans".into(), "*".into(), Some(40_000)))),
+        (294, Fleet(Reinvite(2))),
+        (297, Wait(300)),
+        (298, Set(2, "p~/truck-8:80".into(), 0, None)),
+    ];
+    Run::new(Kind::Fleet, Profile::Ordinary, 800_597).with_steps(steps).assert_passes();
+}
+
+/// The leaf has a new disk and no clock, so its second write has an earlier stamp than the one that the hubs have from the same key.
+/// A hub therefore confirms a write that it has never seen.
+#[test]
+#[should_panic(expected = "which no hub has")]
+fn hub_confirms_the_withdrawn_row_of_a_leaf_with_a_new_disk_and_no_clock() {
+    let steps = [
+        (9, Wait(300)),
+        (19, Set(5, "p~/truck-8:passing".into(), 2, None)),
+        (37, Admin(Place(2, "vans".into(), 5))),
+        (42, Wait(2000)),
+        (179, Admin(OpenPorts("23".into()))),
+        (297, ReplaceDisk(5)),
+        (298, Admin(SetOwn(1, "vans".into(), "".into(), false, None))),
+        (299, Wait(2000)),
+        (301, Admin(ChangeSecret)),
+        (309, Admin(Refuse(2, "vans".into(), "p".into(), Some(10_000)))),
+        (345, Admin(ChangeSecret)),
+        (357, Put(5, "p~/truck-8:passing".into(), 2, None)),
+    ];
+    Run::new(Kind::Fleet, Profile::Ordinary, 800_750).with_steps(steps).assert_passes();
+}
