@@ -1,4 +1,4 @@
-//! Acks for rows, corrected clocks and the guard against sync loops, each beside a node of version 0.6.
+//! Acks for rows, corrected clocks and the guard against sync loops, beside released nodes.
 
 use std::fs;
 use std::path::Path;
@@ -10,13 +10,20 @@ use peat_mesh_testing::{
 use serde_json::{Value, json};
 
 use crate::api::send;
-use crate::files::{SIXTH, node};
+use crate::files::{SECOND, SIXTH, node};
 use crate::formation::{Formation, put};
 
 const ACKS: &str = "acks=2&timeout_ms=30000";
+const BULKY_BYTES: usize = 200_000;
+const MERGE_PATCH: &str = "application/merge-patch+json";
 
 fn keep_latest(node: &Process) {
     send(node, "PUT", "/collections/p", "application/json", br#"{"history":"latest"}"#);
+}
+
+/// Until a node has the setting, its writes have a history.
+fn until_latest(node: &Process) {
+    node.until_answer("/api/v1/collections/p", |page| page["history"] == "latest");
 }
 
 fn until_in_sync(node: &Process) {
@@ -55,7 +62,7 @@ fn rows_are_confirmed_in_both_directions_even_if_the_nodes_are_in_sync() {
     let formation = Formation::new(&[Some(&program), None]);
     let nodes = [formation.nodes[0].listen(), formation.nodes[1].serve()];
     keep_latest(&nodes[1]);
-    nodes[0].until_answer("/api/v1/collections/p", |page| page["history"] == "latest");
+    until_latest(&nodes[0]);
     for (writer, reader) in [(&nodes[0], &nodes[1]), (&nodes[1], &nodes[0])] {
         let (doc, content) = (format!("p/{}", writer.name), json!({"n": 1}));
         put(writer, &format!("{doc}?{ACKS}"), &content);
@@ -74,11 +81,12 @@ fn hub_of_0_6_confirms_the_row_of_a_write_only_device_that_it_has_edited() {
     let hub = hub(folder.path()).program(&program).serve();
     keep_latest(&hub);
     let sensor = device(&hub, folder.path(), "sensor", &["--write", "p/sensor"]).serve();
+    until_latest(&sensor);
     put(&sensor, &format!("p/sensor:1?{ACKS}"), &json!({"alarm": true}));
-    send(&hub, "PATCH", "/documents/p/sensor:1", "application/json", br#"{"seen":true}"#);
+    send(&hub, "PATCH", "/documents/p/sensor:1", MERGE_PATCH, br#"{"seen":true}"#);
     until_in_sync(&sensor);
     let path = format!("/documents/p/sensor:1?{ACKS}");
-    send(&sensor, "PATCH", &path, "application/json", br#"{"alarm":false}"#);
+    send(&sensor, "PATCH", &path, MERGE_PATCH, br#"{"alarm":false}"#);
     assert_eq!(hub.document("p/sensor:1"), Some(json!({"alarm": false, "seen": true})));
 }
 
@@ -97,6 +105,7 @@ fn restored_device_without_a_clock_does_not_undo_a_correction_at_a_hub_of_0_6() 
         let setup = clock.given(device(&hub, folder.path(), "scale", &["--own", "p"]));
         let first = if is_copy_old { setup.clone().program(&program) } else { setup.clone() };
         let scale = first.serve();
+        until_latest(&scale);
         put(&scale, &format!("p/scale:0?{ACKS}"), &json!({}));
         scale.stop();
         hub.stop();
@@ -127,18 +136,37 @@ fn restored_device_without_a_clock_does_not_undo_a_correction_at_a_hub_of_0_6() 
     }
 }
 
-/// A display ignores a write that is 30 days older than its own copy, and so requests it in each reconciliation.
+/// A document that is larger than all other traffic of a test, so that the sent bytes tell how often it has crossed.
+fn bulky() -> Value {
+    json!({"text": "x".repeat(BULKY_BYTES)})
+}
+
+/// Waits until a node has sent its bulky document this often, and then has not repeated it for two reconciliations.
+fn until_repeats_pause(node: &Process, count_min: u64) {
+    const REST: Duration = Duration::from_secs(12);
+    let mut last = (0, Instant::now());
+    until_within(10 * REST, "a pause between the repeats", || {
+        let status = node.get("/api/v1/sync").1;
+        let peers = status["peers"].as_array().unwrap().iter();
+        let sent = peers.filter_map(|peer| peer["reconciliation"]["bytes_sent"].as_u64());
+        let count = sent.sum::<u64>() / BULKY_BYTES as u64;
+        if count != last.0 {
+            last = (count, Instant::now());
+        }
+        count >= count_min && last.1.elapsed() > REST
+    });
+}
+
+/// A display ignores a write that is 30 days older than its own copy, so each reconciliation finds the same difference.
 #[test]
 #[ignore = "extended: needs released programs"]
-fn row_that_a_device_of_0_6_ignores_is_sent_less_and_less_often() {
-    /// Longer than two intervals between reconciliations.
-    const REST: Duration = Duration::from_secs(12);
+fn row_that_a_device_of_0_6_ignores_causes_no_loop_and_holds_up_nothing() {
     let (Some(program), Some(clock)) = (released_program(SIXTH), FakeClock::new("-40d")) else { return };
     let folder = tempfile::tempdir().unwrap();
     let laptop_setup = node("laptop", &folder.path().join("laptop"));
     let laptop = clock.given(laptop_setup.clone()).serve();
     keep_latest(&laptop);
-    put(&laptop, "p/hall", &json!({"exit": "north"}));
+    put(&laptop, "p/hall", &bulky());
     laptop.stop();
 
     let hub = hub(folder.path()).serve();
@@ -150,20 +178,24 @@ fn row_that_a_device_of_0_6_ignores_is_sent_less_and_less_often() {
     hub.stop();
 
     let laptop = laptop_setup.peers(&[display.entry()]).listen();
-    let received_count = || {
-        let status = display.get("/api/v1/sync").1;
-        let peer = status["peers"].as_array().unwrap().iter().find(|peer| peer["name"] == "laptop").cloned();
-        peer.as_ref().map(|peer| &peer["documents_received"]).and_then(Value::as_u64).unwrap_or_default()
-    };
-    let mut last = (0, Instant::now());
-    until_within(8 * REST, "a pause between the repeats", || {
-        let count = received_count();
-        if count != last.0 {
-            last = (count, Instant::now());
-        }
-        last.0 > 3 && last.1.elapsed() > REST
-    });
+    until_repeats_pause(&laptop, 1);
     put(&laptop, &format!("p/door?{ACKS}"), &json!({}));
     assert_eq!(display.document("p/hall"), Some(json!({"lunch": "soup"})));
     assert!(!display.stop().all().contains("without progress"));
+}
+
+/// Version 0.2 doesn't say by which time it removes rows, and requests one that has ended there in each reconciliation.
+#[test]
+#[ignore = "extended: needs released programs"]
+fn row_that_has_ended_on_a_node_of_0_2_is_sent_less_and_less_often() {
+    let (Some(program), Some(clock)) = (released_program(SECOND), FakeClock::new("+40d")) else { return };
+    let formation = Formation::new(&[Some(&program), None]);
+    let (old, new) = (clock.given(formation.nodes[0].clone()).listen(), formation.nodes[1].serve());
+    keep_latest(&new);
+    until_latest(&old);
+    put(&new, "p/passing?ttl=1h", &bulky());
+    until_repeats_pause(&new, 3);
+    put(&new, "p/lasting", &json!({"n": 1}));
+    old.until_document("p/lasting", &json!({"n": 1}));
+    assert_eq!((old.document("p/passing"), new.document("p/passing")), (None, Some(bulky())));
 }
