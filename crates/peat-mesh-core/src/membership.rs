@@ -1,7 +1,7 @@
 //! Who belongs to a formation: every holder of its secret, and every key that the secret has invited and not revoked.
 //!
 //! - `text`, `keyring`: the lines of a secret file, which are secrets (`root`), `invitation`s and revocations.
-//! - `record`, `list`: what a secret has signed about keys, with their `rights`.
+//! - `record`, `list`: what a secret has signed about keys, with their `rights`. `signatures` verifies them.
 //! - `group`, `group_record`, `group_note`, `succession`, `enrollment`: what lets hubs manage leaves. A leaf asks its `question`, and has `kept` the answer.
 //!   In a `trial`, it finds out which addresses of its group work.
 //! - `greeting`: how nodes prove their membership, and name their `capabilities`. `proof`: how nodes without invitations prove it.
@@ -25,6 +25,7 @@ mod question;
 mod record;
 mod rights;
 mod root;
+mod signatures;
 mod succession;
 #[cfg(test)]
 mod tests;
@@ -55,6 +56,7 @@ pub use question::{ANSWER_BYTES_MAX, LeafRefusal, QUESTION_BYTES_MAX};
 pub use record::{MemberKind, MemberRecord};
 pub use rights::MemberRights;
 pub use root::{PublicKeys, RootSecret, SecretId};
+pub(crate) use signatures::is_signed;
 pub use succession::Succession;
 pub use text::SecretError;
 pub use trial::{TrialOrder, TrialResult};

@@ -21,6 +21,7 @@ use ed25519_dalek::{Signature, Signer as _, VerifyingKey};
 
 use super::fields::{UnreadFields, put_sized};
 use super::group::GroupPart;
+use super::signatures::is_signed;
 use super::{Capabilities, Group, GroupNote, MemberRecord, RootSecret, SecretId, Succession};
 use crate::id::{EndpointId, NodeName};
 use crate::scope::Collections;
@@ -231,8 +232,7 @@ impl GroupRecord {
 
     pub(super) fn is_signed_by(&self, authority: &VerifyingKey) -> bool {
         let Some((signed, signature)) = self.bytes.split_last_chunk() else { return false };
-        self.signer == SecretId::of(authority)
-            && authority.verify_strict(&[CONTEXT, signed].concat(), &Signature::from_bytes(signature)).is_ok()
+        self.signer == SecretId::of(authority) && is_signed(authority, &[CONTEXT, signed].concat(), signature)
     }
 
     /// Returns the subject and the secret. A list has one record for each such pair.

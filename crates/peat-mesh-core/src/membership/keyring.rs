@@ -3,10 +3,11 @@
 //! The last line that fits the node's name decides its key. The node trusts the secrets of all lines. Invitations are signed with
 //! the first secret, and revocations with every secret.
 
-use ed25519_dalek::{Signature, Signer as _, SigningKey, VerifyingKey};
+use ed25519_dalek::{Signer as _, SigningKey, VerifyingKey};
 
 use super::invitation::PEER_KEYS_COUNT_MAX;
 use super::root::endpoint_id;
+use super::signatures::is_signed;
 use super::succession::SuccessionSteps;
 use super::{
     EnrollmentLine, FirstPeer, HubAddress, Invitation, MemberKind, MemberRecord, MemberRights, PublicKeys,
@@ -124,8 +125,7 @@ impl Keyring {
 
     /// Returns whether a trusted secret has signed a text.
     pub(crate) fn trusts_statement(&self, statement: &[u8], signature: &[u8; 64]) -> bool {
-        let signature = Signature::from_bytes(signature);
-        self.trusted.iter().any(|keys| keys.authority.verify_strict(statement, &signature).is_ok())
+        self.trusted.iter().any(|keys| is_signed(&keys.authority, statement, signature))
     }
 
     /// Returns the line that decides the key of a node.

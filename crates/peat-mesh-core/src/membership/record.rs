@@ -17,6 +17,7 @@ use data_encoding::BASE64URL_NOPAD;
 use ed25519_dalek::{Signature, Signer as _, SigningKey, VerifyingKey};
 
 use super::fields::{UnreadFields, put_sized};
+use super::signatures::is_signed;
 use super::{MemberRights, PublicKeys, RootSecret, SecretId};
 use crate::id::{EndpointId, NodeName};
 use crate::limits;
@@ -166,8 +167,7 @@ impl MemberRecord {
 
     pub(super) fn is_signed_with(&self, authority: &VerifyingKey) -> bool {
         let Some((signed, signature)) = self.bytes.split_last_chunk() else { return false };
-        self.signer == SecretId::of(authority)
-            && authority.verify_strict(&[CONTEXT, signed].concat(), &Signature::from_bytes(signature)).is_ok()
+        self.signer == SecretId::of(authority) && is_signed(authority, &[CONTEXT, signed].concat(), signature)
     }
 
     /// Returns what the record states.

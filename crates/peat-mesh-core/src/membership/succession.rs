@@ -5,9 +5,10 @@
 use std::fmt;
 
 use data_encoding::BASE64URL_NOPAD;
-use ed25519_dalek::{Signature, Signer as _, VerifyingKey};
+use ed25519_dalek::{Signer as _, VerifyingKey};
 
 use super::fields::UnreadFields;
+use super::signatures::is_signed;
 use super::{RootSecret, SecretId};
 
 const CONTEXT: &[u8] = b"peat-mesh/3 succession";
@@ -51,8 +52,7 @@ impl Succession {
         let mut fields = UnreadFields(&self.bytes);
         let old = VerifyingKey::from_bytes(&fields.array()?).ok()?;
         let new = VerifyingKey::from_bytes(&fields.array()?).ok()?;
-        let signature = Signature::from_bytes(&fields.array()?);
-        old.verify_strict(&[CONTEXT, &self.bytes[..64]].concat(), &signature).ok().map(|()| (old, new))
+        is_signed(&old, &[CONTEXT, &self.bytes[..64]].concat(), &fields.array()?).then_some((old, new))
     }
 
     /// Returns the ids of the old and of the new secret.

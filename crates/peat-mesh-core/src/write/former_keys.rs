@@ -10,13 +10,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use data_encoding::HEXLOWER;
-use ed25519_dalek::{Signature, Signer as _, VerifyingKey};
+use ed25519_dalek::{Signer as _, VerifyingKey};
 use serde_json::{Map, Value};
 
 use super::{WriteOp, WriteRequest};
 use crate::access::for_each_setting;
 use crate::id::DocId;
-use crate::membership::{Keyring, SecretId};
+use crate::membership::{Keyring, SecretId, is_signed};
 use crate::settings::SettingKind;
 use crate::store::{Store, StoreError};
 
@@ -61,9 +61,7 @@ impl AuthorityKey {
     }
 
     fn verifies(self, statement: &[u8], signature: &[u8; 64]) -> bool {
-        let signature = Signature::from_bytes(signature);
-        VerifyingKey::from_bytes(&self.bytes)
-            .is_ok_and(|key| key.verify_strict(statement, &signature).is_ok())
+        VerifyingKey::from_bytes(&self.bytes).is_ok_and(|key| is_signed(&key, statement, signature))
     }
 }
 
