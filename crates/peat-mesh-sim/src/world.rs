@@ -6,6 +6,7 @@ mod booking;
 pub(crate) mod checks;
 mod clocks;
 mod deliveries;
+mod describing;
 mod disclosure;
 mod effects;
 mod features;

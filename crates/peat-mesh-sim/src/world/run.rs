@@ -4,12 +4,13 @@ use peat_mesh_core::fleet::ReceiptDraft;
 use peat_mesh_core::membership::{Capabilities, TrialOrder};
 use peat_mesh_core::parts::PartReply;
 use peat_mesh_core::read::{ReadRequest, WithdrawalRead, answer};
-use peat_mesh_core::sync::io::{DialError, Disconnect, Distance, GroupInput, Input};
+use peat_mesh_core::sync::io::{DialError, Disconnect, Distance, Input};
 use peat_mesh_core::take::EvictStep;
 use peat_mesh_core::wire::{Frame, HEADER_BYTES, Hello};
 use peat_mesh_core::write::SlowJob;
 use peat_mesh_core::{ConnId, EndpointId};
 
+use super::describing::describe;
 use super::renewing::RenewalStep;
 use super::{OmittedRule, World};
 use crate::feature::Feature;
@@ -395,24 +396,5 @@ impl World {
             process.tick_ms = Some(at_ms);
             self.agenda.at(at_ms, Event::Tick { site, epoch });
         }
-    }
-}
-
-fn describe(input: &Input) -> String {
-    match input {
-        Input::Received { conn, frame: Frame::Scope(scope) } => format!("receives scope {scope:?} on {conn}"),
-        Input::Received { conn, frame } => format!("receives {} on {conn}", frame.name()),
-        Input::Sent { conn, bytes } => format!("has sent {bytes} on {conn}"),
-        Input::Committed(outcomes) => {
-            format!("has committed {:?}", Vec::from_iter(outcomes.iter().map(|it| &it.doc)))
-        }
-        Input::ReadDone { conn, answer } => {
-            format!("answers {:?} on {conn}", Vec::from_iter(answer.changes.iter().map(|(doc, _)| doc)))
-        }
-        Input::PartsDone { conn, .. } => format!("has worked on parts for {conn}"),
-        Input::Admitted { conn, admission } => format!("admits {} on {conn}", admission.record.name()),
-        Input::Members(records) => format!("gets {} records", records.len()),
-        Input::Group(GroupInput::Question { key, .. }) => format!("is asked by {key}"),
-        other => format!("{other:?}"),
     }
 }
