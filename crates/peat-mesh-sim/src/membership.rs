@@ -7,6 +7,7 @@ use std::sync::Arc;
 use peat_mesh_core::membership::{
     Capabilities, KeptMembership, Keyring, ListRecord, MemberList, MemberRights, NodeKeys, RestartNeed,
 };
+use peat_mesh_core::scope::Collections;
 use peat_mesh_core::{DocId, NodeName};
 use rand::RngExt;
 use rand::rngs::StdRng;
@@ -44,6 +45,25 @@ pub(crate) struct LeafKeeper {
     pub(crate) running: KeptMembership,
     pub(crate) kept: KeptMembership,
     pub(crate) need: RestartNeed,
+    /// Until its restart, the node still accepts writes that its new invitation doesn't allow.
+    pub(crate) renewal: Option<Renewal>,
+}
+
+/// The write permissions of a renewed leaf, and why it can have lost some.
+#[derive(Debug)]
+pub(crate) struct Renewal {
+    pub(crate) rights: MemberRights,
+    pub(crate) refused: Collections,
+    /// The cause for all other documents.
+    pub(crate) cause: Option<Excuse>,
+}
+
+impl Renewal {
+    /// Returns why the leaf cannot upload a document, if the manual allows that.
+    pub(crate) fn obstacle(&self, doc: &DocId) -> Option<Excuse> {
+        let cause = self.refused.has(doc).then_some(Excuse::RefusedCollection).or(self.cause);
+        cause.filter(|_| !self.rights.may_write_document(doc))
+    }
 }
 
 impl Machine {
@@ -79,7 +99,8 @@ impl Machine {
             self.rights = MemberRights::ALL.leaf(self.rights.is_leaf());
         }
         self.secret = Some((keyring, keys));
-        kept.map(|kept| Box::new(LeafKeeper { running: kept.clone(), kept, need: RestartNeed::Never }))
+        let need = RestartNeed::Never;
+        kept.map(|kept| Box::new(LeafKeeper { running: kept.clone(), kept, need, renewal: None }))
     }
 
     /// Returns the member list of this start. The records that do not count now stay on the disk.

@@ -69,6 +69,8 @@ pub(crate) struct Disk {
     pub(crate) store: MemoryStore,
     pub(crate) known: BTreeMap<DocId, BTreeSet<usize>>,
     pub(crate) rows: BTreeMap<DocId, Knowledge>,
+    /// The writes of rows that the node has moved to its file of replaced content. It has them, but cannot send them.
+    pub(crate) saved_writes: BTreeSet<(DocId, usize)>,
     /// Parts of large changes that have crossed a thin link.
     pub(crate) parts: BTreeMap<PartHash, Bytes>,
     pub(crate) members: Option<Arc<MemberList>>,

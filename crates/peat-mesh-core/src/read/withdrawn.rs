@@ -4,7 +4,7 @@ use super::AnswerError;
 use crate::document::HistorySummary;
 use crate::id::DocId;
 use crate::index::{blob_refs, conflict_files};
-use crate::latest::{Anchor, LINEAGE_UNSTORED_MS_MAX, Row};
+use crate::latest::{Anchor, KnownWrites, LINEAGE_UNSTORED_MS_MAX, Row};
 use crate::membership::MemberRights;
 use crate::scope::Collections;
 use crate::store::{BuildProgress, DocumentMeta, Store, StoreError};
@@ -164,10 +164,20 @@ impl ProofRead {
             CopyWrites::Row(theirs) => {
                 self.reaches(theirs, LINEAGE_UNSTORED_MS_MAX)
                     && chunks.first().and_then(|bytes| Row::unpack(bytes)).is_some_and(|(own, _)| {
-                        own.known.covers(&theirs.known) && own.gone.covers(&theirs.gone)
+                        own.known.covers(&theirs.known)
+                            && own.gone.covers(&theirs.gone)
+                            && !self.may_hide_write(&own.known, &theirs.known)
                     })
             }
         })
+    }
+
+    /// Returns whether a later stamp of the leaf may only seem to cover its last write. A leaf with a wrong clock and a new disk makes
+    /// stamps below those that it has made before.
+    fn may_hide_write(&self, own: &KnownWrites, theirs: &KnownWrites) -> bool {
+        let leaf = self.ticket.leaf.tag();
+        let last = theirs.writers.iter().find(|(writer, _)| *writer == leaf);
+        last.is_some_and(|last| last.1.mark() != 0 && !own.writers.contains(last) && own.floor < last.1)
     }
 
     /// Returns whether the lineage of this hub includes one of the anchors of a row.

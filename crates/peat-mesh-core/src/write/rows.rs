@@ -11,7 +11,7 @@ use crate::clock::{CLOCK_MS_MIN, STEP_MS_MIN};
 use crate::document::ActorId;
 use crate::heads::Heads;
 use crate::id::{DocId, NodeTag};
-use crate::latest::{self, DateError, DeadlineClock, Lifetime, Redating, Row, Stamp};
+use crate::latest::{self, DateError, DeadlineClock, Lifetime, Redating, Row, SharedRows, Stamp};
 use crate::limits;
 use crate::store::{Action, ChunkWrite, StoreError, StoredRow};
 
@@ -271,6 +271,7 @@ impl CommitDraft<'_> {
             let is_replaced = raised.is_none() && self.is_replaced(request, before, &other);
             let replacing =
                 || if other.confirms(&before.row) { WriteFate::Applied } else { WriteFate::RowReplaced };
+            let loses_writes = || !other.known.covers(&before.row.known) || merged.fields != other.fields;
             if let Source::Peer { repair, .. } = request.source
                 && self.rights.is_leaf()
                 && !self.rights.may_write_document(&request.doc)
@@ -280,12 +281,17 @@ impl CommitDraft<'_> {
                 if !is_replaced && (is_older || !repair) {
                     return Ok(Committed { missing: !is_older, ..before.unchanged() });
                 }
-                if !other.known.covers(&before.row.known) || merged.fields != other.fields {
+                if loses_writes() {
                     self.replaced.keep(&request.doc, &before.heads, before.present(self.now_ms));
                 }
                 fate = replacing();
                 theirs
             } else if is_replaced {
+                // Unless the peer had this row, a node that may only read can have the last copy of a write.
+                let had = |met: &SharedRows| met.peer_had(&request.doc, before.seq);
+                if matches!(&request.source, Source::Peer { met, .. } if !had(met)) && loses_writes() {
+                    self.replaced.keep(&request.doc, &before.heads, before.present(self.now_ms));
+                }
                 fate = replacing();
                 theirs
             } else if self.is_outlived(request, &before.row, &other) {

@@ -56,6 +56,8 @@ pub(crate) struct RowBook {
     deleted_until: Stamp,
     /// Writes that such a delete covers because they follow it within the difference of two right clocks.
     nearly_deleted: BTreeSet<usize>,
+    /// Writes whose commit has failed. Peers can have them, but their clients got an error.
+    failed: BTreeSet<usize>,
     /// Writes that no disk had at some time, and why.
     lost: BTreeMap<usize, Excuse>,
     /// The latest right time at which a node has worked on the document, in milliseconds since 1970.
@@ -118,6 +120,18 @@ impl RowBook {
         self.rows.push(bytes.clone());
     }
 
+    /// Records that the commit of the last call of [`Self::wrote`] has failed.
+    pub(crate) fn note_failure(&mut self) {
+        if self.rows.last().is_some_and(|bytes| !unpack(bytes).is_deleted()) {
+            self.failed.insert(self.writes.len() - 1);
+        }
+    }
+
+    /// Returns the writes of a copy that their clients can rely on.
+    pub(crate) fn acknowledged(&self, copy: &Knowledge) -> BTreeSet<usize> {
+        &copy.heard - &self.failed
+    }
+
     /// Records a row whose node can have corrected the dates of its writes. Copies with the earlier dates stay valid.
     pub(crate) fn redated(&mut self, here: &Knowledge, bytes: &[u8]) {
         if self.copies.contains_key(&heads_of(bytes)) {
@@ -138,14 +152,12 @@ impl RowBook {
         }
     }
 
-    /// Returns whether a row has had or has deleted all writes of a copy. A write that has lost against another one leaves no trace in it.
-    pub(crate) fn includes(&self, row: &[u8], copy: &Knowledge) -> bool {
+    /// Returns whether a row has had or has deleted all these writes. A write that has lost against another one leaves no trace in it.
+    pub(crate) fn includes(&self, row: &[u8], writes: &BTreeSet<usize>) -> bool {
         let (known, floor) = (self.copies.get(&heads_of(row)), unpack(row).gone.floor);
         let is_deleted =
             |number: &usize| self.deleted.contains(number) && self.writes[*number].stamp <= floor;
-        copy.heard
-            .iter()
-            .all(|number| known.is_some_and(|it| it.heard.contains(number)) || is_deleted(number))
+        writes.iter().all(|number| known.is_some_and(|it| it.heard.contains(number)) || is_deleted(number))
     }
 
     /// Records that a leaf has taken another copy in the place of its own.

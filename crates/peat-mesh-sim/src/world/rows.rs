@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use peat_mesh_core::DocId;
 use peat_mesh_core::document::Patch;
 use peat_mesh_core::latest::{CLOCK_MS_MIN, HORIZON_MS, Lifetime, RowExpiry, RowNote, SETTINGS};
-use peat_mesh_core::store::Store;
+use peat_mesh_core::store::{Store, StoredDocument};
 use peat_mesh_core::write::{
     ContentChange, EditBase, JsonSnapshot, Source, WriteFate, WriteOp, WriteOptions, WriteOutcome,
     WriteRequest,
@@ -15,7 +15,7 @@ use serde_json::{Value, json};
 use super::true_time::note_right_time;
 use super::{World, object, parse};
 use crate::rows::RowBook;
-use crate::site::{Ask, BEGINNING_MS, Site};
+use crate::site::{Ask, BEGINNING_MS, Machine, Site};
 use crate::verdict::{Excuse, Promise, Violation};
 
 fn living(ttl_ms: Option<u64>) -> WriteOptions {
@@ -172,10 +172,21 @@ impl World {
                     let shows_news = content.is_some_and(|ContentChange { before, after, .. }| {
                         after != before && *after != JsonSnapshot::Absent && !was_hidden(before)
                     });
+                    let Machine { disk, rights, .. } = &mut self.machines[site.0];
+                    let previous = content.and_then(|it| it.previous.as_ref());
+                    let is_previous = |it: &StoredDocument| it.doc == *doc && Some(&it.version) == previous;
+                    if !rights.may_write_document(doc) && disk.store.replaced().iter().any(is_previous) {
+                        disk.saved_writes.extend(here.heard.iter().map(|number| (doc.clone(), *number)));
+                    }
                     let violation = book.merged(here, theirs, &written.heads, shows_news);
                     self.report(site, doc, violation);
                 }
-                _ if written.seq.is_some() => book.wrote(here, &written.new, written.created, lag_ms),
+                _ if written.seq.is_some() => {
+                    book.wrote(here, &written.new, written.created, lag_ms);
+                    if has_failed {
+                        book.note_failure();
+                    }
+                }
                 _ => {}
             }
         }
@@ -233,7 +244,9 @@ impl World {
                     self.machine(*site).disk.rows.get(doc).is_some_and(|it| it.heard.contains(&number))
                 };
                 let holders = Vec::from_iter(self.sites().into_iter().filter(has));
-                holders.is_empty() || !holders.into_iter().all(|holder| is_silent(holder, doc))
+                let is_saved = |it: &Machine| it.disk.saved_writes.contains(&(doc.clone(), number));
+                holders.is_empty() && !self.machines.iter().any(is_saved)
+                    || !holders.into_iter().all(|holder| is_silent(holder, doc))
             };
             let mut found = book.check_complete(row.as_ref().map(|row| &row.bytes[..]), is_due);
             if let Some(row) = row.filter(|row| row.is_live) {

@@ -70,8 +70,9 @@ impl World {
         let has_it = |hub: &Machine| match leaf.disk.rows.get(doc) {
             Some(own) => {
                 let row = hub.disk.store.row(doc).expect("a store in memory can be read");
-                hub.disk.rows.get(doc).is_some_and(|it| own.heard.is_subset(&it.heard))
-                    || row.is_some_and(|row| self.books[doc].includes(&row.bytes, own))
+                let own = self.books[doc].acknowledged(own);
+                hub.disk.rows.get(doc).is_some_and(|it| own.is_subset(&it.heard))
+                    || row.is_some_and(|row| self.books[doc].includes(&row.bytes, &own))
             }
             None => hub.disk.known.contains_key(doc),
         };

@@ -150,6 +150,73 @@ fn reader_takes_a_cut_from_its_hub_after_it_has_declined_the_bare_marker_of_a_de
     Run::new(Kind::Fleet, Profile::Ordinary, 780_090).with_steps(steps).assert_passes();
 }
 
+#[test]
+fn reader_that_is_no_leaf_saves_the_last_copy_of_an_old_row_before_it_gives_it_up() {
+    // After the restore, only node 4 has the write, and it may not send it. A hub then creates a document with the same id.
+    let steps = [
+        (7, Fleet(Reinvite(4))),
+        (137, Set(2, "p~/depot:55".into(), 2, None)),
+        (161, Wait(2000)),
+        (291, Restore(0)),
+        (292, Restore(1)),
+        (293, Restore(2)),
+        (322, Skip(5_184_000_000)),
+        (325, Fleet(Overrule(0, 4, false))),
+    ];
+    Run::new(Kind::Fleet, Profile::Ordinary, 700_242).with_steps(steps).assert_passes();
+}
+
+#[test]
+fn write_between_a_renewal_and_the_restart_stays_on_a_leaf_whose_group_refuses_it() {
+    // Node 2 is a leaf whose group refuses all its former permissions.
+    let steps = [
+        (73, Wait(300)),
+        (79, Admin(Place(1, "vans".into(), 2))),
+        (216, Admin(Refuse(0, "vans".into(), "*".into(), Some(40_000)))),
+        (294, Fleet(Reinvite(2))),
+        (297, Wait(300)),
+        (298, Set(2, "p~/truck-8:80".into(), 0, None)),
+    ];
+    Run::new(Kind::Fleet, Profile::Ordinary, 800_597).with_steps(steps).assert_passes();
+}
+
+#[test]
+fn hub_does_not_confirm_the_withdrawn_row_of_a_leaf_with_a_new_disk_and_no_clock() {
+    // The second write of node 5 has an earlier stamp than the one that the hubs have from the same key.
+    let steps = [
+        (9, Wait(300)),
+        (19, Set(5, "p~/truck-8:passing".into(), 2, None)),
+        (37, Admin(Place(2, "vans".into(), 5))),
+        (42, Wait(2000)),
+        (179, Admin(OpenPorts("23".into()))),
+        (297, ReplaceDisk(5)),
+        (298, Admin(SetOwn(1, "vans".into(), "".into(), false, None))),
+        (299, Wait(2000)),
+        (301, Admin(ChangeSecret)),
+        (309, Admin(Refuse(2, "vans".into(), "p".into(), Some(10_000)))),
+        (345, Admin(ChangeSecret)),
+        (357, Put(5, "p~/truck-8:passing".into(), 2, None)),
+    ];
+    Run::new(Kind::Fleet, Profile::Ordinary, 800_750).with_steps(steps).assert_passes();
+}
+
+#[test]
+fn leaf_may_remove_a_withdrawn_row_whose_commit_has_failed_on_its_hub() {
+    // Node 3 is a leaf that receives the row while the hub's disk is still trying to store it.
+    let steps = [
+        (37, Wait(2000)),
+        (38, FailDisk(0, true)),
+        (40, Wait(70_000)),
+        (80, Wait(70_000)),
+        (81, Set(0, "p~/35yla3vzwttflrn4:lasting".into(), 0, None)),
+        (83, Wait(300)),
+        (226, Admin(Place(0, "trucks".into(), 3))),
+        (237, Admin(SetWrite(0, "trucks".into(), "".into(), true, None))),
+        (240, Fleet(Overrule(0, 3, false))),
+    ];
+    Run::new(Kind::Fleet, Profile::Ordinary, 2_484_369_041).with_steps(steps).assert_passes();
+}
+
 // The following runs still break a promise. Each test fails once its run is repaired, and should then move up.
 
 /// The node raises the stamp of its write after a volume snapshot, which it cannot notice. Once it is restored, its delete only names
@@ -215,23 +282,6 @@ fn blind_put_covers_a_write_that_follows_within_the_error_of_a_right_clock() {
     Run::new(Kind::Fleet, Profile::Ordinary, 730_193).with_steps(steps).assert_passes();
 }
 
-/// After the restore, only node 4 has the write, and it may not send it. It drops that write for the hub's new document of the same id.
-#[test]
-#[should_panic(expected = "write 0 is lost")]
-fn reader_that_is_no_leaf_gives_up_the_last_copy_of_an_old_row() {
-    let steps = [
-        (7, Fleet(Reinvite(4))),
-        (137, Set(2, "p~/depot:55".into(), 2, None)),
-        (161, Wait(2000)),
-        (291, Restore(0)),
-        (292, Restore(1)),
-        (293, Restore(2)),
-        (322, Skip(5_184_000_000)),
-        (325, Fleet(Overrule(0, 4, false))),
-    ];
-    Run::new(Kind::Fleet, Profile::Ordinary, 700_242).with_steps(steps).assert_passes();
-}
-
 /// Node 4 may only read, and has a write that the hubs have lost. It ignores their copy, because that is 60 days older.
 #[test]
 #[should_panic(expected = "on the first hub")]
@@ -257,41 +307,4 @@ fn reader_that_is_no_leaf_ignores_the_old_row_of_restored_hubs() {
         (303, Restore(2)),
     ];
     Run::new(Kind::Fleet, Profile::Ordinary, 750_146).with_steps(steps).assert_passes();
-}
-
-/// The leaf accepts the write between its renewal and its restart, and its group refuses all former rights.
-#[test]
-#[should_panic(expected = "is stranded")]
-fn write_just_after_a_renewal_stays_on_a_leaf_whose_group_refuses_it() {
-    let steps = [
-        (73, Wait(300)),
-        (79, Admin(Place(1, "vans".into(), 2))),
-        (216, Admin(Refuse(0, "vans".into(), "*".into(), Some(40_000)))),
-        (294, Fleet(Reinvite(2))),
-        (297, Wait(300)),
-        (298, Set(2, "p~/truck-8:80".into(), 0, None)),
-    ];
-    Run::new(Kind::Fleet, Profile::Ordinary, 800_597).with_steps(steps).assert_passes();
-}
-
-/// The leaf has a new disk and no clock, so its second write has an earlier stamp than the one that the hubs have from the same key.
-/// A hub therefore confirms a write that it has never seen.
-#[test]
-#[should_panic(expected = "which no hub has")]
-fn hub_confirms_the_withdrawn_row_of_a_leaf_with_a_new_disk_and_no_clock() {
-    let steps = [
-        (9, Wait(300)),
-        (19, Set(5, "p~/truck-8:passing".into(), 2, None)),
-        (37, Admin(Place(2, "vans".into(), 5))),
-        (42, Wait(2000)),
-        (179, Admin(OpenPorts("23".into()))),
-        (297, ReplaceDisk(5)),
-        (298, Admin(SetOwn(1, "vans".into(), "".into(), false, None))),
-        (299, Wait(2000)),
-        (301, Admin(ChangeSecret)),
-        (309, Admin(Refuse(2, "vans".into(), "p".into(), Some(10_000)))),
-        (345, Admin(ChangeSecret)),
-        (357, Put(5, "p~/truck-8:passing".into(), 2, None)),
-    ];
-    Run::new(Kind::Fleet, Profile::Ordinary, 800_750).with_steps(steps).assert_passes();
 }

@@ -8,6 +8,7 @@ use peat_mesh_core::wire::Frame;
 use peat_mesh_core::write::Source;
 use peat_mesh_core::{DocId, EndpointId};
 
+use crate::membership::Renewal;
 use crate::site::Site;
 use crate::verdict::{Excuse, Promise};
 use crate::world::World;
@@ -71,17 +72,17 @@ impl World {
                 .verdict
                 .report([Promise::Membership.broken(format!("a version falls on {}", self.name(leaf)))]);
         }
-        let written = &mut self.machines[leaf.0].disk.past.written;
         let (invitation, _) = keyring.invitations().next().expect("a leaf has an invitation");
-        for (doc, cause) in written {
-            let causes = [
-                (group.refused.has(doc), Excuse::RefusedCollection),
-                (!has_secret, Excuse::RetiredSecret),
-                (is_foreign, Excuse::ForeignLine),
-            ];
-            if !invitation.record().rights().may_write_document(doc) {
-                *cause = cause.or(causes.into_iter().find_map(|(applies, it)| applies.then_some(it)));
-            }
+        let cause =
+            (!has_secret).then_some(Excuse::RetiredSecret).or(is_foreign.then_some(Excuse::ForeignLine));
+        let renewal =
+            Renewal { rights: invitation.record().rights().clone(), refused: group.refused.clone(), cause };
+        let machine = &mut self.machines[leaf.0];
+        for (doc, cause) in &mut machine.disk.past.written {
+            *cause = cause.or(renewal.obstacle(doc));
+        }
+        if let Some(keeper) = machine.process.as_mut().and_then(|process| process.keeper.as_mut()) {
+            keeper.renewal = Some(renewal);
         }
     }
 
@@ -93,7 +94,9 @@ impl World {
         {
             let own = outcomes.iter().filter(|it| it.source == Source::Client && it.is_stored());
             let own = own.map(|it| &it.doc).filter(|doc| machine.client_rights.may_write_document(doc));
-            machine.disk.past.written.extend(own.map(|doc| (doc.clone(), None)));
+            let renewal = machine.process.as_ref().and_then(|it| it.keeper.as_ref()?.renewal.as_ref());
+            let written = own.map(|doc| (doc.clone(), renewal.and_then(|it| it.obstacle(doc))));
+            machine.disk.past.written.extend(written);
         }
     }
 }
