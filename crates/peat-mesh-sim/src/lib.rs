@@ -24,6 +24,7 @@ mod clock;
 mod feature;
 mod fleet;
 pub mod fuzz;
+mod histories;
 mod large;
 mod ledger;
 mod membership;

@@ -56,6 +56,7 @@ pub use self::true_time::ClockKind;
 pub(crate) use self::true_time::ClockPast;
 use crate::clock::Agenda;
 use crate::feature::Feature;
+use crate::histories::LoadedHistories;
 use crate::ledger::Ledger;
 use crate::network::{Network, pair};
 use crate::random::stream;
@@ -113,6 +114,7 @@ pub struct World {
     stored_versions: BTreeSet<deliveries::StoredVersion>,
     pub(crate) ledger: Ledger,
     books: BTreeMap<DocId, RowBook>,
+    pub(crate) histories: LoadedHistories,
     /// How long all machines have slept, in milliseconds.
     skipped_ms: u64,
     /// How far ahead of the right time each excuse lets nodes remove rows, in milliseconds.
@@ -171,6 +173,7 @@ impl World {
             stored_versions: BTreeSet::new(),
             ledger: Ledger::default(),
             books: BTreeMap::new(),
+            histories: LoadedHistories::default(),
             skipped_ms: 0,
             leads_ms: BTreeMap::new(),
             omitted: None,

@@ -464,7 +464,9 @@ impl Engine {
         self.review_suppliers(now_ms);
         let is_catching_up = self.sessions().is_catching_up(now_ms);
         let mut replies = Vec::new();
-        let can_compare = |session: &Session| session.scope.is_settled() && !self.intake.is_writing();
+        let can_compare = |session: &Session| {
+            !session.reconciler.is_idle(now_ms) && session.scope.is_settled() && !self.intake.is_writing()
+        };
         for (conn, session) in self.sessions.iter_mut().filter(|(_, session)| can_compare(session)) {
             let pending = self.intake.pending(&session.hello.name);
             let fingerprints = &self.fingerprints;

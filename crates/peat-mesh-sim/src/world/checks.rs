@@ -6,7 +6,6 @@ mod steps;
 
 use std::collections::BTreeSet;
 
-use peat_mesh_core::document::{ActorId, Document};
 use peat_mesh_core::index::Indexes;
 use peat_mesh_core::index::fingerprints::{HeadsHash, Prefix};
 use peat_mesh_core::presence::{NodeState, NodeView};
@@ -113,8 +112,7 @@ fn check_disk(world: &World, site: Site, violations: &mut Vec<Violation>) {
 fn check_chunks(world: &World, site: Site, doc: &DocId, heads: &Heads, violations: &mut Vec<Violation>) {
     let (store, name) = (world.store(site), world.name(site));
     let chunks = store.chunks(doc).expect("a store in memory can be read");
-    let loaded = Document::load(chunks.iter().map(|chunk| &chunk[..]), &ActorId::from([0; 16]));
-    let document = match loaded {
+    let document = match world.histories.load(chunks) {
         Ok(document) => document,
         Err(error) => {
             violations.push(Promise::Integrity.broken(format!("{doc} on {name} does not load: {error}")));

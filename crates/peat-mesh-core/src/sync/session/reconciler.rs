@@ -341,6 +341,11 @@ impl Reconciler {
         now_ms < self.probe_at_ms
     }
 
+    /// Returns whether there is neither a probe to send nor one to answer.
+    pub(crate) fn is_idle(&self, now_ms: u64) -> bool {
+        self.waiting_probe.is_none() && self.is_early(now_ms)
+    }
+
     /// Returns whether it is time for the next probe. `all`: summary of the documents that are compared.
     pub(crate) fn is_due(&mut self, now_ms: u64, all: Summary) -> bool {
         if now_ms >= self.probe_at_ms

@@ -1,6 +1,5 @@
 //! The checks of a fleet: after each step, and after the faults have ended.
 
-use peat_mesh_core::document::{ActorId, Document};
 use peat_mesh_core::latest::{HORIZON_MS, Row};
 use peat_mesh_core::store::{Origin, Store};
 use peat_mesh_core::{DocId, Heads};
@@ -181,7 +180,7 @@ fn has_all(world: &World, doc: &DocId, from: Site, to: Site) -> bool {
         };
     }
     let chunks = world.store(to).chunks(doc).expect("a store in memory can be read");
-    let document = Document::load(chunks.iter().map(|chunk| &chunk[..]), &ActorId::from([0; 16]));
+    let document = world.histories.load(chunks);
     let known = world.machine(to).disk.known.get(doc).cloned().unwrap_or_default();
     let mut others =
         heads.as_slice().iter().filter(|hash| !world.ledger.is_marker_or_purged(doc, hash, &known));
