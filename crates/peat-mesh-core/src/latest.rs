@@ -27,7 +27,9 @@ pub use packed::{heads_of, is_row, newest_author};
 pub(crate) use row::KEYS_COUNT_MAX;
 pub use row::{NewestWrite, REMOVED_FIELDS_COUNT_MAX, Row, RowField};
 pub use settings::{CollectionSettings, History, SETTINGS};
-pub(crate) use shared::{Anchor, AnchoredRows, LINEAGE_UNSTORED_MS_MAX, short_hash};
+pub(crate) use shared::{
+    Anchor, AnchoredRows, LINEAGE_UNSTORED_MS_MAX, LineagePoint, nearly_reaches, reaches, short_hash,
+};
 pub use shared::{Lineage, SharedRows};
 pub use time::{END_EVERY_MS, HORIZON_MS, Lifetime, RowExpiry, SKEW_MS_MAX, Stamp};
 

@@ -14,6 +14,9 @@ pub(crate) const LINEAGE_UNSTORED_MS_MAX: u64 = 1_000;
 /// include all that the hub had then, or have deleted it since.
 pub type Lineage = BTreeMap<u64, u64>;
 
+/// A run, and a time in it.
+pub(crate) type LineagePoint = (u64, u64);
+
 /// A leaf's note of one point in the [`Lineage`] of its hub.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Anchor {
@@ -53,9 +56,27 @@ impl Anchor {
         })
     }
 
-    fn is_in(&self, lineage: &Lineage, slack_ms: u64) -> bool {
-        lineage.get(&self.run).is_some_and(|run_ms| self.run_ms <= run_ms.saturating_add(slack_ms))
+    pub(crate) fn point(&self) -> LineagePoint {
+        (self.run, self.run_ms)
     }
+}
+
+/// Returns whether a lineage includes a point.
+pub(crate) fn reaches(lineage: &Lineage, (run, run_ms): LineagePoint) -> bool {
+    lineage.get(&run).is_some_and(|end_ms| run_ms <= *end_ms)
+}
+
+/// Returns whether a lineage includes a point, or can have missed it in a crash. `all` are the points that the leaf knows.
+///
+/// A crash only loses the last moment of a run. If more is missing, the hub was restored, and it never had the rows of that point.
+pub(crate) fn nearly_reaches(
+    lineage: &Lineage,
+    point: LineagePoint,
+    all: impl IntoIterator<Item = LineagePoint>,
+) -> bool {
+    let mut of_run = all.into_iter().chain([point]).filter(|(run, _)| *run == point.0);
+    reaches(lineage, point)
+        || of_run.all(|(run, run_ms)| reaches(lineage, (run, run_ms.saturating_sub(LINEAGE_UNSTORED_MS_MAX))))
 }
 
 /// What the ends of a session remember of each other's rows, by [keyspace](DocId::keyspace).
@@ -72,7 +93,7 @@ impl SharedRows {
     pub(crate) fn peer_had(&self, doc: &DocId, seq: u64) -> bool {
         self.seqs.get(doc.keyspace()).is_some_and(|last| seq <= *last)
             || self.anchors.get(doc.keyspace()).is_some_and(|(anchors, lineage)| {
-                anchors.iter().any(|anchor| anchor.is_in(lineage, 0) && anchor.covers(doc, seq))
+                anchors.iter().any(|anchor| reaches(lineage, anchor.point()) && anchor.covers(doc, seq))
             })
     }
 
@@ -83,7 +104,8 @@ impl SharedRows {
         let before = || anchors.iter().rev().filter(|anchor| anchor.seq < seq);
         let nearest = anchors.iter().find(|anchor| anchor.covers(doc, seq)).or_else(|| before().next());
         let sent_ms = before().find(|anchor| anchor.covers(doc, 0)).map_or(0, |anchor| anchor.clock_ms);
-        nearest.is_some_and(|anchor| anchor.is_in(lineage, LINEAGE_UNSTORED_MS_MAX))
+        nearest
+            .is_some_and(|anchor| nearly_reaches(lineage, anchor.point(), anchors.iter().map(Anchor::point)))
             && row.known.writers.iter().all(|(writer, stamp)| *writer != me || stamp.ms() < sent_ms)
     }
 }

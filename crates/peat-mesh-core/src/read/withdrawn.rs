@@ -4,7 +4,7 @@ use super::AnswerError;
 use crate::document::HistorySummary;
 use crate::id::DocId;
 use crate::index::{blob_refs, conflict_files};
-use crate::latest::{Anchor, KnownWrites, LINEAGE_UNSTORED_MS_MAX, Row};
+use crate::latest::{Anchor, KnownWrites, LineagePoint, Row, nearly_reaches, reaches};
 use crate::membership::MemberRights;
 use crate::scope::Collections;
 use crate::store::{BuildProgress, DocumentMeta, Store, StoreError};
@@ -52,7 +52,7 @@ impl PageRead {
         store: &dyn Store,
         has_file: &dyn Fn(&[u8; 32]) -> bool,
     ) -> Result<WithdrawnPage, StoreError> {
-        let points = self.anchors.iter().take(POINTS_COUNT_MAX).map(|it| (it.run, it.run_ms)).collect();
+        let points = self.anchors.iter().take(POINTS_COUNT_MAX).map(Anchor::point).collect();
         let mut page = WithdrawnPage { points, ..WithdrawnPage::default() };
         let (start, mut docs, mut bytes) = (format!("{}/", self.keyspace), Vec::new(), 0);
         let count_max = PAGE_DOCUMENTS_COUNT_MAX.min(store.commit_count_max());
@@ -158,11 +158,17 @@ impl ProofRead {
             CopyWrites::History(summary) => {
                 !chunks.is_empty() && summary.is_covered_by(&copy.heads, &chunks)?
             }
-            CopyWrites::Row(theirs) if theirs.may_be_forgotten && self.reaches(theirs, 0) => true,
+            CopyWrites::Row(theirs)
+                if theirs.may_be_forgotten
+                    && self.points_of(theirs).any(|point| reaches(&self.reached, point)) =>
+            {
+                true
+            }
             // Stamps alone are not enough. A restored hub covers a lost write with its next one. And anyone can guess stamps, but only
             // a leaf that has synced the keyspace knows a run of its lineage.
             CopyWrites::Row(theirs) => {
-                self.reaches(theirs, LINEAGE_UNSTORED_MS_MAX)
+                let all = || self.question.points.iter().copied();
+                self.points_of(theirs).any(|point| nearly_reaches(&self.reached, point, all()))
                     && chunks.first().and_then(|bytes| Row::unpack(bytes)).is_some_and(|(own, _)| {
                         own.known.covers(&theirs.known)
                             && own.gone.covers(&theirs.gone)
@@ -180,12 +186,10 @@ impl ProofRead {
         last.is_some_and(|last| last.1.mark() != 0 && !own.writers.contains(last) && own.floor < last.1)
     }
 
-    /// Returns whether the lineage of this hub includes one of the anchors of a row.
-    fn reaches(&self, row: &RowSummary, slack_ms: u64) -> bool {
-        let mut points = self.question.points.iter().enumerate().filter(|(at, _)| row.anchors >> at & 1 == 1);
-        points.any(|(_, (run, run_ms))| {
-            self.reached.get(run).is_some_and(|ms| *run_ms <= ms.saturating_add(slack_ms))
-        })
+    /// Returns the points of the anchors that a leaf has named for a row.
+    fn points_of(&self, row: &RowSummary) -> impl Iterator<Item = LineagePoint> {
+        let points = self.question.points.iter().enumerate();
+        points.filter(|(at, _)| row.anchors >> at & 1 == 1).map(|(_, point)| *point)
     }
 }
 

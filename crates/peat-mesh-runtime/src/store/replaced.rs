@@ -1,4 +1,4 @@
-//! The file with the content that a leaf has given up for the version of its hub, as lines that `import` takes.
+//! The file with the content that a device has given up for the version of its peers, as lines that `import` takes.
 
 use std::collections::{BTreeSet, HashSet};
 use std::fs::{self, File};

@@ -217,6 +217,33 @@ fn leaf_may_remove_a_withdrawn_row_whose_commit_has_failed_on_its_hub() {
     Run::new(Kind::Fleet, Profile::Ordinary, 2_484_369_041).with_steps(steps).assert_passes();
 }
 
+/// Returns a run in which the hub's snapshot is from the last second before a write, and is restored two months later.
+fn snapshot_just_before_a_write(later: impl IntoIterator<Item = (u32, Step)>) -> Run {
+    // Node 1 is a leaf that reads and writes `p/truck-7`.
+    let mut steps = vec![
+        (1, Set(0, "p~/truck-7:passing".into(), 0, Some(20_000))),
+        (2, Admin(Place(0, "trucks".into(), 3))),
+        (4, Edit(1, "d/truck-7:shared".into(), Field)),
+        (5, Wait(70_000)),
+        (6, Set(3, "p~/truck-8:lasting".into(), 0, None)),
+        (7, Wait(2000)),
+        (9, Wait(300)),
+        (11, Wait(300)),
+        (18, Backup(0)),
+        (20, Set(0, "p~/truck-7:passing".into(), 2, None)),
+        (98, Fleet(EndFaults)),
+    ];
+    steps.extend(later);
+    steps.extend([(134, Skip(5_184_000_000)), (136, Restore(0))]);
+    Run::new(Kind::Fleet, Profile::Hostile, 1_328_727_981).with_steps(steps)
+}
+
+#[test]
+fn leaf_returns_the_row_of_the_second_after_a_snapshot_if_the_hub_has_lost_later_ones() {
+    let later = [(99, Set(0, "p~/truck-7:lasting".into(), 0, None)), (100, Wait(70_000))];
+    snapshot_just_before_a_write(later).assert_passes();
+}
+
 // The following runs still break a promise. Each test fails once its run is repaired, and should then move up.
 
 /// The node raises the stamp of its write after a volume snapshot, which it cannot notice. Once it is restored, its delete only names
@@ -307,4 +334,12 @@ fn reader_that_is_no_leaf_ignores_the_old_row_of_restored_hubs() {
         (303, Restore(2)),
     ];
     Run::new(Kind::Fleet, Profile::Ordinary, 750_146).with_steps(steps).assert_passes();
+}
+
+/// The hub seems to have crashed before it stored the end of its lineage, and to have deleted the row since. So the leaf keeps the row
+/// and counts it as ahead, instead of sending it.
+#[test]
+#[should_panic(expected = "and None on the first hub")]
+fn leaf_keeps_back_the_row_of_the_second_after_a_snapshot_if_nothing_has_followed() {
+    snapshot_just_before_a_write([]).assert_passes();
 }

@@ -57,7 +57,7 @@ impl Anchors {
     /// Returns the last point of each run, for the keyspaces that a session compares.
     pub(crate) fn points(&self, session: &Session) -> BTreeMap<String, Lineage> {
         let compared = self.0.iter().filter(|(keyspace, _)| session.scope.compared().has_part(keyspace));
-        let points = |anchors: &[Anchor]| anchors.iter().map(|anchor| (anchor.run, anchor.run_ms)).collect();
+        let points = |anchors: &[Anchor]| anchors.iter().map(Anchor::point).collect();
         compared
             .take(KEYSPACE_PRINTS_COUNT_MAX)
             .map(|(keyspace, all)| (keyspace.clone(), points(all)))
