@@ -188,6 +188,8 @@ pub(crate) struct Machine {
     pub(crate) evicting: BTreeSet<String>,
     /// What the node has removed under an order, each with whether a hub had its writes then, or has lost them after its proof.
     pub(crate) removed: Vec<(DocId, bool)>,
+    /// The rows that the node has given up while it could not read them, because other nodes had replaced them.
+    pub(crate) outdated: BTreeSet<DocId>,
     /// Number of process starts. Identifies the current process.
     pub(crate) epoch: u64,
     pub(crate) process: Option<Process>,

@@ -301,6 +301,7 @@ impl World {
             followed: 0,
             evicting: BTreeSet::new(),
             removed: Vec::new(),
+            outdated: BTreeSet::new(),
             epoch: 0,
             process: None,
             clock_error_ms: 0,

@@ -82,6 +82,8 @@ pub(crate) fn nearly_reaches(
 /// What the ends of a session remember of each other's rows, by [keyspace](DocId::keyspace).
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct SharedRows {
+    /// The nodes whose own writes the peer must have: the peer itself, and those for which it carries documents to this site.
+    pub(crate) writers: Vec<NodeTag>,
     /// The last change of this node at the newest sync checkpoint that both remember.
     pub(crate) seqs: BTreeMap<String, u64>,
     /// At a leaf: its anchors from earlier sessions, the oldest first, and what the hub has of their runs.

@@ -163,7 +163,7 @@ impl Session {
             full_store: FullStore::default(),
             peer_store: PeerStore::default(),
             share: share::SessionShare::default(),
-            rows: PeerRows::default(),
+            rows: PeerRows::new(peer.tag()),
             credits: RequestCredits::new(now_ms),
             owed_acks: OwedAcks::default(),
             peer_rules: PeerRules::default(),
@@ -369,6 +369,7 @@ impl Session {
     pub(crate) fn change_reports(&mut self, now_ms: u64, change: impl FnOnce(&mut SiteReports)) {
         let was_standby = self.is_standby();
         change(&mut self.site);
+        self.note_carried_writers();
         match (was_standby, self.is_standby()) {
             (false, true) => {
                 self.repairs.reset();
@@ -437,7 +438,7 @@ impl Session {
     pub(crate) fn begin_again(&mut self, now_ms: u64) {
         self.repairs.reset();
         self.reconciler.reset(now_ms);
-        (self.rows.has_recalled, self.rows.shared, self.rows.sent) = Default::default();
+        self.rows.begin_again();
     }
 
     pub(crate) fn is_answering(&self) -> bool {

@@ -348,6 +348,7 @@ impl CommitDraft<'_> {
         theirs.has_seen(mine)
             || has_expired && theirs.deadline_stamp > mine.newest.stamp
             || theirs.is_reborn(mine)
+            || self.is_outlived(request, mine, theirs) && has_lost_own_write(&met.writers, mine, theirs)
     }
 
     /// Returns whether a node that may only read gets the former document of a reused id. It could tell no peer of a merge, so it
@@ -398,6 +399,14 @@ impl CommitDraft<'_> {
             purge: None,
         }
     }
+}
+
+/// Returns whether one of some nodes has written to `mine`, but now has another row without that write. That node was restored. It has
+/// not just been away, so a node that may only read cannot expect it to catch up.
+fn has_lost_own_write(nodes: &[NodeTag], mine: &Row<'_>, theirs: &Row<'_>) -> bool {
+    let is_lost =
+        |(writer, stamp): &(NodeTag, Stamp)| nodes.contains(writer) && !theirs.known.has(*writer, *stamp);
+    mine.known.writers.iter().any(is_lost) && !mine.known.covers(&theirs.known)
 }
 
 fn unpack<'a>(doc: &DocId, bytes: &'a [u8]) -> Result<(Row<'a>, &'a str), WriteError> {

@@ -98,8 +98,6 @@ pub(super) struct FleetScenario {
     held: BTreeMap<Site, BTreeSet<DocId>>,
     /// The documents that an admin has told a leaf to drop.
     dropped: BTreeSet<(Site, DocId)>,
-    /// The rows that a device has given up while it could not read them, because other nodes had replaced them.
-    outdated: BTreeSet<(Site, DocId)>,
     /// The versions that each device had in common with its hub when the fleet last settled.
     anchored: BTreeMap<Site, BTreeMap<DocId, Heads>>,
     /// The nodes whose disk may have stored a commit that it reported as failed.
@@ -220,7 +218,6 @@ impl FleetScenario {
             deleted,
             held,
             dropped,
-            outdated: BTreeSet::new(),
             anchored,
             doubting,
             omitted,

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use peat_mesh_core::DocId;
 use peat_mesh_core::document::Patch;
 use peat_mesh_core::latest::{CLOCK_MS_MIN, HORIZON_MS, Lifetime, RowExpiry, RowNote, SETTINGS};
-use peat_mesh_core::store::{Store, StoredDocument};
+use peat_mesh_core::store::{Action, Store, StoredDocument};
 use peat_mesh_core::write::{
     ContentChange, EditBase, JsonSnapshot, Source, WriteFate, WriteOp, WriteOptions, WriteOutcome,
     WriteRequest,
@@ -172,7 +172,10 @@ impl World {
                     let shows_news = content.is_some_and(|ContentChange { before, after, .. }| {
                         after != before && *after != JsonSnapshot::Absent && !was_hidden(before)
                     });
-                    let Machine { disk, rights, .. } = &mut self.machines[site.0];
+                    let Machine { disk, rights, outdated, .. } = &mut self.machines[site.0];
+                    if !rights.may_read_document(doc) && written.action == Action::Delete {
+                        outdated.insert(doc.clone());
+                    }
                     let previous = content.and_then(|it| it.previous.as_ref());
                     let is_previous = |it: &StoredDocument| it.doc == *doc && Some(&it.version) == previous;
                     if !rights.may_write_document(doc) && disk.store.replaced().iter().any(is_previous) {

@@ -244,6 +244,50 @@ fn leaf_returns_the_row_of_the_second_after_a_snapshot_if_the_hub_has_lost_later
     snapshot_just_before_a_write(later).assert_passes();
 }
 
+#[test]
+fn reader_that_is_no_leaf_takes_the_old_row_of_a_hub_that_has_lost_its_own_write() {
+    // Node 4 may only read, and has a write that the hubs have lost. Their copy is 60 days older.
+    let steps = [
+        (38, Fleet(Reinvite(4))),
+        (43, Fleet(Reinvite(3))),
+        (49, Fleet(Reinvite(4))),
+        (159, Fleet(Reinvite(4))),
+        (193, Set(1, "p~/truck-8:passing".into(), 1, None)),
+        (194, Wait(2000)),
+        (195, Skip(5_184_000_000)),
+        (221, CutPower(3, 2)),
+        (223, Set(1, "p~/truck-70:89".into(), 1, Some(648_000_000))),
+        (224, Wait(70_000)),
+        (236, Restore(0)),
+        (237, Restore(1)),
+        (238, Restore(2)),
+        (291, Set(0, "p~/truck-8:passing".into(), 2, None)),
+        (300, Wait(70_000)),
+        (301, Restore(0)),
+        (302, Restore(1)),
+        (303, Restore(2)),
+    ];
+    Run::new(Kind::Fleet, Profile::Ordinary, 750_146).with_steps(steps).assert_passes();
+}
+
+#[test]
+fn reader_takes_the_old_row_although_another_hub_carries_the_documents_of_its_restored_writer() {
+    // Node 3 may only read the row. It is far from the hubs, so its connection to hub 0 is on standby.
+    let steps = [
+        (106, Fleet(Reinvite(4))),
+        (115, CutPower(4, 1)),
+        (117, Set(4, "p~/truck-70:lasting".into(), 1, None)),
+        (120, Wait(300)),
+        (121, Skip(5_184_000_000)),
+        (160, Set(0, "p~/truck-70:lasting".into(), 2, None)),
+        (164, Wait(2000)),
+        (165, Restore(0)),
+        (166, Restore(1)),
+        (167, Restore(2)),
+    ];
+    Run::new(Kind::Fleet, Profile::Hostile, 1_328_727_700).with_steps(steps).assert_passes();
+}
+
 // The following runs still break a promise. Each test fails once its run is repaired, and should then move up.
 
 /// The node raises the stamp of its write after a volume snapshot, which it cannot notice. Once it is restored, its delete only names
@@ -307,33 +351,6 @@ fn blind_put_covers_a_write_that_follows_within_the_error_of_a_right_clock() {
         (124, Wait(300)),
     ];
     Run::new(Kind::Fleet, Profile::Ordinary, 730_193).with_steps(steps).assert_passes();
-}
-
-/// Node 4 may only read, and has a write that the hubs have lost. It ignores their copy, because that is 60 days older.
-#[test]
-#[should_panic(expected = "on the first hub")]
-fn reader_that_is_no_leaf_ignores_the_old_row_of_restored_hubs() {
-    let steps = [
-        (38, Fleet(Reinvite(4))),
-        (43, Fleet(Reinvite(3))),
-        (49, Fleet(Reinvite(4))),
-        (159, Fleet(Reinvite(4))),
-        (193, Set(1, "p~/truck-8:passing".into(), 1, None)),
-        (194, Wait(2000)),
-        (195, Skip(5_184_000_000)),
-        (221, CutPower(3, 2)),
-        (223, Set(1, "p~/truck-70:89".into(), 1, Some(648_000_000))),
-        (224, Wait(70_000)),
-        (236, Restore(0)),
-        (237, Restore(1)),
-        (238, Restore(2)),
-        (291, Set(0, "p~/truck-8:passing".into(), 2, None)),
-        (300, Wait(70_000)),
-        (301, Restore(0)),
-        (302, Restore(1)),
-        (303, Restore(2)),
-    ];
-    Run::new(Kind::Fleet, Profile::Ordinary, 750_146).with_steps(steps).assert_passes();
 }
 
 /// The hub seems to have crashed before it stored the end of its lineage, and to have deleted the row since. So the leaf keeps the row

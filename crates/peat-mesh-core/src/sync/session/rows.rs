@@ -5,7 +5,7 @@ use std::sync::Arc;
 use super::Session;
 use super::clock::SessionClock;
 use super::sent_rows::SentRows;
-use crate::id::DocId;
+use crate::id::{DocId, NodeTag};
 use crate::index::fingerprints::{Fingerprints, IdHash};
 use crate::latest::{Lifetime, SharedRows};
 use crate::read::ReadReply;
@@ -39,6 +39,19 @@ pub(crate) struct PeerRows {
 }
 
 impl PeerRows {
+    pub(crate) fn new(peer: NodeTag) -> Self {
+        Self {
+            shared: Arc::new(SharedRows { writers: vec![peer], ..SharedRows::default() }),
+            ..Self::default()
+        }
+    }
+
+    /// Forgets what depends on the compared collections.
+    pub(crate) fn begin_again(&mut self) {
+        (self.has_recalled, self.sent) = Default::default();
+        self.shared = Arc::new(SharedRows { writers: self.shared.writers.clone(), ..SharedRows::default() });
+    }
+
     /// Returns the later one of both times, in milliseconds since 1970. `own_ms` is that of this node.
     pub(crate) fn later_clock_ms(&self, own_ms: u64) -> u64 {
         own_ms.saturating_add_signed(self.clock.ahead_ms.max(0))
@@ -46,6 +59,15 @@ impl PeerRows {
 }
 
 impl Session {
+    /// Notes the near peers that a far peer has reported. Their own connections to this node are on standby.
+    pub(super) fn note_carried_writers(&mut self) {
+        let carried = self.site.peers().iter().map(|(tag, _)| *tag);
+        let writers = [self.peer.tag()].into_iter().chain(carried);
+        if self.far.is_some() && !writers.clone().eq(self.rows.shared.writers.iter().copied()) {
+            Arc::make_mut(&mut self.rows.shared).writers = writers.collect();
+        }
+    }
+
     /// Returns whether the peer once had a row whose last change here is `seq`, and its deletes count here.
     pub(crate) fn peer_had(&self, doc: &DocId, seq: u64) -> bool {
         self.scope.may_receive(doc) && self.rows.shared.peer_had(doc, seq)

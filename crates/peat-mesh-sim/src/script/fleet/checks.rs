@@ -23,10 +23,7 @@ impl FleetScenario {
                     held.insert(doc.clone());
                 } else if held.contains(doc) || world.heads(site, doc.as_str()).is_some() {
                     // The world checks that no write is lost that way.
-                    if doc.is_row() && !world.machine(site).rights.may_read_document(doc) {
-                        self.outdated.insert((site, doc.clone()));
-                    }
-                    if self.outdated.contains(&(site, doc.clone())) || world.has_blind_put(doc) {
+                    if world.machine(site).outdated.contains(doc) || world.has_blind_put(doc) {
                         continue;
                     }
                     let text = format!("{doc:?} is gone on {}, but nobody has deleted it", world.name(site));
