@@ -384,6 +384,10 @@ impl Engine {
 
     fn close(&mut self, conn: ConnId, reason: Disconnect) {
         self.take_session(conn, &reason);
+        if reason == Disconnect::Revoked {
+            // An earlier record of the same input can have caused a frame.
+            self.effects.retain(|effect| !matches!(effect, Effect::Send { conn: to, .. } if *to == conn));
+        }
         self.effects.push(Effect::Close { conn, reason });
     }
 

@@ -7,7 +7,7 @@ use peat_mesh_core::write::{Committed, Source, WriteError, WriteOp, WriteOutcome
 
 use super::{ClockKind, World};
 use crate::feature::Feature;
-use crate::site::Site;
+use crate::site::{Site, SiteReport};
 
 /// A clock that is behind by less is as good as one that NTP keeps right, in milliseconds.
 const BEHIND_MS_MIN: i64 = 3_000;
@@ -39,9 +39,12 @@ impl World {
     }
 
     /// Must be called with the result of each step of a writer.
-    pub(super) fn note_news(&mut self, site: Site, news: Option<&WriterNews>) {
+    pub(super) fn note_news(&mut self, site: Site, report: &SiteReport) {
+        if report.failure.is_some() {
+            self.changed_ms = self.now_ms() + RETRY_MS;
+        }
         let Some(process) = &mut self.machines[site.0].process else { return };
-        let has_changed = match news {
+        let has_changed = match &report.event {
             Some(WriterNews::Committed(outcomes)) => {
                 let is_full =
                     |it: &WriteOutcome| matches!(&it.result, Err(WriteError::Store(it)) if it.is_full());

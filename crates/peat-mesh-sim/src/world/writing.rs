@@ -155,7 +155,7 @@ impl World {
                 (None, Some(WriterNews::Dated(_))) => self.book_dated(site),
                 (None, _) => {}
             }
-            self.note_news(site, report.event.as_ref());
+            self.note_news(site, &report);
             self.note_row_holder(site);
             let is_commit = matches!(report.event, Some(WriterNews::Committed(_)));
             self.announce(site, report);

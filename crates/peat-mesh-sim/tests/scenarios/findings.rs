@@ -288,6 +288,37 @@ fn reader_takes_the_old_row_although_another_hub_carries_the_documents_of_its_re
     Run::new(Kind::Fleet, Profile::Hostile, 1_328_727_700).with_steps(steps).assert_passes();
 }
 
+#[test]
+fn run_waits_until_a_failed_expiry_is_repeated() {
+    let steps = [
+        (167, Rows(Churn(0, "d~/1".into(), Some(500)))),
+        (178, Wait(1780)),
+        (179, Crash(0)),
+        (237, Wait(14_240)),
+        (238, Set(2, "d~/1".into(), 1, Some(500))),
+        (248, FailCommit(0)),
+    ];
+    Run::new(Kind::Rows, Profile::Ordinary, 1_460_634_989).with_steps(steps).assert_passes();
+}
+
+#[test]
+fn leaf_gets_no_frame_from_the_input_that_revokes_it() {
+    // One frame brings hub 1 both a change of the group of node 3, and the revocation of that leaf.
+    let steps = [
+        (15, Wait(70_000)),
+        (22, Crash(1)),
+        (23, Wait(2000)),
+        (56, Disconnect(0, 1)),
+        (85, Wait(2000)),
+        (88, Restore(0)),
+        (89, Restore(1)),
+        (95, Admin(NamePort(0, "trucks".into(), 1, None))),
+        (98, Admin(Revoke(0, 3))),
+        (102, Wait(70_000)),
+    ];
+    Run::new(Kind::Fleet, Profile::Ordinary, 1_460_635_365).with_steps(steps).assert_passes();
+}
+
 // The following runs still break a promise. Each test fails once its run is repaired, and should then move up.
 
 /// The node raises the stamp of its write after a volume snapshot, which it cannot notice. Once it is restored, its delete only names

@@ -55,6 +55,22 @@ fn small_write_is_one_small_frame() {
 }
 
 #[test]
+fn ack_of_a_row_that_the_hub_already_has_is_one_small_frame_each_way() {
+    let (mut fleet, doc) = (hubs(1, 1), "p~/t");
+    let leaf = fleet.add([("t".to_owned(), rights("p/t", "p/t"))])[0];
+    settle(&mut fleet);
+    fleet.world.put_row(leaf, doc, position(0), None);
+    settle(&mut fleet);
+    fleet.world.reset_traffic();
+    fleet.world.wait_for_acks(leaf, doc, 1);
+    fleet.world.run_for(500);
+    let [up, down]: [Count; 2] = fleet.world.traffic().of(leaf);
+    println!("up {up:?}, down {down:?}");
+    assert_eq!((fleet.world.acks_count(leaf, 1), up.frames, down.frames), (1, 1, 1));
+    assert!(up.bytes + down.bytes <= 100);
+}
+
+#[test]
 #[ignore = "extended: a large simulation"]
 fn leaf_pays_nothing_for_other_leaves() {
     let [alone, in_a_crowd] = [0, 60].map(|others_count| {
