@@ -211,6 +211,11 @@ impl<'a> Row<'a> {
             && self.newest.stamp >= other.newest.stamp
     }
 
+    /// Returns whether this row knows all deadlines that another one has had, including the lack of one.
+    pub(crate) fn lasts_as_long(&self, other: &Self) -> bool {
+        self.until_ms >= other.until_ms && self.was_lasting >= other.was_lasting
+    }
+
     /// Returns whether a node that stores this row may confirm another one: it has seen its writes, or a delete of all of them.
     pub(crate) fn confirms(&self, other: &Self) -> bool {
         self.has_seen(other) || self.gone.covers(&other.known)

@@ -345,7 +345,9 @@ impl CommitDraft<'_> {
             return met.peer_had(&request.doc, before.seq) && theirs.is_reborn(mine);
         }
         let has_expired = !mine.is_deleted() && !mine.lifetime().is_live(self.now_ms);
-        theirs.has_seen(mine)
+        // The row of a restored writer covers its lost writes, but can end before their copies. A leaf gets rows only from its hub.
+        let lasts = self.rights.is_leaf() || theirs.lasts_as_long(mine);
+        theirs.has_seen(mine) && lasts
             || has_expired && theirs.deadline_stamp > mine.newest.stamp
             || theirs.is_reborn(mine)
             || self.is_outlived(request, mine, theirs) && has_lost_own_write(&met.writers, mine, theirs)

@@ -319,6 +319,22 @@ fn leaf_gets_no_frame_from_the_input_that_revokes_it() {
     Run::new(Kind::Fleet, Profile::Ordinary, 1_460_635_365).with_steps(steps).assert_passes();
 }
 
+#[test]
+fn reader_keeps_the_longer_life_of_a_row_whose_restored_writer_has_forgotten_it() {
+    // Node 3 may only read the row, and gets it both from the hubs and from node 4, which may only write it.
+    let steps = [
+        (34, Wait(8000)),
+        (35, Fleet(Reinvite(4))),
+        (107, Set(4, "p~/truck-8:passing".into(), 2, None)),
+        (116, Wait(2000)),
+        (117, Restore(4)),
+        (160, Wait(300)),
+        (161, Set(4, "p~/truck-8:passing".into(), 2, Some(20_000))),
+        (170, Wait(70_000)),
+    ];
+    Run::new(Kind::Fleet, Profile::Ordinary, 1_460_635_399).with_steps(steps).assert_passes();
+}
+
 // The following runs still break a promise. Each test fails once its run is repaired, and should then move up.
 
 /// The node raises the stamp of its write after a volume snapshot, which it cannot notice. Once it is restored, its delete only names
