@@ -13,6 +13,9 @@ use peat_mesh_sim::{Kind, Profile, Run, Tally};
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
+/// A large draw takes hours, so it reports its progress after this many seeds.
+const PROGRESS_EVERY_SEEDS: u64 = 500;
+
 const USAGE: &str = "\
 usage: sim [--seeds COUNT] [--from SEED] [--threads COUNT]   play many seeds, and print a summary
        sim --seed SEED [--history FILE]                      play one seed, and print its trace
@@ -153,7 +156,11 @@ fn play_all(options: &Options) -> bool {
         for _ in 0..options.threads_count {
             scope.spawn(|| {
                 let numbers = std::iter::repeat_with(|| next.fetch_add(1, Ordering::Relaxed));
-                let numbers = numbers.take_while(|number| *number < options.seeds_count);
+                let numbers = numbers.take_while(|number| *number < options.seeds_count).inspect(|number| {
+                    if *number > 0 && number.is_multiple_of(PROGRESS_EVERY_SEEDS) {
+                        eprintln!("{number} seeds after {} s", started.elapsed().as_secs());
+                    }
+                });
                 numbers.flat_map(|number| options.runs(options.from.wrapping_add(number))).for_each(play);
             });
         }

@@ -407,3 +407,25 @@ fn blind_put_covers_a_write_that_follows_within_the_error_of_a_right_clock() {
 fn leaf_keeps_back_the_row_of_the_second_after_a_snapshot_if_nothing_has_followed() {
     snapshot_just_before_a_write([]).assert_passes();
 }
+
+/// Node 2 may only read, and has a write that node 4 has lost. It ignores the hubs' copy, because that is 60 days older, and because
+/// node 4 no longer sends the document under its old key.
+#[test]
+#[should_panic(expected = "on the first hub")]
+fn reader_that_is_no_leaf_ignores_an_old_row_if_the_writer_of_its_own_is_gone() {
+    let steps = [
+        (281, Disconnect(0, 4)),
+        (282, Disconnect(1, 4)),
+        (300, Set(1, "p~/truck-8:passing".into(), 2, None)),
+        (308, Wait(300)),
+        (309, Skip(5_184_000_000)),
+        (313, Wait(40)),
+        (314, Fleet(Reinvite(4))),
+        (320, Fleet(Reinvite(2))),
+        (330, Put(4, "p~/truck-8:passing".into(), 2, None)),
+        (331, Wait(2000)),
+        (332, ReplaceDisk(4)),
+        (333, Fleet(Reinvite(4))),
+    ];
+    Run::new(Kind::Fleet, Profile::Ordinary, 3_383_938_247).with_steps(steps).assert_passes();
+}
