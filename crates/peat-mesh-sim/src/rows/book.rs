@@ -207,9 +207,10 @@ impl RowBook {
     fn raise(&mut self, here: &Knowledge, outline: &Row<'_>) {
         for number in here.heard.iter().filter(|_| !outline.was_lasting && outline.until_ms > 0) {
             let write = &mut self.writes[*number];
-            if write.stamp.ms() > outline.until_ms && write.redated.0 < outline.newest.stamp {
-                write.redated.0 =
-                    Stamp::at(outline.newest.stamp.ms() + write.stamp.ms() - outline.until_ms + 2);
+            // The device may have corrected a slow stamp before.
+            let stamp = write.redated.0;
+            if stamp.ms() > outline.until_ms && stamp < outline.newest.stamp {
+                write.redated.0 = Stamp::at(outline.newest.stamp.ms() + stamp.ms() - outline.until_ms + 2);
             }
         }
     }

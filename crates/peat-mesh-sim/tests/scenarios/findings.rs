@@ -335,6 +335,28 @@ fn reader_keeps_the_longer_life_of_a_row_whose_restored_writer_has_forgotten_it(
     Run::new(Kind::Fleet, Profile::Ordinary, 1_460_635_399).with_steps(steps).assert_passes();
 }
 
+#[test]
+fn corrected_blind_put_rises_above_an_earlier_one_from_the_future() {
+    // Nodes 1 and 3 may only write the row. Node 3 first corrects its slow stamp, and then learns of the one from the future.
+    let steps = [
+        (8, Wait(300)),
+        (9, Restore(0)),
+        (38, Admin(ChangeSecret)),
+        (44, Wait(70_000)),
+        (45, Restore(0)),
+        (49, Admin(SetWrite(0, "vans".into(), "p".into(), false, Some(40_000)))),
+        (110, Admin(ChangeSecret)),
+        (117, Fleet(Interval(1, Some(10_000)))),
+        (212, Admin(SetHubClock(0, 3_600_000))),
+        (223, Wait(8000)),
+        (224, Put(1, "p~/truck-8:lasting".into(), 2, None)),
+        (232, Fleet(EndFaults)),
+        (237, Fleet(Interval(3, Some(10_000)))),
+        (240, Put(3, "p~/truck-8:lasting".into(), 2, None)),
+    ];
+    Run::new(Kind::Fleet, Profile::Hostile, 1_332_364_876).with_steps(steps).assert_passes();
+}
+
 // The following runs still break a promise. Each test fails once its run is repaired, and should then move up.
 
 /// The node raises the stamp of its write after a volume snapshot, which it cannot notice. Once it is restored, its delete only names
@@ -428,4 +450,21 @@ fn reader_that_is_no_leaf_ignores_an_old_row_if_the_writer_of_its_own_is_gone() 
         (333, Fleet(Reinvite(4))),
     ];
     Run::new(Kind::Fleet, Profile::Ordinary, 3_383_938_247).with_steps(steps).assert_passes();
+}
+
+/// The hub writes with a clock that is an hour behind, so the earlier PUT of a leaf that may not read has the later stamp.
+#[test]
+#[should_panic(expected = "write 1 is lost")]
+fn blind_put_covers_a_later_write_of_a_hub_whose_clock_is_slow() {
+    let steps = [
+        (67, Admin(SetWrite(0, "vans".into(), "p,d/depot".into(), true, None))),
+        (68, Wait(8000)),
+        (101, Admin(OpenPorts("2".into()))),
+        (105, Wait(70_000)),
+        (106, Put(1, "p~/nfekhel2rw3zgm2y:lasting".into(), 2, None)),
+        (107, Admin(SetHubClock(0, -3_600_000))),
+        (128, Set(0, "p~/nfekhel2rw3zgm2y:lasting".into(), 0, None)),
+        (130, Wait(70_000)),
+    ];
+    Run::new(Kind::Fleet, Profile::Hostile, 1_332_364_945).with_steps(steps).assert_passes();
 }
