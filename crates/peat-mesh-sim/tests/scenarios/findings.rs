@@ -468,3 +468,19 @@ fn blind_put_covers_a_later_write_of_a_hub_whose_clock_is_slow() {
     ];
     Run::new(Kind::Fleet, Profile::Hostile, 1_332_364_945).with_steps(steps).assert_passes();
 }
+
+/// Node 2 writes a row without reading it, and may only read it before it has sent that write. The hubs' copy is 60 days older.
+#[test]
+#[should_panic(expected = "on the first hub")]
+fn reader_that_is_no_leaf_ignores_an_old_row_beside_its_own_stranded_write() {
+    let steps = [
+        (42, Set(0, "p~/truck-7:lasting".into(), 0, None)),
+        (43, Wait(70_000)),
+        (71, Skip(5_184_000_000)),
+        (142, Set(2, "p~/truck-7:lasting".into(), 2, None)),
+        (293, Disconnect(0, 2)),
+        (295, Wait(2000)),
+        (326, Fleet(Reinvite(2))),
+    ];
+    Run::new(Kind::Fleet, Profile::Hostile, 1_332_365_919).with_steps(steps).assert_passes();
+}
