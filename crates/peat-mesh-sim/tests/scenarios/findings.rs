@@ -484,3 +484,38 @@ fn reader_that_is_no_leaf_ignores_an_old_row_beside_its_own_stranded_write() {
     ];
     Run::new(Kind::Fleet, Profile::Hostile, 1_332_365_919).with_steps(steps).assert_passes();
 }
+
+/// Node 4 keeps the time that its hub had before the correction, so its PUT has a stamp from the future.
+#[test]
+#[should_panic(expected = "write 1 is lost")]
+fn blind_put_of_an_offline_leaf_with_the_wrong_time_of_its_hub_covers_a_later_write() {
+    let steps = [
+        (106, Fleet(Park(2))),
+        (117, Admin(SetHubClock(0, 3_600_000))),
+        (118, Wait(300)),
+        (168, Admin(SetHubClock(0, 0))),
+        (170, Disconnect(0, 4)),
+        (184, Wait(8000)),
+        (185, Put(4, "p~/truck-7:lasting".into(), 2, None)),
+        (205, Set(1, "p~/truck-7:lasting".into(), 1, None)),
+    ];
+    Run::new(Kind::Fleet, Profile::Hostile, 1_332_366_075).with_steps(steps).assert_passes();
+}
+
+/// The times of the two leaves are 260 ms apart, and they write within 2 ms.
+#[test]
+#[should_panic(expected = "write 1 is lost")]
+fn blind_delete_covers_a_write_whose_clock_is_a_moment_behind() {
+    let steps = [
+        (56, Admin(SetHubClock(0, 3_600_000))),
+        (85, Admin(NamePort(0, "vans".into(), 2, Some(10_000)))),
+        (86, Wait(2000)),
+        (87, Edit(1, "d/472herrybirzilam:shared".into(), Field)),
+        (118, Admin(SetWrite(0, "vans".into(), "p/depot".into(), false, Some(10_000)))),
+        (142, Fleet(EndFaults)),
+        (152, Set(5, "p~/depot:lasting".into(), 1, None)),
+        (195, Delete(5, "p~/depot:lasting".into())),
+        (219, Put(3, "p~/depot:lasting".into(), 0, None)),
+    ];
+    Run::new(Kind::Fleet, Profile::Hostile, 1_332_366_134).with_steps(steps).assert_passes();
+}
