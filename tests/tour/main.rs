@@ -43,7 +43,7 @@ const LEFT_OUT: [(&str, &str); 2] = [
 const NEEDS: [&str; 8] = ["cargo", "npm", "docker", "kubernetes", "root", "machines", "postgresql", "nats"];
 
 /// The pages of released versions whose examples must still work. The pages of one line run in one session.
-const RELEASED: [(&str, &[&str]); 20] = [
+const RELEASED: [(&str, &[&str]); 23] = [
     ("7436514", &["http.md", "events.md"]),
     ("7436514", &["queries.md"]),
     ("d925518", &["http.md", "events.md"]),
@@ -64,6 +64,9 @@ const RELEASED: [(&str, &[&str]); 20] = [
     ("f36768d", &["guides/run-a-fleet.md"]),
     ("94a8ccb", &["reference/queries.md", "reference/blobs.md"]),
     ("94a8ccb", &["guides/modeling.md", "guides/deleting.md", "guides/sensor-data.md"]),
+    ("94a8ccb", &["reference/http.md", "reference/events.md", "reference/tables.md", "reference/lifecycle.md"]),
+    ("94a8ccb", &["guides/access.md", "guides/devices.md", "guides/backup.md"]),
+    ("94a8ccb", &["guides/fleet.md", "guides/run-a-fleet.md"]),
 ];
 
 /// A released page with fewer examples is probably not understood.
