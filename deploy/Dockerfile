@@ -2,7 +2,7 @@
 #
 #   docker build -t peat-mesh-node:latest -f deploy/Dockerfile .
 #
-# docs/reference/deployment.md describes how to build behind an air gap. Works with BuildKit and with the older builder.
+# docs/deployment.md describes how to build behind an air gap. Works with BuildKit and with the older builder.
 
 # This tag follows the patch releases of Rust 1.100. For a repeatable build, add the digest that
 # `docker buildx imagetools inspect rust:1.100-bookworm` prints.

@@ -1,4 +1,4 @@
-"""Publishes changes in a stream of NATS JetStream: to_nats.py nats://localhost:4222. See docs/reference/follow.md."""
+"""Publishes changes in a stream of NATS JetStream: to_nats.py nats://localhost:4222. See docs/reference/events.md."""
 
 import asyncio
 import json

@@ -1,4 +1,4 @@
-"""Keeps documents in a table of PostgreSQL: to_postgres.py postgresql://localhost/shop. See docs/reference/follow.md."""
+"""Keeps documents in a table of PostgreSQL: to_postgres.py postgresql://localhost/shop. See docs/reference/events.md."""
 
 import json
 import re

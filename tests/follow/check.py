@@ -161,7 +161,7 @@ def main():
     orders.work()
     check("a node with a new store")
 
-    query = re.search(r"SELECT [^;]*", (ROOT / "docs/reference/follow.md").read_text())[0]
+    query = re.search(r"SELECT [^;]*", (ROOT / "docs/reference/events.md").read_text())[0]
     assert [total for _, total in rows(database, query)] == [sum(order["total"] for order in orders.expected.values())]
     orders.write("zero", {"customer": "a\0b", "total": 1})
     until(lambda: ("a\ufffdb", 1) in rows(database, query), followers[0].log.read_text)

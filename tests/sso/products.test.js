@@ -1,4 +1,4 @@
-// The settings of docs/reference/single-sign-on.md, with mocks of Entra, Keycloak, Google and Auth0.
+// The settings of docs/reference/security.md, with mocks of Entra, Keycloak, Google and Auth0.
 
 import assert from 'node:assert/strict';
 import { randomUUID } from 'node:crypto';

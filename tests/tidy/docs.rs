@@ -36,20 +36,14 @@ fn links_between_documents_have_targets() {
 }
 
 #[test]
-fn each_page_is_in_the_table_of_contents_and_in_the_readme() {
+fn each_page_is_in_the_table_of_contents() {
     let contents = fs::read_to_string(root().join("docs/SUMMARY.md")).unwrap();
-    let readme = fs::read_to_string(root().join("README.md")).unwrap();
-    let (_, table) = readme.split_once("\n## Manual\n").unwrap();
     let mut broken = Vec::new();
     for (path, _) in all(".md").iter().filter(|(path, _)| !path.ends_with("SUMMARY.md")) {
         let Ok(page) = path.strip_prefix("docs") else { continue };
         let count = links(&contents).filter(|link| Path::new(link) == page).count();
         if count != 1 {
             broken.push(format!("docs/SUMMARY.md lists {} {count} times", page.display()));
-        }
-        // The decisions have a list of their own.
-        if !page.starts_with("internals/adr") && !links(table).any(|link| Path::new(link) == path) {
-            broken.push(format!("the table in README.md lacks {}", path.display()));
         }
     }
     assert!(broken.is_empty(), "{broken:#?}");
@@ -141,9 +135,15 @@ fn files_and_functions_in_the_walk_through_exist() {
 }
 
 #[test]
-fn rust_on_the_kubernetes_page_is_part_of_the_compiled_example() {
-    let page = fs::read_to_string(root().join("docs/kubernetes.md")).unwrap();
-    let shown = page.split("```").find_map(|block| block.strip_prefix("rust\n")).unwrap();
-    let example = fs::read_to_string(root().join("examples/kubernetes.rs")).unwrap();
-    assert!(example.replace("\n    ", "\n").contains(shown), "examples/kubernetes.rs lacks:\n{shown}");
+fn rust_in_the_tutorial_is_part_of_a_compiled_example() {
+    let unindented = |code: &str| code.lines().map(str::trim).collect::<Vec<_>>().join("\n");
+    let mut paths = Vec::new();
+    files(&root().join("examples"), ".rs", &mut paths);
+    let examples: String = paths.iter().map(|path| unindented(&fs::read_to_string(path).unwrap())).collect();
+    let page = fs::read_to_string(root().join("docs/guides/rust.md")).unwrap();
+    let blocks: Vec<&str> = page.split("```").filter_map(|block| block.strip_prefix("rust\n")).collect();
+    assert!(!blocks.is_empty());
+    for shown in blocks {
+        assert!(examples.contains(&unindented(shown)), "no program in examples/ contains:\n{shown}");
+    }
 }

@@ -35,7 +35,7 @@ const CONTINUED: [(&str, &str); 2] =
 
 /// Pages without examples for this test, with the reason.
 const LEFT_OUT: [(&str, &str); 2] = [
-    ("docs/guides/apps.md", "needs npm; clients/js/test/run runs it"),
+    ("docs/guides/phones.md", "needs npm; clients/js/test/run runs it"),
     ("docs/reference/commands.md", "is generated from the definitions of the commands"),
 ];
 
@@ -64,7 +64,10 @@ const RELEASED: [(&str, &[&str]); 23] = [
     ("f36768d", &["guides/run-a-fleet.md"]),
     ("94a8ccb", &["reference/queries.md", "reference/blobs.md"]),
     ("94a8ccb", &["guides/modeling.md", "guides/deleting.md", "guides/sensor-data.md"]),
-    ("94a8ccb", &["reference/http.md", "reference/events.md", "reference/tables.md", "reference/lifecycle.md"]),
+    (
+        "94a8ccb",
+        &["reference/http.md", "reference/events.md", "reference/tables.md", "reference/lifecycle.md"],
+    ),
     ("94a8ccb", &["guides/access.md", "guides/devices.md", "guides/backup.md"]),
     ("94a8ccb", &["guides/fleet.md", "guides/run-a-fleet.md"]),
 ];

@@ -13,7 +13,7 @@ const RECEIVED = 'Received by the truck';
 const chromium = findChromium() || process.exit();
 const blocks = (page, kind = 'sh') => readFileSync(`${ROOT}/${page}`, 'utf8').split(`\`\`\`${kind}\n`).slice(1).map((rest) => rest.split('```')[0]);
 const [plain] = blocks('examples/field-service/README.md');
-const [, names, , authority, build, serve, login, restart] = blocks('docs/guides/apps.md');
+const [, names, , authority, build, serve, login, restart] = blocks('docs/guides/phones.md');
 const trust = 'mkdir -p .pki/nssdb; certutil -d sql:.pki/nssdb -A -t C,, -n fleet -i authority.crt\n';
 const certificate = `${names}ADDRESS=127.0.0.1\n${authority}${trust}`;
 

@@ -1,4 +1,4 @@
-// The package from outside: docs/guides/apps.md as printed, the sample app, and the types.
+// The package from outside: docs/guides/phones.md as printed, the sample app, and the types.
 
 import assert from 'node:assert/strict';
 import { spawnSync } from 'node:child_process';
@@ -32,7 +32,7 @@ function shell(script, cwd = app) {
 const blocks = (file, language) => readFileSync(`${PACKAGE}/${file}`, 'utf8').split(`\`\`\`${language}\n`).slice(1).map((rest) => rest.split('```')[0]);
 // The test stays on loopback and in its folder, so it cannot run certbot. The dependencies are installed and the package is built.
 const LOCAL = { '~': home, '192.168.8.10': '127.0.0.1', $REPO: `${PACKAGE}/../..`, 'npm ci && npm pack': 'npm pack --ignore-scripts' };
-const [, names, , authority, , , , , pack] = blocks('../../docs/guides/apps.md', 'sh').map((block) =>
+const [, names, , authority, , , , , pack] = blocks('../../docs/guides/phones.md', 'sh').map((block) =>
   Object.entries(LOCAL).reduce((text, pair) => text.replaceAll(...pair), block),
 );
 shell(pack, home);

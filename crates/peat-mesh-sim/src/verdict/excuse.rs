@@ -36,28 +36,28 @@ macro_rules! excuses {
     };
 }
 
-const WRONG_CLOCKS: &str = "reference/clocks.md#what-needs-a-right-clock";
-const RESTORED_HUBS: &str = "reference/fleet.md#after-a-hub-is-restored";
+const WRONG_CLOCKS: &str = "reference/lifecycle.md#what-needs-a-right-clock";
+const RESTORED_HUBS: &str = "guides/backup.md#after-a-hub-is-restored";
 
 excuses! {
     /// The last disk with the write was replaced, or an admin has forced its eviction.
     OnlyCopyLost: "consistency.md#across-nodes" => Durability,
     /// The write builds on an erased one, and a node has reported it as dropped.
-    DroppedByErasure: "reference/deleting.md#dropped-writes" => Durability,
+    DroppedByErasure: "guides/deleting.md#dropped-writes" => Durability,
     /// A leaf has taken its hub's version of a document that it may only read, or has dropped it on an admin's order.
     HubsDecide: RESTORED_HUBS => Durability,
     /// A leaf keeps a cut that the restored hubs have lost, so their edits of the earlier history don't apply there.
-    CutLostByHubs: "reference/deleting.md#dropped-writes" => Delivery,
+    CutLostByHubs: "guides/deleting.md#dropped-writes" => Delivery,
     /// A leaf keeps an old row back, because the hubs have probably deleted it.
     UnprovenDelete: "internals/adr/0023-hubs-decide.md#the-proof-of-a-delete" => Delivery,
     /// A hub rejects a marker because it doesn't know the secret that has signed it.
-    UnknownMarkerKey: "reference/deleting.md#after-a-change-of-the-secret" => Integrity,
+    UnknownMarkerKey: "guides/deleting.md#after-a-change-of-the-secret" => Integrity,
     /// The group refuses the collection of a write that the leaf has not uploaded yet.
-    RefusedCollection: "reference/groups.md#former-write-rights" => Delivery,
+    RefusedCollection: "reference/fleet.md#former-write-rights" => Delivery,
     /// The leaf has returned with nothing but a retired secret, so the hubs don't trust the permissions that it once had.
-    RetiredSecret: "reference/groups.md#a-planned-change-of-the-secret" => Delivery,
+    RetiredSecret: "reference/fleet.md#a-planned-change-of-the-secret" => Delivery,
     /// The device has written under an enrollment line that has not admitted it.
-    ForeignLine: "reference/groups.md#limits" => Delivery,
+    ForeignLine: "reference/limits.md#groups" => Delivery,
     /// The row has no room for the name of another removed field.
     ManyRemovedFields: "reference/lifecycle.md#concurrent-writes" => Order,
     /// The row has more writers than it can name, so a delete also removes old writes that it has not seen.
@@ -66,7 +66,7 @@ excuses! {
     /// from the ones that the node has lost.
     RestoredWriter: "internals/adr/0017-documents-without-history.md#rules" => Durability | Order | Lifetime,
     /// A deadline is off by less than the difference of about a minute that nodes don't correct.
-    SmallClockError: "reference/clocks.md#what-holds" => Durability | Order | Lifetime,
+    SmallClockError: "reference/lifecycle.md#what-holds" => Durability | Order | Lifetime,
     /// A clock has been ahead for more than a day.
     ClockAheadForADay: WRONG_CLOCKS => Durability | Order | Lifetime | Expiry,
     /// Several clocks are ahead at the same time.
