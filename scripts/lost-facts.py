@@ -55,7 +55,7 @@ def examples(pages: list[str]) -> Counter[str]:
 
 def main(commit: str, *wanted: str) -> int:
     paths = [path for path in git("ls-tree", "-r", "--name-only", commit).splitlines() if is_for_users(path)]
-    old = {path: git("show", f"{commit}:{path}") for path in paths}
+    old = {path: git("show", f"{commit}:{path}") for path in wanted or paths}
     present = [path for path in git("ls-files", "--cached", "--others", "--exclude-standard").splitlines() if (ROOT / path).is_file()]
     texts = {path: (ROOT / path).read_text(errors="replace") for path in present if path.endswith((".md", ".rs", ".ts", ".py", ".yaml"))}
     # The changelog describes the past, so it cannot be the only home of a present fact.
@@ -65,13 +65,14 @@ def main(commit: str, *wanted: str) -> int:
     code = " ".join(text for path, text in texts.items() if not path.endswith(".md"))
 
     missing_count = 0
-    for path in wanted or paths:
+    for path in old:
         is_change = path == "CHANGELOG.md"
         missing = sorted(fact for fact in facts(old[path]) if fact not in manual and not (is_change and fact in changelog))
         for fact in missing:
             print(f"{path}: {fact}: {'only in internals' if fact in internals else 'only in code' if fact in code else 'lost'}")
         missing_count += len(missing)
-    before, now = examples(list(old.values())), examples([text for path, text in texts.items() if is_for_users(path)])
+    before = examples([git("show", f"{commit}:{path}") for path in paths])
+    now = examples([text for path, text in texts.items() if is_for_users(path)])
     for name, count in before.items():
         print(f"{name}: {count} before, {now[name]} now")
     return int(missing_count > 0)
