@@ -1,111 +1,119 @@
-# The comment above a value is its documentation: deploy/helm/generate-readme.py makes README.md from it.
+# deploy/helm/generate-readme.py generates README.md from the comment above each value.
 # A line that starts with "##" begins a section.
 
 ## Nodes
 
-# Number of nodes. Each has all documents and their files.
+# Number of nodes. Each node stores all documents and their files.
 replicaCount: 3
 image:
-  # Name of the image, with the registry if there is one.
+  # Name of the image, including the registry if there is one.
   repository: peat-mesh-node
-  # In production, set a version: with `latest`, two pods can run two versions.
+  # In production, set a version. With `latest`, two pods can end up running different versions.
   tag: latest
-  # `sha256:…`, used instead of the tag.
+  # Digest of the image, as `sha256:…`. If you set it, the tag is ignored.
   digest: ""
-  # `IfNotPresent` also works for imported images.
+  # When to pull the image. `IfNotPresent` also works for images that you have imported by hand.
   pullPolicy: IfNotPresent
-# Secrets for the registry, as `- name: …`.
+# Secrets for logging in to the registry, each as `- name: …`.
 imagePullSecrets: []
 
 ## Formation secret
 
-# Secret that all nodes share: base64 of 16 to 1,024 bytes. Required without `existingSecret`. Give the same one at
-# every upgrade.
+# The secret that all nodes share: 16 to 1,024 bytes in base64. It is required unless you set `existingSecret`. Pass the
+# same secret with every upgrade.
 formationSecret: ""
-# The installed secret, in the first of the two upgrades that change it. Pods trust both.
+# Changing the secret takes two upgrades. In the first one, set this to the secret that is currently installed, so that
+# the pods trust both.
 previousSecret: ""
-# Lines that `peat-mesh-node revoke` has printed, and `revoked:token:NAME` for tokens. Running pods apply them, and they
-# outlast the loss of all pods.
+# The lines that `peat-mesh-node revoke` has printed, and `revoked:token:NAME` for each revoked token. Running pods
+# apply these revocations, and listing them here preserves them even if all pods are lost.
 revoked: []
-# Lines that `peat-mesh-node secret retire` has printed. With them, devices in a group return after a change of the secret, also if
-# all pods were lost. They have only public data.
+# The lines that `peat-mesh-node secret retire` has printed. They let the devices of a group come back after you have
+# changed the secret, even if all pods were lost. These lines contain only public data.
 retired: []
-# Name of your own Secret, instead of the four values above. It can have an invitation for each pod.
-# Changes of this Secret do not restart the pods.
+# Name of your own Secret, to use instead of the four values above. It can contain an invitation for each pod. Changing
+# this Secret doesn't restart the pods.
 existingSecret: ""
-# Key in `existingSecret`.
+# The key to read from `existingSecret`.
 existingSecretKey: formation-secret
 
 ## Discovery
 
-# How to find peers: `kubernetes`, `mdns` (needs multicast between pods), `static`, or several: `--set
-# 'discoveryMode=kubernetes\,mdns'`. `staticPeers` adds `static`.
+# How nodes find their peers: `kubernetes`, `mdns` (needs multicast between pods) or `static`. To combine several, write
+# `--set 'discoveryMode=kubernetes\,mdns'`. Setting `staticPeers` adds `static` automatically.
 discoveryMode: kubernetes
 # Peers outside the cluster, such as `bravo/peat-mesh-0@192.0.2.7:31204`.
 staticPeers: []
-# Prefix of the node names (`alpha/peat-mesh-0`). Each cluster or namespace of a formation needs its own.
+# Prefix of the node names, such as `alpha` in `alpha/peat-mesh-0`. If a formation spans several clusters or namespaces,
+# give each a different prefix.
 clusterName: ""
-# Largest formation, in nodes, in which each node connects to all others. 3 to 256, the same on all nodes.
+# In a formation of up to this many nodes, each node connects to all the others. Use a number from 3 to 256, and the
+# same one on all nodes.
 maxPeers: 16
-# Name of the site. Peers with the same site are near, all others far. Empty: the pods of this release and its network are near.
+# Name of the site. Peers with the same site count as near, and all others as far. If empty, the pods of this release
+# and the peers in its network count as near.
 site: ""
-# Most bytes per second between each pod and a peer, blobs included, such as `ship-7=50KB` or `bravo/*=1MB`.
+# Limits the bytes per second between each pod and a peer, including files, as in `ship-7=50KB` or `bravo/*=1MB`.
 peerBandwidth: []
-# `true`: an empty node becomes ready even if it cannot reach its peers. Only for the first install of a site whose
-# peers are offline: afterwards, a rolling restart behind a blocked network can delete every document. Also allows upgrades
-# that end all pods at the same moment, which deletes every document.
+# If `true`, an empty node becomes ready even if it can't reach its peers. Use this only for the first install of a site
+# whose peers are offline. If you leave it on, a rolling restart while the network is blocked can delete every document.
+# It also allows upgrades that stop all pods at the same moment, which deletes every document.
 startAlone: false
-# When a pod fetches the blobs of documents, by collection, such as `maps=lazy,archive=pinned`. Without an entry for `*`, other
-# collections are `eager`, so that each pod has their files. With `lazy` or `small`, a rollout without persistence can lose files.
+# When a pod fetches the files of each collection's documents, as in `maps=lazy,archive=pinned`. Unless you add an entry
+# for `*`, all other collections are `eager`, so that every pod has their files. With `lazy` or `small`, a rollout
+# without persistence can lose files.
 blobPolicy: ""
-# Relays, separated by commas, such as `https://relay.example:3340`. Empty: the one of `relay.enabled`, or none.
+# URLs of relays, separated by commas, such as `https://relay.example:3340`. If empty, nodes use the chart's own relay
+# if `relay.enabled` is set, and otherwise none.
 irohRelayUrls: ""
 
 ## Federation
 
 federation:
-  # Connect this cluster with others through gateway pods. See docs/reference/federation.md.
+  # Connect this cluster to others through gateway pods. See docs/reference/federation.md.
   enabled: false
-  # Name of this cluster, and prefix of the node names. Each cluster needs its own.
+  # Name of this cluster, which becomes the prefix of its node names. Give each cluster a different name.
   cluster: ""
-  # Number of gateways, from the first pod on. With 2, one can fail.
+  # How many pods act as gateways, starting with the first pod. With 2, the clusters stay connected if one gateway
+  # fails.
   gateways: 1
-  # NodePort (UDP) of the first gateway. The others have the next numbers.
+  # UDP NodePort of the first gateway. Each further gateway uses the next port.
   nodePortBase: 31204
-  # External addresses or host names of the machines of this cluster.
+  # External addresses or host names of this cluster's machines.
   externalHosts: []
   # Gateways of the other clusters, such as `bravo/peat-mesh-0@192.0.2.7:31204`.
   staticPeers: []
-  # `Cluster`: the NodePort is open on every machine. `Local`: only on the machine of the gateway, which then sees the
-  # real addresses of peers.
+  # With `Cluster`, the NodePort is open on every machine. With `Local`, it is open only on the gateway's machine, and
+  # the gateway sees the real addresses of its peers.
   externalTrafficPolicy: Cluster
-  # Collections to sync with other clusters, as in `PEAT_SYNC_SCOPES`. Empty: all.
+  # Collections to sync with other clusters, in the format of `PEAT_SYNC_SCOPES`. If empty, all collections sync.
   syncScopes: ""
   # The Service of each gateway.
   service:
-    # `NodePort` or `LoadBalancer`. A load balancer must pass UDP, at `irohBindPort`.
+    # `NodePort` or `LoadBalancer`. A load balancer must forward UDP on `irohBindPort`.
     type: NodePort
-    # Annotations of these Services.
+    # Annotations for these Services.
     annotations: {}
-    # Class of the load balancers. Empty: default of the cluster.
+    # Class of the load balancers. If empty, the cluster's default is used.
     loadBalancerClass: ""
-    # Networks of the peers that the load balancers admit, such as `192.0.2.0/24`. Empty: all.
+    # Networks from which the load balancers accept peers, such as `192.0.2.0/24`. If empty, they accept all.
     loadBalancerSourceRanges: []
-    # For the load balancers, in the order of the gateways: `host` (its address or name, instead of `externalHosts`),
-    # `loadBalancerIP` and more `annotations`. All are optional.
+    # Settings for each gateway's load balancer, in the order of the gateways. An entry can have `host` (the load
+    # balancer's address or name, which replaces `externalHosts`), `loadBalancerIP` and additional `annotations`. All
+    # three are optional.
     perGateway: []
 
 ## Relay
 
 relay:
-  # Run a relay. Nodes of this release use it, unless you set `irohRelayUrls`. See docs/guides/networks.md.
+  # Run a relay. The nodes of this release use it unless you set `irohRelayUrls`. See docs/guides/networks.md.
   enabled: false
   # TCP and UDP port of the relay.
   port: 3340
-  # `false` behind a TLS proxy. Nodes then use `http://`.
+  # Set this to `false` if the relay is behind a TLS proxy. Nodes then reach the relay with `http://`.
   tls: true
-  # Use `NodePort` or `LoadBalancer` for nodes outside the cluster. Set `nodePort` then: with 0, Kubernetes picks two
-  # random ports, which nodes cannot know.
+  # The relay's Service. For nodes outside the cluster, use the type `NodePort` or `LoadBalancer`, and set `nodePort`.
+  # If you leave it at 0, Kubernetes picks two random ports, which the nodes can't know.
   service:
     type: ClusterIP
     nodePort: 0
@@ -123,149 +131,160 @@ relay:
 
 # TCP port of the HTTP API.
 brokerPort: 8081
-# Address of the HTTP API: `0.0.0.0`, or `::` for IPv6.
+# Address on which the HTTP API listens: `0.0.0.0`, or `::` for IPv6.
 brokerBind: 0.0.0.0
-# More host names under which clients reach the HTTP API, such as the DNS name of a load balancer. `*.example.org`
+# Additional host names under which clients reach the HTTP API, such as the DNS name of a load balancer. `*.example.org`
 # allows every name below `example.org`.
 httpHosts: []
-# Web sites and apps that can use the HTTP API, such as `https://app.example.org` or `capacitor://localhost`.
+# Origins of the websites and apps that may use the HTTP API, such as `https://app.example.org` or
+# `capacitor://localhost`.
 httpOrigins: []
-# Addresses or networks of the proxies in front of the HTTP API, such as the pods of the ingress controller: `10.0.0.0/8`. Limits
-# then count their clients one by one.
+# Addresses or networks of the proxies in front of the HTTP API, such as `10.0.0.0/8` for the pods of the ingress
+# controller. The node then applies its limits to each client behind a proxy separately.
 httpProxies: []
-# Name of a Secret of the type `kubernetes.io/tls`, for HTTPS. Empty: HTTP. Renewed certificates are used within two minutes.
+# To serve HTTPS, name a Secret of the type `kubernetes.io/tls`. If empty, the node serves HTTP. A renewed certificate
+# takes effect within two minutes.
 tlsSecret: ""
 # DNS domain of the cluster.
 clusterDomain: cluster.local
-# UDP port of QUIC.
+# UDP port on which the nodes sync over QUIC.
 irohBindPort: 11204
-# `text`, or `json` for one object per line.
+# Format of the log: `text`, or `json` for one object per line.
 logFormat: text
 # Log filter, as in `RUST_LOG`.
 rustLog: "info,peat_mesh=debug"
-# More variables for the node, as in a pod. Helm refuses variables that the chart sets.
+# Additional environment variables for the node, like `env` in a pod spec. Helm rejects variables that the chart already
+# sets.
 extraEnv: []
-# More sources of variables, as in a pod.
+# Additional sources of environment variables, like `envFrom` in a pod spec.
 extraEnvFrom: []
 
 ## Access to the HTTP API
 
 auth:
-  # `token`: clients need a token, see docs/guides/access.md. `open`: every client that reaches the API can do everything.
+  # With `token`, clients need a token (see docs/guides/access.md). With `open`, every client that reaches the API can
+  # do everything.
   access: token
-  # Rights of clients without a token, such as `read=maps,weather`.
+  # Permissions of clients without a token, such as `read=maps,weather`.
   anonymous: ""
-  # Accept logins of an OpenID Connect provider: `corp: issuer=https://login.example.org audience=peat-mesh`.
+  # OpenID Connect providers whose logins the nodes accept, as in
+  # `corp: issuer=https://login.example.org audience=peat-mesh`.
   issuers: ""
-  # What the roles and groups of these logins allow: `dispatch: read=* write=orders; ops: admin`.
+  # Permissions for the roles and groups of these logins, as in `dispatch: read=* write=orders; ops: admin`.
   roles: ""
-  # Name of a Secret with the key `token`, which clients need for `/metrics`. The monitors of this chart use it. Empty: `/metrics`
-  # is open.
+  # Name of a Secret whose key `token` holds the token that clients need for `/metrics`. The chart's ServiceMonitor and
+  # PodMonitor use it. If empty, anyone can read `/metrics`.
   metricsTokenSecret: ""
 
 ## HTTP clients
 
 service:
-  # `ClusterIP`, `NodePort` or `LoadBalancer`, for the Service `<name>-broker`.
+  # Type of the Service `<name>-broker`: `ClusterIP`, `NodePort` or `LoadBalancer`.
   type: ClusterIP
-  # Port for `NodePort`; 0 for any free port.
+  # Port for the type `NodePort`. With 0, Kubernetes picks a free port.
   nodePort: 0
-  # Networks of the clients of a `LoadBalancer`, such as `192.0.2.0/24`. Empty: all.
+  # Networks from which a `LoadBalancer` accepts clients, such as `192.0.2.0/24`. If empty, it accepts all.
   loadBalancerSourceRanges: []
-  # Annotations of `<name>-broker`.
+  # Annotations for the Service `<name>-broker`.
   annotations: {}
-  # Annotations of the headless Service `<name>`.
+  # Annotations for the headless Service `<name>`.
   headlessAnnotations: {}
-  # `PreferDualStack` or `RequireDualStack`, for all Services. Empty: default of the cluster.
+  # IP family policy of all Services: `PreferDualStack` or `RequireDualStack`. If empty, the cluster's default is used.
   ipFamilyPolicy: ""
 ingress:
-  # Create an Ingress for the HTTP API. Use `tls`, so that the tokens of clients stay secret.
+  # Create an Ingress for the HTTP API. Also set `tls`, so that nobody can read your clients' tokens in transit.
   enabled: false
-  # IngressClass. Empty: default of the cluster.
+  # Name of the IngressClass. If empty, the cluster's default is used.
   className: ""
   # Host names, such as `mesh.example.org`.
   hosts: []
   # Path prefix that clients can reach: `/`, or `/api/v1` to leave out `/metrics`.
   path: /
-  # As in an Ingress: `- secretName: …`, `hosts: […]`.
+  # TLS settings as in an Ingress: a list of entries with `secretName` and `hosts`.
   tls: []
-  # More annotations. The chart sets those that Traefik and ingress-nginx need.
+  # Additional annotations. The chart already sets the ones that Traefik and ingress-nginx need.
   annotations: {}
 
 ## Data
 
 persistence:
-  # `false`: documents are stored in the pods, and are lost when all pods are deleted. `true`: each pod has a volume.
-  # This cannot change for an installed release.
+  # If `true`, each pod gets a persistent volume. If `false`, the documents are stored inside the pods, and are lost
+  # when all pods are deleted. You can't change this after the install.
   enabled: false
   # Size of each volume.
   size: 1Gi
-  # StorageClass. Empty: default of the cluster.
+  # Name of the StorageClass. If empty, the cluster's default is used.
   storageClassName: ""
   # Access modes of the volumes.
   accessModes: [ReadWriteOnce]
-  # Annotations of the claims.
+  # Annotations for the PersistentVolumeClaims.
   annotations: {}
-  # When to delete the claims, such as `{whenDeleted: Delete, whenScaled: Retain}` (Kubernetes 1.27). Empty: never.
+  # When to delete the claims, such as `{whenDeleted: Delete, whenScaled: Retain}` (needs Kubernetes 1.27). If empty,
+  # they are never deleted.
   retentionPolicy: {}
-  # Disk space of a pod without persistence, such as `1Gi`. Blobs can use 80 % of it, and a compaction begins only if its copy of the documents fits. Empty: no limit.
+  # Limits the disk space of a pod without persistence, as in `1Gi`. Files can use 80% of this space, and a compaction
+  # only starts if there is room for a copy of the documents. If empty, there is no limit.
   ephemeralSizeLimit: ""
 backup:
-  # Save all documents and blobs regularly, in a file that `peat-mesh-node restore` can read.
+  # Regularly save all documents and their files to an archive that `peat-mesh-node restore` can read.
   enabled: false
-  # When, as in a CronJob.
+  # When to run the backup, in the schedule format of a CronJob.
   schedule: "0 3 * * *"
-  # Number of good files to keep. Empty and much smaller ones do not count.
+  # Number of good backups to keep. A backup that is empty, or much smaller than the last good one, doesn't count.
   keep: 7
-  # Age of the last good file at which `prometheusRule` alerts, in hours. It must be longer than the interval of `schedule`.
+  # `prometheusRule` alerts when the last good backup is this many hours old. Choose more than the interval of
+  # `schedule`.
   maxAgeHours: 30
-  # Size of the volume for the files.
+  # Size of the volume that holds the backups.
   size: 5Gi
-  # StorageClass. Empty: default of the cluster.
+  # Name of the StorageClass. If empty, the cluster's default is used.
   storageClassName: ""
-  # Use this PersistentVolumeClaim instead of a new one.
+  # Use this PersistentVolumeClaim instead of creating one.
   existingClaim: ""
 
 ## Collections, indexes and rules
 
 apply:
-  # Collections by name, each with `history`, `ttl`, `delete_after`, `purge_after`, `indexes`, `schema` and `rule`. A pod has
-  # them before it serves documents, and applies each change. See docs/reference/apply.md.
+  # Settings of your collections, by name. Each can have `history`, `ttl`, `delete_after`, `purge_after`, `indexes`,
+  # `schema` and `rule`. A pod applies them before it serves documents, and again whenever they change. See
+  # docs/reference/apply.md.
   collections: {}
-  # Also remove the indexes, rules and settings that `collections` does not name, in the whole formation.
+  # Also remove the indexes, rules and settings that `collections` doesn't list. This affects the whole formation.
   prune: false
-  # The whole settings file as a text, as with `--set-file apply.file=mesh.yaml`, instead of the values above. Helm does not
-  # parse it, so `NO` and `on` in a schema stay texts.
+  # The whole settings file as a string, to use instead of the values above: `--set-file apply.file=mesh.yaml`. Helm
+  # doesn't parse this string, so it can't turn `NO` and `on` in a schema into booleans.
   file: ""
 
 ## Starting, updating and stopping
 
-# As in a StatefulSet. By default, one pod at a time.
+# Update strategy of the StatefulSet. By default, it replaces one pod at a time.
 updateStrategy:
   type: RollingUpdate
-# Seconds that a new pod must be ready before the next one is replaced (Kubernetes 1.22).
+# How many seconds a new pod must be ready before the next pod is replaced (needs Kubernetes 1.22).
 minReadySeconds: 3
-# Seconds that a pod still answers before it stops, so that Services stop sending requests to it.
+# How many seconds a pod keeps responding before it stops. This gives the Services time to stop sending it requests.
 preStopSleepSeconds: 3
-# At least `preStopSleepSeconds` plus 25. A pod that stops uses the time to hand over the files that only it has.
+# How many seconds a pod gets to stop, which must be at least `preStopSleepSeconds` plus 25. The pod uses this time to
+# hand over the files of which it has the only copy.
 terminationGracePeriodSeconds: 40
-# Time until the node first answers: 5 minutes. It answers after 5 s also while it checks its store after a crash.
+# By default, a node gets 5 minutes to respond for the first time. It responds after 5 seconds even if it is still
+# checking its store after a crash.
 startupProbe:
   periodSeconds: 2
   timeoutSeconds: 5
   failureThreshold: 150
-# Restarts a pod if its node does not answer, or could not write for 10 minutes.
+# Restarts a pod if its node doesn't respond, or has been unable to write for 10 minutes.
 livenessProbe:
   periodSeconds: 10
   timeoutSeconds: 5
   failureThreshold: 3
-# Only ready pods get requests. See docs/reference/monitoring.md.
+# Only pods that pass this probe receive requests. See docs/reference/monitoring.md.
 readinessProbe:
   periodSeconds: 2
   timeoutSeconds: 5
   failureThreshold: 3
-# Limits how many pods a drain can remove at the same time, as a number or a percentage. `minAvailable` replaces
-# `maxUnavailable`.
+# Limits how many pods a drain can evict at the same time, as a number or a percentage. If you set `minAvailable`, it
+# replaces `maxUnavailable`.
 podDisruptionBudget:
   enabled: true
   maxUnavailable: 1
@@ -273,8 +292,8 @@ podDisruptionBudget:
 
 ## Where pods run
 
-# CPU and memory of each pod. Large writes, reads, live queries and tables each have a memory budget, 400 MiB in all. If your
-# clients use several of them fully at the same time, set the limit to `1Gi`.
+# CPU and memory of each pod. Large writes, reads, live queries and tables each have a memory budget, and these budgets
+# add up to 400 MiB. If your clients exhaust several of them at the same time, raise the limit to `1Gi`.
 resources:
   requests:
     cpu: 100m
@@ -282,38 +301,39 @@ resources:
   limits:
     cpu: 500m
     memory: 256Mi
-# Spreads the pods over machines, or over other groups by their label. With `DoNotSchedule`, pods that would exceed
-# `maxSkew` stay pending.
+# Spreads the pods across machines, or across whatever the label in `topologyKey` identifies. With `DoNotSchedule`, a
+# pod that would exceed `maxSkew` remains pending.
 topologySpread:
   enabled: true
   topologyKey: kubernetes.io/hostname
   maxSkew: 1
   whenUnsatisfiable: ScheduleAnyway
-# More constraints, as in a pod.
+# Additional topology spread constraints, as in a pod spec.
 topologySpreadConstraints: []
-# As in a pod.
+# Node selector of the pods, as in a pod spec.
 nodeSelector: {}
-# As in a pod.
+# Tolerations of the pods, as in a pod spec.
 tolerations: []
-# As in a pod.
+# Affinity rules of the pods, as in a pod spec.
 affinity: {}
 # PriorityClass of the pods.
 priorityClassName: ""
 
 ## Additions to the pods
 
-# More volumes, as in a pod.
+# Additional volumes, as in a pod spec.
 extraVolumes: []
-# More volume mounts of the node.
+# Additional volume mounts for the node's container.
 extraVolumeMounts: []
-# Init containers, as in a pod.
+# Init containers, as in a pod spec.
 initContainers: []
-# More containers, as in a pod.
+# Additional containers, as in a pod spec.
 sidecars: []
 
 ## More objects
 
-# More objects of the release, each as a map or as text. They are templates, so `{{ .Release.Name }}` works.
+# Additional objects for the release, each as a map or a string. Helm renders them as templates, so you can use
+# `{{ .Release.Name }}`.
 extraObjects: []
 
 ## Names, labels and annotations
@@ -334,14 +354,16 @@ podAnnotations: {}
 serviceAccount:
   # Create a ServiceAccount.
   create: true
-  # Name of the ServiceAccount. Empty: the name of the other objects, or `default` if none is created.
+  # Name of the ServiceAccount. If empty, it has the same name as the other objects, or is `default` if `create` is
+  # `false`.
   name: ""
-  # Annotations of the ServiceAccount.
+  # Annotations for the ServiceAccount.
   annotations: {}
 rbac:
-  # Create a Role to list and watch EndpointSlices of the namespace, if `discoveryMode` needs it.
+  # Create a Role that lets the pods list and watch the namespace's EndpointSlices, if `discoveryMode` needs that.
   create: true
-# `true`: the cluster assigns the user and group, so pods do not ask for 65532. `auto`: if the cluster is OpenShift.
+# If `true`, the pods don't ask for the user and group 65532, because the cluster assigns its own. `auto` does this if
+# it detects OpenShift.
 openshift: auto
 # Security context of the pods.
 podSecurityContext:
@@ -359,35 +381,36 @@ securityContext:
   capabilities:
     drop: [ALL]
 networkPolicy:
-  # Allow only the traffic that the nodes need, if the network plugin supports policies.
+  # Allow only the traffic that the nodes need. Your network plugin must support network policies.
   enabled: false
-  # Clients of the HTTP API, as `from` of a NetworkPolicy. Empty: all pods of the namespace.
+  # Who may reach the HTTP API, in the format of a NetworkPolicy's `from`. If empty, all pods in the namespace may.
   brokerFrom: []
   # Networks of peers outside the release, such as `192.0.2.0/24`.
   peerCidrs: []
-  # Networks of the API server. Empty: all.
+  # Networks in which the pods may reach the Kubernetes API server. If empty, all networks are allowed.
   apiServerCidrs: []
 
 ## Metrics
 
-# ServiceMonitor, with which the Prometheus operator reads `/metrics` of every pod. The operator selects by `labels`,
-# such as `{release: prometheus}`.
+# A ServiceMonitor, which makes the Prometheus operator scrape `/metrics` on every pod. Set `labels` to what your
+# operator selects, such as `{release: prometheus}`.
 serviceMonitor:
   enabled: false
   interval: 30s
   labels: {}
-# PodMonitor, for operators that do not select ServiceMonitors.
+# A PodMonitor, for operators that don't select ServiceMonitors.
 podMonitor:
   enabled: false
   interval: 30s
   labels: {}
-# Alerts. See docs/kubernetes.md. A silent device raises one after the silence limit of its group. If its group has set none, it does so after `deviceSilentHours`; with 0, never.
+# A PrometheusRule with the alerts that docs/kubernetes.md lists. A silent device raises an alert when it exceeds its
+# group's silence limit. If the group has no such limit, `deviceSilentHours` applies, where 0 means never.
 prometheusRule:
   enabled: false
   labels: {}
   deviceSilentHours: 0
-# ConfigMap with a dashboard, which the sidecar of Grafana's chart finds by its labels. Use `annotations` for other
-# settings of the sidecar, such as `{grafana_folder: Mesh}`.
+# A ConfigMap with a dashboard, which the sidecar of Grafana's chart finds by its labels. Use `annotations` for the
+# sidecar's other settings, such as `{grafana_folder: Mesh}`.
 grafanaDashboard:
   enabled: false
   labels: {grafana_dashboard: "1"}
