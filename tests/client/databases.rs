@@ -138,7 +138,10 @@ fn deleted_rows_of_couchdb_delete_stored_documents_with_an_older_revision() {
         assert!(preview.well().contains(r#"7, such as "again"; each deletes the stored document"#));
 
         let notes = import(&shell, &options, &second);
-        assert!(notes.contains("as in CouchDB: 2; that stay, because they have no older _rev: 4"), "{notes}");
+        assert!(
+            notes.contains("as in CouchDB: 2; documents that were kept, because they have no older _rev: 4"),
+            "{notes}"
+        );
         assert_eq!(found(&shell, collection, "true"), json!(["again", "equal", "newer", "own"]));
 
         let only = deleted("newer", "4-a").to_string();

@@ -226,8 +226,10 @@ async fn unfit_push_of_rxdb_gets_the_wrong_fields() {
 #[test]
 fn keys_that_check_nothing_get_a_warning() {
     let shell = Shell::new();
-    let (schema, warning) =
-        (json!({"requierd": ["to"]}), "these keys are no keywords, so they check nothing: /requierd");
+    let (schema, warning) = (
+        json!({"requierd": ["to"]}),
+        "these keys are not JSON Schema keywords, so they check nothing: /requierd",
+    );
     for line in ["PUT schemas/a", "GET schemas/a"] {
         assert_eq!(accepted(&shell.node, line, schema.clone())["warnings"], json!([warning]));
     }
@@ -261,7 +263,7 @@ fn lenient_schema_outlasts_apply_copy_and_restore_until_it_is_set() {
     write(json!({"collections": {"old": {"schema": schema}, "new": {"schema": schema}}}));
     let applied = shell.run("apply f");
     assert!(
-        matches!(applied.warnings()[..], [line] if line.contains("old: the schema has its meaning from")),
+        matches!(applied.warnings()[..], [line] if line.contains("old: the schema is still interpreted as in")),
         "{}",
         applied.err
     );

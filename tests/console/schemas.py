@@ -50,7 +50,7 @@ def schema_form(browser: Browser) -> None:
         }
         fill(page, {"JSON Schema": json.dumps({"required": ["to"], "properties": fields, "requierd": []})})
         button(page, "Save schema").click()
-        sees(page, "no keywords, so they check nothing: /requierd")
+        sees(page, "not JSON Schema keywords, so they check nothing: /requierd")
 
         token = hub.call("POST", "/tokens", {"name": "anna", "rights": "read=orders write=orders"})["token"]
         page = browser.open(f"{hub.url}/#token={token}")

@@ -429,7 +429,7 @@ fn dev_prints_one_line_for_each_rejection_with_the_user_and_the_cause() {
         "rejected anna: the read rule hides jobs/secret: doc.owner == auth.name || 'office' in auth.roles",
     );
     assert_eq!(node.put("anna", "positions/1", json!({})), 403);
-    node.said(0, "rejected anna: no right to write to collection \"positions\"");
+    node.said(0, "rejected anna: no permission to write to collection \"positions\"");
     assert_eq!(node.put("dora", "jobs/1", json!({"title": 7})), 422);
     assert!(node.said(0, "rejected dora: document jobs/1 does not fit the schema").contains("/title"));
 

@@ -124,7 +124,7 @@ const WRONG: &[Wrong] = &[
     Wrong {
         variable: "PEAT_HTTP_PROXIES",
         value: "10.0.0.0/8,ingress",
-        problem: "\"ingress\" is no address and no network such as 10.0.0.0/8",
+        problem: "\"ingress\" is neither an address nor a network such as 10.0.0.0/8",
         example: "PEAT_HTTP_PROXIES=10.0.0.0/8,192.168.1.5",
     },
     Wrong {
@@ -148,7 +148,7 @@ const WRONG: &[Wrong] = &[
     Wrong {
         variable: "PEAT_BLOB_POLICY",
         value: "maps=now",
-        problem: "\"now\" is none of lazy, small, eager, pinned",
+        problem: "\"now\" is not one of lazy, small, eager, pinned",
         example: "PEAT_BLOB_POLICY=maps=eager",
     },
     Wrong {

@@ -135,7 +135,7 @@ test('secret goes into the form if the provider needs that, and only with its ow
 test('Auth0 sends a JWT with permissions only for the parameter audience', async (t) => {
   const api = 'https://mesh.example/';
   const auth0 = { access: ({ audience }) => audience && { aud: [audience], permissions: ['ops'] } };
-  assert.match((await (await company(t, 'audience=app', auth0)).logIn()).warning, /no JWT.*param\.audience=/);
+  assert.match((await (await company(t, 'audience=app', auth0)).logIn()).warning, /not a JWT.*param\.audience=/);
   const { renewed } = await company(t, `audience=${api} param.audience=${api} resource=none name=sub roles=permissions`, auth0);
   assert.equal(await renewed(), 'corp:anna admin');
 });

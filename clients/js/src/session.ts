@@ -64,7 +64,7 @@ export class Session {
     this.#outbox = new Outbox(link, settings.catchUpMs, settings.nodes);
     for (const [collection, filter] of link.keep) {
       const scope = JSON.stringify([link.node, who.name, who.roles, who.rights, filter]);
-      if (!this.#may('read', collection)) this.#denial = `no right to read collection "${collection}"`;
+      if (!this.#may('read', collection)) this.#denial = `no permission to read collection "${collection}"`;
       else this.#subscriptions.set(collection, new Subscription(link, collection, scope, { send: this.#send, ask: this.#ask }));
     }
   }

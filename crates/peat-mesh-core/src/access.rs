@@ -171,13 +171,13 @@ pub enum Denial {
         name: String,
     },
     /// The principal can read only other collections.
-    #[error("no right to read collection {collection:?}")]
+    #[error("no permission to read collection {collection:?}")]
     Read {
         /// The collection.
         collection: String,
     },
     /// The principal can write only other collections.
-    #[error("no right to write to collection {collection:?}")]
+    #[error("no permission to write to collection {collection:?}")]
     Write {
         /// The collection.
         collection: String,
@@ -197,7 +197,8 @@ pub enum Denial {
     },
     /// The file of this node changes the history of the collection, which the first document would prevent.
     #[error(
-        "this node cannot give collection {collection:?} the history in PEAT_APPLY_FILE yet; its log has cause and remedy"
+        "this node cannot give collection {collection:?} the history setting in PEAT_APPLY_FILE yet; the \
+         node's log says why, and what to do"
     )]
     AwaitsHistory {
         /// The collection.

@@ -40,7 +40,11 @@ pub fn print(ms: u64) -> String {
 pub fn check_interval(interval: Duration) -> Result<u64, String> {
     let ms = u64::try_from(interval.as_millis()).ok();
     ms.filter(|ms| (SYNC_INTERVAL_MS_MIN..=SYNC_INTERVAL_MS_MAX).contains(ms)).ok_or_else(|| {
-        format!("a sync interval is from {} to {}", print(SYNC_INTERVAL_MS_MIN), print(SYNC_INTERVAL_MS_MAX))
+        format!(
+            "a sync interval must be from {} to {}",
+            print(SYNC_INTERVAL_MS_MIN),
+            print(SYNC_INTERVAL_MS_MAX)
+        )
     })
 }
 
@@ -65,7 +69,11 @@ pub fn parse_interval(text: &str) -> Result<Option<Duration>, String> {
 pub fn check_silence_limit(limit: Duration) -> Result<u64, String> {
     let ms = u64::try_from(limit.as_millis()).ok();
     ms.filter(|ms| (SILENCE_LIMIT_MS_MIN..=SILENCE_LIMIT_MS_MAX).contains(ms)).ok_or_else(|| {
-        format!("a silence limit is from {} to {}", print(SILENCE_LIMIT_MS_MIN), print(SILENCE_LIMIT_MS_MAX))
+        format!(
+            "a silence limit must be from {} to {}",
+            print(SILENCE_LIMIT_MS_MIN),
+            print(SILENCE_LIMIT_MS_MAX)
+        )
     })
 }
 

@@ -54,12 +54,12 @@ impl RequiredSetting {
     pub fn remedy(&self) -> String {
         match self {
             Self::Rule(name) => format!(
-                "at a hub, restore a backup with --with-history, set the rule with `peat-mesh-node rule set {name}`, \
-                 or delete it with `peat-mesh-node rule rm {name}`"
+                "on a hub, restore a backup with --with-history, set the rule with `peat-mesh-node rule set \
+                 {name}`, or delete it with `peat-mesh-node rule rm {name}`"
             ),
             Self::Latest(name) => format!(
-                "at a hub, restore a backup with --with-history, or run `peat-mesh-node collection set {name} --history latest`, \
-                 with --ttl if it had one"
+                "on a hub, restore a backup with --with-history, or run `peat-mesh-node collection set \
+                 {name} --history latest`, with --ttl if it had one"
             ),
         }
     }

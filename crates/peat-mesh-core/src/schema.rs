@@ -63,7 +63,8 @@ pub trait SchemaCheck: fmt::Debug + Send + Sync {
         let bytes = before.map_or(0, str::len) + after.len();
         let mut steps = CHECK_STEPS_MIN + CHECK_STEPS_PER_BYTE * bytes as u64;
         panics::caught(|| self.added_within(before, after, &mut steps)).ok().flatten().unwrap_or_else(|| {
-            let message = "the check is too much work: the document has too many violations, or the schema is too complex for it";
+            let message = "checking the document is too much work: the document has too many violations, or \
+                the schema is too complex for it";
             vec![SchemaViolation::new("", "limit", message)]
         })
     }

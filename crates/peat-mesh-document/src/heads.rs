@@ -146,7 +146,7 @@ impl fmt::Debug for Version {
 
 /// The error for text that is not a version.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("not a version, which looks like 5f2ab81c09d3e674")]
+#[error("not a version; a version looks like 5f2ab81c09d3e674")]
 pub struct VersionError;
 
 impl FromStr for Version {

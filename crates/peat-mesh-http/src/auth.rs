@@ -59,7 +59,7 @@ pub(super) const WARNING: HeaderName = HeaderName::from_static("peat-warning");
 /// The time of a node whose system clock is wrong, in seconds since 1970. Commands on its machine sign their tokens by it.
 const TIME: HeaderName = HeaderName::from_static("peat-time");
 pub(super) const TOKEN_IGNORED: &str = "the token had no effect, because every client of this node is admin; \
-    set PEAT_HTTP_ACCESS=token to try rights and rules";
+    set PEAT_HTTP_ACCESS=token to try permissions and rules";
 
 /// What a route needs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

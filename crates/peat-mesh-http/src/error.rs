@@ -34,7 +34,7 @@ pub(super) enum ApiError {
         "the path {path} has a prefix before /api/v1/; correct the address of the node, or let the proxy remove the prefix"
     )]
     Prefixed { path: String },
-    #[error("{method} is not allowed on {path}; the Allow header has the allowed methods")]
+    #[error("{method} is not allowed on {path}; the Allow header lists the allowed methods")]
     WrongMethod { method: Method, path: String },
     /// The path, the query or a header is not valid.
     #[error("{0}")]
@@ -50,10 +50,10 @@ pub(super) enum ApiError {
     #[error("no peer has the name or endpoint id {id}; /api/v1/peers lists all peers")]
     NoPeer { id: String },
     #[error(
-        "this node knows no leaf {name} that may read the document; /api/v1/fleet of a hub lists all leaves"
+        "this node knows no leaf {name} that may read the document; /api/v1/fleet on a hub lists all leaves"
     )]
     NoDevice { name: String },
-    #[error("this node knows no leaf with the name or key {id}; /api/v1/fleet of a hub lists all leaves")]
+    #[error("this node knows no leaf with the name or key {id}; /api/v1/fleet on a hub lists all leaves")]
     NoLeaf { id: String },
     #[error("{0}")]
     ContentType(String),
@@ -86,7 +86,7 @@ pub(super) enum ApiError {
     #[error("this node lacks a version of document {doc} that the client has seen; another node may have it")]
     Behind { doc: DocId },
     #[error(
-        "collection {0:?} has settings of the mesh; change them with their own routes, such as /api/v1/indexes"
+        "collection {0:?} holds settings of the mesh; change them with their own routes, such as /api/v1/indexes"
     )]
     Settings(String),
     /// The caller does not have the right, or the rule of the collection does not allow the write.
@@ -155,8 +155,8 @@ pub(super) enum ApiError {
     )]
     ForeignHost { host: String },
     #[error(
-        "web pages of {origin} cannot change data or open a WebSocket here, only pages of the node's own host can, and of \
-         origins in PEAT_HTTP_ORIGINS"
+        "web pages of {origin} cannot change data or open a WebSocket here, because only pages of the node's \
+         own host and of the origins in PEAT_HTTP_ORIGINS may do so"
     )]
     ForeignOrigin { origin: String },
     #[error("this node serves HTTPS; use https:// instead of http://")]
@@ -169,7 +169,7 @@ pub(super) enum ApiError {
     Blob(#[from] BlobError),
     /// A lack of space that the list of blobs does not explain.
     #[error(
-        "{cause}. Unfinished uploads take {upload_bytes} bytes; those that stay idle give way to new files"
+        "{cause}. Unfinished uploads take {upload_bytes} bytes; the node removes idle ones to make room for new files"
     )]
     SpaceInUploads { cause: BlobError, upload_bytes: u64 },
     #[error(transparent)]
@@ -189,8 +189,8 @@ pub(super) enum ApiError {
     #[error("{0}")]
     Corrupt(String),
     #[error(
-        "this node serves no documents until it has the settings of PEAT_APPLY_FILE; try again in a second. If this lasts, \
-         its log has the cause"
+        "this node serves no documents until it has the settings of PEAT_APPLY_FILE; try again in a second. \
+         If this continues, the node's log says why"
     )]
     AwaitsApply,
     #[error("this node is still starting; use another node, or retry: {state}")]

@@ -182,7 +182,9 @@ pub enum WriteError {
     #[error("the idempotency key was used for another write of document {0}; use a new key")]
     KeyReused(DocId),
     /// The collection has, or had, documents of the other kind.
-    #[error("collection {0:?} is in use with another history, which cannot change; use a new name")]
+    #[error(
+        "collection {0:?} is already in use with another history setting, which cannot be changed; use a new name"
+    )]
     OtherHistory(String),
     /// The base of the edit could bring erased content back.
     #[error("the edit could bring erased content of document {0} back; discard your copy, and edit again")]
@@ -190,12 +192,13 @@ pub enum WriteError {
     /// An erasure that did not know this write has dropped it, before enough nodes had it. This node has the erasure now, so a second
     /// attempt works.
     #[error(
-        "an erasure of document {0} has crossed this write, and dropped it; write again if it still applies"
+        "this write was dropped by a concurrent erasure of document {0}; write again if it still applies"
     )]
     Dropped(DocId),
     /// This node can lack the present content, and would make an older version the content of all nodes. Nothing was erased.
     #[error(
-        "this node can have an old version of the documents in {collection:?}, because {reason}; wait, use another node, or use force"
+        "this node may have an old version of the documents in {collection:?}, because {reason}; wait, use \
+         another node, or use force"
     )]
     Behind {
         /// The collection.
@@ -208,8 +211,8 @@ pub enum WriteError {
     NoSecret,
     /// The first erasure or purge in a collection would cut these nodes off from it. Nothing was written.
     #[error(
-        "nodes before version 0.4 would keep their copy of collection {collection:?}, and get none of its changes any more: {}; \
-         upgrade them, or use force",
+        "nodes before version 0.4 would keep their copy of collection {collection:?}, and would no longer \
+         receive its changes: {}; upgrade them, or use force",
         first_names(nodes)
     )]
     OlderNodes {
@@ -252,7 +255,8 @@ pub enum WriteError {
     CannotExpire(String),
     /// No write fails with this error: a node without a clock corrects the dates of its writes when it learns the time.
     #[error(
-        "the clock of this node is not set, and no peer has told the time; deletes and deadlines without history need it"
+        "the clock of this node is not set, and no peer has sent the time yet; in a collection without \
+         history, deletes and deadlines need the time"
     )]
     NoClock,
     /// The rule is not valid.
@@ -327,7 +331,7 @@ pub enum WriteError {
     },
     /// A leaf knows only of its own copy, and of that of its hub. Nothing was written.
     #[error(
-        "this node is a leaf, so only itself and its hub can confirm a write; wait for 2 nodes, not {required}"
+        "this node is a leaf, so only the node itself and its hub can confirm a write; wait for 2 nodes, not {required}"
     )]
     BeyondHub {
         /// The number of nodes that the caller required.
@@ -343,10 +347,12 @@ pub enum WriteError {
 #[non_exhaustive]
 pub enum MoveError {
     /// Another document has the new id.
-    #[error("document {0} exists, and the moved one has not come from there; choose another id")]
+    #[error(
+        "document {0} already exists, and the document that you are moving did not come from there; choose another id"
+    )]
     Exists(DocId),
     /// The document has the field `moved_to`.
-    #[error("document {0} has moved already; move the document that its field moved_to names")]
+    #[error("document {0} has already moved; move the document named in its field moved_to instead")]
     Moved(DocId),
     /// Only a history can show which work has arrived after a move.
     #[error(
@@ -354,7 +360,7 @@ pub enum MoveError {
     )]
     NoHistory(String),
     /// Others have changed one of the two documents during each attempt.
-    #[error("document {0} or its new id changes too often at the moment; try again")]
+    #[error("document {0} or its new id is changing too often at the moment; try again")]
     Busy(DocId),
     /// One of the documents cannot be read.
     #[error(transparent)]

@@ -75,8 +75,8 @@ pub enum StartError {
     Members(#[source] std::io::Error),
     /// A leaf cannot read or store its key and its group.
     #[error(
-        "the file `membership` in the data folder cannot be used: {0}. It has the key of this device: restore it, or delete it to \
-         enroll as a new device"
+        "the file `membership` in the data folder cannot be used: {0}. It contains the key of this device: \
+         restore it, or delete it to enroll as a new device"
     )]
     Membership(#[source] std::io::Error),
     /// The sockets cannot be bound.

@@ -92,16 +92,18 @@ pub enum TokenError {
         name: String,
     },
     /// The name is not valid.
-    #[error("{0:?} is not a name for a token: use 1 to {NAME_BYTES_MAX} letters a-z A-Z, digits and - _ .")]
+    #[error(
+        "{0:?} is not a valid name for a token: use 1 to {NAME_BYTES_MAX} letters a-z A-Z, digits and - _ ."
+    )]
     Name(String),
     /// A role is not valid.
-    #[error("a token can have {ROLES_COUNT_MAX} roles, each with 1 to {ROLE_BYTES_MAX} bytes")]
+    #[error("a token can have at most {ROLES_COUNT_MAX} roles, each with 1 to {ROLE_BYTES_MAX} bytes")]
     Roles,
     /// The rights are not valid.
     #[error(transparent)]
     Rights(#[from] RightsError),
     /// The token would allow nothing.
-    #[error("the token has no rights; give it collections to read or write, or the admin right")]
+    #[error("the token has no permissions; give it collections to read or write, or make it an admin token")]
     Useless,
     /// The token was not created as a renewable one.
     #[error("this token does not renew; an admin can create one that does, with `token create --renew-for`")]

@@ -34,7 +34,8 @@ pub(crate) fn describe(root: &Value, error: &ValidationError<'_>) -> SchemaError
             )
         }
         (_, Some("type"), Some(found)) => format!(
-            "{} is no type; write string, number, integer, boolean, object, array or null, and for a time, string with the format date-time",
+            "{} is not a type; write string, number, integer, boolean, object, array or null, and for a \
+             time, string with the format date-time",
             shortened(&found.to_string())
         ),
         (_, Some("required"), Some(Value::Bool(_) | Value::String(_))) => {

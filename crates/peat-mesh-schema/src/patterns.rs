@@ -129,7 +129,8 @@ impl PatternKeyword {
         let ParsedPattern { tree, states_count, has_lookaround } = ParsedPattern::new(pattern)?;
         let engine = if has_lookaround {
             PatternEngine::Lookaround(LookaroundMatcher::new(&tree).ok_or(
-                "the pattern is too large, or has flags beside a lookaround; divide it into several with allOf",
+                "the pattern is too large, or combines flags with a lookaround; split it into several \
+                 patterns with allOf",
             )?)
         } else {
             schema["pattern"] = pattern.into();

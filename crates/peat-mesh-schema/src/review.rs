@@ -62,8 +62,9 @@ pub struct SchemaReview {
 
 impl SchemaReview {
     /// Says what a lenient schema does not check.
-    pub const LENIENT: &str = "the schema has its meaning from version 0.4, which ignores newer formats such as uuid under an old draft, \
-        and checks nothing in an old document that fails a oneOf or anyOf; set it again with `peat-mesh-node schema set` to check these";
+    pub const LENIENT: &str = "the schema is still interpreted as in version 0.4, which ignores newer \
+        formats such as uuid under an old draft, and checks nothing in an old document that fails a oneOf or \
+        anyOf; set it again with `peat-mesh-node schema set` to check these";
 
     /// Returns the major and minor version before which nodes ignore the schema; `None` if all that know schemas use it.
     pub fn needed_version(&self) -> Option<[u32; 2]> {
@@ -103,11 +104,11 @@ impl SchemaReview {
             (!places.is_empty()).then(|| format!("{subject}: {}{rest}", places.join(", ")))
         };
         let warnings = [
-            (unknown, "these keys are no keywords, so they check nothing"),
+            (unknown, "these keys are not JSON Schema keywords, so they check nothing"),
             (foreign, "the draft in $schema does not have these keywords, so they check nothing"),
             (
                 hidden,
-                "the draft in $schema ignores these keywords beside $ref, unless you move the $ref into an allOf",
+                "the draft in $schema ignores these keywords next to $ref, unless you move the $ref into an allOf",
             ),
             (formats, "these formats are not checked"),
         ];

@@ -205,12 +205,12 @@ impl<'a> SchemaSurvey<'a> {
             // TypeBox refers to a recursive type by its id.
             let remedy = match find(self.root, &|part| part[id] == reference) {
                 Some(path) => format!("write \"#{}\", and remove the {id} there", shortened(&path)),
-                None => {
-                    "copy what it means into $defs, and write a path such as \"#/$defs/address\"".to_owned()
-                }
+                None => "copy the schema that it refers to into $defs, and write a path such as \
+                     \"#/$defs/address\""
+                    .to_owned(),
             };
             let cause = format!(
-                "{:?} is no path in this schema, and nothing is fetched; {remedy}",
+                "{:?} is not a path in this schema, and the node does not fetch other schemas; {remedy}",
                 shortened(reference)
             );
             return self.refuse(&schema["$ref"], &cause);
@@ -247,7 +247,7 @@ impl<'a> SchemaSurvey<'a> {
         self.patterns.insert(pattern);
         if self.patterns.len() > PATTERNS_COUNT_MAX {
             let cause = format!(
-                "the schema has more than {PATTERNS_COUNT_MAX} different patterns; replace some by format or enum"
+                "the schema has more than {PATTERNS_COUNT_MAX} different patterns; replace some with format or enum"
             );
             return self.refuse(part, &cause);
         }

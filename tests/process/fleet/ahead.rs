@@ -82,7 +82,7 @@ fn backup_of_a_leaf_gives_a_restored_hub_what_it_has_lost() {
     assert!(String::from_utf8(metrics).unwrap().contains("peat_documents_ahead 4"));
 
     let file = fleet.0.path().join("ahead.tar").display().to_string();
-    check_refused(&hub, &format!("backup --ahead {file}"), "no leaf");
+    check_refused(&hub, &format!("backup --ahead {file}"), "not a leaf");
     assert_eq!(command(&truck, &format!("backup --ahead {file}")), "4 documents and 1 blobs saved");
     check_refused(&hub, &format!("restore {file}"), "needs --with-history");
     command(&hub, &format!("restore --with-history {file}"));

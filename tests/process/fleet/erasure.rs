@@ -219,7 +219,7 @@ fn leaf_keeps_an_erased_file_until_its_hub_has_it_for_another_document() {
     put(&hub, "claims/1", &json!({"photo": {"$blob": claimed}}));
     command(&hub, "erase orders/truck:1 --yes");
     truck.until_answer("/api/v1/sync", |sync| sync["scrub_pending"] == true);
-    check_refused(&truck, "compact", "can need them for another document");
+    check_refused(&truck, "compact", "may need them for another document");
     let on_truck = |word| !files_with(&fleet.0.path().join("truck"), word).is_empty();
     assert_eq!(["CLAIMED-", "SECRET-"].map(on_truck), [true, false]);
     assert_eq!(send(&truck, &format!("GET blobs/{claimed}"), "", "").status, 404);

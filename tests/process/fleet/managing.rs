@@ -82,7 +82,7 @@ fn group_set_changes_only_what_is_given_and_asks_before_wider_rights() {
     assert!(command(&hub, "group set trucks --read depots --dry-run").contains("read depots (before: none)"));
     refused(&hub, "group set trucks --write logs --yes --force", "does not take logs");
     refused(&hub, "group set trucks --peer hub", "invalid peers");
-    refused(&hub, "group set trucks --refuse sensors", "only a former right");
+    refused(&hub, "group set trucks --refuse sensors", "only a former write permission");
     refused(&hub, "group set trucks --own orders --refuse sensors", "can strand their writes: truck");
     refused(&hub, "invite van --group vans", "there is no group vans");
     assert_eq!(group(&hub, "trucks")["read"], json!([]));

@@ -138,7 +138,7 @@ fn truck_that_has_banned_the_new_secret_is_cut_off_until_the_hubs_have_a_third()
         running.stop();
     }
     let hub = restarted(hub, &setup, &secrets(&[2, 1]));
-    refused(&hub, &retire, "can have banned the new one");
+    refused(&hub, &retire, "may have banned the new one");
     let hub = restarted(hub, &setup, &secrets(&[3, 1]));
     let lines = format!("{}\n{}", secret_text(3), command(&hub, &retire));
     visit(&truck, &restarted(hub, &setup, &lines));
@@ -162,7 +162,7 @@ fn truck_with_only_a_relay_is_cut_off_until_it_is_renewed() {
     visit(&truck, &hub);
     let retire = retire_command(&hub);
     let hub = restarted(hub, &setup, &secrets(&[2, 1]));
-    refused(&hub, &retire, "but a relay");
+    refused(&hub, &retire, "is a relay");
     visit(&truck, &hub);
     command(&hub, &retire);
 }
@@ -203,7 +203,7 @@ fn rebuilt_hub_admits_a_truck_of_a_retired_secret_only_by_its_key() {
     assert!(command(&hub, "approve").contains(key));
     assert_eq!(hub.get("/api/v1/groups").1["groups"], json!([]));
     command(&hub, "group set trucks --own orders");
-    refused(&hub, "approve trucks * --yes", "comes with a retired secret");
+    refused(&hub, "approve trucks * --yes", "a retired secret");
     refused(&hub, "group add trucks *", "no leaf that matches");
     command(&hub, &format!("approve trucks --key {key} --yes"));
     hub.until_document("orders/truck:1", &json!({}));

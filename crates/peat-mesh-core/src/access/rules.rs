@@ -44,7 +44,7 @@ pub enum RuleError {
     #[error(transparent)]
     Name(#[from] NameError),
     /// The collection has settings of the mesh.
-    #[error("collection {0:?} has settings of the mesh, which only admins can read")]
+    #[error("collection {0:?} holds settings of the mesh, which only admins can read")]
     Settings(String),
     /// The JSON is no rule.
     #[error(

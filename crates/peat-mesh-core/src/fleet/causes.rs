@@ -59,7 +59,9 @@ impl PendingCause {
             Self::Policy => {
                 "the PEAT_BLOB_POLICY of the device fetches a file of this document only when a client reads it"
             }
-            Self::NoSpace => "the device cannot store it: its disk or store is full, or fails",
+            Self::NoSpace => {
+                "the device cannot store the document, because its disk or store is full or failing"
+            }
             Self::NeedsUpgrade => "the device gets some collections only after an upgrade",
             Self::Off => "the device is not connected",
             Self::OverShare => {

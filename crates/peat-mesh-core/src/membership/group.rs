@@ -105,10 +105,10 @@ pub enum GroupError {
     #[error("only a node with the formation secret manages groups; use a hub")]
     NoSecret,
     /// The name is not that of a group.
-    #[error("{0:?} is no name for a group: use letters a-z A-Z, digits and - _ .")]
+    #[error("{0:?} is not a valid group name: use letters a-z A-Z, digits and - _ .")]
     Name(String),
     /// No group has this name.
-    #[error("there is no group {0}; `peat-mesh-node group list` shows all")]
+    #[error("there is no group {0}; `peat-mesh-node group list` shows all groups")]
     Unknown(String),
     /// A list of collections is not valid.
     #[error("invalid rights: {0}")]
@@ -118,7 +118,8 @@ pub enum GroupError {
     Peers(String),
     /// The group does not fit into its record.
     #[error(
-        "the group is {0} bytes too long; use fewer or shorter names and addresses, or refuse some former rights"
+        "the group is {0} bytes too long; use fewer or shorter names and addresses, or remove some former \
+         write permissions with --refuse"
     )]
     TooLarge(usize),
     /// The device cannot be in the group, for this reason.

@@ -40,7 +40,7 @@ pub(super) struct LeafQuestion {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum LeafRefusal {
     /// An admin must approve the device.
-    #[error("this device waits for an admin, who runs `peat-mesh-node approve` at the hub")]
+    #[error("this device is waiting for an admin to run `peat-mesh-node approve` on the hub")]
     Pending = 1,
     /// The key is revoked.
     #[error("the invitation of this node is revoked; it needs a new one")]
@@ -49,7 +49,7 @@ pub enum LeafRefusal {
     #[error("the hub has another secret, and this device is in none of its groups")]
     Stranger = 3,
     /// The node has no secret, or has not caught up yet.
-    #[error("the node at this address is no hub, or is still starting")]
+    #[error("the node at this address is not a hub, or is still starting")]
     NoHub = 4,
     /// The answer is damaged, or no secret that the leaf trusts stands behind it.
     #[error("the hub has not proved a secret that this device trusts")]

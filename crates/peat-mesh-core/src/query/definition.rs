@@ -91,7 +91,7 @@ impl Definition {
         };
         let parse = if kind == "fields" { parse_key } else { parse_path };
         let path = |value: &Value| {
-            let text = value.as_str().ok_or_else(|| invalid("expected fields as texts"))?;
+            let text = value.as_str().ok_or_else(|| invalid("expected the fields as strings"))?;
             parse(text).map_err(|error| DefinitionError::Invalid { reason: error.to_string() })
         };
         let paths = |value: &Value| {

@@ -34,8 +34,8 @@ impl Parser<'_> {
                 return Err(self.error(
                     at,
                     format!(
-                        "unknown method {name}; there are startsWith, endsWith, contains, matches, size, exists, all, \
-                         exists_one, filter and map"
+                        "unknown method {name}; the methods are startsWith, endsWith, contains, matches, \
+                         size, exists, all, exists_one, filter and map"
                     ),
                 ));
             }
@@ -103,7 +103,7 @@ impl Parser<'_> {
             ("has", _) => wrong("a field, as in has(doc.name)"),
             ("size", [_]) => Ok(Expression::Size(arguments.remove(0).into_text().into())),
             ("size", _) => wrong("one value, as in size(doc.tags)"),
-            ("matches", _) => wrong("a text and a pattern, as in matches(doc.code, '^A')"),
+            ("matches", _) => wrong("a string and a pattern, as in matches(doc.code, '^A')"),
             ("now", _) => wrong("no value, as in now()"),
             ("duration", [value]) => match text(value).and_then(duration_ms) {
                 Some(ms) => Ok(Expression::Constant(Constant::Duration(ms))),
@@ -137,8 +137,8 @@ impl Parser<'_> {
             },
             ("search", _) => wrong("fields and words, as in search(doc.name, doc.city, 'main airport')"),
             _ => Err(self.error(at, format!(
-                "unknown function {name}; there are has, size, matches, now, timestamp, duration, distance, within, search, \
-                 double, int, string, fold, hour, day, week and month"
+                "unknown function {name}; the functions are has, size, matches, now, timestamp, duration, \
+                 distance, within, search, double, int, string, fold, hour, day, week and month"
             ))),
         }
     }
@@ -148,7 +148,7 @@ impl Parser<'_> {
             Purpose::Order => {
                 return Err(self.error(
                     at,
-                    "an order cannot have now(), which changes between pages; pass the time in args",
+                    "an order cannot use now(), which changes between pages; pass the time in args",
                 ));
             }
             Purpose::ReadRule => {

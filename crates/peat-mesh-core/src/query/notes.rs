@@ -121,7 +121,7 @@ pub(super) fn calculation(one: Operand<'_>, other: Operand<'_>) -> Option<String
 pub(super) fn no_position(expression: &Expression, value: Datum<'_>) -> Option<String> {
     let (found, field) = (type_name(value)?, label(expression));
     Some(format!(
-        "{field} is {found} in a document, but no position; store numbers, as in {{\"lat\": 50.03, \"lon\": 8.57}}"
+        "{field} is {found} in a document, but not a position; store numbers, as in {{\"lat\": 50.03, \"lon\": 8.57}}"
     ))
 }
 
@@ -145,8 +145,8 @@ pub(super) fn mixed(field: &str, first: &str, value: Datum<'_>) -> Option<String
     // In an order that does not tell which document was read first.
     let (one, other) = (first.min(found), first.max(found));
     Some(format!(
-        "{field} is {one} in one document and {other} in another, and different types are ordered and grouped apart; convert it \
-         with double(), timestamp() or string()"
+        "{field} is {one} in one document and {other} in another, and different types are ordered and \
+         grouped separately; convert it with double(), timestamp() or string()"
     ))
 }
 

@@ -131,15 +131,15 @@ fn errors_name_the_place_and_an_example() {
         (format!("doc.a{}", ".size()".repeat(9_000)), format!("doc{}", ".a".repeat(30_000)));
     let brackets = format!("{}1", "!!(!!!!!!(!!!!(((((!!(!!(!!!!((".repeat(4));
     for (text, wanted) in [
-        ("doc.country = 'DE'", "at character 13: = is no operator; use =="),
+        ("doc.country = 'DE'", "at character 13: = is not an operator; use =="),
         ("country == 'DE'", "at character 1: unknown name country; write doc.country"),
         ("doc.country == DE", "at character 16: unknown name DE"),
         ("doc.a == ", "at character 10: expected a value"),
-        ("doc.a == 'x", "at character 10: this text has no closing quote"),
+        ("doc.a == 'x", "at character 10: this string has no closing quote"),
         ("doc.a == 1 doc.b", "at character 12: expected &&, || or the end, found doc"),
         ("doc.größe == 1", "at character 7: unexpected character 'ö'"),
         ("doc.tags.exists(doc.t == 1)", "at character 17: expected a name for the element"),
-        ("doc.a == ‘x’", "at character 10: ‘ is no straight quote"),
+        ("doc.a == ‘x’", "at character 10: ‘ is not a straight quote"),
         ("doc.a\u{a0}== 1", "invisible character"),
         ("doc.a > timestamp('2026-03-01 10:00')", "with its zone"),
         ("doc.a.matches('(')", "the pattern is not valid: unclosed group"),
@@ -156,7 +156,7 @@ fn errors_name_the_place_and_an_example() {
         (&sizes, "more than 256 calculations and function calls"),
         (&fields, "documents have at most 64 levels"),
         (&brackets, "nested deeper than"),
-        ("doc.a == '\\ud800'", "at character 10: \"d800\" is no character code"),
+        ("doc.a == '\\ud800'", "at character 10: \"d800\" is not a character code"),
     ] {
         let error = parsed(text, &json!({})).unwrap_err().to_string();
         assert!(error.contains(wanted), "{text}: {error}");

@@ -55,10 +55,10 @@ pub(super) fn split(text: &str, is_space: fn(char) -> bool) -> Result<Vec<Placed
             (symbol.len(), Lexeme::Symbol(symbol))
         } else {
             let reason = match first {
-                '=' => "= is no operator; use == to compare, as in doc.country == 'DE'".to_owned(),
-                '&' | '|' => format!("{first} is no operator; use {first}{first}"),
+                '=' => "= is not an operator; use == to compare, as in doc.country == 'DE'".to_owned(),
+                '&' | '|' => format!("{first} is not an operator; use {first}{first}"),
                 '‘' | '’' | '‚' | '“' | '”' | '„' | '`' => {
-                    format!("{first} is no straight quote; use ' or \"")
+                    format!("{first} is not a straight quote; use ' or \"")
                 }
                 _ if first.is_whitespace() || matches!(first, '\u{200b}' | '\u{feff}') => {
                     format!("{first:?} is an invisible character, as in copied text; use a plain space")
@@ -105,7 +105,7 @@ fn number(rest: &str) -> Result<(usize, Lexeme), String> {
     let end = end + usize::from(is_marked);
     match bytes.get(end) {
         Some(next) if next.is_ascii_alphanumeric() || *next == b'_' => {
-            Err(format!("a number ends before {:?}; put texts in quotes", char::from(*next)))
+            Err(format!("a number ends before {:?}; put strings in quotes", char::from(*next)))
         }
         _ => Ok((end, Lexeme::Number(number))),
     }
@@ -149,7 +149,9 @@ fn quoted(rest: &str, is_raw: bool) -> Result<(usize, Lexeme), String> {
         let code: String = characters.by_ref().take(digits).map(|(_, digit)| digit).collect();
         let is_complete = code.len() == digits && code.bytes().all(|digit| digit.is_ascii_hexdigit());
         let character = u32::from_str_radix(&code, 16).ok().filter(|_| is_complete).and_then(char::from_u32);
-        text.push(character.ok_or_else(|| format!("{code:?} is no character code of {digits} hex digits"))?);
+        text.push(
+            character.ok_or_else(|| format!("{code:?} is not a character code of {digits} hex digits"))?,
+        );
     }
-    Err("this text has no closing quote".to_owned())
+    Err("this string has no closing quote".to_owned())
 }

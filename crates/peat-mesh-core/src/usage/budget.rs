@@ -14,7 +14,7 @@ const BUDGET_BYTES_MAX: u64 = 1_000_000_000_000_000;
 pub fn check(bytes: u64) -> Result<u64, String> {
     (BUDGET_BYTES_MIN..=BUDGET_BYTES_MAX).contains(&bytes).then_some(bytes).ok_or_else(|| {
         let [min, max] = [BUDGET_BYTES_MIN, BUDGET_BYTES_MAX].map(size::print);
-        format!("a data budget is from {min} to {max}; use `off` to remove it")
+        format!("a data budget must be from {min} to {max}; use `off` to remove it")
     })
 }
 

@@ -21,7 +21,8 @@ impl CommitDraft<'_> {
             self.store.list(DEFINITIONS, None, 0)?.count + (added.count() as u64) < INDEXES_COUNT_MAX as u64
         };
         let reason = format!(
-            "all collections together can have {INDEXES_COUNT_MAX} indexes, and this would be one more; delete another index first"
+            "all collections together can have at most {INDEXES_COUNT_MAX} indexes, and this index would \
+             exceed that limit; delete another index first"
         );
         if fits { Ok(()) } else { Err(WriteError::Refused { doc: doc.clone(), reason, chunks: None }) }
     }

@@ -187,7 +187,7 @@ impl Patch {
         match document {
             Value::Object(object) => Ok(object),
             _ => Err(PatchError::Invalid {
-                reason: "after the patch, the document is no JSON object".to_owned(),
+                reason: "after the patch, the document is not a JSON object".to_owned(),
             }),
         }
     }
@@ -327,7 +327,7 @@ fn splice(document: &mut Value, path: &str, at: usize, remove: usize, insert: &V
     let new = match insert {
         Value::Null => "",
         Value::String(new) => new.as_str(),
-        _ => return Err("`insert` must be a text".to_owned()),
+        _ => return Err("`insert` must be a string".to_owned()),
     };
     let end = end(text.chars().count())?;
     let byte = |position: usize| text.char_indices().nth(position).map_or(text.len(), |(byte, _)| byte);

@@ -71,7 +71,7 @@ impl FromStr for Issuers {
         for entry in text.split(';').map(str::trim).filter(|entry| !entry.is_empty()) {
             let issuer: Issuer = entry.parse()?;
             if issuers.iter().any(|other| other.name == issuer.name || other.url == issuer.url) {
-                return Err(format!("{:?} is there twice", issuer.name));
+                return Err(format!("{:?} appears twice", issuer.name));
             }
             issuers.push(issuer);
         }
@@ -203,10 +203,10 @@ impl FromStr for RoleRights {
             // Names of roles can have colons, and rights have none.
             let (role, rights) = entry
                 .rsplit_once(':')
-                .ok_or_else(|| format!("{entry:?} has no colon between role and rights"))?;
+                .ok_or_else(|| format!("{entry:?} has no colon between the role and its permissions"))?;
             let rights: Rights = rights.parse().map_err(|error| format!("{role}: {error}"))?;
             match rights.is_empty() {
-                true => Err(format!("{role}: the rights are missing")),
+                true => Err(format!("{role}: the permissions are missing")),
                 false => Ok((role_name(role.trim())?.to_owned(), rights)),
             }
         };
@@ -225,7 +225,7 @@ fn role_name(text: &str) -> Result<&str, String> {
     };
     match text.split(':').skip(1).any(has_rights) {
         true => Err(format!(
-            "{text:?} has rights; put a semicolon between two roles, or quotes around such a name"
+            "{text:?} contains permissions; put a semicolon between two roles, or quotes around such a name"
         )),
         false => Ok(text),
     }
@@ -245,7 +245,7 @@ impl RoleRights {
 pub(crate) enum LoginError {
     #[error("the token of {issuer} cannot be checked: {reason}")]
     Keys { issuer: String, reason: String },
-    #[error("the signature of the token is not one of {issuer}")]
+    #[error("the signature of the token was not made by {issuer}")]
     Signature { issuer: String },
     #[error("the token is for another program: its audience is not {audience:?}, but {found:?}")]
     Audience { audience: String, found: String },
@@ -396,8 +396,8 @@ impl Issuer {
                 tracing::warn!(
                     issuer = self.name.as_str(),
                     sub,
-                    "Login gets no name from the claim {path}: the provider has not verified this address. If nobody can \
-                     choose an address there, set trust_email=true"
+                    "Login gets no name from the claim {path}: the provider has not verified this address. \
+                     If users cannot choose their own address at the provider, set trust_email=true"
                 );
                 return None;
             }

@@ -106,7 +106,7 @@ impl IssuerKeys {
             return Ok(keys);
         }
         if tried_at.is_none_or(|at| at.elapsed() >= Duration::from_secs(PAUSE_SECS)) {
-            let busy = "too many requests wait until the issuer answers";
+            let busy = "too many requests are waiting for the issuer to respond";
             let _permit = self.waits.try_acquire().map_err(|_| busy.to_owned())?;
             self.wanted.notify_one();
             // After a timeout, the error says why there are no keys.

@@ -39,7 +39,9 @@ impl LoginPage {
     /// Sets a parameter. Its value is percent-encoded, because spaces and semicolons end a setting.
     pub(super) fn set(&mut self, name: &str, value: &str) -> Result<(), String> {
         if OWN_PARAMETERS.contains(&name) {
-            return Err(format!("the node decides the parameter {name}; see client=, scope= and resource="));
+            return Err(format!(
+                "the node sets the parameter {name} itself; see client=, scope= and resource="
+            ));
         }
         if name.is_empty() || value.is_empty() {
             return Err("a parameter needs a name and a value, as in param.access_type=offline".to_owned());

@@ -81,7 +81,7 @@ pub(crate) fn is_absolute_uri(text: &str) -> bool {
 pub(crate) async fn discover(issuer: &str) -> Result<Configuration, String> {
     let url = format!("{}/.well-known/openid-configuration", issuer.trim_end_matches('/'));
     let found: Configuration = serde_json::from_slice(&get(&url).await?)
-        .map_err(|error| format!("{url} is no OpenID configuration: {error}"))?;
+        .map_err(|error| format!("{url} is not an OpenID configuration: {error}"))?;
     if found.issuer != issuer {
         return Err(format!("{url} is the configuration of another issuer: {}", found.issuer));
     }

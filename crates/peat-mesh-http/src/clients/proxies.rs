@@ -34,7 +34,7 @@ impl FromStr for IpNetwork {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        let wrong = || format!("{text:?} is no address and no network such as 10.0.0.0/8");
+        let wrong = || format!("{text:?} is neither an address nor a network such as 10.0.0.0/8");
         let (ip, bits) = text.split_once('/').map_or((text, None), |(ip, bits)| (ip, Some(bits)));
         let ip: IpAddr = ip.parse().map_err(|_| wrong())?;
         // An IPv4 address has the last 32 bits of an IPv6 address.

@@ -376,7 +376,9 @@ fn summary(status: &SyncStatus, is_hub: bool) -> String {
     let away: Vec<_> = status.peers.iter().filter(is_away).collect();
     let mut summary = match (status.is_in_sync, connected) {
         _ if status.documents.is_none() => {
-            "the store of this node does not finish a write, check its disk; the status of the peers may be old".to_owned()
+            "the store of this node is stuck in a write, so check its disk; the status of the peers may be \
+             out of date"
+                .to_owned()
         }
         (true, 0) if status.peers.is_empty() && is_hub => "this node is the only hub of its fleet".to_owned(),
         (true, 0) if status.peers.is_empty() => "no peer is known".to_owned(),
@@ -389,7 +391,9 @@ fn summary(status: &SyncStatus, is_hub: bool) -> String {
         (false, _) => match &behind[..] {
             [] => format!("{} in sync a moment ago", count(connected, "connected peer")),
             [one] => format!("not in sync with {}", described(one)),
-            many => format!("not in sync with {} of {connected} connected peers: {}", many.len(), listed(many)),
+            many => {
+                format!("not in sync with {} of {connected} connected peers: {}", many.len(), listed(many))
+            }
         },
     };
     match &away[..] {

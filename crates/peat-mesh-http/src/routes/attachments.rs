@@ -58,7 +58,7 @@ pub(crate) async fn list(Caller(node): Caller, params: Params) -> Result<Respons
     let [name, limit, after] = params.only(["name", "limit", "after"])?;
     let limit = limit.map_or(Ok(PAGE_COUNT_DEFAULT), |text| number("limit", &text, 1, PAGE_COUNT_MAX))?;
     let limit = usize::try_from(limit).unwrap_or_default();
-    let invalid = || ApiError::Malformed("after must be the value of next from the page before".to_owned());
+    let invalid = || ApiError::Malformed("after must be the value of next from the previous page".to_owned());
     let after = after.map(|text| position(&text).ok_or_else(invalid)).transpose()?;
     // One more shows whether there is another page.
     let mut found = node.attachments(&name.unwrap_or_default(), after, limit + 1).await?;

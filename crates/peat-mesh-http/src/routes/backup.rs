@@ -144,7 +144,8 @@ pub(crate) async fn merge(app: AppState, params: Params, body: Body) -> Result<R
                     *report.unverified.get_or_insert(0) += 1;
                     // Each one can be an erasure that the admin must repeat, so none is left out. The size of the body limits them.
                     report.notes.push(format!(
-                        "warning: left out a purge marker of {} that no known secret has signed; if you had erased the document, do it again",
+                        "warning: left out a purge marker of {} that no known secret has signed; if you had \
+                         erased the document, erase it again",
                         document.doc
                     ));
                 }

@@ -40,7 +40,9 @@ fn parse_state(text: &str) -> Result<DeliveryState, ApiError> {
 
 fn parse_cursor(text: &str) -> Result<(NodeName, EndpointId), ApiError> {
     let cursor = text.rsplit_once('.').and_then(|(name, key)| NodeName::new(name).ok().zip(key.parse().ok()));
-    cursor.ok_or_else(|| ApiError::Malformed("after must be the `next` of the page before".to_owned()))
+    cursor.ok_or_else(|| {
+        ApiError::Malformed("after must be the value of `next` from the previous page".to_owned())
+    })
 }
 
 impl DeliveryParams {

@@ -67,7 +67,8 @@ pub(super) fn removal_remedy(groups: impl IntoIterator<Item = impl Display>) -> 
         return "run `take --all --force` on the device".to_owned();
     }
     format!(
-        "{} removes what a hub has, when a device connects with version 0.6 or later; on a device without a group, run `take --all --force`",
+        "{} removes the data that a hub also has, once the device connects with version 0.6 or later; on a \
+         device without a group, run `take --all --force`",
         Vec::from_iter(orders).join(" and ")
     )
 }
@@ -132,11 +133,12 @@ fn problems(device: &DeviceStatus) -> Vec<ListedProblem> {
     let paused =
         leaf.lost_settings.iter().map(|it| ("paused", format!("the hubs have lost {it}; {}", it.remedy())));
     let ahead = leaf.ahead.filter(|count| *count > 0);
-    let ahead =
-        ahead.map(|count| ("ahead", format!("documents of which it has more than the hubs: {count}")));
+    let ahead = ahead.map(|count| {
+        ("ahead", format!("documents for which the device has changes that the hubs are missing: {count}"))
+    });
     let own = device.problems.iter().map(|problem| (problem.kind.as_str(), problem.detail.clone()));
     let pending = leaf.pending.map(|reason| {
-        ("pending", format!("it waits for `peat-mesh-node approve`, because {}", reason.message()))
+        ("pending", format!("it is waiting for `peat-mesh-node approve`, because {}", reason.message()))
     });
     let all = warnings.chain(pending).chain(stranded).chain(paused).chain(ahead);
     let listed = |kind: &str, message| ListedProblem { kind: kind.to_owned(), message };

@@ -81,7 +81,7 @@ pub(crate) async fn read(
     let [version, conflicts] = params.only(["version", "conflicts"])?;
     let conflicts = flag("conflicts", conflicts)?;
     if conflicts && version.is_some() {
-        return Err(ApiError::Malformed("conflicts is only for the present version".to_owned()));
+        return Err(ApiError::Malformed("conflicts is only available for the current version".to_owned()));
     }
     let collection = node.collection::<Value>(doc.collection())?;
     if let Some(version) = version {

@@ -111,7 +111,9 @@ pub(crate) async fn create(
     let [] = params.only([])?;
     let WantedEnrollment { max, approve } = read_json(&app, &headers, body, "an enrollment").await?;
     if !matches!((max, approve), (Some(1..), false) | (None, true)) {
-        return Err(ApiError::Malformed("give either `max`, from 1 on, or `approve`".to_owned()));
+        return Err(ApiError::Malformed(
+            "set either `max`, which must be at least 1, or `approve`".to_owned(),
+        ));
     }
     let created = app.node.enroll(&group, max).await?;
     Ok(Json(CreatedEnrollment { key: created.key.to_string(), line: created.line.to_string() }))

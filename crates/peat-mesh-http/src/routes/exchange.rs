@@ -28,7 +28,8 @@ use crate::state::AppState;
 const RENEW_AFTER_SECS: u64 = 15 * 60;
 /// Longest `renewal` or `attempt`, in bytes.
 const PACKED_BYTES_MAX: usize = 32 * 1024;
-const NO_LOGIN: ApiError = ApiError::NoExchange("only logins of the providers in PEAT_JWT_ISSUERS can be");
+const NO_LOGIN: ApiError =
+    ApiError::NoExchange("only logins of the providers in PEAT_JWT_ISSUERS can be exchanged");
 
 /// Wishes for the new token.
 #[derive(Default, Deserialize, ToSchema)]
@@ -128,7 +129,7 @@ pub(super) fn pack(value: &impl Serialize) -> String {
 pub(super) fn unpack<T: DeserializeOwned>(text: &str, name: &str) -> Result<T, ApiError> {
     let text = Some(text).filter(|text| text.len() <= PACKED_BYTES_MAX);
     let value = text.and_then(|text| serde_json::from_slice(&URL_SAFE_NO_PAD.decode(text).ok()?).ok());
-    value.ok_or_else(|| ApiError::Malformed(format!("the {name} is not one of a node")))
+    value.ok_or_else(|| ApiError::Malformed(format!("the {name} was not issued by a node")))
 }
 
 /// Exchanges the login in the header `Authorization` for a token that works without its provider.
@@ -214,8 +215,8 @@ pub(super) async fn first_accepted(
             }
         }
     }
-    let opaque = "the provider has sent no access token that is a JWT; if it makes them only for a resource, name that with \
-                  resource= or param.audience= in PEAT_JWT_ISSUERS";
+    let opaque = "the provider has sent no access token that is a JWT; if it only issues JWTs for a specific \
+        resource, name that resource with resource= or param.audience= in PEAT_JWT_ISSUERS";
     Err(refusal.unwrap_or_else(|| ApiError::Unauthenticated(opaque.to_owned())))
 }
 

@@ -162,7 +162,7 @@ impl LookupResult {
 
 fn versions(seen: &[String]) -> Result<Vec<Version>, ApiError> {
     if seen.len() > SEEN_COUNT_MAX {
-        return Err(ApiError::Malformed(format!("seen can have {SEEN_COUNT_MAX} versions")));
+        return Err(ApiError::Malformed(format!("seen can have at most {SEEN_COUNT_MAX} versions")));
     }
     seen.iter().map(|text| parse_version("seen", text)).collect()
 }
@@ -190,7 +190,9 @@ pub(crate) async fn read(
     let LookupRequest { collection, filter: text, args, documents, conflicts, only_erasures, details } =
         read_json(&app, &headers, body, "an object with a collection and documents").await?;
     if documents.len() > DOCUMENTS_COUNT_MAX {
-        return Err(ApiError::Malformed(format!("a lookup can have {DOCUMENTS_COUNT_MAX} documents")));
+        return Err(ApiError::Malformed(format!(
+            "a lookup can have at most {DOCUMENTS_COUNT_MAX} documents"
+        )));
     }
     let (mut copies, mut cursors) = (Vec::new(), Vec::new());
     for LookupItem { id, seen, since } in &documents {

@@ -268,7 +268,7 @@ pub(crate) async fn invite(
     if let Some(group) = group {
         if [own, read, write].iter().any(Option::is_some) || leaf.is_some() || !peers.is_empty() {
             return Err(ApiError::Malformed(
-                "a leaf in a group has the rights and peers of that group".to_owned(),
+                "a leaf in a group gets its permissions and peers from that group".to_owned(),
             ));
         }
         return Ok(answer(app.node.invite_into(&device, &group).await?));

@@ -49,7 +49,8 @@ pub(crate) async fn document(
 ) -> Result<Response, ApiError> {
     let [acks, timeout_ms] = params.only(["acks", "timeout_ms"])?;
     let acks = WriteConcern::new(acks.as_deref(), timeout_ms.as_deref())?;
-    let MoveTarget { to } = read_json(&app, &headers, body, "an object with the new id as to").await?;
+    let MoveTarget { to } =
+        read_json(&app, &headers, body, "an object with the new id in the field `to`").await?;
     let to = DocId::new(doc.collection(), &to)?;
     let mut moving = app.node.collection::<Value>(doc.collection())?.move_to(doc.key(), to.key());
     if let Some(key) = key_of(&headers) {

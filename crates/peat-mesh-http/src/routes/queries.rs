@@ -236,7 +236,9 @@ async fn run(node: &Node, query: QueryRequest) -> Result<Response, ApiError> {
         .into_response());
     }
     if group.is_some() {
-        return Err(ApiError::Malformed("group is only for aggregate, such as aggregate=count".to_owned()));
+        return Err(ApiError::Malformed(
+            "group can only be used with an aggregate, such as aggregate=count".to_owned(),
+        ));
     }
     let fields = fields.as_deref().map(Projection::parse).transpose()?;
     // A URL turns the plus sign of an id into a space, which no id has.

@@ -146,7 +146,7 @@ fn hashed(text: &str) -> String {
 
 fn foreign(part: &str) -> ApiError {
     ApiError::Unauthenticated(format!(
-        "the answer of the provider has another {part} than the login that began here; log in again"
+        "the provider's response has a different {part} than the login that began here; log in again"
     ))
 }
 
@@ -290,10 +290,11 @@ async fn why_no_rights(
     let refusal = match app.auth.logins.principal(access_token.unwrap_or_default(), &app.node).await {
         Some(Ok(_)) => return cause,
         Some(Err(error)) => error.to_string(),
-        None => "it is no JWT of this issuer".to_owned(),
+        None => "it is not a JWT of this issuer".to_owned(),
     };
     format!(
-        "{cause}. The node uses the ID token, because it refuses the access token ({refusal}). If that has the roles, let the \
-         provider add your audience to it: with an audience mapper in Keycloak, or with param.audience= for Auth0"
+        "{cause}. The node uses the ID token, because it rejects the access token ({refusal}). If the access \
+         token contains the roles, have the provider add your audience to it: with an audience mapper in \
+         Keycloak, or with param.audience= for Auth0"
     )
 }

@@ -111,7 +111,9 @@ fn respond(uri: &Uri, progress: &StartupProgress) -> Response {
                 uri.query().is_some_and(|query| query.split('&').any(|pair| pair == "starting=ok"));
             let code = if is_patient && !is_stuck { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE };
             let (status, reason) = match is_stuck {
-                true => ("unhealthy", format!("the start makes no progress; check the disk: {state}")),
+                true => {
+                    ("unhealthy", format!("the node's startup makes no progress; check the disk: {state}"))
+                }
                 false => ("starting", state),
             };
             (code, Json(json::Health { status, node_id: &name, reason: Some(reason) })).into_response()

@@ -63,7 +63,8 @@ impl ImportTable {
             let fields = raw_members(&json).unwrap_or_default();
             for name in plain.iter().filter(|name| fields.get(**name).copied().and_then(tagged).is_some()) {
                 notes.insert(format!(
-                    "column {name:?} replaces counters by plain numbers, which refuse increments; set the type of the column to counter"
+                    "column {name:?} replaces counters with plain numbers, which cannot be incremented; set \
+                     the type of the column to counter"
                 ));
             }
         }

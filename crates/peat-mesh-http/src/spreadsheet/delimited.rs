@@ -132,8 +132,8 @@ fn with_or_without_quotes<'a>(
         if choices.quotes.is_none() { joined_rows(&quoted, delimiter) } else { JoinedRows::default() };
     let about = |lines: String| {
         format!(
-            "quotes join lines {lines}, which look like several rows; set quotes to true if the line breaks belong to texts, \
-             or to false if quotes are plain characters"
+            "quotes join lines {lines}, which look like several rows; set quotes to true if the line breaks \
+             are part of the values, or to false if quotes are plain characters"
         )
     };
     let span = |(first, last): (u32, u32)| format!("{first} to {last}");

@@ -85,7 +85,8 @@ fn note_incomplete_rows(grid: &Grid, rows: &Range<usize>, width: usize, facts: &
             format!("lines {lines} have")
         };
         facts.notes.push(format!(
-            "{subject} fewer than {width} fields, so documents lack the last ones; look for a line break outside of quotes"
+            "{subject} fewer than {width} fields, so the last fields are missing from the documents; look \
+             for a line break outside of quotes"
         ));
     }
     let last = rows.clone().next_back().map(|row| grid.line(row));
@@ -125,7 +126,8 @@ fn likely_header(grid: &Grid, facts: &mut TableFacts) -> usize {
     let line = grid.line(row);
     if let Some(cell) = grid.cells(row).find(|cell| is_like_data(grid, row, *cell)) {
         facts.questions.push(format!(
-            "line {line} has the value {}, and may be no header; set header to the line with the names of the columns, or to 0 if there is none",
+            "line {line} has the value {}, and may not be a header; set header to the line with the names of \
+             the columns, or to 0 if there is none",
             shortened(cell.text)
         ));
     } else if row > 0 {
@@ -198,7 +200,7 @@ fn doubt_about_title(grid: &Grid, first: usize, header: usize, format: TableForm
     let (count, full) = (grid.cells(above).len(), grid.cells(header).len());
     let either = |row: usize| {
         let other = grid.line(row);
-        format!("line {other} or line {line} can have the names of the columns; set header to one of them")
+        format!("line {other} or line {line} could contain the column names; set header to one of them")
     };
     let is_like_data = next == grid.rows_count() || !has_values(grid, next);
     if is_after_gap(grid, header, format) {
@@ -210,7 +212,8 @@ fn doubt_about_title(grid: &Grid, first: usize, header: usize, format: TableForm
         && grid.cells(header).skip(1).all(|cell| cell.text.starts_with(' '));
     if is_list && is_like_data {
         return Some(format!(
-            "the file can have one column, or a title; set delimiter to tab for one column, or header to {line}"
+            "the file could have a single column, or begin with a title; set delimiter to tab for one \
+             column, or header to {line}"
         ));
     }
     // A title begins on the left and ends early, whereas a header can lack any name.

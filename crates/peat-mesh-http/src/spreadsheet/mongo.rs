@@ -36,9 +36,13 @@ impl ExtendedJson {
     }
 
     pub(super) fn notes(self) -> impl Iterator<Item = String> {
-        let converted = "the file has MongoDB's Extended JSON: an $oid becomes a text, a $date a $timestamp, and numbers plain ones";
+        let converted = "the file has MongoDB's Extended JSON: an $oid becomes a string, a $date becomes a \
+            $timestamp, and numbers become plain numbers";
         let unfit = self.unfit.map(|(line, text)| {
-            format!("line {line} has {text:?}, which no number or time of a document can hold; such values become texts")
+            format!(
+                "line {line} has {text:?}, which no number or time of a document can hold; such values \
+                become strings"
+            )
         });
         self.has_converted.then(|| converted.to_owned()).into_iter().chain(unfit)
     }

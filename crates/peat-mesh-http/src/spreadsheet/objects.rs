@@ -51,9 +51,14 @@ pub(super) fn read(
         let start = reader.line(record);
         for value in Deserializer::from_str(record).into_iter::<&RawValue>() {
             let value = value.or_else(|error| {
-                let within = if start > 1 { format!(" of the record that begins on line {start}") } else { String::new() };
+                let within = if start > 1 {
+                    format!(" of the record that begins on line {start}")
+                } else {
+                    String::new()
+                };
                 invalid(format!(
-                    "the file is not valid JSON, which has no comments, NaN or commas at the end: {error}{within}; {READABLE_FORMATS}"
+                    "the file is not valid JSON, which has no comments, NaN or trailing commas: \
+                     {error}{within}; {READABLE_FORMATS}"
                 ))
             })?;
             for object in elements(value.get()) {
@@ -80,7 +85,7 @@ fn remedy_for_one_object(grid: &Grid, names: &[String]) -> Option<String> {
     };
     if let Some(list) = with('[').find(|cell| cell.text[1..].trim_start().starts_with('{')) {
         return Some(format!(
-            "for a document from each object in {:?}, import only that list",
+            "to get one document for each object in {:?}, import only that list",
             shortened(&names[list.column])
         ));
     }

@@ -62,7 +62,7 @@ pub(super) fn first_row(grid: &Grid, facts: &mut TableFacts) -> usize {
     if is_above_values || is_one_of_several {
         let [one, other] = [names, table].map(|row| grid.line(row));
         facts.questions.push(format!(
-            "line {one} or line {other} can have the names of the columns; set header to one of them"
+            "line {one} or line {other} could contain the column names; set header to one of them"
         ));
     }
     names

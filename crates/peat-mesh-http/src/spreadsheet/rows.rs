@@ -15,7 +15,7 @@ use crate::values::json_value;
 /// Columns that have the ids without a choice, the preferred one first.
 pub(super) const ID_NAMES: [&str; 2] = ["_id", "id"];
 /// The remedy for a column that cannot have the ids.
-const OTHER_IDS: &str = "set id to a column with a different value in each row, or to #";
+const OTHER_IDS: &str = "set id (--id) to a column with a different value in each row, or to #";
 /// Examples of a column.
 const EXAMPLES_COUNT: usize = 3;
 /// Longer examples are shortened, in bytes.
@@ -90,7 +90,11 @@ impl ImportTable {
             .clone()
             .filter_map(|row| self.id_text(row, column))
             .find(|text| escaped(text) != *text)?;
-        Some(format!("ids cannot have all characters, so {:?} has the id {}", shortened(text), escaped(text)))
+        Some(format!(
+            "some characters are not allowed in ids, so {:?} has the id {}",
+            shortened(text),
+            escaped(text)
+        ))
     }
 
     /// Returns whether a cell is a time, bytes or several fields as `_id`, which MongoDB allows.
@@ -117,7 +121,8 @@ impl ImportTable {
             let Some(column) = self.columns.get(cell.column) else {
                 let (fields, names) = (self.grid.width(row), self.columns.len());
                 return Err(format!(
-                    "the line has {fields} fields, and the header {names}; put values with the delimiter in quotes"
+                    "the line has {fields} fields, and the header {names}; put quotes around values that \
+                     contain the delimiter"
                 ));
             };
             if column.kind != ColumnType::Skip {
@@ -170,8 +175,9 @@ impl<'a> RowDocuments<'a> {
             return Ok((if count == 1 { id } else { format!("{id}-{count}") }, json));
         };
         let name = table.id_name();
-        let text =
-            table.id_text(row, column).ok_or_else(|| format!("column {name:?} has no id; {OTHER_IDS}"))?;
+        let text = table
+            .id_text(row, column)
+            .ok_or_else(|| format!("column {name:?} has no id in this row; {OTHER_IDS}"))?;
         let id = escaped(text);
         DocId::new("table", &id).map_err(|error| format!("{error}; {OTHER_IDS}"))?;
         let is_compound = table.grid.cell(row, column).is_some_and(|cell| table.is_compound_id(cell));

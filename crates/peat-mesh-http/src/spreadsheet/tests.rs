@@ -127,7 +127,10 @@ fn first_row_like_those_below_is_a_question() {
         ["9:30 AM", "10:45 PM"],
         ["2026-03-14T10:00:00Z", "2026-03-14T11:00:00Z"],
     ] {
-        assert!(read(&format!("a,{first}\nb,{second}\n")).questions.contains("may be no header"), "{first}");
+        assert!(
+            read(&format!("a,{first}\nb,{second}\n")).questions.contains("may not be a header"),
+            "{first}"
+        );
     }
 }
 

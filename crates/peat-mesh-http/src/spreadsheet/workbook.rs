@@ -27,7 +27,7 @@ const FORMAT_CODE_BYTES_MAX: usize = 255;
 const BLANK_BYTES_MAX: usize = 1024;
 
 fn unreadable(error: impl Display) -> TableError {
-    TableError::Invalid(format!("the zip archive is no readable Excel file ({error}); {READABLE_FORMATS}"))
+    TableError::Invalid(format!("the zip archive is not a readable Excel file ({error}); {READABLE_FORMATS}"))
 }
 
 fn check(count: usize, limit: usize, unit: &'static str) -> Result<(), TableError> {

@@ -170,7 +170,7 @@ async fn a_filter_can_delete() {
 async fn mistakes_in_a_query_are_explained() {
     let rig = rig().await;
     for (query, part) in [
-        ("filter=doc.a%20=%201", "at character 7: = is no operator"),
+        ("filter=doc.a%20=%201", "at character 7: = is not an operator"),
         ("filter=doc.a==args.b", "no value was passed for b"),
         ("args.b=1", "a filter, which is missing"),
         ("order=name", "expected fields, as in order=-doc.position.h,id"),
@@ -178,7 +178,7 @@ async fn mistakes_in_a_query_are_explained() {
         ("aggregate=median(doc.a)", "expected count, sum(doc.x)"),
         ("aggregate=count&order=doc.a", "expected a part of aggregate or group"),
         ("aggregate=count&group=day(doc.a,%27Mars%27)", "unknown time zone"),
-        ("group=doc.a", "group is only for aggregate"),
+        ("group=doc.a", "group can only be used with an aggregate"),
         ("explain=yes", "true or false"),
         ("after=a%2Fb", "after must be a document id"),
     ] {

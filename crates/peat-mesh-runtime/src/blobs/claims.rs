@@ -120,7 +120,8 @@ impl Claims {
         if state.all.len() >= CLAIMS_COUNT_MAX && !state.all.contains_key(&hash) {
             if !std::mem::replace(&mut state.is_full, true) {
                 warn!(
-                    "{CLAIMS_COUNT_MAX} blobs of devices or of a lost index are missing; further ones wait for room"
+                    "{CLAIMS_COUNT_MAX} blobs of devices or of a lost index are missing; additional blobs \
+                     have to wait until there is room"
                 );
             }
             return false;

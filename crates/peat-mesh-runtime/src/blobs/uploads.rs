@@ -48,14 +48,14 @@ const JOBS_COUNT_MAX: usize = 64;
 pub enum UploadError {
     /// The upload does not exist, or belongs to another caller.
     #[error(
-        "this node has no such upload of this client; it may have expired, or be at another node. Start it again"
+        "this node has no such upload from this client; it may have expired, or be on another node. Start it again"
     )]
     Unknown,
     /// The bytes do not continue the upload.
-    #[error("the upload has {0} bytes, and must continue there")]
+    #[error("the upload has {0} bytes, and must continue at that offset")]
     Offset(u64),
     /// A later request has taken the upload.
-    #[error("another request continues this upload")]
+    #[error("another request is continuing this upload")]
     Superseded,
     /// The bytes go beyond the size.
     #[error(

@@ -20,7 +20,7 @@ const COMPARE_WAIT_MAX: Duration = Duration::from_secs(10);
 #[non_exhaustive]
 pub enum AheadError {
     /// Only a leaf can be ahead.
-    #[error("this node is no leaf, so it cannot be ahead; make this backup on the device")]
+    #[error("this node is not a leaf, so it cannot be ahead; make this backup on the device")]
     NoLeaf,
     /// The leaf is not in sync with a hub. The text has the cause, for people.
     #[error("this leaf has not compared its documents with a hub: {0}; try again when it is in sync")]
@@ -30,7 +30,7 @@ pub enum AheadError {
     OlderHub,
     /// This node is no hub, or [`Node::fleet`] has no count for the key.
     #[error(
-        "this node does not know what {0} is ahead by; see `peat-mesh-node fleet` at a hub of version 0.4"
+        "this node does not know what {0} is ahead by; see `peat-mesh-node fleet` on a hub of version 0.4"
     )]
     NotReported(EndpointId),
     /// The leaf has reported this number of documents, and the caller expects another one.
@@ -59,7 +59,7 @@ impl Node {
         let reply =
             self.query(WaitFor::Comparison, None, Instant::now() + self.patience(COMPARE_WAIT_MAX)).await;
         let reply =
-            reply.ok_or_else(|| AheadError::NotCompared("it is stopping, or a write hangs".to_owned()))?;
+            reply.ok_or_else(|| AheadError::NotCompared("it is stopping, or a write is stuck".to_owned()))?;
         let hubs = reply.peers.into_iter().filter(|(view, _)| view.state == PeerState::Connected);
         let documents = match hubs.max_by_key(|(_, state)| *state == ReplicaState::Yes) {
             Some((view, ReplicaState::Yes)) => view.ahead_documents.ok_or(AheadError::OlderHub),

@@ -52,7 +52,7 @@ impl<T> Collection<T> {
             match self.adopt().await {
                 Ok(Adoption { refused: 0, .. }) => {}
                 Ok(Adoption { refused, .. }) => {
-                    warn!(collection, refused, "Documents with a counter or a text are hidden now")
+                    warn!(collection, refused, "Documents with a $counter or a $text are now hidden")
                 }
                 Err(cause) => warn!(collection, "Documents stay hidden until you run `adopt`: {cause}"),
             }

@@ -56,7 +56,7 @@ impl ApplyGate {
         let detail = match ok {
             true => (*self.detail.lock().unwrap_or_else(PoisonError::into_inner))?,
             false => {
-                "the settings of PEAT_APPLY_FILE are not applied yet; if this lasts, the log has the cause"
+                "the settings of PEAT_APPLY_FILE are not applied yet; if this continues, the log says why"
             }
         };
         Some(ReadinessCheck { name: CheckName::Apply, ok, detail: detail.to_owned() })

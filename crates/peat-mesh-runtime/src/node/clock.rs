@@ -134,7 +134,8 @@ impl ClockStatus {
     pub(crate) fn describe(&self, wrong: Vec<(String, i64)>) -> Option<String> {
         let mut text = match self.source {
             TimeSource::Stored => {
-                "the system clock is not set, so this node guesses the time until a peer tells it".to_owned()
+                "the system clock is not set, so this node guesses the time until it learns it from a peer"
+                    .to_owned()
             }
             TimeSource::Peers if Self::is_wrong(self.offset_secs) => {
                 format!(
@@ -152,7 +153,7 @@ impl ClockStatus {
         if wrong.len() > NAMED_PEERS_COUNT_MAX {
             let _ = write!(text, "; {} more differ", wrong.len() - NAMED_PEERS_COUNT_MAX);
         }
-        Some(text + ". Set the wrong clock, for example with NTP")
+        Some(text + ". Correct the wrong clock, for example with NTP")
     }
 }
 
@@ -197,7 +198,7 @@ mod tests {
         assert_eq!(
             status(TimeSource::Peers, 7_199).describe(vec![("depot".to_owned(), 7_199)]).unwrap(),
             "this node uses the time of its peers, because its system clock is 2 h behind it; the clock of depot is 2 h ahead of \
-             the one here. Set the wrong clock, for example with NTP"
+             the one here. Correct the wrong clock, for example with NTP"
         );
         let many = status(TimeSource::System, 0).describe(vec![("box".to_owned(), -61); 40]).unwrap();
         assert!(many.contains("box is 61 s behind the one here; 37 more differ"), "{many}");

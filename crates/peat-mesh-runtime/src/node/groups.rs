@@ -220,7 +220,7 @@ impl Node {
         match &self.hubs_before_0_5()[..] {
             [] => Ok(()),
             older => Err(MemberError::NeedsForce(format!(
-                "hubs before version 0.5 enforce no group, so upgrade these first: {}",
+                "hubs before version 0.5 do not enforce groups, so upgrade these first: {}",
                 first_names(older)
             ))),
         }

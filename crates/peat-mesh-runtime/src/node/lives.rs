@@ -52,7 +52,7 @@ impl fmt::Display for Cursor {
 
 /// The error for text that is not a cursor.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("not a cursor, which looks like 00f1e2d3c4b5a697-42")]
+#[error("not a cursor; a cursor looks like 00f1e2d3c4b5a697-42")]
 pub struct CursorError;
 
 impl FromStr for Cursor {
@@ -101,14 +101,16 @@ impl Lives {
         let (path, mut lives) = (folder.join(FILE), Self::new(store));
         if let Ok(json) = fs::read(&path) {
             lives.known = serde_json::from_str(&decode_lossy(&json)).unwrap_or_else(|cause| {
-                tracing::warn!(file = %path.display(), %cause, "Replacing a damaged file. Readers of events must begin again");
+                tracing::warn!(file = %path.display(), %cause, "Replacing a damaged file. Clients that \
+                    follow events must start over");
                 Vec::new()
             });
         }
         lives.begin(rand::random(), last_seq, u64::from_be_bytes(node.tag().0) % ORIGIN_SEQ_MAX + now_ms);
         // A node with a full disk must start, too.
         if let Err(cause) = lives.save(&path) {
-            tracing::warn!(file = %path.display(), %cause, "Readers of events must begin again after the next start");
+            tracing::warn!(file = %path.display(), %cause, "Clients that follow events must start over after \
+                the next start");
         }
         lives
     }

@@ -72,7 +72,7 @@ impl ReadUsage {
     fn check(&self) -> Result<(), StoreError> {
         let short = || StoreError::Io {
             operation: "read".to_owned(),
-            reason: "other reads have the memory".to_owned(),
+            reason: "other reads are using the available memory".to_owned(),
         };
         if self.is_short { Err(short()) } else { Ok(()) }
     }

@@ -47,7 +47,7 @@ impl KnownNames {
         if is_damaged {
             tracing::warn!(
                 file = %known.file.display(),
-                "Dropped damaged names of nodes. Histories lack a name until its node is reachable again"
+                "Dropped damaged names of nodes. A name is missing from histories until its node is reachable again"
             );
             // The store reports a full or broken disk.
             let _ = known.save();

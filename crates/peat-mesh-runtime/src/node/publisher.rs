@@ -89,7 +89,8 @@ impl Publisher {
                 for collection in undone {
                     tracing::warn!(
                         collection,
-                        "Documents without history are hidden in a collection with; `peat-mesh-node adopt {collection}` takes them over"
+                        "Documents without history are hidden in a collection that keeps history; run \
+                         `peat-mesh-node adopt {collection}` to make them visible"
                     );
                 }
             }
@@ -103,7 +104,8 @@ impl Publisher {
         self.aside_warning.call_once(|| {
             tracing::warn!(
                 collection,
-                "Documents with history are hidden in a collection without; `peat-mesh-node adopt {collection}` takes them over"
+                "Documents with history are hidden in a collection without history; run `peat-mesh-node \
+                 adopt {collection}` to make them visible"
             );
         });
     }

@@ -186,7 +186,7 @@ impl Node {
         // An older node can have joined since the policy was set.
         let cause = match self.check_older_nodes(collection) {
             _ if !is_sealed => {
-                "purge_after was not set with the present secret; check it, and run `collection set` again"
+                "purge_after was not set with the current secret; check it, and run `collection set` again"
                     .to_owned()
             }
             Err(cause) if !stored.is_forced => cause.to_string(),

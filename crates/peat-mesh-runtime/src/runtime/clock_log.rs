@@ -43,8 +43,8 @@ impl ClockLog {
         let jump = status.unconfirmed.saturating_sub(before);
         if jump > Duration::from_millis(DIFFERENCE_MS_MAX) {
             warn!(
-                "The clock has jumped forward by {} s. Documents that expire by this are hidden, and stay in the store until a peer \
-                 confirms the time or a day has passed",
+                "The clock has jumped forward by {} s. Documents that expire because of this jump are \
+                 hidden, and stay in the store until a peer confirms the time or a day has passed",
                 jump.as_secs()
             );
         }

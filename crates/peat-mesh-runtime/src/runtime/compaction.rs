@@ -221,8 +221,8 @@ impl Compactor {
         self.waiting = waiting;
         if let count @ 1.. = self.waiting.blobs.len() {
             let reason = format!(
-                "the hub has not confirmed {count} of the erased blobs, and can need them for another document; this leaf \
-                 removes them after their delivery, or when the hub does not want them"
+                "the hub has not confirmed {count} of the erased blobs, and may need them for another \
+                 document; this leaf removes them after their delivery, or when the hub does not want them"
             );
             return Err(failed("remove blobs", reason));
         }

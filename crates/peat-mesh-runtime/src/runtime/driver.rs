@@ -237,7 +237,7 @@ impl Driver {
             if let Some(Err(cause)) =
                 engine.hub_confirmation().map(|confirmation| confirmation.keep(&*database))
             {
-                debug!(%cause, "Cannot note which writes a hub has");
+                debug!(%cause, "Cannot record which writes a hub has");
             }
             if has_all_commits && !state.has_failed_commit {
                 database.keep_fingerprints(engine.into_fingerprints());

@@ -107,7 +107,7 @@ impl HealthMeter {
         {
             // The store reports a full or broken disk.
             if let Err(cause) = newest.keep(&*self.database) {
-                debug!(%cause, "Cannot note which writes a hub has");
+                debug!(%cause, "Cannot record which writes a hub has");
             }
             state.noted = Some((newest, Instant::now()));
         }
@@ -130,8 +130,8 @@ impl HealthMeter {
             warn!(
                 collection,
                 documents,
-                "This device has writes that no hub has confirmed, and its invitation does not let it send them; \
-                 invite it with the right to write this collection"
+                "This device has writes that no hub has confirmed, and its invitation does not let it send \
+                 them; invite it with permission to write this collection"
             );
         }
         let pause = if found.is_empty() { NOTE_EVERY } else { begun.elapsed() * RECOUNT_FACTOR };

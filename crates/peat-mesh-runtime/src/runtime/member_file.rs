@@ -76,8 +76,8 @@ fn read(path: &Path, list: &mut MemberList) -> io::Result<Vec<ListRecord>> {
             file = %path.display(),
             first_line,
             lines = 1 + damaged.count(),
-            "The member list has damaged lines, so this node can accept a revoked device until a peer sends the \
-             list. Check `peat-mesh-node members`, revoke again what is missing, and delete these lines"
+            "The member list has damaged lines, so this node may accept a revoked device until a peer sends \
+             the list. Check `peat-mesh-node members`, revoke again what is missing, and delete these lines"
         );
     }
     Ok(lines.into_iter().filter_map(|(_, record)| record).collect())
@@ -130,7 +130,7 @@ fn log_lost_edits(old: &MemberList, new: &MemberList) {
             _ => continue,
         };
         warn!(
-            "The last {what} has lost against one from another hub. Check `peat-mesh-node group list`, and repeat it"
+            "The last {what} was overridden by one from another hub. Check `peat-mesh-node group list`, and repeat it"
         );
     }
 }

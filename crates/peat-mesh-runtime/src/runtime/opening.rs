@@ -50,7 +50,8 @@ impl StartFiles for StoreFiles<'_> {
     }
 
     fn forgery_removed(&self, doc: &DocId) {
-        warn!(document = %doc, "Removed a purge marker that no present secret has signed; if you had erased the document, do it again");
+        warn!(document = %doc, "Removed a purge marker that no current secret has signed; if you had erased \
+            the document, erase it again");
     }
 
     fn keep_unverified(&self, saved: &SavedDocument, reason: &str) -> Result<(), StoreError> {

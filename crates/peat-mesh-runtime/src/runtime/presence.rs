@@ -64,8 +64,8 @@ pub(super) fn tell(event: &Event, now_ms: u64) {
              there again"
         ),
         Event::Contradiction { document, author, peer } => warn!(
-            "{} has contradicted itself: this node and {peer} have different changes of {document} with one number. Run \
-             `peat-mesh-node repair {document}` on the node whose version is right",
+            "{} has contradicted itself: this node and {peer} have different changes of {document} with the \
+             same sequence number. Run `peat-mesh-node repair {document}` on the node whose version is right",
             author.as_ref().map_or("An unknown node", NodeName::as_str)
         ),
         Event::Unsendable { peer, document, reason } => warn!(

@@ -131,8 +131,9 @@ impl NodeProbes {
 
     fn store_check(&self) -> ReadinessCheck {
         let late = self.writer.late(Instant::now());
-        let late =
-            late.map(|step| format!("writes wait, the writer has made no progress for {} s", step.as_secs()));
+        let late = late.map(|step| {
+            format!("writes are waiting, because the writer has made no progress for {} s", step.as_secs())
+        });
         let reason = late.or_else(|| self.store.failure()).or_else(|| self.store_problem.borrow().clone());
         ReadinessCheck {
             name: CheckName::Store,

@@ -81,7 +81,7 @@ impl StallLog {
         match late {
             Some(step) if !self.is_late => warn!(
                 seconds = step.as_secs(),
-                "Writer makes no progress, writes wait: check the disk. /health fails after {} s",
+                "Writer makes no progress, so writes are waiting. Check the disk. /health fails after {} s",
                 STUCK_MS / 1000
             ),
             None if self.is_late => info!("Writer makes progress again"),

@@ -59,7 +59,9 @@ impl Writer {
         match &ended {
             Ok(Ok(Ok(()))) => {}
             Ok(_) => error!("Writer thread panicked; this is a bug"),
-            Err(_) => error!("Disk does not answer, stopped without the waiting writes"),
+            Err(_) => {
+                error!("Disk does not respond, so the node stopped without completing the waiting writes")
+            }
         }
         ended.is_ok()
     }

@@ -22,8 +22,8 @@ pub enum OpenError {
     },
     /// The database is corrupt.
     #[error(
-        "{} is corrupt: {reason}. The file was not changed. Move it and documents.wal beside it away to start empty and \
-         get the documents from peers, or restore a backup of both",
+        "{} is corrupt: {reason}. The file was not changed. To start empty and get the documents from peers, \
+         move this file and documents.wal to another folder. Alternatively, restore a backup of both files",
         path.display()
     )]
     Corrupt {
@@ -34,9 +34,9 @@ pub enum OpenError {
     },
     /// The log is corrupt.
     #[error(
-        "{} is corrupt: {reason}. This log has the newest writes of this node, which documents.redb beside it lacks. Both \
-         files were not changed. Move the log away to start without these writes and get them from peers that have them, \
-         or restore a backup of both files",
+        "{} is corrupt: {reason}. This write-ahead log contains the node's newest writes, which are not in \
+         documents.redb yet. Neither file was changed. To start without these writes and get them from peers \
+         that have them, move the log to another folder. Alternatively, restore a backup of both files",
         path.display()
     )]
     LogCorrupt {
@@ -47,8 +47,9 @@ pub enum OpenError {
     },
     /// The log belongs to another database, or to a newer copy of this one.
     #[error(
-        "{} does not belong to the documents.redb beside it, which is another database or an older copy. Restore the \
-         database that belongs to the log, or move the log away to start without the writes that only the log has",
+        "{} does not belong to the documents.redb beside it, which is another database or an older copy. \
+         Restore the database that belongs to the log, or move the log to another folder to start without \
+         the writes that only the log contains",
         path.display()
     )]
     LogOfAnother {
@@ -57,8 +58,9 @@ pub enum OpenError {
     },
     /// Another version of this program has written the file.
     #[error(
-        "{} has format {found}, and this version of peat-mesh needs {known}: run the version \
-         that wrote it, or move the file and documents.wal beside it away to start empty and get the documents from peers",
+        "{} has format {found}, and this version of peat-mesh needs {known}: run the version that wrote it, \
+         or move this file and documents.wal to another folder to start empty and get the documents from \
+         peers",
         path.display()
     )]
     OtherFormat {

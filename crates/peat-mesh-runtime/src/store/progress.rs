@@ -116,7 +116,7 @@ impl StartupProgress {
 impl fmt::Display for StartupProgress {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         if self.state().has_failed {
-            return f.write_str("the last attempt has failed, and the log has the cause");
+            return f.write_str("the last attempt has failed, and the log says why");
         }
         let (read_bytes, bytes_max) = {
             let state = self.state();

@@ -127,7 +127,7 @@ impl Policies {
         }
         let known = [Policy::Lazy, Policy::Small, Policy::Eager, Policy::Pinned];
         let found = known.into_iter().find(|known| known.as_str() == policy);
-        let policy = found.ok_or_else(|| format!("{policy:?} is none of lazy, small, eager, pinned"))?;
+        let policy = found.ok_or_else(|| format!("{policy:?} is not one of lazy, small, eager, pinned"))?;
         Ok((collection, policy))
     }
 }
@@ -162,8 +162,13 @@ mod tests {
     fn every_mistake_is_reported() {
         let mistakes =
             Policies::parse("maps,a b=eager,x=now,x=lazy,y=lazy,y=eager,*=eager,*=eager").unwrap_err();
-        let reported =
-            ["no equals sign", "' '", "\"now\" is none of", "\"y\" is named twice", "\"*\" is named twice"];
+        let reported = [
+            "no equals sign",
+            "' '",
+            "\"now\" is not one of",
+            "\"y\" is named twice",
+            "\"*\" is named twice",
+        ];
         assert_eq!(mistakes.len(), reported.len(), "{mistakes:#?}");
         for (mistake, reported) in mistakes.iter().zip(reported) {
             assert!(mistake.contains(reported), "{mistake}");

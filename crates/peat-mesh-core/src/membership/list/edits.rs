@@ -41,7 +41,7 @@ impl MemberList {
         match self.invitation(key) {
             _ if self.is_revoked(key) => return refused("its key is revoked"),
             _ if self.keyring.secret_of(name, key).is_some() => return refused("it has the secret"),
-            Some(record) if !record.rights().is_leaf() => return refused("it is no leaf"),
+            Some(record) if !record.rights().is_leaf() => return refused("it is not a leaf"),
             Some(record) if record.name() != name => return refused("its key has another name"),
             _ => check_fit(group, name)?,
         }
@@ -121,7 +121,7 @@ impl MemberList {
         let mut rights =
             of_members.chain(self.groups().flat_map(|it| [&it.read, &it.write, &it.former_write]));
         let Some(enrollment) = device.enrollment else {
-            return Some("it comes with a retired secret, and whoever had that can sign any name");
+            return Some("it relies on a retired secret, and anyone who had that secret can claim any name");
         };
         if device.reason == PendingReason::Revoked || self.is_revoked(enrollment) {
             Some("its enrollment key is revoked")
@@ -133,7 +133,7 @@ impl MemberList {
         {
             Some("several devices claim this name")
         } else {
-            rights.any(names_it).then_some("this name is a prefix in the rights of other devices")
+            rights.any(names_it).then_some("this name is a prefix in the permissions of other devices")
         }
     }
 }
@@ -142,7 +142,9 @@ impl MemberList {
 pub(super) fn within_limits(record: GroupRecord) -> Result<GroupRecord, GroupError> {
     match record.bytes().len().saturating_sub(GROUP_RECORD_BYTES_MAX) {
         0 if GroupRecord::decode(record.bytes()).is_some() => Ok(record),
-        0 => Err(GroupError::Rights("too many collections; refuse some former rights".to_owned())),
+        0 => Err(GroupError::Rights(
+            "too many collections; remove some former write permissions with --refuse".to_owned(),
+        )),
         excess => Err(GroupError::TooLarge(excess)),
     }
 }
@@ -152,7 +154,10 @@ pub(super) fn check_fit(group: &Group, leaf: &NodeName) -> Result<(), GroupError
     if group.own != Collections::none()
         && let Err(error) = check_prefix(leaf.as_str())
     {
-        return Err(GroupError::Device(leaf.clone(), format!("no id can begin with its name: {error}")));
+        return Err(GroupError::Device(
+            leaf.clone(),
+            format!("its name cannot be used as an id prefix: {error}"),
+        ));
     }
     let too_long = || {
         GroupError::Rights(format!(

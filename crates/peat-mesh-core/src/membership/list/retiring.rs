@@ -10,18 +10,18 @@ use crate::membership::{HubAddress, SecretId, Succession};
 pub enum ReturnObstacle {
     /// The hubs once had two secrets in the other order, so the leaf can take the new one for retired.
     #[error(
-        "the hubs once had these secrets in the other order, so it can have banned the new one; replace that by a third secret, \
-         and keep `previous:`"
+        "the hubs once had these secrets in the other order, so the device may have banned the new one; \
+         replace the new secret with a third secret, and keep `previous:`"
     )]
     BannedSecret,
     /// The leaf has had its chance, and a hub that has lost its data does not know the cause.
     #[error(
-        "it is connected, and has not taken the new secret; if that lasts, replace the new secret by a third one"
+        "it is connected, and has not taken the new secret; if this continues, replace the new secret with a third one"
     )]
     NotTaken,
     /// A relay admits no device of a secret that has ended.
     #[error(
-        "it has no proved way to the hubs but a relay, which needs the new secret; wait until it is renewed"
+        "its only known way to the hubs is a relay, which needs the new secret; wait until it is renewed"
     )]
     OnlyRelay,
     /// The leaf has no way to the hubs of its group.

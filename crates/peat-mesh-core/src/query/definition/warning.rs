@@ -24,7 +24,8 @@ impl Definition {
             && paths.contains(&FieldPath::default())
         {
             return Ok(Some(
-                "an index on doc does not have the values of its fields; name each field, as in doc.status"
+                "an index on doc does not contain the values of the document's fields; name each field, as \
+                 in doc.status"
                     .to_owned(),
             ));
         }
@@ -38,8 +39,8 @@ impl Definition {
                     )),
                     Datum::Missing | Datum::Null => None,
                     _ => Some(format!(
-                        "{path} is no position in a document, so the index leaves it out; store {{\"lat\":50.03,\"lon\":8.57}} or a \
-                         GeoJSON point"
+                        "{path} is not a position in a document, so the index leaves it out; store \
+                         {{\"lat\":50.03,\"lon\":8.57}} or a GeoJSON point"
                     )),
                 }
             });
@@ -62,8 +63,14 @@ impl Definition {
         if let IndexKind::Text(paths) = &self.kind {
             let warning = |path| {
                 self.sample(store, path, &|document| {
-                    has_value(path, document, |value| matches!(value, Datum::Object(_) | Datum::Bool(_) | Datum::Time(_))).then(|| {
-                        format!("{path} has objects, times or flags, which a search leaves out; name fields with texts or integers")
+                    has_value(path, document, |value| {
+                        matches!(value, Datum::Object(_) | Datum::Bool(_) | Datum::Time(_))
+                    })
+                    .then(|| {
+                        format!(
+                            "{path} has objects, times or booleans, which a search leaves out; name \
+                            fields that contain strings or integers"
+                        )
                     })
                 })
             };

@@ -102,7 +102,7 @@ impl Parser<'_> {
         self.count_calculation(at)?;
         let other = parse(self)?;
         if operator == Operator::Add && !one.is_quantity() && !other.is_quantity() {
-            self.usage.differences.insert("join no texts or lists with +");
+            self.usage.differences.insert("cannot join strings or lists with +");
         }
         let (Expression::Constant(left), Expression::Constant(right)) = (&one, &other) else {
             return Ok(Expression::Calculate(one.into(), operator, other.into()));
@@ -142,7 +142,7 @@ impl Parser<'_> {
 
     fn negation(&mut self, operand: Expression) -> Expression {
         if !operand.is_condition() {
-            self.usage.differences.insert("take ! of any text, number, list or object for true");
+            self.usage.differences.insert("treat ! of any string, number, list or object as true");
         }
         operand.negated()
     }

@@ -63,7 +63,7 @@ fn note_names_the_field_and_the_remedy() {
         ),
         ("doc.at", "needs true or false"),
         ("doc.at * 2 > 1", "write double(doc.at)"),
-        ("distance(doc.tags, 1, 1) < 5", "no position"),
+        ("distance(doc.tags, 1, 1) < 5", "not a position"),
         ("doc.at.exists(x, true)", "needs a list"),
         ("doc.many.exists(a, doc.many.exists(b, a + b < 0))", "more than 1000000 steps"),
     ] {

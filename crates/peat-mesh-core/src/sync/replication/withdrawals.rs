@@ -29,8 +29,8 @@ const HIDDEN: &str = "these ids are outside the invitation, so they are hidden a
 const UNPROVED: &str =
     "the hub has not proved that it has these documents and their files; `take` with --force removes them";
 const REMOVING: &str = "the documents are being removed";
-const FORMER: &str = "the device still hands these in under a former write right, so --force spares them; \
-                      `group set NAME --remove-data` at a hub removes them";
+const FORMER: &str = "the device still uploads these documents under a former write permission, so --force \
+    keeps them; `group set NAME --remove-data` on a hub removes them";
 
 /// The withdrawn documents of one keyspace, including deleted ones.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]

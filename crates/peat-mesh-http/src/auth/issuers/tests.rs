@@ -173,7 +173,7 @@ async fn provider_that_hangs_delays_only_its_own_users() {
         assert!(login.as_mut().now_or_never().is_none());
     }
     let error = logins.principal(&token, &rig.node()).now_or_never().expect("no more requests wait");
-    assert!(error.unwrap().unwrap_err().to_string().contains("too many requests wait"));
+    assert!(error.unwrap().unwrap_err().to_string().contains("too many requests are waiting"));
     logins.principal(&signer.sign(&keycloak(&url)), &rig.node()).await.unwrap().unwrap();
 }
 
@@ -189,7 +189,7 @@ fn invalid_settings_are_explained() {
         ("corp: issuer=https://a audience=a secret_file=s", "client= is missing"),
         ("corp: issuer=https://a audience=a client=a secret=s", "into a file"),
         ("corp: issuer=https://a audience=a client=a param.client_secret=s", "into a file"),
-        ("corp: issuer=https://a audience=a param.state=s", "the node decides"),
+        ("corp: issuer=https://a audience=a param.state=s", "the node sets"),
         ("corp: issuer=https://a audience=a param.hd=", "a name and a value"),
         ("corp: issuer=x audience=a", "URL"),
         ("corp: issuer=https://a", "audience="),

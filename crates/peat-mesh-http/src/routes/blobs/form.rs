@@ -38,7 +38,7 @@ pub(super) fn file_of(
             // The parser reads all that is ready before it returns anything.
             tokio::task::yield_now().await;
             if count.load(Ordering::Relaxed) > OTHER_BYTES_MAX {
-                return Err(format!("it has more than {OTHER_BYTES_MAX} bytes beside its file"));
+                return Err(format!("it has more than {OTHER_BYTES_MAX} bytes in addition to its file"));
             }
             let Some(piece) = body.next().await else { return Ok(None) };
             let piece = piece.map_err(|error| error.to_string())?;

@@ -145,7 +145,9 @@ pub(crate) async fn export(
         Some("csv") if collection.is_some() => {
             Ok(Some(CsvWriter::new(tables::delimiter(delimiter)?.unwrap_or(b','), flag("excel", excel)?)))
         }
-        Some("csv") => Err("CSV has the documents of one collection; set collection (--collection NAME)"),
+        Some("csv") => Err(
+            "a CSV file can only hold the documents of one collection; set collection (--collection NAME)",
+        ),
         None | Some("ndjson") if delimiter.is_none() && excel.is_none() => Ok(None),
         None | Some("ndjson") => Err("delimiter and excel are only for the format csv"),
         Some(_) => Err("format must be ndjson or csv"),

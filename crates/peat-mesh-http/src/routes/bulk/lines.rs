@@ -258,12 +258,14 @@ fn malformed(line: &[u8], error: &serde_json::Error) -> ApiError {
     const FORM: &str = r#"a line is {"collection":"notes","id":"a","document":{}}"#;
     ApiError::Malformed(match (std::str::from_utf8(line), line.trim_ascii_start().starts_with(b"{")) {
         (Err(_), true) => "the line is not valid UTF-8; save the file with this encoding".to_owned(),
-        (Err(_), false) => format!("the line is no text in UTF-8, and only gzip is unpacked; {TABLE}"),
+        (Err(_), false) => format!(
+            "the line is not UTF-8 text, and gzip is the only compression that the node unpacks; {TABLE}"
+        ),
         _ if error.is_eof() => format!("{error}; each record must be on one line, and {FORM}"),
         (Ok(_), true) if error.is_syntax() => {
-            format!("{error}; JSON has no comments, NaN or commas at the end, and {FORM}")
+            format!("{error}; JSON has no comments, NaN or trailing commas, and {FORM}")
         }
-        (Ok(_), false) => format!("the line is no JSON object; {FORM}; {TABLE}"),
+        (Ok(_), false) => format!("the line is not a JSON object; {FORM}; {TABLE}"),
         _ => format!("{error}; {FORM}; {TABLE}"),
     })
 }

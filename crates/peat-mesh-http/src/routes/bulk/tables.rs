@@ -352,7 +352,8 @@ async fn delete_older(
         report.add_deletes(commit_all(&app.node, permit, no_deadline, stream::iter([Ok(group)])).await?);
     }
     report.notes.push(format!(
-        "stored documents that are now deleted, as in CouchDB: {}; that stay, because they have no older _rev: {kept_count}",
+        "stored documents that are now deleted, as in CouchDB: {}; documents that were kept, because they \
+         have no older _rev: {kept_count}",
         report.deleted.unwrap_or_default()
     ));
     Ok(())

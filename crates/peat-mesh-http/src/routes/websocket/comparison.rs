@@ -72,7 +72,8 @@ impl WantedParts {
         let indexes: HashMap<_, _> = parts.iter().filter_map(key).zip(0..).collect();
         if indexes.len() != parts.len() || parts.len() > PARTS_COUNT_MAX {
             return Err(ApiError::Malformed(format!(
-                "a comparison can have {PARTS_COUNT_MAX} different parts, each of up to {PART_DIGITS_MAX} hex digits"
+                "a comparison can have at most {PARTS_COUNT_MAX} different parts, each of up to \
+                 {PART_DIGITS_MAX} hex digits"
             )));
         }
         Ok(Self { indexes, seed, wants_conflicts })

@@ -216,7 +216,7 @@ impl Queries {
             || self.streams.len() == QUERIES_COUNT_MAX && !self.streams.contains_key(name)
         {
             let error = format!(
-                "a connection can have {QUERIES_COUNT_MAX} queries, with names of up to {NAME_BYTES_MAX} bytes"
+                "a connection can have at most {QUERIES_COUNT_MAX} queries, with names of up to {NAME_BYTES_MAX} bytes"
             );
             return Err(ApiError::Malformed(error));
         }

@@ -94,7 +94,7 @@ pub(crate) async fn upgrade(
 ) -> Result<Response, ApiError> {
     let [key] = params.only(["key"])?;
     if key.as_ref().is_some_and(|key| key.len() > KEY_BYTES_MAX) {
-        return Err(ApiError::Malformed(format!("key can have {KEY_BYTES_MAX} bytes")));
+        return Err(ApiError::Malformed(format!("key can have at most {KEY_BYTES_MAX} bytes")));
     }
     let upgrade = upgrade?;
     let waiting = app.rxdb_logins.take(&address).ok_or(WITHOUT_LOGIN)?;

@@ -124,7 +124,8 @@ impl References {
         for (doc, _) in indexed.truncated.iter().filter(|(_, index)| **index == *blob_refs::NAME) {
             warn!(
                 %doc,
-                "Document references more than {INDEX_KEYS_COUNT_MAX} blobs; it does not keep the others"
+                "Document references more than {INDEX_KEYS_COUNT_MAX} blobs; its other references do not \
+                 protect their blobs from garbage collection"
             );
         }
         let mut changes = self.changes();

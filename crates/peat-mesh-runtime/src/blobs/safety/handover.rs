@@ -113,7 +113,7 @@ impl BlobSafety {
         let documents: BTreeMap<_, _> = referenced.into_iter().map(|blob| (blob.hash, blob.doc)).collect();
         for (hash, cause) in rest.iter().take(count_max) {
             let document = documents.get(hash).map(DocId::as_str);
-            let cause = cause.unwrap_or("the time of PEAT_HANDOVER_SECS is over");
+            let cause = cause.unwrap_or("the time allowed by PEAT_HANDOVER_SECS has run out");
             match is_lost {
                 true => warn!(%hash, document, "Blob was not handed over: {cause}"),
                 false => info!(%hash, document, "Blob was not handed over: {cause}"),
@@ -188,7 +188,7 @@ impl Handover<'_> {
             }
         }
         takers.sort_by_key(|peer| std::cmp::Reverse(have_bytes.get(peer).copied()));
-        let mut cause = "no replica is connected that keeps running";
+        let mut cause = "no replica is connected that will keep running";
         for peer in takers {
             match self.send(peer, hash).await {
                 Ok(()) => return Ok(Handed::Sent),

@@ -51,16 +51,17 @@ pub(crate) fn problem(
              is {own}, set HOSTNAME accordingly"
         ),
         Some(IdentityMismatch::ChosenName) => format!(
-            "this device keeps the name {own} from an earlier line, so it cannot join by itself. Run `peat-mesh-node approve` at a hub"
+            "this device keeps the name {own} from an earlier line, so it cannot join by itself. Run \
+             `peat-mesh-node approve` on a hub"
         ),
         Some(IdentityMismatch::Group) => {
-            "this device stays in its group, although its enrollment line is of another one. To move it, \
-             run `peat-mesh-node group add` with --from at a hub"
+            "this device stays in its group, although its enrollment line belongs to another group. To move \
+             it, run `peat-mesh-node group add` with --from on a hub"
                 .to_owned()
         }
         None if file.derives_name() && has_moved(folder, own, name) => format!(
-            "the key of {own} was made under another host name, so other copies of this data folder can have it, too. If there \
-             are none, delete the file `{HOST_FILE}`"
+            "the key of {own} was made under another host name, so other copies of this data folder may have \
+             the same key. If there are none, delete the file `{HOST_FILE}`"
         ),
         None => return None,
     };

@@ -152,8 +152,9 @@ fn warnings(list: &MemberList, group: &Group, preview: &GroupPreview, removes_da
     let mut all = Vec::from_iter(list.lines_losing_their_hubs(group).into_iter().map(|(key, is_certain)| {
         let (line, drops) = (key.to_string(), if is_certain { "drops" } else { "may drop" });
         format!(
-            "this {drops} the last address of the enrollment line with the key {line:.10}. Devices with that disk image that have not joined yet know no \
-             other one: keep it working, or give them a new line"
+            "this {drops} the last address of the enrollment line with the key {line:.10}. Devices with that \
+             disk image that have not joined yet know no other address, so keep this one working, or give \
+             them a new line"
         )
     }));
     let Some(before) = preview.before.as_ref().filter(|_| preview.devices_count > 0) else { return all };
@@ -164,8 +165,8 @@ fn warnings(list: &MemberList, group: &Group, preview: &GroupPreview, removes_da
     let lost = BTreeSet::from_iter(lost.filter(|right| !covers(&after.read, right)));
     if !lost.is_empty() && !removes_data {
         all.push(format!(
-            "the devices keep their copies of {}, with the files, and no erasure reaches these. To remove them, run \
-             `peat-mesh-node group set {name} --remove-data`",
+            "the devices keep their copies of {}, with the files, and no erasure reaches those copies. To \
+             remove them, run `peat-mesh-node group set {name} --remove-data`",
             Vec::from_iter(lost.into_iter().map(String::as_str)).join(", ")
         ));
     }
@@ -304,7 +305,9 @@ impl Node {
                 && (covers(&preview.after.own, right) || covers(&preview.after.write, right))
         };
         if let Some(right) = refused.find(is_present) {
-            let reason = format!("the group may still write {right}, and only a former right can be refused");
+            let reason = format!(
+                "the group may still write {right}, and only a former write permission can be refused"
+            );
             return Err(GroupError::Rights(reason).into());
         }
         if !preview.is_change() {
@@ -348,7 +351,7 @@ impl Node {
     /// Returns a warning about the leaves of a group that are too old to remove data.
     fn unable_to_remove(&self, list: &MemberList, group: &str) -> Option<String> {
         self.older_leaves(list, group, [0, 6])
-            .map(|names| format!("these devices remove nothing until they have version 0.6: {names}"))
+            .map(|names| format!("these devices do not remove any data until they have version 0.6: {names}"))
     }
 
     /// Returns the first names of the leaves of a group that are older than a version.
@@ -407,7 +410,8 @@ impl Node {
         match BTreeSet::from_iter(open.map(|place| &place.name)) {
             names if names.is_empty() => Ok(()),
             names => Err(MemberError::NeedsForce(format!(
-                "these devices have not been in sync under their present rights, so the refusal can strand their writes: {}",
+                "these devices have not been in sync under their current permissions, so the refusal can \
+                 strand their writes: {}",
                 first_names(names)
             ))),
         }

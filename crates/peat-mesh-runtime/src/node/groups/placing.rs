@@ -225,7 +225,8 @@ impl Node {
                 }
                 // Admins rely on a change of the secret to shed forgotten devices.
                 None if !is_by_key && list.invitation(key).is_none() => Some(
-                    "its invitation has ended with its secret; to let it in again, give its --key".to_owned(),
+                    "its invitation ended when the secret was changed; to let it in again, pass its key with \
+                     --key".to_owned(),
                 ),
                 _ => None,
             };

@@ -43,14 +43,16 @@ impl Node {
             _ if trusted.is_empty() => return Err(peat_mesh_core::membership::GroupError::NoSecret.into()),
             Some(0) => {
                 return Err(MemberError::Refused(format!(
-                    "{id} is the newest secret of this node; first give the hubs a new one, and this one after `previous:`"
+                    "{id} is the newest secret of this node; first give the hubs a new secret, and keep this \
+                     one after `previous:`"
                 )));
             }
             Some(position) => &trusted[..position],
             None if lines.values().any(|old| old == id) => &trusted[..],
             None => {
                 return Err(MemberError::NoMatch(format!(
-                    "this node neither has nor succeeds the secret {id:?}; `peat-mesh-node secret list` shows the ids"
+                    "the secret {id:?} is neither one of this node's secrets nor a predecessor of them; \
+                     `peat-mesh-node secret list` shows the ids"
                 )));
             }
         };
@@ -87,11 +89,11 @@ impl Node {
                     continue;
                 }
                 _ if member.group.is_some() => {
-                    "its program is older than version 0.5; it returns after its upgrade"
+                    "it runs a version older than 0.5, and can reconnect once you upgrade it"
                 }
                 _ if has_newer || !member.secrets.iter().any(|it| it == id) => continue,
-                _ if member.rights.is_leaf() => "it has no group; `peat-mesh-node group add` keeps it",
-                Some(MemberKind::Invited) => "it is no leaf, and needs a new invitation",
+                _ if member.rights.is_leaf() => "it has no group; to keep it, run `peat-mesh-node group add`",
+                Some(MemberKind::Invited) => "it is not a leaf, and needs a new invitation",
                 _ => "it does not have the new secret",
             };
             result.cut_off.push(device(Some(remedy)));

@@ -71,10 +71,10 @@ fn hub_of_300_vans_says_after_20_minutes_when_it_will_be_full() {
     assert_eq!(
         warnings((1..=20).map(|minute| 1_800 * minute)),
         [
-            "the node uses 19 % of its memory, and has 215 MB left for 22 hours at the present growth; give it more memory, or \
+            "the node uses 19 % of its memory, and has 215 MB left for 22 hours at the current rate of growth; give it more memory, or \
              keep fewer documents in readings: remove old ones, and put several readings into one",
-            "the node uses 2 % of its disk space, and has 1050 MB left for 14 hours at the present growth; give it more disk \
-             space, or keep less in readings: delete documents, and set a ttl for new ones, or with history a retention"
+            "the node uses 2 % of its disk space, and has 1050 MB left for 14 hours at the current rate of growth; give it more disk \
+             space, or keep less in readings: delete documents, and set a ttl for new ones, or a retention if they have history"
         ]
     );
 }

@@ -51,7 +51,7 @@ pub(super) fn of(
     };
     let mut text = format!("the node uses {percent} % of its {what}, and has {left} left");
     if let Some(time) = soon {
-        text += &format!(" for {} at the present growth", rounded(time));
+        text += &format!(" for {} at the current rate of growth", rounded(time));
     }
     if gauge.lacks_copy {
         text += "; the rest is too small for a compaction, or soon will be, and without one, erased and expired content stays \
@@ -100,7 +100,7 @@ fn smaller(
                 return Some("run `peat-mesh-node compact`".to_owned());
             }
             format!(
-                "keep less in {}: delete documents, and set a ttl for new ones, or with history a retention",
+                "keep less in {}: delete documents, and set a ttl for new ones, or a retention if they have history",
                 collections.first()?.name
             )
         }

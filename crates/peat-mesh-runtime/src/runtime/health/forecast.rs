@@ -97,7 +97,7 @@ impl ForecastWatch {
             if warning != stored.as_ref()
                 && let Err(cause) = store.set_note(NOTE, &serde_json::to_string(&warning).unwrap_or_default())
             {
-                debug!(%cause, "Cannot note the warning about space");
+                debug!(%cause, "Cannot record the warning about space");
             }
             self.reported = first.map(|it| SpaceForecast::new(&it.resource, it.full_in, it.has_warning));
         }

@@ -62,8 +62,9 @@ pub(super) fn problem(cause: Option<&StoreError>) {
 pub(super) fn long_history(doc: &DocId) -> String {
     let name = doc.collection();
     let hint = format!(
-        "{doc} has {OUTGROWN_CHANGES_COUNT} changes or more, and keeps all of them. If only its present content matters, \
-         `history: latest` would fit: peat-mesh-node collection copy {name} {name}2 --history latest"
+        "{doc} has {OUTGROWN_CHANGES_COUNT} changes or more, and keeps all of them. If only its current \
+         content matters, use `history: latest`: peat-mesh-node collection copy {name} {name}2 --history \
+         latest"
     );
     warn!(target: HEALTH, "Long history: {hint}");
     hint

@@ -35,7 +35,7 @@ fn refused(folder: &tempfile::TempDir) -> String {
     assert!(fs::read(file(folder)).unwrap() == before, "the file was changed");
     let words = error.to_string();
     assert!(words.contains("documents.redb is corrupt"), "{words}");
-    assert!(words.contains("The file was not changed. Move it"), "{words}");
+    assert!(words.contains("The file was not changed. To start empty"), "{words}");
     words
 }
 

@@ -91,7 +91,8 @@ impl RedbStore {
             return Ok(());
         }
         let reason = format!(
-            "a copy of the documents needs about {copy_bytes} bytes, and {of} leaves {room_bytes} for it"
+            "a copy of the documents needs about {copy_bytes} bytes, and {of} leaves {room_bytes} for it; \
+             make more room, and try again"
         );
         Err(failed(&operation, true, reason))
     }

@@ -141,7 +141,7 @@ fn index_that_leaves_out_values_has_a_warning() {
         (json!({"fields": ["doc"]}), "an index on doc"),
         (json!({"text": ["doc"]}), "an index on doc"),
         (json!({"geo": "doc.stops.p"}), "doc.stops.p has positions in a list"),
-        (json!({"geo": "doc.many"}), "doc.many is no position"),
+        (json!({"geo": "doc.many"}), "doc.many is not a position"),
         (json!({"fields": ["timestamp(doc.times)"]}), "timestamp(doc.times) ends at a list"),
         (json!({"fields": ["doc.many"]}), "documents such as a need more than 64 keys"),
         (json!({"fields": ["timestamp(doc.stops.at)", "doc.times", "doc.absent"]}), "none"),

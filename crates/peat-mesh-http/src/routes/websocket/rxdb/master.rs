@@ -228,7 +228,7 @@ impl RxMaster {
             RxState::parse(state.get(), &self.key).map_err(|error| ApiError::Malformed(error.to_string()))
         };
         let without_id =
-            || format!("a document has no text in {:?}; name the primary key with ?key=", self.key);
+            || format!("a document has no string in {:?}; name the primary key with ?key=", self.key);
         let edit = |row: RxRow<'_>| -> Result<RxEdit, ApiError> {
             let RxState { id, content: sent } = parse(row.new_document_state)?;
             let base = row.assumed_master_state.map(parse).transpose()?.and_then(|state| state.content);
