@@ -23,7 +23,7 @@ def erasure(browser: Browser) -> None:
 
         go(page, "documents/people")
         button(page, "Retention").click()
-        fill(page, {"Purge the history of deleted ones after": "30 d"})
+        fill(page, {"Purge the history of deleted documents after": "30 d"})
         browser.check(page, "retention")
         button(page, "Save").click()
         expect(button(page, "Save")).to_have_count(0)

@@ -32,17 +32,17 @@ def groups(browser: Browser) -> None:
             expect(row(page, "Devices", "truck-7")).to_contain_text("up to date")
         fill(page, {"Reads (* is all)": "*"})
         button(page, "Preview the change").click()
-        sees(page, "This gives 1 device, and all that join the group, wider rights: read *")
+        sees(page, "This gives 1 device, and any that join the group later, wider permissions: read *")
         fill(page, {"Reads (* is all)": "depots"})
-        expect(button(page, "Give wider rights")).to_have_count(0)
+        expect(button(page, "Grant wider permissions")).to_have_count(0)
         # Another admin edits another field meanwhile.
         hub.call("PUT", "/groups/trucks", {"own": ["orders"]})
         button(page, "Preview the change").click()
         expect(row(page, "Difference", "Reads")).to_contain_text("nonedepots")
         browser.check(page, "group-preview")
         assert hub.call("GET", "/groups/trucks")["read"] == []
-        button(page, "Give wider rights").click()
-        sees(page, "The group is changed")
+        button(page, "Grant wider permissions").click()
+        sees(page, "The group has been changed")
         expect(field(page, "Own collections")).to_have_value("orders")
         assert hub.call("GET", "/groups/trucks")["read"] == ["depots"]
 
@@ -53,14 +53,14 @@ def groups(browser: Browser) -> None:
         button(page, "Change group").click()
         expect(field(page, "Monthly data budget")).to_have_value("100MB")
 
-        fill(page, {"Refuse former rights": "sensors"})
+        fill(page, {"Reject former permissions": "sensors"})
         button(page, "Preview the change").click()
         sees(page, "can strand their writes: truck-7")
         expect(button(page, "Change group")).to_be_disabled()
         field(page, "Use force").check()
         browser.check(page, "group-force")
         button(page, "Change group").click()
-        sees(page, "Refused former rights: sensors")
+        sees(page, "Rejected former permissions: sensors")
         # Force does not help here.
         fill(page, {"Writes (* is all)": "logs"})
         button(page, "Preview the change").click()
@@ -90,7 +90,7 @@ def groups(browser: Browser) -> None:
         sees(page, "2 devices, 2 outdated")
 
         link(page, "Fleet").click()
-        expect(row(page, "Devices", "truck-7").get_by_role("cell")).to_contain_text(["vans", "lacks a change"])
+        expect(row(page, "Devices", "truck-7").get_by_role("cell")).to_contain_text(["vans", "missing a change"])
         link(page, "truck-7").click()
         sees(page, "it gets the present settings of its group")
         link(page, "vans").click()
@@ -109,7 +109,7 @@ def sleep(browser: Browser) -> None:
         button(page, "Preview the change").click()
         expect(row(page, "Difference", "Sync interval")).to_contain_text("off15m")
         button(page, "Change group").click()
-        sees(page, "The group is changed")
+        sees(page, "The group has been changed")
         with device("meter-1", hub, line):
             link(page, "Fleet").click()
             expect(row(page, "Devices", "meter-1")).to_contain_text("asleepdue")
@@ -159,7 +159,7 @@ def enrollment(browser: Browser) -> None:
             button(page, "Approve").click()
             expect(row(page, "Devices", "truck-3")).to_be_visible()
         field(page, "Devices join").select_option("max")
-        fill(page, {"Most devices": "20"})
+        fill(page, {"Device limit": "20"})
         button(page, "Create line").click()
         sees(page, "admits up to 20")
         button(page, "Revoke the line").click()

@@ -78,7 +78,7 @@ def look(browser: Browser, hub: Node, count: int, full: int) -> None:
             re.compile(f"(van-{full} needs|devices need) attention")
         )
         expect(card(page, "Waiting for approval")).to_contain_text("pending for")
-        expect(card(page, "Longest without contact")).to_contain_text("1 document waits")
+        expect(card(page, "Longest without contact")).to_contain_text("1 document waiting")
         expect(page.locator("main button.danger")).to_have_count(0)
         browser.check(page, f"overview{suffix}")
         if not options:
@@ -90,7 +90,7 @@ def look(browser: Browser, hub: Node, count: int, full: int) -> None:
         browser.check(page, f"fleet{suffix}")
         page.go_back()
         card(page, "Warnings").get_by_role("link", name=f"van-{full}", exact=True).click()
-        sees(page, "✗ refuses writes")
+        sees(page, "✗ rejects writes")
         expect(page.locator("dt:text-is('Last address') + dd")).to_have_text(re.compile(r"^[0-9a-f.:]+$"))
         browser.check(page, f"device{suffix}")
         page.context.close()

@@ -92,7 +92,7 @@ def values(browser, office, page):
     field(page, "place longitude").clear()
     field(page, "place longitude").press_sequentially("-0.05")
     fill(page, {"New field": "photo"})
-    field(page, "Kind of the field").select_option("Photo or file")
+    field(page, "Field type").select_option("Photo or file")
     upload(page, "Add field", "Tür.png", photo(300), "image/png")
     expect(page.get_by_alt_text("Preview of Tür.png")).to_have_js_property("naturalWidth", 300)
     # Another person edits at the same time.

@@ -29,12 +29,12 @@ export function failureOf(status, json) {
 }
 
 function cutOff() {
-  throw new Failure(0, "The response of the node was cut off. Try again.");
+  throw new Failure(0, "The node's response was cut off. Try again.");
 }
 
 /** Returns the response if it is the node's, and no refusal. */
 async function send(path, options) {
-  const response = await fetch(apiUrl(path), options).catch(() => { throw new Failure(0, "This node does not answer. Is it running?"); });
+  const response = await fetch(apiUrl(path), options).catch(() => { throw new Failure(0, "This node is not responding. Is it running?"); });
   const types = path === "/metrics" ? /^(text\/plain|application\/openmetrics)/ : TYPES;
   if (response.status === 204 || response.ok && types.test(response.headers.get("content-type"))) return response;
   const json = await response.clone().json().catch(() => undefined);

@@ -72,7 +72,7 @@ function Frame({ exchanged, warning, leave }) {
   useEffect(() => setRoute(readRoute()), []);
   useEffect(() => { document.title = node ? `${node.node_id} – peat-mesh` : "peat-mesh"; }, [node?.node_id]);
   const view = Object.hasOwn(views, wanted) ? wanted : Object.keys(views)[0];
-  const summary = error ? { text: "no answer" } : state && describe(state);
+  const summary = error ? { text: "no response" } : state && describe(state);
   // On a phone, the views are one row that scrolls.
   useEffect(() => { document.querySelector("header [aria-current]")?.scrollIntoView({ block: "nearest", inline: "center" }); }, [view, isHub]);
   if (isHub === undefined) return null;

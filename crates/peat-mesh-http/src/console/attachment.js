@@ -25,7 +25,7 @@ function send(file, report) {
     request.responseType = "json";
     request.setRequestHeader("content-type", "application/octet-stream");
     request.upload.onprogress = event => report(event.loaded / (event.total || 1));
-    request.onerror = () => reject(new Failure(0, "The connection to the node has ended."));
+    request.onerror = () => reject(new Failure(0, "The connection to the node was lost."));
     request.onload = () => {
       const { status, response } = request;
       if (response?.hash) resolve({ $blob: response.hash, name: file.name, size: response.size, type: file.type || "application/octet-stream" });
@@ -41,7 +41,7 @@ export function Upload({ add, children, ...attributes }) {
   // The form around the button can change during an upload.
   const newest = useNewest(add);
   const upload = async ({ target }) => {
-    target.setCustomValidity("Wait until the file is sent.");
+    target.setCustomValidity("Wait until the file has been uploaded.");
     try {
       for (const file of [...target.files]) await newest.current(await send(file, done => setState({ name: file.name, done })), file);
       setState({});
@@ -52,7 +52,7 @@ export function Upload({ add, children, ...attributes }) {
     target.value = "";
   };
   return html`<label class="button">${children}<input type="file" ...${attributes} onChange=${upload} /></label>
-    ${name && html`<progress aria-label=${`Sending ${name}`} value=${done} />`}<${Problem} error=${error} />`;
+    ${name && html`<progress aria-label=${`Uploading ${name}`} value=${done} />`}<${Problem} error=${error} />`;
 }
 
 function TextPreview({ hash }) {

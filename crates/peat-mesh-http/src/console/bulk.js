@@ -82,9 +82,9 @@ async function approve(devices) {
 async function move(devices, target) {
   const isShed = (/** @type {Leaf} */ device) => !device.group && device.attention?.includes("needs_invitation");
   const members = devices.filter(device => !isShed(device));
-  const left = devices.filter(isShed).map(({ name }) => `${name} (it lacks the present secret; if it is yours, add it by its key on the page of the group)`);
+  const left = devices.filter(isShed).map(({ name }) => `${name} (it doesn't have the current secret; if it is yours, add it by its key on the group's page)`);
   if (members.length === 0) return { done: [], left };
-  if (!confirm(`Move ${count(members.length, "device")} into ${target}: ${some(members.map(({ name }) => name))}? Each gets the rights of this group, also where these are wider.`)) return undefined;
+  if (!confirm(`Move ${count(members.length, "device")} into ${target}: ${some(members.map(({ name }) => name))}? Each device gets this group's permissions, even if they are wider than its current ones.`)) return undefined;
   const outcome = await sendAll(members, ({ group, keys }) => sendWithForce({ method: "POST", path: `${groupPath(target)}/devices`, body: { keys, from: group } }));
   return { ...outcome, left: [...left, ...outcome.left] };
 }

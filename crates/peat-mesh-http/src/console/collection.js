@@ -84,7 +84,7 @@ function Matches({ collection, filter, examples }) {
       ${expired > 0 && html`<span class="faint">, ${expired.toLocaleString()} just expired</span>`}</p>
     ${page?.notes?.map(note => html`<p class="notice" key=${note}>${note}</p>`)}
     ${fields.length > 0 && html`<${Located} key=${turn} collection=${collection} filter=${filter} fields=${fields} listener=${mapListener} />`}
-    ${unseen > 0 && html`<p>${count(unseen, "change")} of documents that are not in the table. <button onClick=${reload}>Show the newest</button></p>`}
+    ${unseen > 0 && html`<p>${count(unseen, "change")} to documents that are not in the table. <button onClick=${reload}>Show the newest</button></p>`}
     ${rows.length > 0 && html`<${Rows} collection=${collection} rows=${rows} order=${order} sort=${sort} />`}
     ${more && html`<p><${Action} run=${more}>Show more<//></p>`}
     <${Command} path=${path} />`;

@@ -73,9 +73,9 @@ export function DocumentConflicts({ collection, id, version, none }) {
     if (choice.kind === "forked") return showFork(choice);
     const isDelete = choice.kind === "deleted";
     const lost = choice.kind === "late" ? "Late work" : LOST[choice.kind] ?? LOST.value;
-    const note = { deleted: choice.from ? "It has moved meanwhile" : "An edit has brought it back", doubled: "The first copy in the list" }[choice.kind] ?? (choice.present === undefined && "Nothing");
+    const note = { deleted: choice.from ? "It was moved in the meantime" : "An edit brought it back", doubled: "The first copy in the list" }[choice.kind] ?? (choice.present === undefined && "Nothing");
     return html`<div class="conflict" key=${choice.id}><b>${isDelete ? "Whole document" : choice.field.slice("doc.".length)}</b>
-      <div><span class="faint">Present value</span>${note ? html`<span>${note}</span>` : html`<${Choice} value=${choice.present} />`}
+      <div><span class="faint">Current value</span>${note ? html`<span>${note}</span>` : html`<${Choice} value=${choice.present} />`}
         ${found.rights.write && html`<${Action} run=${() => resolve(choice.keep)}>Keep this<//>`}</div>
       <div><span class="faint">${lost}${choice.from && ` for ${choice.from}`}, by ${author(choice)}, ${moment(choice.at)}</span>${!isDelete && html`<${Choice} value=${choice.value} />`}
         ${found.rights.write && html`<${Action} run=${() => resolve(choice.use)}>${isDelete ? "Delete again" : choice.kind === "late" ? "Apply this" : "Use this instead"}<//>`}</div></div>`;
@@ -120,6 +120,6 @@ function ConflictSearch() {
 export function Conflicts() {
   const [turn, setTurn] = useState(0);
   return html`<div class="bar"><h1>Conflicts</h1><button onClick=${() => setTurn(turn + 1)}>Search again</button></div>
-    <p class="faint">When two people change a document without seeing each other's change, both changes cannot always take effect. The change that has lost is kept here, for you to use or discard.</p>
+    <p class="faint">When two people edit a document without seeing each other's changes, sometimes only one of the changes can take effect. The other one is kept here, so that you can use or discard it.</p>
     <${ConflictSearch} key=${turn} />`;
 }

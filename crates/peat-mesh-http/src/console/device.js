@@ -26,13 +26,13 @@ const POLL_MS = 3000;
  * @type {Record<string, string>}
  */
 const CAUSES = {
-  silent: "no hub has heard it; what it has written since is only on the device",
+  silent: "no hub has heard from it, so anything that it has written since its last contact exists only on the device",
   files_missing: "its hub has been waiting for one of its files for hours; `peat-mesh-node status` on that hub names the file and the reason",
-  refused: "see the refusal above",
-  wrong_clock: "its system clock differs from that of its hub; set it, because programs on the device may use it",
-  low_space: "its applications cannot write once its disk is full, or its store has reached the reserve below its limit; free space on the device, or raise the limit there",
+  refused: "see the reason above",
+  wrong_clock: "its system clock differs from its hub's clock; correct it, because programs on the device may rely on it",
+  low_space: "its applications won't be able to write once its disk is full or its store is almost at its limit; free space on the device, or raise the limit there",
   over_budget: "it keeps syncing, because a budget only warns; choose a longer sync interval, send less, or raise the budget of its group",
-  will_exceed_budget: "this is where the rate of its last days leads by the end of the month; choose a longer sync interval, send less, or raise the budget of its group",
+  will_exceed_budget: "this forecast for the end of the month is based on its usage over the last few days; choose a longer sync interval, send less, or raise the budget of its group",
 };
 
 /**
@@ -44,9 +44,9 @@ const NOTICES = {
   overdue: "it has not come back after its sleep, which is normal for a device that is switched off",
   unused_invitation: "no device has connected with this key so far",
   files_missing: "its hub is still waiting for one of its files",
-  refused: "another hub has accepted it since",
-  wrong_clock: "many devices set their clock shortly after booting; it needs attention if it stays wrong",
-  low_space: "the device's own forecast sees no need to act yet",
+  refused: "another hub has accepted it since then",
+  wrong_clock: "many devices set their clock shortly after booting; this only needs attention if the clock stays wrong",
+  low_space: "according to the device's own forecast, you don't need to act yet",
 };
 
 /** @param {{ name?: string }} properties Only admins have the page of a group. */
@@ -114,8 +114,8 @@ const facts = device => ({
     used("Store", device.store),
     used("Files", device.files),
     ["Forecast", forecast(device) ?? (device.space_forecast && "no growth measured")],
-    used("Store at hub", device.store_share),
-    used("Files at hub", device.files_share),
+    used("Store on hub", device.store_share),
+    used("Files on hub", device.files_share),
   ],
   "Data usage": [
     ["Today (UTC)", data(device.usage_today)],
@@ -151,9 +151,9 @@ function DropAhead({ device: { name, key, ahead } }) {
     await call("POST", "/fleet/drop-ahead", { key, ahead });
     setOrdered(ahead);
   };
-  const ask = `Make ${name} drop the ${count(ahead, "document")} by which it is ahead? It may have the last copy. To keep that, run "peat-mesh-node backup --ahead" on the device first.`;
-  return html`<section class="hazard"><div><h2>Drop what the hubs lack</h2><p>The device may have the last copy of ${count(ahead, "document")}.</p></div>
-    ${ordered === ahead ? html`<span role="status">Drop ordered</span>` : html`<${Action} class="danger" ask=${ask} run=${drop}>Drop<//>`}</section>`;
+  const ask = `Make ${name} drop the ${count(ahead, "document")} for which it has more than the hubs? It may have the last copy of this data. To save the data, run "peat-mesh-node backup --ahead" on the device first.`;
+  return html`<section class="hazard"><div><h2>Drop data that the hubs don't have</h2><p>The device may have the last copy of ${count(ahead, "document")}.</p></div>
+    ${ordered === ahead ? html`<span role="status">Drop requested</span>` : html`<${Action} class="danger" ask=${ask} run=${drop}>Drop<//>`}</section>`;
 }
 
 /** @param {string} title @param {Leaf} [device] */
@@ -192,10 +192,10 @@ function Page({ id, revoked }) {
   const isPending = device.state === "pending";
   return html`${head}<${Problem} error=${error} />
     ${isPending && isAdmin && html`<${PendingNotice} endpoint=${device.key} approved=${again} />`}
-    ${device.inactive_key && !isPending && html`<p class="notice">Another key of this name has connected later, and counts in deliveries. This key can still sync until you revoke it.</p>`}
-    ${device.refusal && html`<p class="notice">This hub refused the device ${ago(device.refusal.ago_secs)}: ${device.refusal.reason}.</p>`}
+    ${device.inactive_key && !isPending && html`<p class="notice">Another key of this name has connected later, so deliveries are counted for that key. This key can still sync until you revoke it.</p>`}
+    ${device.refusal && html`<p class="notice">This hub rejected the device ${ago(device.refusal.ago_secs)}: ${device.refusal.reason}.</p>`}
     <${Problems} device=${device} />
-    ${device.withdrawn && html`<section><h2>Data that it may no longer read</h2><p>It can still have documents of ${device.withdrawn.collections.join(", ")}: ${device.withdrawn.remedy}.</p></section>`}
+    ${device.withdrawn && html`<section><h2>Data that it may no longer read</h2><p>It may still have documents from ${device.withdrawn.collections.join(", ")}: ${device.withdrawn.remedy}.</p></section>`}
     <div class="cards">${Object.entries(facts(device)).map(([heading, all]) => html`<section class="card"><h2>${heading}</h2>
       <dl>${all.map(([title, content]) => html`<dt>${title}</dt><dd class=${content ? "" : "faint"}>${content ?? "unknown"}</dd>`)}</dl></section>`)}</div>
     ${device.connections.length > 0 && html`<section><h2>Last connections</h2>

@@ -112,7 +112,7 @@ export function Document({ collection, id, settings }) {
     <div class="bar"><h1>${id}</h1>${stored && !save && html`<span class="faint">Read only</span>`}
       ${stored?.expires_at && html`<span class="behind">Expires ${moment(stored.expires_at)}</span>`}
       ${stored && save && !isLatest && stored.document.moved_to == null && html`<button type="button" aria-expanded=${isMoving} onClick=${() => setMoving(!isMoving)}>Move</button>`}
-      ${stored && rights.delete && html`<${Action} class="danger last" run=${remove} ask=${`Delete ${id} on all nodes? ${isLatest ? "It cannot be restored." : "Its history stays, so you can restore it."}`}>Delete<//>`}</div>
+      ${stored && rights.delete && html`<${Action} class="danger last" run=${remove} ask=${`Delete ${id} on all nodes? ${isLatest ? "It cannot be restored." : "Its history is kept, so you can restore it."}`}>Delete<//>`}</div>
     <${Problem} error=${error} />
     ${stored && isMoving && html`<${MoveDocument} collection=${collection} id=${id} close=${() => setMoving(false)} />`}
     <${MovedNotice} collection=${collection} to=${stored?.document.moved_to} />
@@ -124,7 +124,7 @@ export function Document({ collection, id, settings }) {
       ${tab === "json" && html`<${Json} raw=${indent(rawDocument(stored.response))} save=${save} /><p class="faint">Version <code>${stored.version}</code></p><${Command} path=${path} />`}
       ${tab === "history" && history}
       ${tab === "nodes" && html`<h2>Nodes with this version</h2><${Replicas} path=${path} version=${stored.version} />
-        <h2>Conflicts</h2><${DocumentConflicts} collection=${collection} id=${id} version=${stored.version} none=${isLatest ? "This collection keeps no history, so the later edit wins, and no conflict is kept." : "No concurrent edit has lost a value."} />
+        <h2>Conflicts</h2><${DocumentConflicts} collection=${collection} id=${id} version=${stored.version} none=${isLatest ? "This collection keeps no history, so the later edit wins, and no conflict is kept." : "No value has been lost to a concurrent edit."} />
         <${Command} path=${`${path}/sync`} /><${Command} path=${`${path}/conflicts`} />`}</div>`}
     ${rights && (!stored || tab === "history") && html`<${EraseDocument} collection=${collection} id=${id} exists=${Boolean(stored)} isLatest=${isLatest} done=${() => setErasures(erasures + 1)} />`}`;
 }
@@ -150,7 +150,7 @@ export function NewDocument({ collection, settings, examples, prefixes, close })
   };
   return html`<section class="panel"><h2>New document</h2>${created && html`<p role="status">${created} is saved.</p>`}
     <${Form} submit="Create" run=${save} discard=${close}>${prefixInput}<${Input} label="Id" placeholder="generated" ...${field("id")} />
-      ${settings?.history === "latest" && html`<${Input} label="Expires after" placeholder=${settings.ttl ?? "never, or such as 10m, 1h, 30d"} ...${field("ttl")} />`}
+      ${settings?.history === "latest" && html`<${Input} label="Expires after" placeholder=${settings.ttl ?? "never, or e.g. 10m, 1h, 30d"} ...${field("ttl")} />`}
       ${json === undefined ? html`<${Content} value=${value} change=${change} examples=${examples} named=${fields} /><div><button type="button" onClick=${() => setJson(JSON.stringify(value, null, 2))}>Edit as JSON</button></div>`
         : html`<textarea aria-label="JSON" rows="8" spellcheck=${false} value=${json} onInput=${event => setJson(event.target.value)} />`}<//></section>`;
 }

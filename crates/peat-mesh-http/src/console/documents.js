@@ -44,7 +44,7 @@ export function Documents({ path: [collection, id] }) {
   };
   return html`<div class=${`columns ${collection ? "opened" : "overview"}`}><nav aria-label="Collections">
       ${isLong && html`<input type="search" aria-label="Find a collection" placeholder="Find a collection" autocapitalize="off" spellcheck=${false} value=${wanted} onInput=${event => setWanted(event.target.value)} />`}
-      ${isLong && !shown.length && html`<p class="faint">No collection has such a name.</p>`}
+      ${isLong && !shown.length && html`<p class="faint">No collection matches this name.</p>`}
       ${shown.map(name => html`<a key=${name} href=${documentLink(name)} aria-current=${name === collection ? "page" : undefined}>${name} <span class="faint">${counts.get(name)?.toLocaleString()}</span></a>`)}
       ${canCreate && collection && html`<a href="#/documents">+ New collection</a>`}
     </nav><div><${Problem} error=${error} />

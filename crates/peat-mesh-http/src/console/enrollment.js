@@ -18,9 +18,9 @@ import { DeviceName, ago } from "./states.js";
  */
 
 const POLL_MS = 3000;
-const JOINING = [["approve", "after approval, under their host names"], ["max", "by themselves, under names that come from their keys"]];
+const JOINING = [["approve", "after approval, under their host names"], ["max", "automatically, under names derived from their keys"]];
 /** @type {Record<string, string>} */
-const REASONS = { approval: "its enrollment line needs approval", used_up: "its enrollment line is used up", revoked: "its enrollment line is revoked", retired: "it comes with a retired secret" };
+const REASONS = { approval: "its enrollment line needs approval", used_up: "its enrollment line is used up", revoked: "its enrollment line is revoked", retired: "it relies on a retired secret" };
 
 /** @param {Pending} device Whether it has no line, so that only a retired secret stands behind its name and its group. */
 const isForgotten = device => /^0+$/.test(device.enrollment);
@@ -43,15 +43,15 @@ export function Enrollment({ group, lines, again }) {
     setRevoked({ name: `enrollment-${key.slice(0, 10)}`, kept: [], ...await call("POST", "/members/revoke", { key }) });
     again();
   };
-  const ask = "Revoke this line for good? Its devices stay, and further ones wait for approval.";
+  const ask = "Permanently revoke this enrollment line? Devices that have already enrolled with it remain members, but new ones will have to wait for approval.";
   const row = (/** @type {Line} */ line) => html`<tr key=${line.key}><td><code>${line.key.slice(0, 10)}</code></td><td>${line.count.toLocaleString()}</td>
     <td>${state(line)}</td><td>${!line.revoked && html`<${Action} class="danger" ask=${ask} run=${() => revoke(line.key)}>Revoke the line<//>`}</td></tr>`;
-  return html`<section><h2>One line for a disk image</h2><p>Each device that has an enrollment line makes a key of its own, and joins this group.</p>
+  return html`<section><h2>One line for a disk image</h2><p>Many devices can share one enrollment line. Each of them creates its own key and joins this group.</p>
     <${Table} label="Enrollment lines" heads=${["key", "devices", "state", ""]} rows=${lines.map(row)} /><${RevokedNotice} result=${revoked} />
     <${Form} submit="Create line" run=${create}><${Select} label="Devices join" options=${JOINING} ...${field("joining")} />
-      ${draft.joining === "max" && html`<${Input} label="Most devices" required type="number" min="1" placeholder="500" ...${field("max")} />`}<//>
-    ${created && html`<div class="panel"><p role="status">Put this line into the image as <code>PEAT_FORMATION_SECRET</code>, with an empty data folder.
-        It is shown only once. Keep the image as secret as an invitation.</p>
+      ${draft.joining === "max" && html`<${Input} label="Device limit" required type="number" min="1" placeholder="500" ...${field("max")} />`}<//>
+    ${created && html`<div class="panel"><p role="status">Set <code>PEAT_FORMATION_SECRET</code> to this line in the image, and leave the data folder empty.
+        The line is shown only once. Protect the image as you would an invitation.</p>
       <${Copyable} label="Enrollment line" text=${created.line} /><p><button onClick=${() => setCreated(undefined)}>Hide</button></p></div>`}
     <${Command} method="POST" path=${path} body=${body} /></section>`;
 }
@@ -77,7 +77,7 @@ async function approve(group, devices) {
 function Approve({ device, again }) {
   const { name, key, group, objection } = device;
   if (isForgotten(device)) return html`<code>approve --key</code>`;
-  const doubt = objection ? ` It may be a thief's: ${objection}. First compare the key with what "peat-mesh-node identity" prints on your device.` : "";
+  const doubt = objection ? ` This device may belong to a thief: ${objection}. First compare the key with what "peat-mesh-node identity" prints on your device.` : "";
   return html`<${Action} ask=${`Let ${name}, with key ${key.slice(0, 10)}, into ${group}?${doubt}`} run=${() => approve(group, [device]).finally(again)}>Approve<//>`;
 }
 
@@ -88,7 +88,7 @@ function Approve({ device, again }) {
 export function PendingNotice({ endpoint, approved }) {
   /** @type {Pending | undefined} */
   const device = usePoll("/members/pending", POLL_MS)[0]?.devices.find((/** @type {Pending} */ one) => one.key === endpoint);
-  return device && html`<div class="notice">This device gets nothing until you approve it, because ${REASONS[device.reason] ?? device.reason}. It has chosen its name itself, and last asked ${ago(device.last_asked_secs)}.
+  return device && html`<div class="notice">This device receives no data until you approve it, because ${REASONS[device.reason] ?? device.reason}. It chose its own name, and last asked to join ${ago(device.last_asked_secs)}.
     ${device.objection && html` <strong>Be careful: ${device.objection}.</strong>`} <${Approve} device=${device} again=${approved} /></div>`;
 }
 
@@ -109,7 +109,7 @@ export function PendingDevices({ group }) {
     <td class=${isForgotten(device) ? "wrap" : ""}><code>${isForgotten(device) ? device.key : device.key.slice(0, 10)}</code></td><td>${device.group}</td>
     <td>for ${span(Math.max(1, device.pending_secs))}<small>last asked ${ago(device.last_asked_secs)}</small></td><td>${REASONS[device.reason] ?? device.reason}</td><td class="behind">${device.objection}</td></tr>`;
   return html`<${Problem} error=${error} /><${RevokedNotice} result=${revoked} />
-    ${devices.length > 0 && html`<section><h2>Pending devices</h2><p>These devices have asked this hub to enroll them. They get nothing until you approve them.</p>
+    ${devices.length > 0 && html`<section><h2>Pending devices</h2><p>These devices have asked this hub to enroll them. They receive no data until you approve them.</p>
       <${PagedDevices} label="Pending devices" search="Find a pending device" heads=${["name", "", "key", "group", "pending", "reason", "objection"]} devices=${devices} row=${row} />
       ${group && plain.length > 1 && html`<p><${Action} ask=${approvalQuestion(plain)} run=${() => approve(group, plain).finally(again)}>Approve ${count(plain.length, "device")} without an objection<//></p>`}</section>`}`;
 }

@@ -6,14 +6,14 @@ import { useLoaded } from "./hooks.js";
 import { Action, Command, Form, Input, Problem, count, useDraft } from "./parts.js";
 import { useSession } from "./session.js";
 
-const FINAL = "This cannot be undone. Edits that offline devices and phones have not sent yet are dropped. Backups keep the content.";
+const FINAL = "This cannot be undone. Edits that offline devices and phones have not sent yet will be discarded. Existing backups still contain the data.";
 const ONLY_DELETE = "This collection keeps no history, so an erasure leaves no marker. An edit that someone has made offline can bring the content back.";
 
 /** @param {string} collection */
 const retentionPath = collection => `/retention/${encodeURIComponent(collection)}`;
 
 /** @param {{ devices: string[], remedy: string } | undefined} unreached */
-const unreachedText = unreached => (unreached ? ` ${count(unreached.devices.length, "device")} without the right to read it can still have a copy: ${unreached.remedy}.` : "");
+const unreachedText = unreached => (unreached ? ` ${count(unreached.devices.length, "device")} without permission to read it may still have a copy: ${unreached.remedy}.` : "");
 
 /**
  * Sends a request. If older nodes or absent hubs can be the cause of its refusal, asks whether to force it.
@@ -27,7 +27,7 @@ async function despiteOlderNodes(collection, send, waitsForHubs = false) {
     return await send("");
   } catch (error) {
     const canForce = error instanceof Failure && error.status === 409 && (waitsForHubs || (await call("GET", retentionPath(collection))).older_nodes.length > 0);
-    if (!canForce || !confirm(`The node refuses: ${error.message}. Use force?`)) throw error;
+    if (!canForce || !confirm(`The node rejected this: ${error.message}. Force it anyway?`)) throw error;
     return send("true");
   }
 }
@@ -39,7 +39,7 @@ export function EraseDocument({ collection, id, exists, isLatest, done }) {
   /** @param {string} keep */
   const erase = async keep => {
     const { absent_hubs, other_ids, unreached } = await despiteOlderNodes(collection, force => call("POST", `${documentPath(collection, id)}/erase${query({ keep, force })}`), keep !== "");
-    const warning = keep && absent_hubs.length ? ` These nodes are away, so their unsent edits of it are dropped: ${absent_hubs.join(", ")}.` : "";
+    const warning = keep && absent_hubs.length ? ` These nodes are offline, so their unsent edits of this document will be discarded: ${absent_hubs.join(", ")}.` : "";
     const copies = other_ids?.length ? ` It was moved, so these ids have its content, too: ${other_ids.join(", ")}.` : "";
     setResult((keep ? `The earlier versions are erased.${warning}` : "The document is erased.") + copies + unreachedText(unreached));
     done();
@@ -59,15 +59,15 @@ function RetentionForm({ collection, stored, close }) {
     close();
   };
   return html`<${Form} submit="Save" isDangerous=${Object.values(body).some(Boolean)} run=${save} discard=${close}>
-      <${Input} label="Delete unchanged documents after" placeholder="never, or such as 365d" ...${field("delete_after")} />
-      <${Input} label="Purge the history of deleted ones after" placeholder="never, or such as 30d" ...${field("purge_after")} /><//>
+      <${Input} label="Delete unchanged documents after" placeholder="never, or e.g. 365d" ...${field("delete_after")} />
+      <${Input} label="Purge the history of deleted documents after" placeholder="never, or e.g. 30d" ...${field("purge_after")} /><//>
     <${Command} method="PUT" path=${retentionPath(collection)} body=${body} />`;
 }
 
 /** @param {{ collection: string, close: () => void }} props */
 export function Retention({ collection, close }) {
   const [stored, error] = useLoaded(() => call("GET", retentionPath(collection)), [collection]);
-  return html`<section class="panel"><h2>Retention</h2><p>These ages also apply to existing documents. A deleted document can be restored until its history is purged. The units are d, h, m for minutes, and s.</p>
+  return html`<section class="panel"><h2>Retention</h2><p>These ages also apply to existing documents. A deleted document can be restored until its history is purged. Use d for days, h for hours, m for minutes and s for seconds.</p>
     <${Problem} error=${error} />${stored && html`<${RetentionForm} collection=${collection} stored=${stored} close=${close} />`}</section>`;
 }
 
@@ -81,7 +81,7 @@ export function DropCollection({ collection, isLatest }) {
     setName("");
   };
   return html`<section class="panel"><h2>Drop the collection</h2>
-    <p>This erases all its documents with their files on all nodes. Its rule and other settings stay. ${isLatest ? ONLY_DELETE : FINAL}</p>
+    <p>This erases all of the collection's documents and their files on all nodes. Its rule and other settings are kept. ${isLatest ? ONLY_DELETE : FINAL}</p>
     <${Form} submit=${name === collection && "Erase all documents"} isDangerous run=${drop}><${Input} label="To confirm, type its name" value=${name} set=${setName} /><//>
     ${result && html`<p role="status">${result}</p>`}</section>`;
 }

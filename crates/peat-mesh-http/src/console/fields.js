@@ -200,6 +200,6 @@ export function NewField({ value, change, examples = [], named = [] }) {
   };
   return html`${offered.length + fromSchema.length > 0 && html`<div class="hints">${fromSchema.slice(0, INPUTS_COUNT_MAX).map(schemaButton)}${offered.slice(0, INPUTS_COUNT_MAX).map(([name, example]) => button(name, kindOf(example), `+ ${name}`, example))}</div>`}
     <div class="bar"><input aria-label="New field" placeholder="New field" size="12" autocapitalize="off" value=${typed} onInput=${event => setTyped(event.target.value)} />
-      <select aria-label="Kind of the field" value=${kind} onChange=${event => setKind(event.target.value)}>${Object.entries(NEW_FIELDS).map(([kind, [title]]) => html`<option value=${kind}>${title}</option>`)}</select>
+      <select aria-label="Field type" value=${kind} onChange=${event => setKind(event.target.value)}>${Object.entries(NEW_FIELDS).map(([kind, [title]]) => html`<option value=${kind}>${title}</option>`)}</select>
       ${button(typed.trim(), kind, "Add field")}</div>`;
 }

@@ -13,8 +13,8 @@ function Blobs({ names }) {
   const { items, page, error, more, again } = usePages(`/blobs?limit=${PAGE_COUNT}`, "blobs");
   const row = blob => html`<tr key=${blob.hash}><td><a href=${apiUrl(`/blobs/${blob.hash}`)} download=${names.get(blob.hash) ?? blob.hash}><code>${blob.hash.slice(0, 16)}…</code></a></td>
     <td>${names.get(blob.hash)}</td><td>${size(blob.size)}</td>
-    <td><${Action} class="danger" ask="Delete this file on this node?" run=${async () => { await call("DELETE", `/blobs/${blob.hash}`); again(); }}>Delete<//></td></tr>`;
-  return html`<section><h2>${page ? count(page.count, "file") : "Files"} on the disk of this node</h2><${Problem} error=${error} />
+    <td><${Action} class="danger" ask="Delete this file from this node?" run=${async () => { await call("DELETE", `/blobs/${blob.hash}`); again(); }}>Delete<//></td></tr>`;
+  return html`<section><h2>${page ? count(page.count, "file") : "Files"} on this node's disk</h2><${Problem} error=${error} />
     <${Table} label="Stored files" heads=${["hash", "name", "size", ""]} rows=${items.map(row)} />
     ${more && html`<p><${Action} run=${more}>Show more<//></p>`}<${Command} path="/blobs" /></section>`;
 }

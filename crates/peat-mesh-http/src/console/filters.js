@@ -59,5 +59,5 @@ export function Filters({ view, fleet }) {
       value=${text} onInput=${(/** @type {{ target: HTMLInputElement }} */ event) => setText(event.target.value)} />
     ${filter("state", "State", "All states", options(states, view.state, stateName))}
     ${filter("group", "Group", "All groups", options(fleet?.groups ?? {}, view.group, name => name))}
-    ${filter("warning", "Warning", "Warnings or none", options(warnings, view.warning, name => name === "any" ? "needs attention" : warningName(name)))}</div>`;
+    ${filter("warning", "Warning", "With or without warnings", options(warnings, view.warning, name => name === "any" ? "needs attention" : warningName(name)))}</div>`;
 }

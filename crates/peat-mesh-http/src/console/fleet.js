@@ -110,7 +110,7 @@ function Devices({ view }) {
   };
   if (fleet?.count === 0) {
     return html`<h1>Fleet</h1><${Problem} error=${error} />
-      <p>This node knows no leaves. A leaf is a device that connects only to a hub: a node that has the secret. To invite one, <a href="#/groups">create a group</a> at a hub.</p><${Command} path=${path} />`;
+      <p>This node doesn't know of any leaves. A leaf is a device that connects only to a hub, which is a node that has the secret. To invite a leaf, <a href="#/groups">create a group</a> on a hub.</p><${Command} path=${path} />`;
   }
   return html`<div class="bar"><h1>Fleet</h1>${fleet && html`<span class="faint">${summary(fleet)}</span>`}</div><${Problem} error=${error} />
     ${fleet?.lost_settings?.map(lost => html`<${Problem} error=${lost} />`)}
@@ -124,7 +124,7 @@ function Devices({ view }) {
         ${columns.map(([title, field]) => html`<${SortHead} title=${title} field=${field} order=${view.order ?? "name"} sort=${sort} />`)}</tr></thead>
       <tbody>${devices.map(row)}</tbody></table></div>`}
     ${fleet && html`<${Pager} view=${view} page=${page} matches=${fleet.matches} />`}
-    ${devices.length > 0 && html`<p class="faint">The row of a connected device can be a minute old.${view.columns && " The bytes to and from a device are those of its current or last connection."}</p>`}
+    ${devices.length > 0 && html`<p class="faint">The row of a connected device can be up to a minute old.${view.columns && " The bytes to and from a device count only its current or last connection."}</p>`}
     <${Command} path=${path} />
     ${isAdmin && html`<${BulkActions} selected=${[...selected].map(([key, device]) => shown.get(key) ?? device)} finish=${finish} />`}`;
 }

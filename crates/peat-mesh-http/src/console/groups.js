@@ -32,8 +32,8 @@ function Group({ name, groups }) {
   const [group, error, again] = usePoll(groupPath(name), POLL_MS);
   const head = html`<p><a href="#/groups">All groups</a></p><h1>${name}</h1><${Problem} error=${error} />`;
   if (!group) return head;
-  return html`${head}<p>${count(group.count, "device")}${group.outdated > 0 && `, ${group.outdated.toLocaleString()} outdated. An outdated device has not connected with the present rights and hubs yet`}.</p>
-    ${Object.entries(group.unreached ?? {}).map(([peer, devices]) => html`<p class="notice">${peer} has not worked for ${count(devices, "device")}.</p>`)}
+  return html`${head}<p>${count(group.count, "device")}${group.outdated > 0 && `, ${group.outdated.toLocaleString()} outdated. An outdated device has not yet connected with the group's current permissions and hubs`}.</p>
+    ${Object.entries(group.unreached ?? {}).map(([peer, devices]) => html`<p class="notice">${count(devices, "device")} could not connect to ${peer}.</p>`)}
     <${PagedDevices} label="Devices" search="Find a device" heads=${["name", "state", "key", "came by"]} devices=${group.devices} row=${deviceRow} />
     <${PendingDevices} group=${name} /><${GroupRights} group=${group} again=${again} />
     <${AddDevices} group=${name} groups=${groups.map(other => other.name)} again=${again} /><${InviteInto} group=${name} again=${again} />
@@ -45,7 +45,7 @@ function View({ name }) {
   const [found, error] = usePoll("/groups", POLL_MS);
   if (name) return html`<${Group} name=${name} groups=${found?.groups ?? []} />`;
   return html`<h1>Groups</h1><${Problem} error=${error} />
-    <p>A group has the rights and the hubs of many leaves. Each leaf gets a change when it next connects, and needs no visit.</p>
+    <p>A group defines the permissions and hubs of many leaves. When you change it, each leaf receives the change the next time it connects, so nobody has to visit the device.</p>
     <${Table} label="Groups" heads=${["name", "devices", "outdated", "own collections", "also reads", "also writes", "hubs"]} rows=${found?.groups.map(groupRow)} />
     <${Command} path="/groups" /><${PendingDevices} /><${NewGroup} />`;
 }

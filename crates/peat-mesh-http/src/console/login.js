@@ -45,7 +45,7 @@ export function Login({ error, hint, enter }) {
     <${Form} submit="Log in" run=${() => enter(tokenIn(pasted) ?? pasted, remember)}>
       <${Input} label="Login link or token" type="password" autocomplete="current-password" required value=${text} set=${setText} />
       ${!providers.length && stay}<//>
-    <p>No link yet? Ask an admin of your team, who makes one in this console under Access.</p>
+    <p>No link yet? Ask an admin on your team to create one in this console, under Access.</p>
     ${hint && html`<details><summary>I am setting up this node, and there is no admin yet</summary><p>The node reports: <code>${hint}</code></p></details>`}</main>`;
 }
 
@@ -53,6 +53,6 @@ export function LoginLink({ name, token }) {
   const [address, setAddress] = useState(location.origin + location.pathname);
   const isLocal = /^\w+:\/\/(localhost|127\.[\d.]+|\[::1\])([:/]|$)/.test(address);
   return html`<div class="form"><${Input} label="Address for the phone" type="url" value=${address} set=${setAddress} /></div>
-    ${isLocal && html`<p class="behind">This address works only on this machine. Enter one at which the phone reaches a node.</p>`}
+    ${isLocal && html`<p class="behind">This address works only on this machine. Enter an address at which the phone can reach a node.</p>`}
     <${Secret} label=${`Login link of ${name}`} text=${`${address.split("#")[0].trim()}#token=${token}`} />`;
 }

@@ -28,14 +28,14 @@ function Invite({ again }) {
     name: draft.name.trim(), ...(own.length && { own }), read: list(read), write: list(write), ...(draft.layout && { leaf: draft.layout === "leaf" }), peers: list(draft.peers),
   };
   const invite = async () => {
-    if (!own.length && !body.read.length && !body.write.length) throw new Error("Name a collection to read or to write, or * for all.");
+    if (!own.length && !body.read.length && !body.write.length) throw new Error("Enter a collection to read or write, or * for all collections.");
     setInvited(await call("POST", "/members/invite", body));
     clear();
     again();
   };
-  return html`<section><h2>Invite a device</h2><p>The rights that you give here are fixed. To change them later without a visit, invite a leaf into one of your <a href="#/groups">groups</a> instead.</p>
-    <p>Let a device also read the collections with history in which others change its documents. Otherwise, its writes can lose against theirs.</p>
-    <p>In its own collections, a device reads and writes only the ids with its name as their prefix, such as <code>vehicle-7</code> and <code>vehicle-7:4711</code>. A leaf learns nothing about other devices.</p>
+  return html`<section><h2>Invite a device</h2><p>The permissions that you grant here are fixed. If you want to change them remotely later, invite a leaf into one of your <a href="#/groups">groups</a> instead.</p>
+    <p>If others edit a device's documents in a collection with history, let the device read that collection too. Otherwise, its writes can lose against their edits.</p>
+    <p>In its own collections, a device can only read and write documents whose ids have its name as their prefix, such as <code>vehicle-7</code> and <code>vehicle-7:4711</code>. A leaf learns nothing about other devices.</p>
     <${Form} submit="Invite" run=${invite}><${Input} label="Name" required placeholder="vehicle-7" ...${field("name")} />
       <${Input} label="Own collections" placeholder="optional: orders, positions" ...${field("own")} />
       <${Input} label="Reads (* is all)" placeholder="nothing" ...${field("read")} value=${read} /><${Input} label="Writes (* is all)" placeholder="nothing" ...${field("write")} value=${write} />

@@ -38,7 +38,7 @@ function quality(link) {
 function Link({ from, to, link, reason, isDense, isDim }) {
   const [x, y] = [(from.x + to.x) / 2, (from.y + to.y) / 2];
   const kind = link.state !== "up" ? link.state : reason ? "behind" : "up";
-  const text = reason ? lines(reason) : { up: [quality(link)], silent: ["no packets arrive"] }[link.state] ?? [""];
+  const text = reason ? lines(reason) : { up: [quality(link)], silent: ["no packets are arriving"] }[link.state] ?? [""];
   return html`<g class=${`link ${kind} ${link.path} ${isDim ? "dim" : ""}`}>
     <line x1=${from.x} y1=${from.y} x2=${to.x} y2=${to.y}><title>${from.node.node_id} – ${to.node.node_id}: ${reason ?? (quality(link) || link.state)}</title></line>
     ${!isDense && html`<text x=${x} y=${y - 4 - (text.length - 1) * 7}>${text.map((line, index) => html`<tspan x=${x} dy=${index ? 14 : 0}>${line}</tspan>`)}</text>`}
@@ -143,7 +143,7 @@ function Timeline({ events, asOf }) {
       ${marks.map(event => html`<circle class=${event.type} cx=${at(event)} cy="18" r="4"><title>${time(event.at)} ${sentence(event)}</title></circle>`)}
     </svg>
     <ul class="events">${events.filter(event => !isCovered(event)).reverse().slice(0, 30).map(event => html`<li><time>${time(event.at)}</time> ${sentence(event)}</li>`)}</ul>
-    ${!events.length && html`<p class="faint">Nothing has happened.</p>`}</section>`;
+    ${!events.length && html`<p class="faint">Nothing has happened in the last hour.</p>`}</section>`;
 }
 
 export function Mesh({ state: sync }) {
@@ -166,7 +166,7 @@ export function Mesh({ state: sync }) {
     <div class="bar"><h1>${count(formation.known - formation.left, "node")}${lost}</h1>
       ${!isOnline && html`<${Action} run=${change} class="primary">Connect this node again<//>`}</div>
     <${Problem} error=${error} />
-    ${!isOnline && html`<p class="notice" role="status">This node is offline, because someone has cut its network here. You can still edit documents, on both sides.</p>`}
+    ${!isOnline && html`<p class="notice" role="status">This node is offline, because someone has cut its network here. You can still edit documents, both here and on the other nodes.</p>`}
     ${sync && html`<p role="status" class=${sync.in_sync ? "" : "behind"}>${sync.summary[0].toUpperCase() + sync.summary.slice(1)}.</p>`}
     ${sync?.clock && html`<p class="notice" role="status">Wrong clock: ${sync.clock.warning}.</p>`}
     <${FleetLink} />
@@ -176,7 +176,7 @@ export function Mesh({ state: sync }) {
     <${Loads} peers=${sync?.peers ?? []} />
     <${Risks} blobs=${sync?.blobs} />
     <${Timeline} events=${past?.events ?? []} asOf=${topology.as_of} />
-    ${isOnline && html`<section class="hazard"><div><h2>Try a partition</h2><p>This node stops syncing with all others, for all its users, until you connect it again.</p></div>
+    ${isOnline && html`<section class="hazard"><div><h2>Simulate a partition</h2><p>This node stops syncing with all others, for all its users, until you connect it again.</p></div>
       <${Action} run=${change} ask=${question} class="danger">Cut the network of this node<//></section>`}
     <${Command} path="/topology" /><${Command} path="/sync" />`;
 }

@@ -14,7 +14,7 @@ export function MoveDocument({ collection, id, close }) {
     location.hash = documentLink(collection, to);
   };
   return html`<section class="panel"><h2>Move to another id</h2>
-    <p>The new document gets this content. Edits that still arrive for ${id} become its conflicts.</p>
+    <p>This copies the content to a new document. Edits that arrive for ${id} later become conflicts of the new document.</p>
     <${Form} submit=${to && to !== id && "Move the document"} run=${move} discard=${close}><${Input} label="New id" value=${text} set=${setText} /><//>
     <${Command} method="POST" path=${path} body=${{ to }} /></section>`;
 }

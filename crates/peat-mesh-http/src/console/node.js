@@ -41,8 +41,8 @@ export function NodeView() {
     <section><h2>Log</h2><pre class="log" tabindex="0" role="log" aria-label="Newest lines of the log">${[...(log?.lines ?? [])].reverse().join("\n")}</pre></section>
     ${settings?.settings.length > 0 && html`<section><h2>Settings</h2><div class="scroll" tabindex="0" role="region" aria-label="Settings"><table><thead><tr><th>variable</th><th>value</th><th>source</th></tr></thead><tbody>
       ${settings.settings.map(one => html`<tr key=${one.name}><td><code>${one.name}</code></td><td class=${one.source === "default" ? "faint" : ""}>${one.value}</td><td>${one.source}</td></tr>`)}</tbody></table></div></section>`}
-    <section><h2>Measurements</h2><${Problem} error=${metricsError} />
-      <div class="scroll" tabindex="0" role="region" aria-label="Measurements"><table><thead><tr><th>metric</th><th>value</th><th>per second</th></tr></thead><tbody>
+    <section><h2>Metrics</h2><${Problem} error=${metricsError} />
+      <div class="scroll" tabindex="0" role="region" aria-label="Metrics"><table><thead><tr><th>metric</th><th>value</th><th>per second</th></tr></thead><tbody>
       ${Object.entries(found).map(([name, value]) => html`<tr key=${name}><td title=${help[name] ?? help[name.replace(/_total$/, "")]}><code>${name}</code></td><td>${value.toLocaleString()}</td><td>${name.endsWith("_total") ? rate(name).toFixed(1) : ""}</td></tr>`)}</tbody></table></div></section>
     <${Command} path="/ready" /><${Command} path="/space" /><${Command} path="/node" /><${Command} path="/metrics" /><${Command} path="/log" /><${Command} path="/settings" />`;
 }

@@ -15,7 +15,7 @@ export function Nodes({ state }) {
   if (!state) return null;
   const others = state.nodes.filter(node => !node.is_self).sort((a, b) => a.node_id.localeCompare(b.node_id, undefined, { numeric: true }));
   return html`<h1>Nodes</h1>
-    <p>Your changes are saved on <b>${state.nodes.find(node => node.is_self)?.node_id}</b>. Other nodes get them whenever they are connected.</p>
+    <p>Your changes are saved on <b>${state.nodes.find(node => node.is_self)?.node_id}</b>. Other nodes receive them whenever they are connected.</p>
     <${Table} label="Other nodes" heads=${["node", "state", "since"]} rows=${others.map(node => html`<tr key=${node.node_id}>
       <td>${node.node_id}</td><td class=${node.state === "reachable" ? "" : "behind"}>${STATES[node.state]}</td><td class="wrap">${moment(node.since)}</td></tr>`)} />`;
 }

@@ -51,7 +51,7 @@ const subject = (number, one, several) => `${number.toLocaleString()} ${number =
  * @returns {Finding[]}
  */
 const hubFindings = (sync, ready, node) => [
-  ...node.online === false ? [{ text: "Someone has cut its network.", link: "#/mesh" }] : [],
+  ...node.online === false ? [{ text: "Someone has cut this hub's network.", link: "#/mesh" }] : [],
   ...sync.in_sync ? [] : [{ text: `Not in sync: ${sync.summary}.`, link: "#/mesh" }],
   ...sync.clock ? [{ text: `Wrong clock: ${sync.clock.warning}.`, link: "#/mesh" }] : [],
   ...risks(sync.blobs).map(({ text }) => ({ text: `${text}.`, link: "#/mesh" })),
@@ -100,10 +100,10 @@ function Conflicts({ conflicts, error }) {
 }
 
 /** @param {{ resources: Resource[], low: number }} properties `low` counts the devices that are low on space. */
-const Space = ({ resources, low }) => html`<${Card} title="Space" number=${low + resources.filter(one => one.warning).length} link="#/node" more="Space of this hub">
+const Space = ({ resources, low }) => html`<${Card} title="Space" number=${low + resources.filter(one => one.warning).length} link="#/node" more="Space on this hub">
   <dl>${resources.map(one => html`<dt>${one.name}</dt><dd class=${one.warning ? "behind" : ""}><${Meter} label=${`Used ${one.name}`} used=${one} /> ${amounts(one)}
     ${one.warning && one.full_in_secs !== null && `, full in ${span(one.full_in_secs)}`}</dd>`)}</dl>
-  <p><a href=${fleetLink({ warning: low > 0 ? "low_space" : undefined, order: low > 0 ? "-attention" : "-used_percent" })}>${low > 0 ? `${subject(low, "device is", "devices are")} low on space` : "Space of the devices"}</a></p><//>`;
+  <p><a href=${fleetLink({ warning: low > 0 ? "low_space" : undefined, order: low > 0 ? "-attention" : "-used_percent" })}>${low > 0 ? `${subject(low, "device is", "devices are")} low on space` : "Space on the devices"}</a></p><//>`;
 
 /** @param {{ state?: Record<string, any>, node?: Record<string, any> }} properties The responses of `/sync` and `/node`. */
 export function Overview({ state: sync, node }) {
@@ -120,23 +120,23 @@ export function Overview({ state: sync, node }) {
   const wrong = [
     error && "This page is out of date",
     need_attention > 0 && `${need_attention === 1 ? `${fleet.devices[0].name} needs` : `${count(need_attention, "device")} need`} attention`,
-    pending > 0 && `${subject(pending, "new device waits", "new devices wait")} for approval`,
+    pending > 0 && `${subject(pending, "new device is waiting", "new devices are waiting")} for approval`,
     findings.length > 0 && `This hub has ${count(findings.length, "problem")}`,
     space.resources.some((/** @type {Resource} */ one) => one.warning) && "This hub is running out of space",
     conflicts?.found.length > 0 && `${subject(conflicts.found.length, "document has", "documents have")} conflicts`,
   ].filter(Boolean);
   const rest = wrong.length > 0 ? wrong.slice(1) : [off > 0 && `${subject(off, "device is", "devices are")} off`,
-    files_missing > 0 && `Files of ${count(files_missing, "device")} have not arrived yet`, !conflicts?.isWhole && "Not all documents are checked for conflicts"];
+    files_missing > 0 && `Files from ${count(files_missing, "device")} have not arrived yet`, !conflicts?.isWhole && "Not all documents have been checked for conflicts"];
   return html`<div class=${`verdict ${wrong.length > 0 ? "wrong" : ""}`} role="status"><h1>${wrong[0] ?? "Nothing needs attention"}</h1>
       <p>${rest.filter(Boolean).map(sentence => `${sentence}. `)}</p></div><${Problem} error=${error} />
     <${States} fleet=${fleet} />
     <div class="cards"><${Attention} fleet=${fleet} />
       <${Card} title="Waiting for approval" number=${pending} link=${fleetLink({ state: "pending" })} more="All pending devices">
         ${pending > 0 ? html`<${FirstDevices} view=${{ state: "pending" }} total=${pending} note=${(/** @type {Leaf} */ device) => html`pending ${stateDetail(device)}<small>${device.group}</small>`} />`
-          : html`<p class="faint">No device asks this hub.</p>`}<//>
+          : html`<p class="faint">No device is asking this hub for approval.</p>`}<//>
       <${Card} title="Longest without contact" link=${fleetLink({ state: "off", order: "-last_contact_secs" })} more="All devices that are off">
         ${off > 0 ? html`<${FirstDevices} view=${{ state: "off", order: "-last_contact_secs" }} total=${off}
-          note=${(/** @type {Leaf} */ device) => html`${ago(device.last_contact_secs)}<small>${device.waiting > 0 && `${subject(device.waiting, "document waits", "documents wait")}`}</small>`} />`
+          note=${(/** @type {Leaf} */ device) => html`${ago(device.last_contact_secs)}<small>${device.waiting > 0 && `${subject(device.waiting, "document waiting", "documents waiting")}`}</small>`} />`
           : html`<p class="faint">No device is off.</p>`}<//>
       <${Conflicts} conflicts=${conflicts} error=${conflictsError} />
       <${Space} resources=${space.resources} low=${attention.low_space ?? 0} />

@@ -15,7 +15,7 @@ import { groupPath } from "./rights.js";
 
 /** @param {{ invited?: Invited, hide: () => void }} properties */
 export const Invitation = ({ invited, hide }) => invited && html`<div class="panel">
-  <p role="status">Give this to ${invited.name} as <code>PEAT_FORMATION_SECRET</code>. It is shown only once, and any device that has it is this node.</p>
+  <p role="status">Give this to ${invited.name} as <code>PEAT_FORMATION_SECRET</code>. It is shown only once, and any device that has it can act as this node.</p>
   <${Secret} label=${`Invitation of ${invited.name}`} text=${invited.invitation} /><p><button onClick=${hide}>Hide</button></p></div>`;
 
 /** @param {{ group: string, again: () => void }} properties */
@@ -38,14 +38,14 @@ const notedRow = ({ name, key, note }) => html`<tr key=${key}><td>${name}</td><t
   <td class=${note ? "wrap behind" : ""}>${note ? `skipped: ${note}` : "joins"}</td></tr>`;
 
 /** @param {Placement} placement */
-const others = ({ unchanged, skipped }) => (unchanged.length > 0 ? ` In this group already: ${unchanged.length.toLocaleString()}.` : "")
+const others = ({ unchanged, skipped }) => (unchanged.length > 0 ? ` Already in this group: ${unchanged.length.toLocaleString()}.` : "")
   + (skipped.length > 0 ? ` Skipped: ${skipped.length.toLocaleString()}.` : "");
 
 /** @param {Placement} placement */
 function describe(placement) {
   const { added, skipped } = placement;
   const devices = count(added.length, "device");
-  const effect = added.length > 0 ? `This gives ${devices} the rights of this group, also where these are wider.` : "No device would join.";
+  const effect = added.length > 0 ? `This gives ${devices} this group's permissions, even where that grants more access than before.` : "No device would join.";
   const content = html`<p>${effect}${others(placement)}</p>
     <${PagedDevices} label="Matching devices" search="Find a matching device" heads=${["name", "key", "result"]} devices=${[...skipped, ...added]} row=${notedRow} />`;
   return { content, button: added.length > 0 ? `Add ${devices}` : undefined };
@@ -62,7 +62,7 @@ export function AddDevices({ group, groups, again }) {
     clear();
     again();
   };
-  return html`<section><h2>Add or move devices</h2><p>Each device keeps its key and its data, and needs no visit.</p>
+  return html`<section><h2>Add or move devices</h2><p>Each device keeps its key and its data, and nobody has to visit it.</p>
     <${PreviewForm} submit="Preview the devices" order=${order} describe=${describe} done=${done}>
       <${Input} label="Names (* is any text)" required=${!draft.keys.trim()} placeholder="truck-*" ...${field("names")} />
       <${Input} label="Keys" placeholder="optional: at least 10 digits of each" ...${field("keys")} /><${Select} label="From" options=${sources} ...${field("from")} /><//>

@@ -33,7 +33,7 @@ async function tryOut(order) {
  */
 export async function sendWithForce(order) {
   const { objection } = await tryOut(order);
-  return send(order, { force: objection && confirm(`The hub refuses: ${objection}. Use force?`) || undefined });
+  return send(order, { force: objection && confirm(`The hub rejected this: ${objection}. Force it anyway?`) || undefined });
 }
 
 /** @param {{ plan: Plan, description: Description, done: (answer: any) => void }} properties */
@@ -41,7 +41,7 @@ function Preview({ plan: { order, objection }, description: { content, button, c
   const [isForced, setForced] = useState(false);
   const run = async () => done(await send(order, { confirm: confirm || undefined, force: isForced || undefined }));
   return html`<div class="panel" role="group" aria-label="Preview"><div role="status">${content}</div>
-    ${button && objection && html`<p class="notice" role="alert">The hub refuses: ${objection}.</p>
+    ${button && objection && html`<p class="notice" role="alert">The hub rejects this change: ${objection}.</p>
       <p><label><input type="checkbox" checked=${isForced} onChange=${() => setForced(!isForced)} /> Use force</label></p>`}
     ${button && html`<${Action} class="primary" disabled=${Boolean(objection) && !isForced} run=${run}>${button}<//>`}</div>`;
 }

@@ -48,16 +48,16 @@ export function Revoke({ name, endpoint, others, isPending, send = call, done })
   };
   if (open) {
     return html`<div class="panel question" role="group" aria-label=${`Revoke ${name}`}>
-      <p role="alert">${open.question} It has an enrollment line, with which a thief can enroll further devices. If you revoke the line, new devices with it wait for approval.</p>
+      <p role="alert">${open.question} A thief could read the enrollment line from this device and use it to enroll more devices. If you revoke the line too, new devices that use it have to wait for approval.</p>
       <div class="bar"><${Action} class="primary danger" run=${() => revoke(open)}>Revoke it and its line<//>
         <${Action} class="danger" run=${() => revoke(open, { keep_enrollment: true })}>Revoke it, and keep the line<//><button onClick=${() => setOpen(undefined)}>Cancel</button></div></div>`;
   }
   const key = endpoint.slice(0, 10);
   if (isPending) {
-    const question = `Lock out the pending device ${name}, with key ${key}, for good?`;
-    return html`<${Action} class="danger" run=${() => ask({ question, body: { key: endpoint }, kept: [], title: `Key ${key}, which has asked as ${name},` })}>Reject<//>`;
+    const question = `Permanently lock out the pending device ${name}, with key ${key}?`;
+    return html`<${Action} class="danger" run=${() => ask({ question, body: { key: endpoint }, kept: [], title: `Key ${key}, which asked to join as ${name},` })}>Reject<//>`;
   }
-  const all = `Lock ${name} out for good${others.length > 0 ? `, with all its ${others.length + 1} keys` : ""}?`;
+  const all = `Permanently lock out ${name}${others.length > 0 ? `, with all its ${others.length + 1} keys` : ""}?`;
   const one = `Revoke only key ${key}? ${name} can still connect with ${count(others.length, "other key")}.`;
   return html`<${Action} class="danger" run=${() => ask({ question: all, body: { name }, kept: [], title: name })}>Revoke<//>
     ${others.length > 0 && html` <${Action} class="danger" run=${() => ask({ question: one, body: { key: endpoint }, kept: others, title: name })}>Only this key<//>`}`;
@@ -67,8 +67,8 @@ export function Revoke({ name, endpoint, others, isPending, send = call, done })
 function enrollmentNotice({ key, revoked, latest }) {
   if (!revoked) return html`<p>The enrollment line with key <code>${key.slice(0, 10)}</code> stays valid.</p>`;
   const rows = latest.map(device => html`<tr><td>${device.name}</td><td><code>${device.key.slice(0, 10)}</code></td><td>${moment(device.enrolled_at)}</td></tr>`);
-  return html`<p>The enrollment line with key <code>${key.slice(0, 10)}</code> is revoked. Its other devices stay, and further ones wait for approval.
-      ${latest.length > 0 && " These have enrolled with it last. Revoke those that are not yours:"}</p>
+  return html`<p>The enrollment line with key <code>${key.slice(0, 10)}</code> is revoked. The other devices that enrolled with it remain members, but new ones have to wait for approval.
+      ${latest.length > 0 && " These devices enrolled with it most recently. Revoke any that are not yours:"}</p>
     <${Table} label=${`Latest devices of line ${key.slice(0, 10)}`} heads=${["name", "key", "enrolled"]} rows=${rows} />`;
 }
 
@@ -77,12 +77,12 @@ export function RevokedNotice({ result }) {
   if (!result) return null;
   const { name, kept, lines, reachable, unreachable, not_sent, remaining, enrollments = [] } = result;
   const subject = kept.length + remaining.length > 0 ? `A key of ${name}` : name;
-  return html`<div class="panel"><p class="notice" role="status">${subject} is revoked on this node${reachable > 0 && `, which passes that on to ${count(reachable, "connected node")}`}.
-      ${unreachable.length > 0 && ` These still accept it until they connect again: ${some(unreachable)}.`}
-      ${not_sent.length > 0 && ` Not sent to ${some(not_sent)}: older versions do not pass it on. Upgrade those, or revoke it behind them, too.`}
+  return html`<div class="panel"><p class="notice" role="status">${subject} is revoked on this node${reachable > 0 && `, which is passing the revocation on to ${count(reachable, "connected node")}`}.
+      ${unreachable.length > 0 && ` These nodes still accept it until they reconnect: ${some(unreachable)}.`}
+      ${not_sent.length > 0 && ` The revocation was not sent to ${some(not_sent)}, because older versions do not pass it on. Upgrade those nodes, or repeat the revocation on the nodes behind them.`}
       ${kept.length > 0 && html` <strong>Not locked out: it can still connect with key ${some(kept.map(key => key.slice(0, 10)))}.</strong>`}
       ${remaining.map(reason => html` <strong>Not locked out: ${reason}.</strong>`)}</p>
     ${enrollments.map(enrollmentNotice)}
-    <p>Add ${lines.length === 1 ? "this line" : "these lines"} to your safe copy of the secret file. Otherwise, the loss of your servers can undo the revocation.</p>
+    <p>Add ${lines.length === 1 ? "this line" : "these lines"} to your safe copy of the secret file. Otherwise, you can lose the revocation if you lose your servers.</p>
     ${lines.map(line => html`<${Copyable} key=${line} label=${`Revocation of ${name}`} text=${line} />`)}</div>`;
 }

@@ -18,7 +18,7 @@ const TITLES = {
   peers: "Hubs",
   former_own: "Former own collections",
   former_write: "Former writes",
-  refused: "Refused",
+  refused: "Rejected",
 };
 /**
  * The optional settings, each with its title, its placeholder and the word that removes it.
@@ -26,7 +26,7 @@ const TITLES = {
  */
 const OPTIONS = [
   ["sync_interval", "Sync interval", "off: always connected", "off"],
-  ["data_budget", "Monthly data budget", "off, or such as 100MB per device", "off"],
+  ["data_budget", "Monthly data budget", "off, or e.g. 100MB per device", "off"],
   ["silence_limit", "Silence limit", "default: warn after 4d", "default"],
 ];
 const LISTS = /** @type {(keyof typeof TITLES)[]} */ (Object.keys(TITLES));
@@ -76,13 +76,13 @@ function describeCreation(change) {
 
 /** @param {Change} change */
 function describeChange(change) {
-  if (!change.changed) return { content: "The group has these settings already." };
+  if (!change.changed) return { content: "The group already has these settings." };
   const isWider = change.wider.length > 0;
   const devices = count(change.count, "device");
   const content = html`${difference(change)}${isWider
-    ? html`<p class="notice">This gives ${devices}, and all that join the group, wider rights: ${change.wider.join(", ")}.</p>`
+    ? html`<p class="notice">This gives ${devices}, and any that join the group later, wider permissions: ${change.wider.join(", ")}.</p>`
     : html`<p>The group has ${devices}.</p>`}${change.warnings?.map(warning => html`<p class="notice">Warning: ${warning}.</p>`)}`;
-  return { content, button: isWider ? "Give wider rights" : "Change group", confirm: isWider };
+  return { content, button: isWider ? "Grant wider permissions" : "Change group", confirm: isWider };
 }
 
 export function NewGroup() {
@@ -90,7 +90,7 @@ export function NewGroup() {
   const [draft, field] = useDraft({});
   const order = { method: "PUT", path: groupPath(name.trim() || "trucks"), body: bodyOf(draft) };
   return html`<section><h2>Create a group</h2>
-    <p>In its own collections, a device reads and writes only the ids with its name as their prefix, such as <code>truck-7</code> and <code>truck-7:4711</code>.</p>
+    <p>In its own collections, a device can only read and write documents whose ids have its name as their prefix, such as <code>truck-7</code> and <code>truck-7:4711</code>.</p>
     <${PreviewForm} submit="Preview" order=${order} describe=${describeCreation} done=${() => location.assign(groupLink(name.trim()))}>
       <${Input} label="Name" required pattern="\\s*[a-zA-Z0-9_\\-][a-zA-Z0-9_.\\-]*\\s*" title="Letters, digits, - _ and ." placeholder="trucks" value=${name} set=${setName} />
       <${Lists} field=${field} draft=${draft} /><//>
@@ -109,12 +109,12 @@ export function GroupRights({ group, again }) {
     setChanged(true);
     again();
   };
-  return html`<section><h2>Rights and hubs</h2>
-    ${former.length > 0 && html`<p>Former write rights: ${joined(former)}. Devices accept no new writes there, and still hand in earlier ones.
-      A tampered device can use such a right until you refuse it. Writes that a device has not handed in by then stay on it.</p>`}
-    ${group.refused.length > 0 && html`<p>Refused former rights: ${joined(group.refused)}.</p>`}
+  return html`<section><h2>Permissions and hubs</h2>
+    ${former.length > 0 && html`<p>Former write permissions: ${joined(former)}. Devices no longer accept new writes to these collections, but still upload earlier ones.
+      A device that has been tampered with can keep using such a permission until you reject it. Any writes that a device has not uploaded by then remain on that device.</p>`}
+    ${group.refused.length > 0 && html`<p>Rejected former permissions: ${joined(group.refused)}.</p>`}
     <${PreviewForm} submit="Preview the change" order=${order} describe=${describeChange} done=${done}><${Lists} field=${field} draft=${draft} group=${group} />
-      ${(former.length > 0 || refuse) && html`<${Input} label="Refuse former rights" placeholder="optional" ...${field("refuse")} value=${refuse} />`}<//>
-    ${isChanged && Object.keys(draft).length === 0 && html`<p role="status">The group is changed. Each device gets the change when it next connects.</p>`}
+      ${(former.length > 0 || refuse) && html`<${Input} label="Reject former permissions" placeholder="optional" ...${field("refuse")} value=${refuse} />`}<//>
+    ${isChanged && Object.keys(draft).length === 0 && html`<p role="status">The group has been changed. Each device receives the change the next time it connects.</p>`}
     <${Command} ...${order} /></section>`;
 }

@@ -31,7 +31,7 @@ function Unfit({ collection, path }) {
     <td class="wrap">${violations.map(({ path, message }) => html`<div><code>${path}</code> ${message}</div>`)}</td></tr>`;
   if (error) return html`<${Problem} error=${error} />`;
   return html`<p role="status">${found ? `Checked ${found.next ? "the first " : ""}${count(found.checked, "document")}, ${found.documents.length} with violations.` : "Checking…"}</p>
-    <${Table} label="Documents that do not fit" heads=${["document", "violations"]} rows=${found?.documents.map(row)} />`;
+    <${Table} label="Documents that violate the schema" heads=${["document", "violations"]} rows=${found?.documents.map(row)} />`;
 }
 
 /** @param {{ collection: string }} properties */
@@ -52,7 +52,7 @@ export function Schema({ collection }) {
     setChecks(0);
   };
   return html`<section class="panel"><h2>Schema</h2><${Problem} error=${error} />
-    <p class="faint">Nodes refuse writes that break this JSON Schema. A stored document that breaks it stays, and can be edited as long as the edit breaks nothing more.</p>
+    <p class="faint">Nodes reject writes that violate this JSON Schema. An existing document that violates it is kept, and you can edit that document as long as you add no new violation.</p>
     ${listed && html`<${Form} submit=${edited !== undefined && "Save schema"} run=${() => send("PUT", edited)} discard=${() => edit(undefined)}>
       <textarea aria-label="JSON Schema" rows="12" spellcheck=${false} placeholder=${JSON.stringify(EXAMPLE)} value=${edited ?? (stored ? JSON.stringify(stored, null, 2) : "")}
         onInput=${(/** @type {{ target: HTMLTextAreaElement }} */ event) => edit(event.target.value)} /><//>`}

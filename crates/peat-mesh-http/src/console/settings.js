@@ -17,10 +17,10 @@ export function CollectionSettings({ settings, done }) {
     if (isLatest) await call("PUT", `/collections/${draft.name}`, body);
     done(draft.name);
   };
-  return html`<section class="panel"><h2>${settings ? "Expiry of later writes" : "New collection"}</h2>
+  return html`<section class="panel"><h2>${settings ? "Expiry for future writes" : "New collection"}</h2>
     <${Form} submit=${settings ? "Save" : "Create collection"} run=${save}>
       ${!settings && html`<${Input} label="Name" required pattern="[A-Za-z0-9][A-Za-z0-9_.\\-]{0,63}" title="Letters, digits and - _ ." ...${field("name")} />`}
       ${!settings && isAdmin && html`<${Select} label="Keeps (cannot change)" options=${HISTORIES} ...${field("history")} />`}
-      ${isLatest && html`<${Input} label="Documents expire after" placeholder="never, or such as 90s, 10m, 1h, 30d" ...${field("ttl")} />`}<//>
+      ${isLatest && html`<${Input} label="Documents expire after" placeholder="never, or e.g. 90s, 10m, 1h, 30d" ...${field("ttl")} />`}<//>
     ${isLatest && html`<${Command} method="PUT" path=${`/collections/${draft.name || "positions"}`} body=${body} />`}</section>`;
 }

@@ -68,35 +68,35 @@ const OWN_REPORT = "reports:";
  * @type {Record<string, string>}
  */
 export const STATES = {
-  in_sync: "connected, and nothing waits",
+  in_sync: "connected, with nothing left to sync",
   syncing: "connected, and documents are on their way",
-  asleep: "hung up until its next sync",
-  paused: "connected, but a collection waits for a lost setting",
+  asleep: "disconnected until its next sync",
+  paused: "connected, but a collection doesn't sync because the hubs have lost one of its settings",
   off: "not connected",
   invited: "has never connected",
-  pending: "waits for approval",
+  pending: "waiting for approval",
 };
 
 /** @type {Record<string, string>} */
 const WARNINGS = {
-  duplicate: "runs twice",
-  over_share: "beyond its share",
+  duplicate: "running twice",
+  over_share: "over its quota",
   needs_upgrade: "needs an upgrade",
   needs_invitation: "needs a group or a new invitation",
-  refuses_writes: "refuses writes",
+  refuses_writes: "rejects writes",
   stranded_writes: "cannot deliver writes",
-  outdated: "outdated (lacks a change of its group)",
-  not_renewed: "lacks the new secret",
-  hubs_unreached: "reaches no address of its group",
+  outdated: "outdated (missing a change to its group)",
+  not_renewed: "doesn't have the new secret yet",
+  hubs_unreached: "cannot reach any of its group's addresses",
   group_lost: "has lost its group",
-  paused: "waits for a lost setting",
-  ahead: "has documents that the hubs lack",
+  paused: "waiting for a lost setting",
+  ahead: "has documents that the hubs are missing",
   off: "off",
   overdue: "has missed its sync",
   unused_invitation: "invitation not used yet",
   silent: "silent for too long",
   files_missing: "files missing",
-  refused: "refused by this hub",
+  refused: "rejected by this hub",
   wrong_clock: "wrong clock",
   low_space: "low on space",
   over_budget: "over its data budget",
@@ -121,7 +121,7 @@ export const warningName = name => name.startsWith(OWN_REPORT) ? `reports a prob
 /** @param {Leaf} device */
 export function clock({ clock_ahead_secs: ahead }) {
   if (ahead === null) return null;
-  return Math.abs(ahead) < CLOCK_SECS_MIN ? "right" : `${span(Math.abs(ahead))} ${ahead > 0 ? "ahead" : "behind"}`;
+  return Math.abs(ahead) < CLOCK_SECS_MIN ? "correct" : `${span(Math.abs(ahead))} ${ahead > 0 ? "ahead" : "behind"}`;
 }
 
 /** @param {Leaf} device @param {number | undefined} bytes */
@@ -189,7 +189,7 @@ export const stateDetail = ({ state, due_at, pending_secs, inactive_key, files_m
 ].filter(Boolean).join(", ");
 
 /** @param {{ host?: string | null }} properties */
-export const Claim = ({ host }) => host && html`<span title="The device says this about itself. Nothing proves it.">calls itself <q>${host}</q></span>`;
+export const Claim = ({ host }) => host && html`<span title="The device reports this name itself, so it is not verified.">calls itself <q>${host}</q></span>`;
 
 /**
  * The name as a link, and below it what else tells the device from others.

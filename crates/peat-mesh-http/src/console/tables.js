@@ -32,7 +32,7 @@ function Reading({ preview, chosen, choose }) {
     ${format === "csv" && [select("Separator", "delimiter", [found(!chosen.delimiter && DELIMITERS[preview?.delimiter?.replace("\t", "tab")]), ...Object.entries(DELIMITERS)], restart),
       select("Quotes", "quotes", [AUTOMATIC, ["true", "enclose fields"], ["false", "plain characters"]], restart),
       select("Encoding", "encoding", [found(!chosen.encoding && preview?.encoding), ...ENCODINGS.map(name => [name, name])], restart)]}
-    ${["csv", "xlsx"].includes(format) && [html`<${Input} label="Line of the header" type="number" min="0" placeholder=${`${preview?.header ?? 0} (0 is none)`} value=${chosen.header ?? ""} set=${restart("header")} />`,
+    ${["csv", "xlsx"].includes(format) && [html`<${Input} label="Header line" type="number" min="0" placeholder=${`${preview?.header ?? 0} (0 is none)`} value=${chosen.header ?? ""} set=${restart("header")} />`,
       html`<${Input} label="First line with data" type="number" min="1" placeholder="automatic" value=${chosen.start ?? ""} set=${keep("start")} />`,
       html`<${Input} label="First line of the footer" type="number" min="0" placeholder="automatic (0 is none)" value=${chosen.footer ?? ""} set=${keep("footer")} />`,
       select("Numbers", "decimal", [AUTOMATIC, [".", "1,234.5"], [",", "1.234,5"]], keep), select("Dates", "dates", [AUTOMATIC, ["dmy", "day first"], ["mdy", "month first"], ["ymd", "year first"]], keep)]}
@@ -44,10 +44,10 @@ function Columns({ preview, chosen, choose }) {
     <td><select aria-label=${`Type of ${name}`} value=${chosen[`type.${name}`] ?? type} onChange=${event => choose({ ...chosen, [`type.${name}`]: event.target.value })}>
       ${Object.entries({ [type]: type, ...TYPES }).map(([type, title]) => html`<option key=${type} value=${type}>${title}</option>`)}</select></td>
     <td>${examples.map(example => html`<span class="example"><${Value} value=${example} /></span>`)}</td></tr>`;
-  const ids = [...preview.columns.map(({ name, unique }) => [name, unique ? name : `${name} (does not fit all rows)`]), ["#", "made from the content of the row"]];
+  const ids = [...preview.columns.map(({ name, unique }) => [name, unique ? name : `${name} (not usable for every row)`]), ["#", "derived from the row's content"]];
   return html`<${Table} label="Columns" heads=${["column", "becomes", "examples"]} rows=${preview.columns.map(row)} />
     <div class="form"><${Select} label="Id of the documents" options=${ids} value=${chosen.id ?? preview.id} set=${id => choose({ ...chosen, id })} /></div>
-    <p class="faint">First ids: ${preview.documents.slice(0, 3).map(({ id }) => id).join(", ")}. A row replaces the document that has its id.</p>`;
+    <p class="faint">First ids: ${preview.documents.slice(0, 3).map(({ id }) => id).join(", ")}. If a document with a row's id already exists, the row replaces it.</p>`;
 }
 
 function Preview({ collection, file, finish }) {
