@@ -65,7 +65,7 @@ export class Api {
     const sent = body instanceof Blob ? body : body && new Blob([wellFormed(JSON.stringify(body))], { type: 'application/json' });
     const answer = await jsonIn(await this.bytes(path, sent, request));
     if (answer) return answer;
-    throw new Offline(`the answer of ${this.url} is cut off`);
+    throw new Offline(`the response from ${this.url} was cut off`);
   }
 
   async bytes(path: string, body?: Blob, { method, headers, credentials, onPiece, onHeaders, type = 'application/json', timeoutMs = SILENCE_MS_MAX }: Request = {}): Promise<Blob> {

@@ -11,7 +11,7 @@ import { within } from './waiting.js';
 
 export * from './types.js';
 
-/** Opens the copy on this device. Needs no node, so the app starts in a dead zone. */
+/** Opens the copy on this device, and starts syncing in the background. This doesn't need a node, so your app can start offline. */
 export async function open(options: Options): Promise<Mesh> {
   const settings = checked(options);
   watchAddress();

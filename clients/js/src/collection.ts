@@ -31,7 +31,7 @@ const CLAIM_MS_MAX = 15_000;
 type Made = Omit<Edit, 'key'>;
 
 export function checkCollection(name: string) {
-  if (!/^[\w.-]{1,64}$/.test(name)) throw new TypeError(`"${name}" is no name of a collection: use up to 64 of a-z A-Z 0-9 - _ .`);
+  if (!/^[\w.-]{1,64}$/.test(name)) throw new TypeError(`"${name}" is not a valid collection name: use up to 64 characters from a-z A-Z 0-9 - _ .`);
 }
 
 export function openCollection<T extends object>(name: string, copy: Copy, connected: () => Promise<Link>, onConnection: (listener: () => void, ended: AbortSignal) => void, prefixOf: PrefixOf, indexes: StoredIndex[], closed: AbortSignal, { dates: hasDates, joinEdits }: Options, aroundOpen?: (hash: string, open: () => Promise<Blob>) => Promise<Blob>): Required<Collection<T>> {
@@ -39,7 +39,7 @@ export function openCollection<T extends object>(name: string, copy: Copy, conne
   const read = <V>(value: V) => forApp(value, hasDates);
   const addressOf = (id: string) => {
     if (typeof id === 'string' && /^(?!\.\.?$)[\w.:@+=~,-]{1,192}$/.test(id)) return `${name}/${id}`;
-    throw new TypeError(`"${id}" is no id: use up to 192 of a-z A-Z 0-9 - _ . : @ + = ~ ,`);
+    throw new TypeError(`"${id}" is no id that a node accepts: use up to 192 characters from a-z A-Z 0-9 - _ . : @ + = ~ ,`);
   };
 
   // At an older node, a date finds only the form in which this app stores it.
@@ -109,7 +109,7 @@ export function openCollection<T extends object>(name: string, copy: Copy, conne
       const unique = newId();
       const wanted = options?.prefix ?? prefixOf(name);
       const [prefix, people] = wanted instanceof Promise ? await Promise.all([wanted, copy.author(name)]) : [wanted];
-      if (prefix.includes(':')) throw new TypeError(`the prefix "${prefix}" must have no colon`);
+      if (prefix.includes(':')) throw new TypeError(`the prefix "${prefix}" must not contain a colon`);
       const id = prefix ? `${prefix}:${unique}` : unique;
       const caller = people?.[0];
       await copy.edit(addressOf(id), (_, author) => {

@@ -1,6 +1,6 @@
 // Finds the rows that differ from the result of a query. The bytes on the link grow with the differences, not with the copy.
 //
-// docs/reference/events.md in the repository describes the parts and their digests.
+// docs/internals/clients.md in the repository describes the parts and their digests.
 
 import type { Schemas } from './api.js';
 

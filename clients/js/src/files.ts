@@ -102,7 +102,7 @@ export async function areUploaded({ copy, run }: Link, collection: string, chang
     await copy.write((write) =>
       refusal ? write('refused', file.refused!, undefined) : write('upload', hash, { collection, file: { $blob: hash, size: file.size } }),
     );
-    return refusal ? `a file of this edit is refused: ${refusal.reason}` : false;
+    return refusal ? `a file that this edit references was rejected: ${refusal.reason}` : false;
   }
   return true;
 }

@@ -8,34 +8,37 @@ import { warnOfUnknown } from './options/unknown.js';
 export { StartFailed };
 
 export interface NodeOptions {
-  /** The data folder, which is kept. Default: a temporary one, which the node deletes when it ends. */
+  /** The data folder, which is kept. By default, the node uses a temporary folder, and deletes it when it stops. */
   folder?: string;
-  /** Default: the name in the invitation, that of the last run, or that of the machine. */
+  /** The node's name. By default, it is the name in the invitation, the name from the last run, or the machine's name. */
   name?: string;
-  /** A formation secret, an invitation or an enrollment line. Without it, the node is alone. */
+  /** A formation secret, an invitation or an enrollment line. Without it, the node gets a new secret, and so has no peers. */
   secret?: string;
-  /** Further settings, such as `PEAT_APPLY_FILE`. The node inherits no `PEAT_` variable. */
+  /** Further environment variables, such as `PEAT_APPLY_FILE`. The node inherits none of this process's `PEAT_` variables. */
   variables?: Record<string, string>;
-  /** The path of `peat-mesh-node`. Default: that of the npm package for this platform, or else the one on `PATH`. */
+  /** The path of `peat-mesh-node`. Default: the binary in the npm package for this platform, or else the one on `PATH`. */
   program?: string;
 }
 
 export interface LocalNode {
   url: string;
-  /** The token of an admin. */
+  /** A token with admin permissions. */
   token: string;
   name: string;
-  /** The entry for `PEAT_STATIC_PEERS` of another node on this machine. */
+  /** To make another node on this machine sync with this one, pass it this value as `PEAT_STATIC_PEERS`. */
   peer: string;
   folder: string;
-  /** Stops the node, and resolves when it has ended. */
+  /** Stops the node, and resolves when it has exited. */
   close(): Promise<void>;
 }
 
-/** Starts a node on a free port of loopback, and resolves when it listens. The node does not keep this process alive. */
+/**
+ * Starts a node whose HTTP API uses a free loopback port, and resolves when it is listening. The node stops when your process exits,
+ * and doesn't prevent that exit.
+ */
 export async function startNode(options: NodeOptions = {}): Promise<LocalNode> {
   warnOfUnknown('startNode', options, { folder: true, name: true, secret: true, variables: true, program: true });
-  if (options.secret?.trim() === '') throw new StartFailed('the secret is empty; leave it out for a node that is alone');
+  if (options.secret?.trim() === '') throw new StartFailed('the secret is empty; pass a secret, or leave the option out to start a standalone node');
   const { report, close } = await startChild<Omit<LocalNode, 'close'>>({
     program: options.program ?? findProgram(),
     words: ['run'],

@@ -308,7 +308,7 @@ export class Outbox {
       for (const [at, { behind, version }] of results.entries()) {
         const [[address, row], pause] = [rows[at]!, this.#paused.get(rows[at]![0])];
         if (behind && !isHeld && isOverdue(row.aheadSince)) {
-          await this.#refuse(address, `${node} has lacked the collection for ${WAIT_DAYS_MAX} days`, 'overdue');
+          await this.#refuse(address, `the collection has been missing on ${node} for ${WAIT_DAYS_MAX} days`, 'overdue');
         } else if (behind && isHeld && (await isLost(this.link, address, row))) {
           await giveUp(this.link, address);
         } else if (behind && this.#isPatient(address, row)) {
@@ -334,7 +334,7 @@ export class Outbox {
     if (!sentTo) await api.json('/login');
     if (!sentTo) await copy.changeRows([address], (row) => ({ ...row, edits: row.edits.map((edit) => (edit.key === key ? { ...edit, sentTo: [place, Date.now()] } : edit)) }));
     if (!sentTo || sentTo[0] === place || isOverdue(sentTo[1])) return true;
-    this.#pause(address, `an edit of ${address} waits for a node that may have it`, 'part');
+    this.#pause(address, `an edit of ${address} waits for a node that may have it already`, 'part');
   }
 
   /** Lets the edits of a document wait for another node, and refuses those that the invitations of all nodes forbid. */

@@ -15,7 +15,7 @@ export function withValue<T>(parent: T, path: Path, value: unknown): T {
   const member = { [name]: withValue(valueAt(parent, [name]), rest, value) };
   const list = parent ?? (typeof name === 'number' && []);
   if (!Array.isArray(list)) return { ...(isObject(parent) && parent), ...member } as T;
-  if (!/^\d+$/.test(`${name}`)) throw new TypeError(`"${name}" is no index of a list`);
+  if (!/^\d+$/.test(`${name}`)) throw new TypeError(`"${name}" is not a valid list index`);
   return Object.assign([], list, member) as T;
 }
 

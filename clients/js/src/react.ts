@@ -27,9 +27,11 @@ function useReports<T>(watch: (show: (value: T) => void) => () => void, dependen
 }
 
 /**
- * Returns a live page of a collection; `undefined` until the copy is read. Documents that have not changed keep their identity.
- * As for `useMemo`, `dependencies` lists the values that `query.where` uses.
- * After a change of the query, the page is `undefined` again. With `keepPrevious`, the last page of the same collection stays until the new one is read.
+ * Returns a live page of a collection, or `undefined` until the hook has read the copy. A document that hasn't changed keeps its
+ * identity between renders. As with `useMemo`, `dependencies` lists the values that `query.where` uses.
+ *
+ * When the query changes, the hook returns `undefined` again. With `keepPrevious`, it returns the previous page of the same collection
+ * until it has read the new one.
  */
 export function useList<T extends object>(
   collection: Collection<T>,
@@ -44,7 +46,10 @@ export function useList<T extends object>(
   return useReports((show) => collection.watch(query, show), [collection, ...clearing], [skip, limit, ...selection]);
 }
 
-/** Returns a live document; `undefined` until the copy is read, and `null` if the copy lacks it or `id` is `undefined`. */
+/**
+ * Returns a live document, or `undefined` until the hook has read the copy. Returns `null` if the document isn't in the copy, or if
+ * `id` is `undefined`.
+ */
 export function useDocument<T extends object>(collection: Collection<T>, id: string | undefined): Doc<T> | null | undefined {
   const report = useReports<Doc<T> | null>((show) => {
     if (id === undefined) return () => {};
@@ -69,8 +74,8 @@ function poll<T>(ask: () => Promise<T>, take: (answer: T | undefined) => boolean
 }
 
 /**
- * Returns which leaves have a document of `useList` or `useDocument`, and asks again until all have it.
- * `undefined` while edits of the document wait, or no hub answers.
+ * Returns which leaves have a document that you got from `useList` or `useDocument`. The hook keeps asking the hub until all of them
+ * have it. It returns `undefined` while the document has waiting edits, or while no hub responds.
  */
 export function useDelivery<T extends object>(collection: Collection<T>, document: Doc<T> | null | undefined): Delivery | undefined {
   return useReports<Delivery | undefined>((show) => {
@@ -83,8 +88,9 @@ export function useDelivery<T extends object>(collection: Collection<T>, documen
 }
 
 /**
- * Returns the live conflicts of a document of `useList` or `useDocument`; `undefined` until a node has answered, and while offline.
- * If `$hasConflicts` is `false`, the list is empty without a request, even offline.
+ * Returns the live conflicts of a document that you got from `useList` or `useDocument`. The result is `undefined` until a node has
+ * responded, and while the device is offline. If `$hasConflicts` is `false`, the hook returns an empty list without a request, even
+ * offline.
  */
 export function useConflicts<T extends object>(collection: Collection<T>, document: Doc<T> | null | undefined): Conflict[] | undefined {
   const hasNone = document?.$hasConflicts === false;
@@ -100,8 +106,10 @@ export function useConflicts<T extends object>(collection: Collection<T>, docume
 }
 
 /**
- * Returns a URL of a file, for the `src` of an image or for a download; `undefined` until the device or a node has the file.
- * Only raster images, audio and video keep their type, because a page or an SVG would run its scripts with the login of the app.
+ * Returns a URL for a file, which you can use as the `src` of an image or for a download. The result is `undefined` until this device
+ * or a node has the file.
+ *
+ * Only raster images, audio and video keep their media type, because an HTML or SVG file would run its scripts with your app's login.
  */
 export function useFile<T extends object>(collection: Collection<T>, file: File | null | undefined): string | undefined {
   return useReports<string>((show) => {
@@ -119,7 +127,7 @@ export function useFile<T extends object>(collection: Collection<T>, file: File 
   }, [collection, file?.$blob, file?.type]);
 }
 
-/** Returns the live status; `undefined` until the copy is read. */
+/** Returns the live status, or `undefined` until the hook has read the copy. */
 export function useStatus(mesh: Mesh): Status | undefined {
   return useReports((show) => mesh.status(show), [mesh]);
 }

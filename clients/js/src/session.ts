@@ -295,7 +295,7 @@ export class Session {
     while (!api.signal.aborted) {
       await new Bell().wait(TICK_MS, api.signal);
       if (!this.#socket) await api.json('/login');
-      else if (this.#silentTicks++ >= SILENT_TICKS_MAX) throw new Offline(`${api.url} does not answer`);
+      else if (this.#silentTicks++ >= SILENT_TICKS_MAX) throw new Offline(`${api.url} does not respond`);
       this.#send({ type: 'ping' });
     }
   }

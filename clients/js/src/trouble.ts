@@ -48,12 +48,12 @@ export function observed(storage: Storage, report: (failure?: string) => void): 
 
   function fail(cause: string) {
     failedAtMs = performance.now();
-    report(`the storage of this device fails: ${cause}; reload the app`);
+    report(`the storage of this device has failed: ${cause}; reload the app`);
   }
 
   function restartTimer() {
     clearTimeout(timer);
-    if (openCount) timer = setTimeout(() => fail('it does not answer'), SILENCE_MS_MAX);
+    if (openCount) timer = setTimeout(() => fail('it does not respond'), SILENCE_MS_MAX);
   }
 
   async function observe<T>(request: Promise<T>, onError: (error: unknown) => void): Promise<T> {

@@ -1,30 +1,41 @@
 // The public interface of the package.
 
 export interface Options {
-  /** Addresses of nodes, the best one first: `['https://vehicle-7.example.org:8081', 'https://office.example.org']`. */
+  /** The URLs of your nodes, in order of preference: `['https://truck-7.example.org:8081', 'https://office.example.org']`. */
   nodes: string[];
   /**
-   * The collections that this device keeps, each with a filter. `'true'` keeps all documents. A collection that the device has kept before,
-   * but that is missing here, remains for 7 days without syncing, so that the app can add it again with `Mesh.keep`.
+   * The collections to copy to this device, each with a filter that selects its documents. The filter `'true'` selects all of them.
+   *
+   * If you leave out a collection that the device has kept before, it remains for 7 days without syncing, so that your app can add it
+   * again with `Mesh.keep`.
    */
   keep: Record<string, string>;
   /**
-   * Returns a token, and is called again after a 401. Until it returns, the copy works and edits wait. Login links need none.
-   * Without `exchange`, `open` calls it, also offline, and waits up to a second: a token of another person changes the user.
+   * A function that returns the user's token. The client calls it again after a node has responded with 401. Until it returns, you can
+   * use the copy, and edits wait. You don't need this option for login links.
+   *
+   * Unless you set `exchange`, `open` calls the function even when the device is offline, and waits up to a second for it. If it
+   * returns another person's token, that person becomes the user.
    */
   token?: () => Credentials | Promise<Credentials>;
-  /** Whether `token` is a login of an OpenID Connect provider. The client exchanges it for a token that works without internet. */
+  /** Whether `token` comes from an OpenID Connect provider. The client then exchanges it for a token that works without internet. */
   exchange?: boolean;
-  /** Whether documents get `$hasConflicts`. The node then reads the history of each document that it sends. */
+  /** Whether documents have the field `$hasConflicts`. The node then has to read the history of each document that it sends. */
   conflicts?: boolean;
-  /** Whether a `Date` is stored as a `$timestamp`, and each `$timestamp` is read as a `Date`. Without it, a `Date` is stored as a text. */
+  /**
+   * Whether to store each `Date` as a `$timestamp`, and return each `$timestamp` as a `Date`. By default, a `Date` is stored as a
+   * string.
+   */
   dates?: boolean;
   /**
-   * By collection, the orders of its long lists, each as in its query: `{ parts: [{ sort: 'name' }] }`.
-   * A watch with such an order, a `limit` and no `where` reads only its page.
+   * Indexes for long lists, by collection. Give each index the same order as the query that uses it: `{ parts: [{ sort: 'name' }] }`.
+   * A `watch` that has this order, a `limit` and no `where` then reads only its own page instead of the whole collection.
    */
   indexes?: Record<string, Index[]>;
-  /** Whether consecutive updates of a document that have never been sent go as one. Rules and the history then see only their result. */
+  /**
+   * Whether to send consecutive updates of a document as one edit, as long as none of them has been sent. Rules and the history then
+   * see only their result.
+   */
   joinEdits?: boolean;
   /** Whether the copy refuses to sync with a node of another formation, so that edits made against staging never reach production. */
   pinFormation?: boolean;
@@ -33,72 +44,84 @@ export interface Options {
    * size of these files. `Status.prefetch` reports the progress.
    */
   prefetch?: { maxBytes: number };
-  /** The database in a browser, or the folder in Node. Default: `peat-mesh`. */
+  /** The name of the database in a browser, or the folder in Node.js. Default: `peat-mesh`. */
   name?: string;
   /**
-   * After this many milliseconds, a node that lacks the edited version takes the edit anyway, which can lose data when the nodes meet.
-   * Default: never. The edit waits for 7 days, and is refused then.
+   * How many milliseconds an edit waits for a node that has the edited version. After that, the client sends the edit to a node that
+   * is behind, which can lose data when the nodes sync. By default, the edit waits for 7 days and is then listed as rejected.
    */
   catchUpMs?: number;
 }
 
 export type Index = Pick<Query<Record<string, unknown>>, 'sort' | 'descending' | 'order'>;
 
-/** With `exchange` and a `refreshToken`, the node renews the login. */
+/** A token. If you set `exchange` and also return a `refreshToken`, the node renews the login with the provider. */
 export type Credentials = string | { token: string; refreshToken?: string };
 
 export interface Mesh {
   collection<T extends object = Record<string, unknown>>(name: string): Collection<T>;
-  /** Reports the status now and after each change. Returns a function that stops the reports. */
+  /** Calls `show` with the status, now and after each change. Returns a function that stops the calls. */
   status(show: (status: Status) => void): () => void;
   /**
-   * Stores a token of the formation, or the token in a login link. A token with another name logs the person before out, also offline.
-   * If no node accepts the token, the status has the `errorCode` `login`.
+   * Logs a user in with one of the formation's tokens, or with a whole login link. If the token names another user, the previous user
+   * is logged out, even when the device is offline. If no node accepts the token, `Status.errorCode` becomes `login`.
    */
   login(token: string): Promise<void>;
   /**
-   * Removes the login and the documents from this device, also offline. Waiting and refused edits are hidden until their author is back.
-   * Writes reject until a user is known, unless a node takes them from visitors. The option `token` is called again, so end the session of the app first.
+   * Logs the user out and removes all documents from this device, even when it is offline. The user's waiting and rejected edits are
+   * hidden until that user logs in again.
+   *
+   * Writes then fail until the client knows a user again, unless a node lets visitors write. If you use the option `token`, end your
+   * app's own session first, because the client calls that function again.
    */
   logout(): Promise<void>;
-  /** Replaces the option `keep`, in all tabs. The next connection removes the collections that it omits. Waiting edits stay. */
+  /**
+   * Replaces the option `keep` in all tabs. The next time the client connects, it removes the collections that you have left out.
+   * Waiting edits are not removed.
+   */
   keep(filters: Record<string, string>): Promise<void>;
-  /** Stops syncing. `forget` also deletes the copy and the login, and rejects while edits wait or are refused. */
+  /** Stops syncing. With `forget`, it also deletes the copy and the login, but fails while there are waiting or rejected edits. */
   close(options?: { forget?: boolean }): Promise<void>;
 }
 
 export interface Status {
-  /** The address of the connected node; `null` if there is none. */
+  /** The URL of the connected node, or `null` if there is none. */
   node: string | null;
-  /** Whether the copy has caught up with this node. */
+  /** Whether the copy has caught up with the connected node. */
   live: boolean;
-  /** Whether the copy is `live`, and this node has caught up with its peers and is not cut off from them. */
+  /** Whether the copy is `live`, and the connected node has caught up with its peers and is not cut off from them. */
   upToDate: boolean;
-  /** The name in the last token that a node has accepted; `null` once this person is logged out. */
+  /** The name in the last token that a node has accepted, or `null` once that user has been logged out. */
   user: string | null;
-  /** The roles of `user`, as a node has last reported them. Empty after a logout and for a visitor. Only a mock can lack this field. */
+  /**
+   * The roles of `user`, as a node last reported them. The list is empty after a logout and for a visitor. The field is optional only
+   * so that mocks can leave it out.
+   */
   roles?: string[];
-  /** Whether a node can be reached, but accepts no token of this device, or needs one for waiting edits. */
+  /** Whether to ask for a login: a node can be reached, but it accepts none of this device's tokens, or waiting edits need a token. */
   needsLogin: boolean;
-  /** Why the last login has failed or ended. Unlike `error`, it is missing for a person who simply hasn't logged in. */
+  /** Why the last login has failed or ended. Unlike `error`, this field is missing if the user simply hasn't logged in. */
   loginError?: string;
-  /** When the stored token expires, in RFC 3339. Set only in the last quarter of its lifetime, when no node has renewed it. */
+  /** When the stored token expires, in RFC 3339. It is only set in the last quarter of the token's lifetime, if no node has renewed it. */
   loginEnds: string | null;
-  /** Why the client is not connected, why the last login has failed, why a collection does not sync, or what an edit waits for. */
+  /** Says why the client is not connected, why the last login failed, why a collection doesn't sync, or what an edit is waiting for. */
   error: string | null;
-  /** The kind of `error`, if there is one. Decide by this code: the text is for people, and can change. */
+  /** The kind of `error`, if there is one. Check this code in your app, because the wording of `error` can change. */
   errorCode?: ErrorCode;
-  /** The number of edits and files that are on their way to a node. */
+  /** The number of edits and files that are waiting to reach a node. */
   waiting: number;
-  /** The oldest first. */
+  /** The rejected edits and files, oldest first. */
   refused: RefusedEdit[];
-  /** The same edits with one entry for each document, so that a person is asked once. */
+  /** The edits of `refused`, grouped by document, so that you only have to ask the user once about each document. */
   refusedDocuments: RefusedDocument[];
-  /** The collections that are catching up with the node. Missing if there are none, as are the next two. */
+  /** The collections that are catching up with the node. The field is missing if there are none. */
   syncing?: SyncProgress[];
-  /** The files that wait for a node. */
+  /** The files that are waiting to be uploaded. The field is missing if there are none. */
   uploads?: UploadProgress[];
-  /** The kept collections that this device has never had, and that the connected node lacks. */
+  /**
+   * The kept collections that this device has never received, and that the connected node doesn't have. The field is missing if there
+   * are none.
+   */
   missing?: string[];
   /** The progress of the option `prefetch`. Missing without that option, and until the client has counted the files. */
   prefetch?: PrefetchProgress;
@@ -121,91 +144,96 @@ export interface PrefetchProgress {
 
 export interface SyncProgress {
   collection: string;
-  /** The number of documents that are checked or received. */
+  /** The number of documents that have been checked or received so far. */
   done: number;
-  /** `null` if the node has not told how many documents will come. */
+  /** The number of documents to expect, or `null` if the node hasn't reported it. */
   total: number | null;
 }
 
 export interface UploadProgress {
   collection: string;
   file: File;
-  /** How many bytes of `file.size` the connected node has. */
+  /** How many of the `file.size` bytes the connected node has received. */
   sent: number;
 }
 
-/** The README explains each code. Later versions can add some. */
+/** The cause of `Status.error`. Later versions can add codes. See docs/reference/javascript.md#error-codes in the repository. */
 export type ErrorCode = 'offline' | 'login' | 'denied' | 'collection' | 'behind' | 'elsewhere' | 'full' | 'node' | 'websocket' | 'storage' | 'formation' | 'other';
 
-/** The README explains each code. Later versions can add some. */
+/** Why an edit was rejected. Later versions can add codes. See docs/reference/javascript.md#why-an-edit-was-rejected in the repository. */
 export type RefusalCode = 'forbidden' | 'invalid' | 'deleted' | 'changed' | 'erased' | 'size' | 'file' | 'lost' | 'overdue' | 'other';
 
-/** A value that a person has entered. */
+/** A value that the user entered in a rejected edit. */
 export interface RefusedField {
-  /** Such as `['note']` or `['checks', 2, 'ok']`. */
+  /** The path to the field, such as `['note']` or `['checks', 2, 'ok']`. */
   path: (string | number)[];
-  /** `undefined` if the edit removes the field. */
+  /** The new value, or `undefined` if the edit removes the field. */
   value: unknown;
 }
 
-/** All refused edits of one document, or one refused file. `code` and `reason` are those of the edit that has caused the refusal. */
+/** All rejected edits of one document, or one rejected file. `code` and `reason` come from the edit that caused the rejection. */
 export interface RefusedDocument extends Pick<RefusedEdit, 'collection' | 'id' | 'action' | 'code' | 'reason'> {
-  /** The last value of each field. */
+  /** The last value that the user entered in each field. */
   fields: RefusedField[];
   violations: Violation[];
-  /** The oldest first. */
+  /** The individual edits, oldest first. */
   edits: RefusedEdit[];
-  /** Makes all edits again, in their order. */
+  /** Sends all of these edits again, in their original order. */
   retry(): Promise<void>;
-  /** Like `retry`, with other values for some fields, which can be new ones. Missing for a file, a removal and an erased document. */
+  /**
+   * Like `retry`, but with other values for some fields. You can also add fields. This method doesn't exist on the entry for a file, a
+   * removal or an erased document.
+   */
   correct?(fields: RefusedField[]): Promise<void>;
   discard(): Promise<void>;
 }
 
 /**
- * An edit or file that a node has refused or lost, or that has waited for 7 days. The copy does not show it any more.
- * An edit that the invitations of all nodes forbid leaves this list by itself at a node that may write it.
+ * An edit or a file that a node has rejected or lost, or that has waited for 7 days. The copy no longer shows it.
+ *
+ * If the edit was rejected because the invitations of all nodes forbid it, the client still sends it when it reaches a node that
+ * allows it. The entry then disappears by itself.
  */
 export interface RefusedEdit {
   collection: string;
   /** The id of the document, or the hash of the file. */
   id: string;
-  /** The document, the changed fields, or the file; `null` for a removal. */
+  /** The document, the changed fields or the file, depending on `action`. It is `null` for a removal. */
   change: object | null;
-  /** `put` also stands for `create`, and `update` for `append` and `increment`. */
+  /** The method that made the edit. `create` is reported as `put`, and `append` and `increment` are reported as `update`. */
   action: 'put' | 'update' | 'remove' | 'attach';
-  /** What the edit changes. Empty for a removal and a file. */
+  /** The fields that the edit changes. The list is empty for a removal and for a file. */
   fields: RefusedField[];
   code: RefusalCode;
   reason: string;
-  /** Set if the edit breaks the schema of the collection. */
+  /** Set if the edit violates the collection's schema. */
   violations?: Violation[];
-  /** Set if an admin has erased the document. Then `change` is empty, and `retry` only discards this entry. */
+  /** Set if an admin has erased the document. In that case, `change` is empty, and `retry` only discards this entry. */
   erased?: true;
-  /** Makes the edit again, on the present document. */
+  /** Applies the edit again, to the document as it is now. */
   retry(): Promise<void>;
   discard(): Promise<void>;
 }
 
 /** A field that does not fit the schema of its collection. */
 export interface Violation {
-  /** A JSON Pointer, such as `/items/2/count`. */
+  /** The field as a JSON Pointer, such as `/items/2/count`. */
   path: string;
-  /** The keyword of JSON Schema, such as `minimum`. */
+  /** The JSON Schema keyword that the field violates, such as `minimum`. */
   keyword: string;
   message: string;
-  /** In a refused edit: the value that the edit has at `path`. */
+  /** In a rejected edit, this is the value that the edit has at `path`. */
   value?: unknown;
 }
 
-/** How many of the leaves that may read a document have its present version, with all its files. */
+/** How many of the leaves that may read a document have received its current version and all of its files. */
 export interface Delivery {
-  /** The sum of the next three. */
+  /** The sum of `delivered`, `pending` and `unknown`. */
   count: number;
   delivered: number;
   pending: number;
   unknown: number;
-  /** The first 100 by name, if the token has the right `read=_fleet`. `state` is `delivered`, `pending` or `unknown`. */
+  /** The first 100 leaves by name, if the token has the permission `read=_fleet`. `state` is `delivered`, `pending` or `unknown`. */
   devices?: { name: string; state: string; connected: boolean }[];
 }
 
@@ -213,31 +241,46 @@ export type Doc<T> = T & {
   readonly $id: string;
   /** Whether the document has edits that no node has confirmed. */
   readonly $waiting: boolean;
-  /** Names of nodes that are known to have the confirmed edits. */
+  /** The names of the nodes that are known to have the confirmed edits. */
   readonly $nodes?: string[];
-  /** Set while the connected node lacks changes of this copy. Until it has them, its own changes may not show. */
+  /**
+   * Set while the copy has changes of this document that the connected node is missing. Until that node receives them, its own changes
+   * may not appear in the copy.
+   */
   readonly $ahead?: true;
-  /** With the option `conflicts`: whether `conflicts(id)` has entries. Missing until a node of version 0.4 has told. */
+  /**
+   * Whether the document has conflicts. This needs the option `conflicts`, and is missing until a node of version 0.4 or later has
+   * reported it.
+   */
   readonly $hasConflicts?: boolean;
-  /** The deadline at which nodes remove the document, in RFC 3339. An offline device keeps it, because its clock can be wrong. Needs a node of version 0.6. */
+  /**
+   * The time at which nodes remove the document, in RFC 3339. An offline device keeps the document beyond this deadline, because the
+   * device's clock can be wrong. This needs a node of version 0.6 or later.
+   */
   readonly $expiresAt?: string;
 };
 
-/** A merge patch: objects merge, and `null` removes a field. */
+/** A merge patch: nested objects are merged, and `null` removes a field. */
 export type Change<T> = { [K in keyof T]?: Changed<T[K]> | null };
 type Changed<V> = V extends readonly unknown[] | File | Date | Uint8Array | ReadonlySet<unknown> | ReadonlyMap<unknown, unknown> ? V : V extends object ? Change<V> : V;
 
 type ItemOf<V> = NonNullable<V> extends readonly (infer Item)[] ? Item : unknown;
 
-/** The reference to a file, for a field of a document. */
+/** A reference to a file, which you can store in a field of a document. */
 export type File = { $blob: string; size: number; name?: string; type?: string };
 
 export interface Query<T> {
   where?: (document: Doc<T>) => boolean;
-  /** Default: the id. Ids of `create` sort by prefix, and then by time. Documents without the field are last. */
+  /**
+   * The field to sort by. Documents without this field come last. By default, the list is sorted by id, which orders the ids from
+   * `create` by their prefix and then by time.
+   */
   sort?: keyof T;
   descending?: boolean;
-  /** Without `sort` and `descending`, sorts exactly as a node does: `'doc.depot,-timestamp(doc.due)'`. Takes fields, `id` and `timestamp()`. */
+  /**
+   * Sorts exactly as a node does, as in `'doc.depot,-timestamp(doc.due)'`. You can use fields, `id` and `timestamp()`. This is ignored
+   * if the query also has `sort` or `descending`.
+   */
   order?: string;
   skip?: number;
   limit?: number;
@@ -253,7 +296,7 @@ export interface Page<T> {
 
 export interface Search {
   filter: string;
-  /** A `Date` finds timestamps, and texts in the form of `toISOString`. */
+  /** Values that the filter can use as `args.name`. A `Date` finds timestamps, and also strings in the format of `toISOString`. */
   args?: object;
   order?: string;
   limit?: number;
@@ -266,7 +309,7 @@ export interface Aggregation<Functions extends string = string, Groups extends s
   /** The fields or expressions to group by: `['doc.status', 'day(doc.due)']`. By default, all documents form one group. */
   group?: readonly Groups[];
   filter?: string;
-  /** As in `Search`. */
+  /** Values that the filter can use, as in `Search`. */
   args?: object;
   /** Sorts the groups by items of `functions` or `group`, as in `'-count'`. */
   order?: string;
@@ -280,7 +323,7 @@ export type Group<Functions extends string = string, Groups extends string = str
 };
 
 export interface PastEdit {
-  /** When the node got the edit. */
+  /** When the node received the edit. */
   at: string;
   by: string | null;
   node: string | null;
@@ -290,20 +333,26 @@ export interface PastEdit {
 }
 
 export interface Conflict {
-  /** Missing at nodes before 0.4. */
+  /** Missing if the node is older than version 0.4. */
   id?: string;
   /**
-   * `value`, `moved`, `removed`, `deleted` or `doubled`. For `doubled`, both choices remove the second copy, and `use` gives its content to the first.
-   * After a `move`, `late` is work for an old id, of which `use` applies the difference. `forked` is a second move, to the id `value`; `use` deletes this copy.
+   * `value`, `moved`, `removed`, `deleted`, `doubled`, `late` or `forked`. The last three resolve in a special way:
+   *
+   * `doubled` is the second copy of a list item that two nodes moved. Both `use` and `discard` remove that copy, and `use` gives its
+   * content to the first copy.
+   *
+   * `late` is an edit of an old id of a moved document. `use` applies what the writer changed.
+   *
+   * `forked` means that the document was also moved to the id in `value`. `use` deletes this copy.
    */
   kind?: string;
-  /** Such as `doc.status`. */
+  /** The field, such as `doc.status`. */
   field: string;
-  /** The value that has lost. */
+  /** The value that lost in the merge. */
   value: unknown;
-  /** After a `move`, the id that has got the write. */
+  /** If the document has been moved, this is the id that received the write. */
   from?: string;
-  /** For `late`, the value that the writer has changed. Missing if the field is new. */
+  /** For a `late` conflict, this is the value before the writer changed it. It is missing if the field is new. */
   previous?: unknown;
   at: string;
   by: string | null;
@@ -311,69 +360,109 @@ export interface Conflict {
   version: string;
 }
 
-/** Reads and edits use the copy, and always work. When an edit resolves, it is stored on this device. */
+/**
+ * A collection of documents. Reads and edits use the copy, so they work offline. When the promise of an edit resolves, the edit is
+ * stored on this device.
+ */
 export interface Collection<T extends object> {
   get(id: string): Promise<Doc<T> | undefined>;
-  /** Reports the page now and after each change; reports share unchanged documents. Returns a function that stops the reports. */
+  /**
+   * Calls `show` with the page, now and after each change. A document that hasn't changed is the same object in each call. Returns a
+   * function that stops the calls.
+   */
   watch(query: Query<T>, show: (page: Page<T>) => void): () => void;
-  /** Like `watch`, but reads only one document. An `optimistic` watch reports an edit during its call, and takes it back if it rejects. */
+  /**
+   * Like `watch`, but for a single document. With `optimistic`, `show` receives an edit during the call that makes it, and receives
+   * the document without that edit again if the call fails.
+   */
   watchOne(id: string, show: (document: Doc<T> | undefined) => void, options?: { optimistic?: boolean }): () => void;
-  /** Returns the new id. It begins with `prefix` and a colon; the default is the prefix that the first of `nodes` may write, if it needs one. */
+  /**
+   * Creates a document and returns its generated id, which begins with `prefix` and a colon. If the first of `nodes` may only write
+   * ids with a certain prefix, that prefix is the default.
+   */
   create(document: T, options?: { prefix?: string }): Promise<string>;
   // Keeps `documents.map(tasks.create)` valid.
   create(document: T): Promise<string>;
-  /** Creates or replaces a document. Changes that the copy has not seen stay, unless the filter of `keep` hides the document, and it is certainly older. */
+  /**
+   * Creates or replaces a document. Changes that the copy hasn't seen are kept. The exception is a stored document that the filter in
+   * `keep` hides and that is certainly older than this call, which is replaced completely.
+   */
   put(id: string, document: T): Promise<void>;
   /**
-   * Changes some fields of a document, which must exist. A function gets the present document: use it for lists and counters.
-   * `null` removes a field, unless the field is `null` already, and the change comes from a function or is a spread document.
+   * Changes some fields of a document, which must exist. If you pass a function, it receives the current document. Use that form to
+   * change lists and counters.
+   *
+   * `null` removes a field. However, a field that is already `null` is kept if the change comes from a function or is a spread
+   * document.
    */
   update(id: string, change: Change<T> | ((document: Doc<T>) => Change<T>)): Promise<void>;
   /**
-   * Adds an item to a list of a document on this device. Creates a missing list so that the first items of all devices stay.
-   * `field` is a name, or the names that lead to a nested field.
+   * Adds an item to a list in a document that is on this device. If the list doesn't exist, this creates it in a way that keeps the
+   * first items from all devices. `field` is a name, or an array of names for a nested field.
    */
   append<K extends keyof T & string>(id: string, field: K | string[], item: ItemOf<T[K]>): Promise<void>;
-  /** Like `append`, for a `{ $counter }`. `by` is a whole number, by default 1. */
+  /** Like `append`, but adds to a `{ $counter }`. `by` must be a whole number, and defaults to 1. */
   increment(id: string, field: (keyof T & string) | string[], by?: number): Promise<void>;
-  /** A node refuses the removal if the document has changes that the copy has not seen. */
+  /** Deletes a document. A node rejects this if the document has changes that the copy hasn't seen. */
   remove(id: string): Promise<void>;
-  /** Stores a file on this device. The upload follows. Rejects if the person logs out meanwhile. */
+  /**
+   * Stores a file on this device, and returns a reference to put in a document. The client uploads the file when it reaches a node.
+   * The call fails if the user logs out before it has finished.
+   */
   attach(file: Blob): Promise<File>;
-  /** Rejects with `Offline` if the file is not on this device, and no node can be reached. */
+  /** Returns the content of a file. Throws `Offline` if the file is not on this device and no node can be reached. */
   open(file: File): Promise<Blob>;
 
   /**
-   * Finds documents at a node, also those that this device does not keep. Rejects with `Offline`.
-   * `notes` can name a likely mistake in the filter or the order, such as a text that is compared with a time.
+   * Queries a node, and so also finds documents that this device doesn't keep. Throws `Offline` if no node can be reached.
+   *
+   * If `notes` is present, it names a likely mistake in the filter or the order, such as a string that is compared with a time.
    */
   search(query: Search): Promise<{ documents: Doc<T>[]; next: string | null; notes?: string[] }>;
   /**
-   * Sets an empty field. Returns `false` if it is set at this node, unless the same user has set the same value.
-   * Also returns `false` for the old id of a moved document. Separated nodes can both return `true`. Rejects with `Offline`.
+   * Sets a field only if it is empty on the connected node, and returns whether the claim succeeded. It also succeeds if the same user
+   * has already set the same value. It fails for the old id of a moved document.
+   *
+   * Claims on two nodes that can't reach each other can both succeed. Throws `Offline` if no node can be reached.
    */
   claim<K extends keyof T>(id: string, field: K, value: T[K]): Promise<boolean>;
   /**
-   * Copies a document to the id `to`, and sets `moved_to` in the old one. Edits that arrive for the old id later are `conflicts` of the new one.
-   * Rejects with `Offline`, and with status 409 if `to` exists and the document has not come from there.
+   * Copies a document to the id `to`, and sets `moved_to` in the old document. Edits that arrive for the old id later become
+   * `conflicts` of the new document.
+   *
+   * Throws `Offline` if no node can be reached. Throws `Refused` with status 409 if `to` already exists, unless the document
+   * originally came from there.
    */
   move(id: string, to: string): Promise<void>;
-  /** Returns the edits that a node has, the newest first. Rejects with `Offline`. */
+  /** Returns the document's edits that the connected node has, newest first. Throws `Offline` if no node can be reached. */
   history(id: string): Promise<PastEdit[]>;
-  /** Returns which leaves have the document; `undefined` unless the connected node is a hub with leaves. Rejects with `Offline`. */
+  /**
+   * Returns which leaves have the document, or `undefined` if the connected node is not a hub with leaves. Throws `Offline` if no node
+   * can be reached.
+   */
   delivery(id: string): Promise<Delivery | undefined>;
-  /** Returns the values that have lost against concurrent edits. Writing a field ends its conflict, unless that is `late`. Rejects with `Offline`. */
+  /**
+   * Returns the values that lost against concurrent edits. Writing a field resolves its conflict, unless the conflict is of the kind
+   * `late`. Throws `Offline` if no node can be reached.
+   */
   conflicts(id: string): Promise<Conflict[]>;
-  /** Applies some conflicts, and drops others, in one write. Rejects with `Offline`, and with status 412 if one is resolved already. */
+  /**
+   * Applies the conflicts in `use` and drops those in `discard`, in a single write. Throws `Offline` if no node can be reached, and
+   * `Refused` with status 412 if one of the conflicts has already been resolved.
+   */
   resolve(id: string, choice: { use?: Conflict[]; discard?: Conflict[] }): Promise<void>;
   /**
-   * Computes counts, sums and the like on a node, including documents that this device doesn't keep. `notes` is as in `search`. Rejects with `Offline`.
-   * Only a mock can lack this method, so call it as `aggregate!(…)`.
+   * Computes counts, sums and the like on a node, including documents that this device doesn't keep. `notes` works as in `search`.
+   * Throws `Offline` if no node can be reached.
+   *
+   * The method is optional only so that mocks can leave it out. Call it as `aggregate!(…)`.
    */
   aggregate?<Functions extends string, Groups extends string = never>(query: Aggregation<Functions, Groups>): Promise<{ groups: Group<Functions, Groups>[]; notes?: string[] }>;
   /**
-   * Reports the result of `conflicts` now and after each change, or `undefined` while no node provides it. Returns a function that stops the reports.
-   * Only a mock can lack this method, so call it as `watchConflicts!(…)`.
+   * Calls `show` with the result of `conflicts`, now and after each change, or with `undefined` while no node provides that result.
+   * Returns a function that stops the calls.
+   *
+   * The method is optional only so that mocks can leave it out. Call it as `watchConflicts!(…)`.
    */
   watchConflicts?(id: string, show: (conflicts: Conflict[] | undefined) => void): () => void;
 }
@@ -383,11 +472,11 @@ export class Offline extends Error {
   override name = 'Offline';
 }
 
-/** A node has answered with an error. */
+/** A node has responded with an error. */
 export class Refused extends Error {
   override name = 'Refused';
 
-  /** `details` is the JSON of the answer, with `violations` if a write breaks a schema. */
+  /** `status` is the HTTP status, and `details` is the JSON of the response, which has `violations` if a write violates a schema. */
   constructor(readonly status: number, reason: string, readonly details?: Record<string, unknown>) {
     super(reason);
   }

@@ -36,7 +36,7 @@ function unwrapped(value: unknown): unknown {
   if (kind !== 'Map') return value;
   const map = value as Map<PropertyKey, unknown>;
   // All objects would become the same key.
-  if ([...map.keys()].some(isObject)) throw new TypeError('the keys of a Map must be texts or numbers');
+  if ([...map.keys()].some(isObject)) throw new TypeError('the keys of a Map must be strings or numbers');
   return Object.fromEntries(map);
 }
 
@@ -72,7 +72,7 @@ export function contentFrom(value: unknown, hasDates?: boolean, isPatch = false)
     return item;
   });
   const json: Json = JSON.parse(wellFormed(text));
-  if (bytesOf(json) > DOCUMENT_BYTES_MAX) throw new RangeError(`a document can have ${DOCUMENT_BYTES_MAX} bytes; use attach() for files`);
+  if (bytesOf(json) > DOCUMENT_BYTES_MAX) throw new RangeError(`a document can have at most ${DOCUMENT_BYTES_MAX} bytes; use attach() for files`);
   return json;
 }
 

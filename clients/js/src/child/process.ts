@@ -6,7 +6,7 @@ import type { Socket } from 'node:net';
 import { createInterface } from 'node:readline';
 import { PROGRAM, REMEDY } from './program.js';
 
-/** The program is missing, or the node cannot start. The message has the cause and the remedy. */
+/** The binary is missing, or the node cannot start. The message says why, and what to do. */
 export class StartFailed extends Error {
   override name = 'StartFailed';
 }
@@ -46,7 +46,7 @@ export async function startChild<Report extends { url: string }>(command: Comman
     child.on('error', (error) => settle(`${program} cannot be run: ${error.message}; ${REMEDY}`));
     child.on('close', (status, signal) => {
       if (status === STATUS_USAGE) settle(`${program} ${tooOld}; ${REMEDY}`);
-      else settle(`${program} has ended with ${signal ?? `status ${status}`}; see its standard error`);
+      else settle(`${program} has ended with ${signal ?? `status ${status}`}; look for the cause in its standard error`);
     });
   });
   async function close(): Promise<void> {
@@ -67,7 +67,7 @@ export async function startChild<Report extends { url: string }>(command: Comman
   const line = await Promise.race([first, ended.then((cause) => Promise.reject(new StartFailed(cause)))]);
   if (!isReport(line)) {
     await close();
-    throw new StartFailed(line?.error ? `the node cannot start: ${line.error}` : `${program} does not answer like ${PROGRAM}; ${REMEDY}`);
+    throw new StartFailed(line?.error ? `the node cannot start: ${line.error}` : `${program} does not answer like ${PROGRAM} and may be another program; ${REMEDY}`);
   }
   for (const handle of [child, child.stdin as Socket, child.stdout as Socket]) handle.unref();
   return { report: line, ended, close };

@@ -69,7 +69,7 @@ export interface Encounter {
 export class ForeignNode extends Error {
   constructor(url: string, isPinned: boolean) {
     const remedy = isPinned ? 'nothing syncs until you return to the earlier nodes, or' : 'empty the copy with logout(), or';
-    super(`this copy has data of another formation than that of ${url}; ${remedy} open a separate copy with the option "name"`);
+    super(`this copy has data from another formation, not the one at ${url}; ${remedy} open a separate copy with the option "name"`);
   }
 }
 

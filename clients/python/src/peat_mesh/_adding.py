@@ -26,7 +26,10 @@ def _pointer(names: list[str]) -> str:
 def increment(
     nodes: Nodes, collection: str, id: str, field: str | Sequence[str], by: int = 1, **options: "Unpack[ContentOptions]"
 ) -> Steps[Written]:
-    """Adds to a counter, and creates a missing one. `field` is a name, or a list of names for a nested field."""
+    """Adds to a counter, and creates the counter if it doesn't exist.
+
+    `field` is a name, or a list of names for a nested field.
+    """
     return patch(nodes, collection, id, [{"op": "inc", "path": _pointer(_names(field)), "by": by}], **options)
 
 
@@ -38,7 +41,10 @@ def append(
     item: object,
     **options: "Unpack[ContentOptions]",
 ) -> Steps[Written]:
-    """Adds an item to a list, and creates a missing one. `field` is a name, or a list of names for a nested field."""
+    """Adds an item to a list, and creates the list if it doesn't exist.
+
+    `field` is a name, or a list of names for a nested field.
+    """
     names = _names(field)
     step = {"op": "append", "path": _pointer(names), "value": item}
     try:
@@ -68,7 +74,7 @@ def _append_with_add(
         else:
             value = value[name] if isinstance(value, dict) else None
     if not isinstance(value, list):
-        raise Refused(f"{_pointer(names)} of document {collection}/{id} is no list", 422, {})
+        raise Refused(f"{_pointer(names)} of document {collection}/{id} is no list to append to", 422, {})
     steps = [*creations, {"op": "add", "path": _pointer([*names, "-"]), "value": item}]
     # A new list must not replace one that another client has just created.
     return (yield from patch(nodes, collection, id, steps, if_version=stored.version if creations else None, **options))

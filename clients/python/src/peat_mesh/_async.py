@@ -100,7 +100,7 @@ def _iterator(
 
 
 class AsyncClient(BaseClient):
-    """A client for asyncio. The tasks of one event loop can share it."""
+    """A client for asyncio, with the same methods as `Client`. The tasks of one event loop can share it."""
 
     def _create_pool(self, **options: Any) -> None:
         self._http = httpx.AsyncClient(**options)

@@ -21,10 +21,11 @@ class BaseClient(ABC):
         timeout_secs: float = TIMEOUT_SECS,
         retry_secs: float = RETRY_SECS,
     ) -> None:
-        """Uses the first of `urls` that answers. Without any, uses the node of this machine.
+        """Uses the first of `urls` that responds. Without `urls`, uses the node on this machine.
 
-        `token` is by default `PEAT_TOKEN`; a function is called for each request. `timeout_secs` is how long a node
-        can be silent, and `retry_secs` how long a request is repeated after its first failure.
+        `token` defaults to the variable `PEAT_TOKEN`. If you pass a function, the client calls it for each request.
+        `timeout_secs` is how long a node may be silent before an attempt fails, and `retry_secs` is how long the client
+        retries a request after its first failure.
         """
         token = os.environ.get("PEAT_TOKEN") if token is None else token
         if tls is None:

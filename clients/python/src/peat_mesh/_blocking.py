@@ -95,7 +95,7 @@ def _iterator(
 
 
 class Client(BaseClient):
-    """A blocking client. Threads can share it."""
+    """A blocking client. Several threads can share it."""
 
     def _create_pool(self, **options: Any) -> None:
         self._http = httpx.Client(**options)

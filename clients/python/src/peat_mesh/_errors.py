@@ -12,9 +12,9 @@ class Violation:
     """A field that does not fit the schema of its collection."""
 
     path: str
-    """A JSON Pointer, such as `/items/2/count`."""
+    """The field as a JSON Pointer, such as `/items/2/count`."""
     keyword: str
-    """The keyword of JSON Schema, such as `minimum`."""
+    """The JSON Schema keyword that the field violates, such as `minimum`."""
     message: str
 
 
@@ -23,11 +23,11 @@ def violations_in(error: dict[str, Any]) -> tuple[Violation, ...]:
 
 
 class PeatError(Exception):
-    """The base of all errors that come from a node, or from its absence."""
+    """The base class of all errors that a node reports, or that occur because no node is available."""
 
 
 class Refused(PeatError):
-    """An error response. Decide by `status`: the text is for people, and can change."""
+    """A node has rejected the request. Check `status` in your code, because the wording of the message can change."""
 
     def __init__(self, message: str, status: int, body: dict[str, Any]) -> None:
         super().__init__(message, status, body)
@@ -39,7 +39,7 @@ class Refused(PeatError):
 
     @property
     def violations(self) -> tuple[Violation, ...]:
-        """The wrong fields, if the write breaks the schema of its collection."""
+        """The offending fields, if the write violates its collection's schema."""
         return violations_in(self.body)
 
 
@@ -48,20 +48,20 @@ class NotFound(Refused):
 
 
 class Erased(Refused):
-    """Status 410: the write builds on content that an admin has erased. Discard your copy of it."""
+    """Status 410: the write is based on content that an admin has erased. Discard your copy of that content."""
 
 
 class PreconditionFailed(Refused):
-    """Status 412: a condition such as `if_version` or `if_absent` does not hold."""
+    """Status 412: a condition such as `if_version` or `if_absent` is not met."""
 
     @property
     def version(self) -> str | None:
-        """The present version of the document, or `None` if there is none."""
+        """The document's current version, or `None` if there is none."""
         return self.body.get("version")
 
 
 class AcksTimeout(PeatError):
-    """Too few nodes have confirmed a write in time. The write stays, and `body` says who has it."""
+    """Fewer nodes than `acks` confirmed a write in time. The write is still stored; `body` says which nodes have it."""
 
     def __init__(self, message: str, body: dict[str, Any]) -> None:
         super().__init__(message, body)
@@ -72,21 +72,21 @@ class AcksTimeout(PeatError):
 
 
 class Unavailable(PeatError):
-    """No node has completed the request within `retry_secs`. `__cause__` is the last failure."""
+    """No node completed the request within `retry_secs`. `__cause__` is the last failure."""
 
     def __init__(self, message: str, key: str | None, maybe_written_at: list[str]) -> None:
         super().__init__(message, key, maybe_written_at)
         self.key = key
-        """The idempotency key of a write, with which you can repeat it."""
+        """The idempotency key, if the request was a write. Pass it as `key` to repeat the write safely."""
         self.maybe_written_at = maybe_written_at
-        """The URLs of the nodes that may have made the write."""
+        """The URLs of the nodes that may have stored the write."""
 
     def __str__(self) -> str:
         return str(self.args[0])
 
 
 class StartFailed(PeatError):
-    """`start_node` has not found the program, or the node cannot start. The text has the cause and the remedy."""
+    """`start_node` can't find the binary, or the node cannot start. The message says why, and what to do."""
 
 
 class ForeignAnswer(httpx.RemoteProtocolError):

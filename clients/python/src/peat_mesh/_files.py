@@ -26,10 +26,10 @@ def upload(
     type: str | None = None,
     progress: Progress | None = None,
 ) -> Steps[dict[str, Any]]:
-    """Stores the file at a path, or bytes. Returns the reference to put into a document.
+    """Uploads a file from a path or from bytes, and returns a reference that you can store in a document.
 
-    `name` is by default that of the file, and the media `type` is guessed from it. After a break, the upload
-    continues, also in a later call with the same content.
+    `name` defaults to the file's name, and the media `type` is guessed from that name. If the connection breaks, the
+    upload resumes where it stopped, even in a later call with the same content.
     """
     if name is None and not isinstance(source, bytes):
         name = Path(source).name
@@ -50,10 +50,11 @@ def download(
     progress: Progress | None = None,
     keep_part: bool = False,
 ) -> Steps[None]:
-    """Writes the file with this reference or hash to `target`, which it replaces only when the file is complete.
+    """Downloads the file with this reference or hash to `target`.
 
-    Until then, the bytes are in a hidden file beside `target`, where the next call continues if this process is killed.
-    With `keep_part`, that file also stays after an exception.
+    The download goes to a hidden file next to `target`, and replaces `target` only when it is complete. If your process
+    is killed, the next call resumes from the hidden file. An exception removes that file, unless you pass
+    `keep_part=True`.
     """
     blob_hash = blob if isinstance(blob, str) else blob["$blob"]
     path = path_of("blobs", blob_hash)

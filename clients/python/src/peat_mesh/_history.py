@@ -13,39 +13,42 @@ from ._steps import Emit, Items, Steps
 class _Origin:
     version: str
     at: datetime
-    """By the clock of `node`."""
+    """The time of the write, according to the clock of `node`."""
     by: str | None
     node: str | None
 
 
 @dataclass(frozen=True)
 class Change(_Origin):
-    """One write of a document."""
+    """One write in a document's history."""
 
     action: str
     fields: list[str]
-    """Such as `doc.status`."""
+    """The fields that the write changed, such as `doc.status`."""
 
 
 @dataclass(frozen=True)
 class Conflict(_Origin):
-    """A write that the document does not show, because of a concurrent one."""
+    """A write that lost against a concurrent one, so that the document doesn't show it."""
 
     id: str | None
-    """`None` at nodes before 0.4, which cannot `resolve`."""
+    """`None` if the node is older than version 0.4. Such a node doesn't support `resolve`."""
     kind: str
-    """`value`, `moved`, `removed`, `deleted` or `doubled`.
+    """`value`, `moved`, `removed`, `deleted`, `doubled`, `late` or `forked`.
 
-    For `doubled`, both choices remove the second copy, and `use` gives its content to the first.
-    After a `move`, `late` is work for an old id, of which `use` applies the difference. `forked` is a second move, to
-    the id `value`; `use` deletes this copy.
+    `doubled` is the second copy of a list item that two nodes moved. Both `use` and `discard` remove that copy, and
+    `use` gives its content to the first copy.
+
+    `late` is an edit of an old id of a moved document. `use` applies what the writer changed.
+
+    `forked` means that the document was also moved to the id in `value`. `use` deletes this copy.
     """
     field: str
     value: Any
     from_id: str | None = None
-    """After a `move`, the id that has got the write."""
+    """If the document has been moved, this is the id that received the write."""
     previous: Any = None
-    """For `late`, the value that the writer has changed."""
+    """For a `late` conflict, this is the value before the writer changed it."""
 
 
 def _origin(entry: dict[str, Any]) -> tuple[str, datetime, str | None, str | None]:
@@ -55,7 +58,7 @@ def _origin(entry: dict[str, Any]) -> tuple[str, datetime, str | None, str | Non
 
 
 def history(nodes: Nodes, collection: str, id: str) -> Items[Change]:
-    """Yields the changes of a document, the newest first. Requests each page when it is needed."""
+    """Yields a document's changes, newest first, and requests more pages as you need them."""
     request = Request("GET", path_of("documents", collection, id, "history"))
     while True:
         page = yield from call(nodes, request)
@@ -67,7 +70,7 @@ def history(nodes: Nodes, collection: str, id: str) -> Items[Change]:
 
 
 def conflicts(nodes: Nodes, collection: str, id: str) -> Steps[list[Conflict]]:
-    """Returns the writes that have lost against concurrent ones."""
+    """Returns the writes to a document that lost against concurrent ones."""
     answer = yield from call(nodes, Request("GET", path_of("documents", collection, id, "conflicts")))
     return [
         Conflict(

@@ -20,7 +20,7 @@ class _Content(TypedDict):
 
 
 class Record(_Content, total=False):
-    """A document with its address, like a line of an export."""
+    """A document with its collection and id, like one line of an export."""
 
     expires_at: str | None
 
@@ -28,7 +28,7 @@ class Record(_Content, total=False):
 @dataclass(frozen=True)
 class FailedRecord:
     index: int
-    """The position among all records, from 0."""
+    """The record's position among all records, starting at 0."""
     error: str
     violations: tuple[Violation, ...] = ()
 
@@ -41,7 +41,7 @@ class ImportReport:
     errors: list[FailedRecord] = field(default_factory=list)
     """The first records that failed."""
     notes: list[str] = field(default_factory=list)
-    """Warnings of the node, such as about deadlines that the collection cannot keep."""
+    """Warnings from the node, for example about deadlines that the collection cannot store."""
 
 
 def _parts(records: Iterable[Record]) -> Iterator[list[bytes]]:
@@ -61,7 +61,11 @@ def _parts(records: Iterable[Record]) -> Iterator[list[bytes]]:
 def import_documents(
     nodes: Nodes, records: Iterable[Record], *, progress: Callable[[int], object] | None = None
 ) -> Steps[ImportReport]:
-    """Puts each record. One that fails does not stop the others. `progress` gets the number of records so far."""
+    """Creates or replaces a document for each record.
+
+    A record that fails doesn't stop the others, so check the report. `progress` receives the number of records that
+    have been sent so far.
+    """
     report = ImportReport()
     count = 0
     for lines in _parts(records):

@@ -16,7 +16,7 @@ Content = Mapping[str, Any]
 def _number_of(value: Decimal) -> int | float | str:
     """Returns a number, which filters can compare and add; or a text, if a number would lose digits."""
     if not value.is_finite():
-        raise ValueError(f"a document cannot have the number {value}")
+        raise ValueError(f"a document cannot contain the number {value}")
     if -(2**63) <= value < 2**63 and value == value.to_integral_value():
         return int(value)
     return float(value) if Decimal(repr(float(value))) == value else str(value)
@@ -37,7 +37,7 @@ def _json_of(value: object) -> object:
         # A day has no time zone, so it is no instant.
         case date() | UUID():
             return str(value)
-    raise TypeError(f"a document cannot have a value of type {type(value).__name__}")
+    raise TypeError(f"a document cannot contain a value of type {type(value).__name__}")
 
 
 def _list_of(items: Set[Any]) -> list[Any]:
@@ -65,9 +65,10 @@ def encode(value: object) -> bytes:
 
 
 def plain(value: Any) -> Any:
-    """Returns a document, or a part of one, with `datetime`, `int`, `str` and `bytes` in place of the tagged values.
+    """Converts the tagged values in a document, or in a part of one, to `datetime`, `int`, `str` and `bytes`.
 
-    Do not write the result back as a whole: its counters and texts would become values that no longer merge.
+    Don't write the whole result back. Its counters and `$text` values would become ordinary numbers and strings, whose
+    concurrent changes no longer merge.
     """
     if isinstance(value, list):
         return [plain(item) for item in value]

@@ -32,20 +32,20 @@ AnyPath = str | os.PathLike[str]
 
 
 class LocalNode:
-    """A node that `start_node` has started. It runs until `close`, or until this process ends."""
+    """A node that `start_node` has started. It runs until you call `close`, or until your process exits."""
 
     def __init__(self, process: subprocess.Popen[bytes], report: dict[str, Any]) -> None:
         self._process = process
         self.url: str = report["url"]
         self.token: str = report["token"]
-        """The token of an admin."""
+        """A token with admin permissions."""
         self.name: str = report["name"]
         self.peer: str = report["peer"]
-        """The entry for `PEAT_STATIC_PEERS` of another node on this machine."""
+        """To make another node on this machine sync with this one, pass it this value as `PEAT_STATIC_PEERS`."""
         self.folder = Path(report["folder"])
 
     def client(self, **options: Any) -> Client:
-        """Returns a new client with the URL and the token of this node."""
+        """Returns a new client that uses this node's URL and token."""
         return Client(self.url, **{"token": self.token, **options})
 
     def async_client(self, **options: Any) -> AsyncClient:
@@ -53,7 +53,7 @@ class LocalNode:
         return AsyncClient(self.url, **{"token": self.token, **options})
 
     def close(self) -> None:
-        """Stops the node, and waits until it has ended. The node deletes a temporary folder."""
+        """Stops the node, and waits until it has exited. If the data folder is temporary, the node deletes it."""
         # Closing the pipe is not enough while a fork of this process has a copy of it.
         self._process.terminate()
         _stop(self._process)
@@ -82,11 +82,14 @@ def start_node(
     variables: Mapping[str, str] | None = None,
     program: AnyPath | None = None,
 ) -> LocalNode:
-    """Starts a node on a free port of loopback, and returns when it listens. Raises `StartFailed` otherwise.
+    """Starts a node whose HTTP API uses a free loopback port, and returns when it is listening.
 
-    Without `folder`, the data is temporary. `secret` is a formation secret, an invitation or an enrollment line;
-    without it, the node is alone. `variables` has further settings: the node inherits no `PEAT_` variable.
-    `program` is by default that of the wheel `peat-mesh-node`, or else the one on `PATH`.
+    Without `folder`, the node keeps its data in a temporary folder. `secret` is a formation secret, an invitation or an
+    enrollment line. Without it, the node gets a new secret, and so has no peers. `variables` sets further environment
+    variables, and the node inherits none of your process's `PEAT_` variables. `program` defaults to the binary in the
+    wheel `peat-mesh-node`, or else the one on `PATH`.
+
+    Raises `StartFailed` if the binary is missing or the node cannot start.
     """
     process = _spawn(folder, name, secret, variables, program)
     try:
@@ -144,7 +147,7 @@ def _spawn(
         environment["HOSTNAME"] = name
     if secret is not None:
         if not secret.strip():
-            raise StartFailed("the secret is empty; leave it out for a node that is alone")
+            raise StartFailed("the secret is empty; pass a secret, or leave it out to start a standalone node")
         environment["PEAT_FORMATION_SECRET"] = secret
     path = _find_program() if program is None else os.fspath(program)
     try:
@@ -166,7 +169,7 @@ def _until_started(process: subprocess.Popen[bytes]) -> LocalNode:
     if not line:
         if (status := process.wait()) == STATUS_USAGE:
             raise StartFailed(f"{path} is older than version 0.5; {REMEDY}")
-        raise StartFailed(f"{path} has ended with status {status}; see its standard error")
+        raise StartFailed(f"{path} has ended with status {status}; look for the cause in its standard error")
     try:
         report = json.loads(line)
         if "error" in report:
@@ -174,7 +177,7 @@ def _until_started(process: subprocess.Popen[bytes]) -> LocalNode:
         return LocalNode(process, report)
     except (ValueError, KeyError, TypeError):
         # The line can have a token, so the error does not show it.
-        raise StartFailed(f"{path} does not answer like {PROGRAM}; {REMEDY}") from None
+        raise StartFailed(f"{path} does not answer like {PROGRAM} and may be another program; {REMEDY}") from None
 
 
 def _stop(process: subprocess.Popen[bytes]) -> None:

@@ -97,7 +97,7 @@ class Nodes:
         try:
             return None if response.status_code == 204 else json.loads(content)
         except ValueError as error:
-            raise httpx.ReadError("the answer is cut off, or is no JSON") from error
+            raise httpx.ReadError("the response was cut off, or is not JSON") from error
 
     def send(self, url: str, request: Request) -> Steps[httpx.Response]:
         """Returns a successful response, whose body is not read yet."""

@@ -15,7 +15,7 @@ def prefix_for(nodes: Nodes, collection: str) -> Steps[str | None]:
     prefix = yield from _recall_or_ask(nodes, collection)
     if prefix is None and collection not in nodes.prefixes and nodes.current != nodes.urls[0]:
         log.warning(
-            "A new id in %s has no prefix, because %s has not answered yet. If that is a leaf, give `prefix`",
+            "A new id in %s has no prefix, because %s has not answered yet. If that node is a leaf, pass `prefix`",
             collection,
             nodes.urls[0],
         )

@@ -14,13 +14,13 @@ from ._steps import Emit, Items, Steps
 
 @dataclass(frozen=True)
 class Stored:
-    """A document with its id, and with its version for `if_version` or `based_on`."""
+    """A document with its id and its version. You can pass the version as `if_version` or `based_on`."""
 
     id: str
     version: str
     document: Document
     has_conflicts: bool | None = None
-    """Only with `conflicts=True`."""
+    """Only set if you pass `conflicts=True`."""
 
 
 def _stored(found: dict[str, Any]) -> Stored:
@@ -72,7 +72,7 @@ def query(
     limit: int | None = None,
     conflicts: bool = False,
 ) -> Items[Stored]:
-    """Yields the documents that match, up to `limit` or else all. Requests each page when it is needed."""
+    """Yields all documents that match, or at most `limit`, and requests more pages as you need them."""
     body: dict[str, Any] = {"collection": collection, "filter": filter, "args": dict(args or {}), "prefix": prefix}
     body |= {"order": _joined(order), "fields": _joined(fields), "conflicts": conflicts or None}
     count = 0
@@ -102,7 +102,7 @@ def aggregate(
     order: str | Sequence[str] | None = None,
     limit: int | None = None,
 ) -> Steps[list[dict[str, Any]]]:
-    """Returns the values of functions such as `count` and `avg(doc.x)`, as one dict for each group."""
+    """Computes functions such as `count` and `avg(doc.x)`, and returns one dict of results for each group."""
     body: dict[str, Any] = {"collection": collection, "filter": filter, "args": dict(args or {}), "prefix": prefix}
     body |= {"aggregate": _joined(functions), "group": _joined(group), "order": _joined(order), "limit": limit}
     answer = yield from call(nodes, Request("POST", "/query", body=encode(without_none(body))))

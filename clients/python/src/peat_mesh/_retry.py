@@ -75,7 +75,7 @@ class Attempts:
             # The next request must not begin at this node, even if this write had to stay there.
             self._nodes.use(in_turn[0])
             doubt = "; the write may exist" if self._maybe_written_at else ""
-            message = f"no node has completed {self._request.method} {self._request.path}{doubt}; last at {cause}"
+            message = f"no node has completed {self._request.method} {self._request.path}{doubt}; last tried {cause}"
             raise Unavailable(message, self._request.key, sorted(self._maybe_written_at)) from failure
 
         log.warning("Retrying %s %s after a failure at %s", self._request.method, self._request.path, cause)

@@ -15,7 +15,7 @@ from ._limits import UPLOAD_PIECE_BYTES
 T = TypeVar("T")
 
 Progress = Callable[[int, int], object]
-"""Gets the bytes that are done, and the bytes of the whole file."""
+"""A function that receives the number of bytes transferred so far, and the size of the whole file."""
 
 
 @dataclass(frozen=True)

@@ -21,22 +21,22 @@ ACTIONS = ("enter", "update", "leave", "live", "reset")
 
 @dataclass(frozen=True)
 class Event:
-    """A change of the result of a query. After `reset`, discard all documents: they come again."""
+    """A change in the result of a query. After `reset`, discard all documents, because a new snapshot follows."""
 
     action: Literal["enter", "update", "leave", "live", "reset"]
     id: str = ""
     """Empty for `live` and `reset`."""
     document: Document | None = None
-    """Only for `enter` and `update`."""
+    """Only set for `enter` and `update`."""
     version: str | None = None
     cursor: str | None = None
-    """The value of `since` that continues after this event. `None` from the start of a snapshot until `live`."""
+    """Pass this as `since` to resume after this event. It is `None` from the start of a snapshot until `live`."""
     has_conflicts: bool | None = None
-    """Only with `conflicts=True`, for `enter` and `update`."""
+    """Only set for `enter` and `update`, if you pass `conflicts=True`."""
     erased: bool = False
-    """For `leave`: whether an admin has erased the document. Then also remove what you have derived from it."""
+    """For `leave`, whether an admin has erased the document. If so, also remove anything that you derived from it."""
     index: int | None = None
-    """Only with `order` or `limit`, for `enter` and `update`: the new place of the document in your list."""
+    """The document's new position in your list. Only set for `enter` and `update`, if you pass `order` or `limit`."""
 
 
 def watch(
@@ -52,9 +52,10 @@ def watch(
     conflicts: bool = False,
     retry_secs: float = math.inf,
 ) -> Items[Event]:
-    """Yields the documents that match, then `live`, then each change. Reconnects and resumes by itself.
+    """Yields the documents that match, then `live`, and then each change. Reconnects and resumes automatically.
 
-    With `order` or `limit`, the result has only its first documents, and `live` follows each group of changes.
+    With `order` or `limit`, the watch covers only the first documents of the result, and yields `live` after each group
+    of changes.
     """
     params = without_none({"collection": collection, "snapshot": "true", "filter": filter, "prefix": prefix})
     params |= {f"args.{name}": encode(value).decode() for name, value in (args or {}).items()}

@@ -22,7 +22,7 @@ Patch = Content | list[dict[str, Any]]
 
 
 class Options(TypedDict, total=False):
-    """What each write takes."""
+    """The options that every write accepts."""
 
     acks: int
     acks_timeout_secs: float
@@ -30,7 +30,7 @@ class Options(TypedDict, total=False):
 
 
 class ContentOptions(Options, total=False):
-    """What each write but a delete takes."""
+    """The options that every write except a delete accepts."""
 
     ttl_secs: float
 
@@ -58,7 +58,7 @@ class Written:
     id: str
     version: str
     moved_to: str | None = field(default=None, compare=False)
-    """The id to which the document has moved, if the write has reached its old id and counts as late work."""
+    """The document's new id, if you have written to the old id of a moved document. Such a write is late work."""
 
 
 def _written(result: dict[str, Any]) -> Written:
@@ -69,7 +69,7 @@ def _written(result: dict[str, Any]) -> Written:
 
 def _request(method: str, path: str, body: object, options: Mapping[str, Any]) -> Request:
     if unknown := options.keys() - ContentOptions.__annotations__.keys():
-        raise TypeError(f"unknown options of a write: {', '.join(sorted(unknown))}")
+        raise TypeError(f"unknown options for a write: {', '.join(sorted(unknown))}")
     content = None if body is None else encode(body)
     request = Request(method, path, body=content, key=options.get("key") or uuid4().hex, is_movable=not adds_up(body))
     if "ttl_secs" in options:
@@ -105,7 +105,7 @@ def put(
     if_absent: bool = False,
     **options: "Unpack[ContentOptions]",
 ) -> Steps[Written]:
-    """Creates or replaces a document. Without `based_on`, removes all fields that `document` lacks."""
+    """Creates or replaces a document. Without `based_on`, this removes all fields that `document` doesn't have."""
     request = _request("PUT", path_of("documents", collection, id), document, options)
     _add_conditions(request, based_on, if_version, if_absent)
     return _written((yield from call(nodes, request)))
@@ -121,8 +121,9 @@ def create(
 ) -> Steps[Written]:
     """Creates a document with a generated id, which begins with `prefix` and a colon.
 
-    The default is the prefix that the first node may write, also while the client is at another node.
-    With your own `key`, give `prefix`, too: after a restart, another default would make a second document.
+    `prefix` defaults to the prefix that the node at the first URL may write, even while the client is using another
+    node. If you pass your own `key`, also pass `prefix`. Otherwise, the default could differ after a restart, and
+    repeating the write would create a second document.
     """
     request = _request("POST", path_of("documents", collection), document, options)
     if prefix is None:
@@ -143,7 +144,10 @@ def patch(
     if_version: str | None = None,
     **options: "Unpack[ContentOptions]",
 ) -> Steps[Written]:
-    """Changes an existing document. A dict sets fields, and removes those that are `None`; a list is a JSON patch."""
+    """Changes an existing document.
+
+    A dict is a merge patch, which sets its fields and removes those that are `None`. A list is a JSON patch.
+    """
     request = _request("PATCH", path_of("documents", collection, id), patch, options)
     kind = "merge-patch" if isinstance(patch, Mapping) else "json-patch"
     request.headers["Content-Type"] = f"application/{kind}+json"
@@ -175,7 +179,7 @@ def delete_matching(
     dry_run: bool = False,
     **options: "Unpack[Options]",
 ) -> Steps[int]:
-    """Deletes the documents that match, and returns their number. With `dry_run`, only counts them."""
+    """Deletes the documents that match, and returns how many there were. With `dry_run`, it only counts them."""
     request = _request("DELETE", path_of("documents", collection), None, options)
     request.params |= without_none({"filter": filter, "dry_run": dry_run or None})
     request.params |= {f"args.{name}": encode(value).decode() for name, value in (args or {}).items()}
@@ -188,7 +192,10 @@ def delete_matching(
 def resolve(
     nodes: Nodes, collection: str, id: str, *, use: Iterable[Conflict] = (), discard: Iterable[Conflict] = ()
 ) -> Steps[Written]:
-    """Applies some conflicts, and drops others, in one write. Raises `PreconditionFailed` if one is gone."""
+    """Applies the conflicts in `use` and drops those in `discard`, in a single write.
+
+    Raises `PreconditionFailed` if one of the conflicts no longer exists.
+    """
     body = {"use": [one.id for one in use], "discard": [one.id for one in discard]}
     return _written(
         (yield from call(nodes, _request("POST", path_of("documents", collection, id, "conflicts"), body, {})))
@@ -198,7 +205,10 @@ def resolve(
 def move(
     nodes: Nodes, collection: str, id: str, to: str, *, if_version: str | None = None, **options: "Unpack[Options]"
 ) -> Steps[Written]:
-    """Copies a document to the id `to`, and sets `moved_to` in the old one. Late edits become conflicts of `to`."""
+    """Copies a document to the id `to`, and sets `moved_to` in the old document.
+
+    Edits that arrive for the old id later become conflicts of the new document.
+    """
     request = _request("POST", path_of("documents", collection, id, "move"), {"to": to}, options)
     _add_conditions(request, None, if_version)
     # A second node could copy another version, and the lists of the two copies would conflict.
@@ -207,7 +217,7 @@ def move(
 
 
 def batch(nodes: Nodes, operations: Iterable[Operation], **options: "Unpack[ContentOptions]") -> Steps[list[Written]]:
-    """Makes all writes in one commit of one node, or none. Returns the results in the same order."""
+    """Commits all writes together on one node, or none of them. Returns their results in the same order."""
     request = _request("POST", "/batch", {"operations": list(operations)}, options)
     request.is_movable = False
     return [_written(result) for result in (yield from call(nodes, request))["results"]]
