@@ -44,21 +44,25 @@ const AGAIN: Duration = Duration::from_millis(500);
 pub(crate) struct ApplyArguments {
     #[command(flatten)]
     node: NodeOption,
-    /// JSON or YAML file such as {"collections":{"positions":{"history":"latest","ttl":"1h"}}}; `-` is standard input
+    /// JSON or YAML file with the settings, such as
+    /// {"collections":{"positions":{"history":"latest","ttl":"1h"}}}, or `-` for standard input
     file: PathBuf,
-    /// Also remove the indexes, rules, schemas and settings that the file does not name, in all collections; deletes no document and no group
+    /// Also remove the indexes, rules, schemas and settings that the file leaves out, in all collections.
+    /// This never deletes a document or a group
     #[arg(long)]
     prune: bool,
     /// Check the file and print what would change, but change nothing
     #[arg(long)]
     dry_run: bool,
-    /// Set a rule or a schema that nodes before version 0.5 do not know, as `rule set` and `schema set` do; force a group as `group set` does
+    /// Apply rules, schemas and groups that would need --force in `rule set`, `schema set` or `group set`,
+    /// for example because nodes older than 0.5 don't understand them
     #[arg(long)]
     force: bool,
-    /// Do not ask before the devices of a group get wider rights; needed without a terminal
+    /// Don't ask for confirmation before a group's devices get more permissions. Without a terminal, such a
+    /// change requires this option
     #[arg(long)]
     yes: bool,
-    /// How long to wait for a node that has not caught up with its peers
+    /// How long to wait for the node to catch up with its peers
     #[arg(long, value_name = "SECONDS", default_value_t = 30)]
     wait: u32,
 }

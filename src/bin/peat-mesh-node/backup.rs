@@ -55,9 +55,10 @@ const OTHER_NAMES: &str =
 pub(crate) struct BackupArguments {
     #[command(flatten)]
     node: NodeOption,
-    /// File to write, a tar archive; - is standard output
+    /// The tar archive to write, or `-` for standard output
     file: PathBuf,
-    /// On a leaf: save only what it has beyond its hub, for `restore --with-history` at a hub
+    /// On a leaf, save only the data that its hub is missing. You can then restore that archive on a hub with
+    /// `restore --with-history`
     #[arg(long)]
     ahead: bool,
 }

@@ -23,8 +23,8 @@ use peat_mesh::BlobHash;
 
 pub(crate) use self::list::{ListedBlob, all};
 
-const EXAMPLES: &str = "  peat-mesh-node blob put map.mbtiles             prints hash and name, like b3sum
-  peat-mesh-node blob get <hash> -o map.mbtiles   on any connected node; continues an interrupted download";
+const EXAMPLES: &str = "  peat-mesh-node blob put map.mbtiles             prints the hash and the name, like b3sum
+  peat-mesh-node blob get <hash> -o map.mbtiles   works on any connected node, and resumes a download";
 
 /// The arguments of `blob`.
 #[derive(Debug, Args)]
@@ -38,30 +38,31 @@ pub(crate) struct BlobArguments {
 
 #[derive(Debug, Subcommand)]
 enum BlobCommand {
-    /// Store files on the node and print their hashes
+    /// Upload files to the node, and print their hashes
     Put {
-        /// Files; - is standard input
+        /// Files to upload, or `-` for standard input
         #[arg(required = true, value_name = "FILE")]
         files: Vec<PathBuf>,
     },
-    /// Get a blob from the node, which fetches a missing blob from its peers
+    /// Download a blob. If the node doesn't have it, the node fetches it from its peers
     Get {
         /// Hash of the blob
         hash: BlobHash,
-        /// File to write; - is standard output [the hash, in the current folder]
+        /// File to write, or `-` for standard output [default: a file in the current folder, named after the
+        /// hash]
         #[arg(short, long, value_name = "FILE")]
         output: Option<PathBuf>,
     },
     /// List the complete blobs on the node, with their sizes in bytes
     Ls {
-        /// The form of the output: table for people, json or ndjson for programs
+        /// Output format: table for people, json or ndjson for programs
         #[arg(long, short, value_enum, default_value_t)]
         output: Format,
         /// The same as --output json
         #[arg(long, conflicts_with = "output")]
         json: bool,
     },
-    /// Delete blobs from this node; other nodes keep their copies
+    /// Delete blobs from this node. Other nodes keep their copies
     Rm {
         /// Hashes of the blobs
         #[arg(required = true, value_name = "HASH")]

@@ -47,22 +47,24 @@ pub(crate) const STATUS_USAGE: u8 = 2;
 
 /// The end of the help of each command.
 pub(crate) const AFTER_HELP: &str = "\
-Without an address, these variables select the node:
-  PEAT_BROKER_BIND  address of its HTTP API; 0.0.0.0 and :: mean this machine [127.0.0.1]
-  PEAT_BROKER_PORT  port of its HTTP API [8081]
+Without --node, these environment variables select the node:
+  PEAT_BROKER_BIND  address of its HTTP API, where 0.0.0.0 and :: mean this machine [default: 127.0.0.1]
+  PEAT_BROKER_PORT  port of its HTTP API [default: 8081]
 
-A node that needs a token gets the one in PEAT_TOKEN. On the machine of the node, PEAT_FORMATION_SECRET is enough.
-For https:// with a private authority, set SSL_CERT_FILE to the certificate of that authority.
+If the node requires a token, put one into PEAT_TOKEN. On the node's own machine, you can set
+PEAT_FORMATION_SECRET instead. If the node's HTTPS certificate comes from a private certificate authority,
+set SSL_CERT_FILE to the file with that authority's certificate.
 
-Exit status: 0 for success, 1 for a failure, 2 for a wrong command line.";
+Exit status: 0 for success, 1 for a failure, 2 for an invalid command line.";
 
 /// The option that selects the node.
 #[derive(Debug, Args)]
 pub(crate) struct NodeOption {
-    /// Address of the node: http://host:port or https://host:port, with a path behind a proxy
+    /// Address of the node, as http://host:port or https://host:port. Behind a proxy, it can include a path
     #[arg(long = "node", global = true, value_name = "URL")]
     address: Option<NodeUrl>,
-    /// Token for the node. Other programs on this machine can see it; PEAT_TOKEN hides it
+    /// Token to log in with. Other programs on this machine can see this option, so prefer the variable
+    /// PEAT_TOKEN
     #[arg(long, global = true, value_name = "TOKEN")]
     token: Option<String>,
 }
@@ -72,7 +74,7 @@ pub(crate) struct NodeOption {
 pub(crate) struct Options {
     #[command(flatten)]
     pub(crate) node: NodeOption,
-    /// The form of the output: table for people, json or ndjson for programs
+    /// Output format: table for people, json or ndjson for programs
     #[arg(long, short, value_enum, default_value_t)]
     pub(crate) output: Format,
 }
@@ -82,7 +84,7 @@ pub(crate) struct Options {
 pub(crate) struct GroupOptions {
     #[command(flatten)]
     pub(crate) node: NodeOption,
-    /// The form of the output: table for people, json or ndjson for programs
+    /// Output format: table for people, json or ndjson for programs
     #[arg(long, short, global = true, value_enum, default_value_t)]
     pub(crate) output: Format,
 }

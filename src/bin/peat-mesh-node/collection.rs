@@ -29,9 +29,9 @@ pub(crate) struct CollectionArguments {
 enum CollectionCommand {
     #[command(flatten)]
     Settings(CollectionSettingsCommand),
-    /// Fill a new collection from another one, and follow its changes until the programs have changed over
+    /// Copy a collection into a new one, and keep copying its changes while you switch your programs over
     Copy(copy::CopyArguments),
-    /// Erase all documents of a collection on all nodes, for good; its rule and other settings stay
+    /// Permanently erase all of a collection's documents on all nodes. Its rule and other settings are kept
     Drop {
         /// Name of the collection
         #[arg(value_parser = collection_name)]
@@ -43,7 +43,7 @@ enum CollectionCommand {
 
 #[derive(Debug, Subcommand)]
 enum CollectionSettingsCommand {
-    /// List the collections without history
+    /// List the collections that keep no history
     List,
     /// Show the settings of a collection
     Show {
@@ -51,15 +51,17 @@ enum CollectionSettingsCommand {
         #[arg(value_parser = collection_name)]
         name: String,
     },
-    /// Set the history of a collection before its first write, or change its ttl or retention
+    /// Choose whether a collection keeps history (before its first write), or change its ttl or retention
     Set {
         /// Name of the collection
         #[arg(value_parser = collection_name)]
         name: String,
-        /// full keeps every change; latest keeps only the present fields
+        /// With full, the collection keeps every change. With latest, it keeps only the current value of each
+        /// field
         #[arg(long, value_parser = ["full", "latest"], required_unless_present_any = ["ttl", "delete_after", "purge_after"])]
         history: Option<String>,
-        /// Documents expire this long after their last write, such as 90s, 10m, 1h or 30d; without it, or with never, they stay
+        /// Let documents expire this long after their last write, such as 90s, 10m, 1h or 30d. If you pass
+        /// never, or pass --history without this option, they don't expire
         #[arg(long, value_name = "TIME")]
         ttl: Option<String>,
         #[command(flatten)]
@@ -73,7 +75,7 @@ enum CollectionSettingsCommand {
 pub(crate) struct AdoptArguments {
     #[command(flatten)]
     options: Options,
-    /// Name of a collection without history
+    /// Name of the collection, which must be one without history
     #[arg(value_parser = collection_name)]
     collection: String,
 }

@@ -28,19 +28,22 @@ pub(crate) struct ConflictArguments {
 
 #[derive(Debug, Subcommand)]
 enum ConflictCommand {
-    /// List values that lost against concurrent writes, and late work for moved documents
+    /// List the values that lost against concurrent writes, and the edits that arrived for a document's old
+    /// id after a move (late work)
     #[command(alias = "ls")]
     List {
-        /// A collection, or a document as collection/id [all collections]
+        /// A collection, or a document as collection/id [default: all collections]
         #[arg(value_parser = ConflictPlace::parse, value_name = "COLLECTION[/ID]")]
         place: Option<ConflictPlace>,
-        /// Most documents to list
+        /// Maximum number of documents to list
         #[arg(long, default_value_t = 100, value_parser = clap::value_parser!(u64).range(1..))]
         limit: u64,
     },
-    /// Write lost values or late work to a document; a conflict of the kind deleted or forked deletes the document
+    /// Resolve conflicts by writing the lost values or the late work to the document. Using a conflict of the
+    /// kind `deleted` or `forked` deletes the document
     Use(ConflictSelection),
-    /// End conflicts, and keep the present values; of a doubled list item, the second copy is removed
+    /// Resolve conflicts by keeping the current values. If a list item was duplicated, the second copy is
+    /// removed
     Discard(ConflictSelection),
 }
 
@@ -52,7 +55,7 @@ struct ConflictSelection {
     /// The ids of the conflicts, from `conflict list`
     #[arg(required_unless_present = "all")]
     ids: Vec<String>,
-    /// All conflicts that the document has now
+    /// Resolve all conflicts that the document has now
     #[arg(long, conflicts_with = "ids")]
     all: bool,
     /// Wait until this many nodes have the write on disk

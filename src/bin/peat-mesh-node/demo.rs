@@ -52,7 +52,7 @@ pub(crate) struct DemoError(String);
 /// Something to show instead of three equal nodes.
 #[derive(Debug, Clone, Copy, clap::ValueEnum)]
 pub(crate) enum DemoScene {
-    /// A hub, and vehicles that drive, lose their link, and catch up
+    /// A hub, and vehicles that drive around, lose their link, and catch up
     Fleet,
 }
 

@@ -43,10 +43,12 @@ const READ_EVERY: Duration = Duration::from_millis(100);
 const WITHOUT_AUDIT: &str = "peat_mesh_http::auth::audit=off";
 
 const AFTER_HELP: &str = "\
-The node reads two optional files in the current folder, and again after each save:
+The node reads two optional files in the current folder, and reloads them whenever you save them:
   mesh.yaml        rules, schemas, indexes and other settings, in the format of `apply`
-  test-users.yaml  the users who get a login link: {users: {anna: {roles: [driver], read: [jobs], write: [jobs]}}}
-It keeps its data and its secret in .peat-mesh, listens only on 127.0.0.1, and ignores the variables of `run`.";
+  test-users.yaml  the users who get a login link, such as
+                   {users: {anna: {roles: [driver], read: [jobs], write: [jobs]}}}
+The node keeps its data and its secret in .peat-mesh, and listens only on 127.0.0.1. It ignores the
+environment variables that configure `run`.";
 
 /// A cause that is only printed.
 type DevError = Box<dyn Error + Send + Sync>;
@@ -55,16 +57,18 @@ type DevError = Box<dyn Error + Send + Sync>;
 #[derive(Debug, Args)]
 #[command(after_help = AFTER_HELP)]
 pub(crate) struct DevArguments {
-    /// Delete the data and the secret of the development node first
+    /// Delete the development node's data and secret before starting
     #[arg(long)]
     fresh: bool,
-    /// TCP port of the HTTP API; without it, the port of the last start, or else a free one
+    /// TCP port of the HTTP API [default: the same port as last time, or else a free one]
     #[arg(long, value_parser = clap::value_parser!(u16).range(1..))]
     port: Option<u16>,
-    /// Address of your app, which the login links then open, and which may use the API; without it, they open the console
+    /// Address of your app. The login links then open the app instead of the console, and the app may use the
+    /// API
     #[arg(long, value_name = "URL", value_parser = crate::token::link::parse_page)]
     link: Option<Url>,
-    /// For a program that starts the node: print the URL and the tokens as JSON, and stop when standard input closes
+    /// Run as a child process of your program. The node prints its URL and the tokens as JSON, and stops when
+    /// standard input closes
     #[arg(long)]
     child: bool,
 }

@@ -31,7 +31,7 @@ pub(crate) enum DocumentsCommand {
         /// The document, as collection/id
         #[arg(value_parser = document)]
         document: DocId,
-        /// An older version
+        /// Print this earlier version of the document
         #[arg(long)]
         version: Option<String>,
     },
@@ -43,7 +43,7 @@ pub(crate) enum DocumentsCommand {
         /// The document, as collection/id
         #[arg(value_parser = document)]
         document: DocId,
-        /// The content, such as '{"text":"hello"}' [standard input]
+        /// The content, such as '{"text":"hello"}' [default: read from standard input]
         json: Option<String>,
         /// Wait until this many nodes have the write on disk
         #[arg(long, value_name = "COUNT")]
@@ -57,13 +57,14 @@ pub(crate) enum DocumentsCommand {
         /// The document, as collection/id
         #[arg(value_parser = document)]
         document: DocId,
-        /// Fields and their new values, null to remove one: '{"runways":4}'. Or the steps of a JSON patch [standard input]
+        /// The fields to change, such as '{"runways":4}', where null removes a field. You can also pass a
+        /// JSON Patch [default: read from standard input]
         json: Option<String>,
         /// Wait until this many nodes have the write on disk
         #[arg(long, value_name = "COUNT")]
         acks: Option<u16>,
     },
-    /// Give a document another id; later edits of the old id become conflicts of the new one
+    /// Give a document another id; later edits to the old id become conflicts of the new one
     #[command(after_help = client::AFTER_HELP)]
     Move {
         #[command(flatten)]
@@ -86,31 +87,31 @@ pub(crate) enum DocumentsCommand {
         #[arg(value_parser = document, required = true)]
         documents: Vec<DocId>,
     },
-    /// List the collections, or the documents of one
+    /// List the collections, or the documents in one collection
     #[command(after_help = client::AFTER_HELP)]
     Ls {
         #[command(flatten)]
         options: Options,
-        /// The collection [all collections]
+        /// The collection whose documents to list. If you leave it out, the command lists the collections
         collection: Option<String>,
-        /// Most documents to list
+        /// Maximum number of documents to list
         #[arg(long, default_value_t = 100)]
         limit: u64,
     },
-    /// Find documents by a condition
+    /// Find the documents that match a condition
     #[command(after_help = client::AFTER_HELP)]
     Find {
         #[command(flatten)]
         options: Options,
         /// The condition, such as 'doc.country == "DE"'
         filter: String,
-        /// Search only this collection [all]
+        /// Search only this collection [default: all collections]
         #[arg(long, value_name = "NAME")]
         collection: Option<String>,
-        /// The order of the documents of a collection, such as -doc.elevation_ft,id
+        /// Sort each collection's documents by these fields, such as -doc.elevation_ft,id
         #[arg(long, value_name = "FIELDS", allow_hyphen_values = true)]
         order: Option<String>,
-        /// Most documents of each collection
+        /// Maximum number of documents to list from each collection
         #[arg(long, default_value_t = 100)]
         limit: u64,
     },
@@ -119,15 +120,16 @@ pub(crate) enum DocumentsCommand {
     Watch {
         #[command(flatten)]
         options: Options,
-        /// The collection [all]
+        /// The collection to watch [default: all collections]
         collection: Option<String>,
         /// Show only documents that match this condition
         #[arg(long, value_name = "EXPRESSION", requires = "collection", allow_hyphen_values = true)]
         filter: Option<String>,
-        /// Show only the first documents in this order, such as -doc.at, each with its index
+        /// Show only the first documents in this sort order, such as -doc.at, each with its index in the
+        /// result
         #[arg(long, value_name = "FIELDS", requires = "collection", allow_hyphen_values = true)]
         order: Option<String>,
-        /// Show only this many documents; with --order, 100 by default
+        /// Show at most this many documents [default: 100 with --order, otherwise no limit]
         #[arg(long, requires = "collection")]
         limit: Option<u64>,
     },

@@ -15,7 +15,8 @@ use crate::terminal::counted;
 pub(crate) struct DropAheadArguments {
     /// Name or key of the device
     device: String,
-    /// Drop them, although the device may have the last copy. Without this option, the command only counts them
+    /// Drop the documents, even though the device may have the last copy. Without this option, the command
+    /// only counts them
     #[arg(long)]
     yes: bool,
     #[command(flatten)]

@@ -16,33 +16,36 @@ use crate::terminal::counted;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum EnrollCommand {
-    /// Print one line for a disk image: each device that has it joins a group under a key of its own
+    /// Print an enrollment line for a disk image, with which each device joins a group with its own key
     #[command(after_help = client::AFTER_HELP)]
     Enroll {
         #[command(flatten)]
         node: NodeOption,
         #[arg(value_parser = group_name, help = "The group")]
         group: String,
-        /// Most devices that join by themselves, under names that come from their keys; further ones wait for `approve`
+        /// How many devices can join without approval. Their names are derived from their keys. Any further
+        /// devices wait for `approve`
         #[arg(long, value_name = "COUNT", required_unless_present = "approve", value_parser = clap::value_parser!(u32).range(1..))]
         max: Option<u32>,
-        /// Let each device take its HOSTNAME as its name, and wait for `approve`
+        /// Make every device wait for `approve`, and use its HOSTNAME as its name
         #[arg(long)]
         approve: bool,
     },
-    /// Let pending devices into a group; without names and keys, list the pending devices
+    /// Let pending devices join a group, or list them if you give no names or keys
     #[command(after_help = client::AFTER_HELP)]
     Approve {
         #[command(flatten)]
         options: Options,
         #[arg(value_parser = group_name, help = "The group")]
         group: Option<String>,
-        /// Names of devices, in which * stands for any text: 'truck-*'. A name skips each device that may be a thief's
+        /// Names of the devices, where * matches any text, as in 'truck-*'. The command skips any device that
+        /// could be a thief's, which you can only approve with --key
         names: Vec<String>,
-        /// A device by its key, which `identity` prints on it: at least 10 digits; can be repeated
+        /// Approve the device with this key, which `identity` prints on the device. Give at least 10 digits.
+        /// Can be repeated
         #[arg(long = "key", value_name = "KEY", requires = "group")]
         keys: Vec<String>,
-        /// Do not ask first; needed without a terminal
+        /// Don't ask for confirmation. Required without a terminal
         #[arg(long)]
         yes: bool,
     },

@@ -21,10 +21,10 @@ const NAMED_DEVICES_COUNT_MAX: usize = 10;
 pub(crate) struct EraseArguments {
     #[command(flatten)]
     node: NodeOption,
-    /// The documents, as collection/id; also deleted ones
+    /// The documents, as collection/id. You can also erase deleted documents
     #[arg(value_parser = document, required = true)]
     documents: Vec<DocId>,
-    /// Remove only the earlier versions, and keep the present content
+    /// Erase only the earlier versions, and keep the current content
     #[arg(long)]
     keep_current: bool,
     /// Wait until this many nodes have the erasure on disk
@@ -36,10 +36,11 @@ pub(crate) struct EraseArguments {
 
 #[derive(Debug, Args)]
 pub(crate) struct ErasureConsent {
-    /// Do not ask first; needed without a terminal
+    /// Don't ask for confirmation. Required without a terminal
     #[arg(long)]
     yes: bool,
-    /// Go on although nodes before version 0.4 then get no changes of the collection, or --keep-current may keep an old version
+    /// Erase even if nodes older than 0.4 then stop receiving the collection's changes, or if `erase
+    /// --keep-current` might keep an outdated version
     #[arg(long)]
     force: bool,
 }

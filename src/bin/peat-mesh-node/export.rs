@@ -26,21 +26,23 @@ const OTHER_NAMES: &str = "use a name that ends with .ndjson or .csv, or set --f
 pub(crate) struct ExportArguments {
     #[command(flatten)]
     node: NodeOption,
-    /// File to write, which `import` can read; - is standard output
+    /// File to write, or `-` for standard output. `import` can read the result
     file: PathBuf,
-    /// Export only this collection [all]
+    /// Export only this collection [default: all collections]
     #[arg(long, value_name = "NAME")]
     collection: Option<String>,
     /// Export only documents that match a condition, such as "doc.country == 'DE'"
     #[arg(long, value_name = "EXPRESSION", allow_hyphen_values = true)]
     filter: Option<String>,
-    /// CSV needs --collection [csv for a file that ends with .csv, otherwise ndjson]
+    /// File format, ndjson or csv. CSV requires --collection [default: csv if the file's name ends with .csv,
+    /// otherwise ndjson]
     #[arg(long, value_parser = ["ndjson", "csv"])]
     format: Option<String>,
-    /// The character between the fields of CSV, or tab; with ; numbers have decimal commas [,]
+    /// The character that separates CSV fields, or the word tab. With a semicolon, numbers are written with
+    /// decimal commas [default: a comma]
     #[arg(long, value_name = "CHARACTER")]
     delimiter: Option<String>,
-    /// Write texts that a spreadsheet would change as ="0001"
+    /// Write strings such as 0001 in the form ="0001", so that a spreadsheet doesn't convert them
     #[arg(long)]
     excel: bool,
 }

@@ -14,24 +14,26 @@ use crate::env::Strings;
 #[derive(Debug, Args)]
 #[command(after_help = AFTER_HELP)]
 pub(crate) struct FleetArguments {
-    /// List only devices with this text in their name, group, hub or version, with this warning, or `pending`, `asleep` or `files_missing`
+    /// List only devices whose name, group, hub or version contains this text. You can also give the name of
+    /// a warning, or `pending`, `asleep` or `files_missing`
     search: Option<String>,
     /// List only devices in these states, such as off,paused
     #[arg(long, value_name = "STATES")]
     state: Option<String>,
-    /// List only devices about which someone has to do something, and say why
+    /// List only devices that need your attention, and say why
     #[arg(long)]
     attention: bool,
-    /// Show each device's normal states, which need no attention
+    /// Show each device's notices, which are normal states that need no attention
     #[arg(long)]
     notices: bool,
-    /// Show and search the host name that each device claims, and its last address
+    /// Show and search the host name that each device reports, and its last address
     #[arg(long)]
     hosts: bool,
-    /// Show each device's data usage; sorting by the usage does that too
+    /// Show each device's data usage. Sorting by usage also shows it
     #[arg(long)]
     usage: bool,
-    /// Field of the JSON output to sort by; a minus sign reverses the order: -last_contact_secs, -usage_month
+    /// Sort by this field of the JSON output. A minus sign reverses the order, as in -last_contact_secs or
+    /// -usage_month
     #[arg(long, value_name = "FIELD", default_value = "name", allow_hyphen_values = true)]
     order: String,
     #[command(flatten)]

@@ -37,25 +37,27 @@ const REOPEN_AFTER: Duration = Duration::from_secs(1);
 #[derive(Debug, Args)]
 #[command(after_help = client::AFTER_HELP)]
 pub(crate) struct FollowArguments {
-    /// The collection
+    /// The collection whose changes to send
     collection: String,
-    /// Server that gets each change as a POST. PEAT_FOLLOW_AUTHORIZATION sets the header Authorization, and
-    /// PEAT_FOLLOW_SIGNING_SECRET signs the requests
+    /// The server that receives each change as a POST request. Set PEAT_FOLLOW_AUTHORIZATION to send an
+    /// Authorization header, and PEAT_FOLLOW_SIGNING_SECRET to sign the requests
     #[arg(long, value_name = "URL")]
     to: String,
-    /// Send only documents that match this condition; the others count as deleted
+    /// Send only documents that match this condition. All others count as deleted
     #[arg(long, value_name = "EXPRESSION")]
     filter: Option<String>,
     /// Send JSON arrays of up to this many changes
     #[arg(long, value_name = "COUNT", value_parser = value_parser!(u32).range(1..))]
     batch: Option<u32>,
-    /// Leave out all changes of this document, such as one that the server refuses. Can be repeated
+    /// Skip all changes to this document, for example because the server rejects it. Can be repeated
     #[arg(long, value_name = "ID")]
     skip: Vec<String>,
-    /// File that keeps the position between runs [one in ~/.local/state/peat-mesh-follow]
+    /// File in which the command saves its position, so that the next run can resume [default: a file in
+    /// ~/.local/state/peat-mesh-follow]
     #[arg(long, value_name = "FILE")]
     state: Option<PathBuf>,
-    /// Send `reset` even if the node has not caught up with its peers. The server loses the documents that the node lacks
+    /// Send `reset` even if the node hasn't caught up with its peers. The server then loses the documents
+    /// that the node is missing
     #[arg(long)]
     allow_incomplete: bool,
     #[command(flatten)]

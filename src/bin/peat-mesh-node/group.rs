@@ -43,31 +43,33 @@ pub(crate) struct GroupArguments {
 
 #[derive(Debug, Subcommand)]
 enum GroupCommand {
-    /// Create a group, or change the options that you give; '' clears a list. Each leaf gets the change when it next connects
+    /// Create a group, or change the settings that you pass. To clear a list, pass ''. Each leaf receives the
+    /// change when it next connects
     Set(GroupSetArguments),
-    /// Put invited leaves into a group, or move them there
+    /// Add invited leaves to a group, or move them there from another group
     Add {
         #[arg(value_parser = group_name, help = "The group")]
         group: String,
         #[command(flatten)]
         devices: ChosenNames,
-        /// Move the leaves of this group [add only leaves without a group]
+        /// Move leaves out of this group. Without this option, the command only adds leaves that have no
+        /// group
         #[arg(long, value_name = "GROUP")]
         from: Option<String>,
         /// List the leaves, but change nothing
         #[arg(long)]
         dry_run: bool,
-        /// Go on although a hub is older than version 0.5, and so enforces no group
+        /// Add the leaves even if a hub is older than 0.5, and therefore doesn't enforce groups
         #[arg(long)]
         force: bool,
     },
-    /// Remove a group whose devices and enrollment lines are all moved or revoked
+    /// Remove a group, after you have moved or revoked all its devices and enrollment lines
     #[command(alias = "remove")]
     Rm {
         #[arg(value_parser = group_name, help = "The group")]
         group: String,
     },
-    /// List the groups, or the leaves of one
+    /// List the groups, or the leaves in one group
     List {
         #[arg(value_parser = group_name, help = "The group whose leaves to list")]
         group: Option<String>,
@@ -81,40 +83,47 @@ enum GroupCommand {
 struct GroupSetArguments {
     #[arg(value_parser = group_name, help = "The group")]
     group: String,
-    /// Collections in which each leaf reads and writes the ids NAME and NAME:…
+    /// Collections in which each leaf may read and write its own documents, whose ids are NAME or begin with
+    /// NAME: (where NAME is the leaf's name)
     #[arg(long, value_name = "COLLECTIONS")]
     own: Vec<String>,
-    /// What else the leaves receive: collection or collection/prefix with commas, or '*'
+    /// What else the leaves receive, as a comma-separated list of collection or collection/prefix, or '*' for
+    /// everything
     #[arg(long, value_name = "COLLECTIONS")]
     read: Vec<String>,
-    /// What else the leaves may write, in the same form
+    /// What else the leaves may write, in the same form as --read
     #[arg(long, value_name = "COLLECTIONS")]
     write: Vec<String>,
-    /// Hub that the leaves dial, as name@host:port or name@relay; repeat it for all hubs
+    /// A hub that the leaves connect to, as name@host:port or name@relay. Repeat the option for each hub
     #[arg(long = "peer", value_name = "PEER")]
     peers: Vec<String>,
-    /// Let the leaves sync this often and sleep in between, from 10s to 12h; with `off`, they stay connected
+    /// Let the leaves sync this often, from 10s to 12h, and sleep in between. With `off`, they stay connected
     #[arg(long, value_name = "TIME", value_parser = sync_interval)]
     sync_interval: Option<String>,
-    /// Warn about a leaf that uses more data than this in a calendar month, such as 100MB; `off` removes the budget
+    /// Warn if a leaf uses more data than this in a calendar month, such as 100MB. With `off`, the budget is
+    /// removed
     #[arg(long, value_name = "SIZE", value_parser = data_budget)]
     data_budget: Option<String>,
-    /// Warn about a leaf that has been silent for this long, such as 30m or 14d; `default` is 4 days
+    /// Warn if a leaf has been silent for this long, such as 30m or 14d. With `default`, the limit is 4 days
     #[arg(long, value_name = "TIME", value_parser = silence_limit)]
     silence_limit: Option<String>,
-    /// Former write rights under which hubs take nothing any more, also no earlier write; '*' is all
+    /// Make the hubs reject all uploads under these former write permissions, including writes that a leaf
+    /// accepted while it still had the permission. '*' means all former permissions
     #[arg(long, value_name = "COLLECTIONS")]
     refuse: Vec<String>,
-    /// Let the leaves remove what they may no longer read, with its files, as far as a hub has it
+    /// Order the leaves to remove the documents that they may no longer read, and their files. A leaf only
+    /// removes data that a hub has
     #[arg(long)]
     remove_data: bool,
     /// Print what would change, but change nothing
     #[arg(long)]
     dry_run: bool,
-    /// Do not ask before wider rights or --remove-data; needed without a terminal
+    /// Don't ask for confirmation before adding permissions or removing data. Without a terminal, such a
+    /// change requires this option
     #[arg(long)]
     yes: bool,
-    /// Go on although a hub is older than version 0.5 or does not sync a collection, or --refuse can strand writes
+    /// Apply the change even if a hub is older than 0.5 or doesn't sync one of the collections, or if
+    /// --refuse could strand writes that a leaf hasn't uploaded yet
     #[arg(long)]
     force: bool,
 }
@@ -122,10 +131,10 @@ struct GroupSetArguments {
 /// Devices by their names or keys.
 #[derive(Debug, Args)]
 pub(crate) struct ChosenNames {
-    /// Names of devices, in which * stands for any text: 'truck-*'
+    /// Names of the devices, where * matches any text, as in 'truck-*'
     #[arg(required_unless_present = "keys")]
     pub(crate) names: Vec<String>,
-    /// A device by its key: at least 10 of its digits; can be repeated
+    /// Select the device with this key. Give at least 10 digits. Can be repeated
     #[arg(long = "key", value_name = "KEY")]
     pub(crate) keys: Vec<String>,
 }

@@ -45,7 +45,7 @@ pub(crate) fn grouped(program: Command) -> Command {
         }
         list.push('\n');
     }
-    list += "`peat-mesh-node help COMMAND` shows the arguments and options of a command.";
+    list += "Run `peat-mesh-node help COMMAND` to see a command's arguments and options.";
     program.before_help(list).help_template(TEMPLATE)
 }
 

@@ -36,7 +36,8 @@ const LINE_BYTES_MAX: usize = 16 * 1024 * 1024;
 pub(crate) struct ImportArguments {
     #[command(flatten)]
     node: NodeOption,
-    /// CSV, Excel (.xlsx), GeoJSON, JSON, or a line {"collection":"notes","id":"a","document":{}} for each document; - is standard input
+    /// A CSV, Excel (.xlsx), GeoJSON, JSON or NDJSON file, or `-` for standard input. In NDJSON as `export`
+    /// writes it, each line has the form {"collection":"notes","id":"a","document":{}}
     file: PathBuf,
     #[command(flatten)]
     table: table::TableOptions,

@@ -24,10 +24,10 @@ pub(crate) struct IndexArguments {
 
 #[derive(Debug, Subcommand)]
 enum IndexCommand {
-    /// List indexes, and how far this node has built them
+    /// List the indexes, and this node's progress in building them
     #[command(alias = "ls")]
     List {
-        /// Name of the collection [all]
+        /// List only this collection's indexes [default: all collections]
         #[arg(value_parser = collection_name)]
         collection: Option<String>,
     },
@@ -51,16 +51,17 @@ enum IndexCommand {
 #[derive(Debug, Args)]
 #[group(required = true, multiple = false)]
 struct IndexKindOptions {
-    /// Fields for comparisons, separated by commas: doc.country,doc.elevation_ft
+    /// Index these comma-separated fields for comparisons, such as doc.country,doc.elevation_ft
     #[arg(long, value_delimiter = ',')]
     fields: Vec<String>,
-    /// Field with a position, for within and distance: doc.position
+    /// Index the position in this field for `within` and `distance`, such as doc.position
     #[arg(long, value_name = "FIELD")]
     geo: Option<String>,
-    /// Fields for search, separated by commas: doc.name,doc.city
+    /// Index these comma-separated fields for `search`, such as doc.name,doc.city
     #[arg(long, value_name = "FIELDS", value_delimiter = ',')]
     text: Vec<String>,
-    /// The definition as a slow query suggests it: '{"fields":["doc.country"]}'
+    /// The index definition as JSON, in the form that a slow query suggests, such as
+    /// '{"fields":["doc.country"]}'
     #[arg(long, value_name = "JSON", value_parser = client::json_object)]
     definition: Option<Map<String, Value>>,
 }

@@ -83,21 +83,21 @@ struct Arguments {
 
 #[derive(Debug, Subcommand)]
 enum Command {
-    /// Run a node until SIGTERM or Ctrl-C (the default)
+    /// Run a node until SIGTERM or Ctrl-C (the default command)
     #[command(after_help = format!("{RUN_HELP}\n\n{TWO_NODES_HELP}"))]
     Run {
-        /// For a program that starts its own node: default to free ports and a temporary folder, print the URL and a token as
-        /// JSON, and stop when standard input closes
+        /// Run as a child process of your program. The node uses free ports and a temporary folder by
+        /// default, prints its URL and a token as JSON, and stops when standard input closes
         #[arg(long)]
         child: bool,
     },
-    /// Run a node for developing an app in the current folder, with its mesh.yaml and test users
+    /// Run a development node for the app in the current folder, with its mesh.yaml and test users
     Dev(dev::DevArguments),
-    /// Run three nodes on this machine and show how they sync, with temporary data
+    /// Run three temporary nodes on this machine, and show how they sync
     Demo {
-        /// What to show instead
+        /// Another scene to show instead of the three nodes
         scene: Option<demo::DemoScene>,
-        /// Exit when all nodes are in sync (status 0), or after a minute (status 1)
+        /// Exit with status 0 as soon as all nodes are in sync, or with status 1 after a minute
         #[arg(long)]
         exit: bool,
     },
@@ -107,153 +107,162 @@ enum Command {
     Relay,
     #[command(flatten)]
     Overview(overview::OverviewCommand),
-    /// Make a node forget peers that are gone permanently, without revoking them
+    /// Make a node forget peers that are permanently gone, without revoking them
     Forget(forget::ForgetArguments),
-    /// List the devices of a fleet: their hub, their last contact, and whether they are in sync
+    /// List a fleet's devices with their hub, their last contact, and whether they are in sync
     Fleet(fleet::FleetArguments),
-    /// Show a device of a fleet: its rights, space and problems, and why its last connections ended
+    /// Show a device's permissions, disk space and problems, and why its last connections ended
     Device(device::DeviceArguments),
-    /// Make a device drop the documents by which it is ahead of the hubs
+    /// Make a device drop the documents that the hubs are missing and that it may not send
     DropAhead(drop_ahead::DropAheadArguments),
     #[command(flatten)]
     Documents(documents::DocumentsCommand),
-    /// List, use and discard the writes that lost against concurrent ones
+    /// List and resolve conflicts, in which a write lost against a concurrent one
     Conflict(conflict::ConflictArguments),
-    /// Remove documents with their history and their files from all nodes, for good
+    /// Permanently remove documents from all nodes, including their history and files
     Erase(erase::EraseArguments),
-    /// Store, get, list and remove blobs (files) on a running node
+    /// Upload, download, list and delete blobs (files) on a running node
     Blob(blob::BlobArguments),
-    /// Write documents, or the rows of a CSV, Excel or GeoJSON file, to a running node
+    /// Import documents, or the rows of a CSV, Excel or GeoJSON file, into a running node
     Import(import::ImportArguments),
-    /// Save the documents of a running node in a file
+    /// Export a running node's documents to an NDJSON or CSV file
     Export(export::ExportArguments),
-    /// Save the documents of a running node with their history, and its blobs, in one file
+    /// Save a running node's documents, with their history and blobs, to one archive
     Backup(backup::BackupArguments),
-    /// Write a backup to a running node; overwrites later edits, unless --with-history is given
+    /// Restore a backup to a running node; this overwrites later edits unless you pass --with-history
     Restore(restore::RestoreArguments),
-    /// Show or change which collections a running node keeps
+    /// Show or change which collections a running node stores
     Take(take::TakeArguments),
-    /// Shrink the store of a running node now, and remove erased and expired content from its files
+    /// Shrink a running node's store now, and remove erased and expired content from its files
     Compact(compact::CompactArguments),
-    /// Send the changes of a collection to an HTTP server, and continue after a restart
+    /// Send a collection's changes to an HTTP server, resuming after a restart
     Follow(follow::FollowArguments),
-    /// Show and set the history, expiry and retention of collections, or drop one
+    /// Show and set a collection's history, expiry and retention, or copy or drop a collection
     Collection(collection::CollectionArguments),
-    /// Take over the documents that older nodes have written to a collection without history
+    /// Make visible the hidden documents that nodes wrote before they received `history: latest`
     Adopt(collection::AdoptArguments),
     /// List, create and delete the indexes of collections
     Index(index::IndexArguments),
     /// Show, set and test who can read and write the documents of collections
     Rule(rule::RuleArguments),
-    /// Show and set the JSON Schemas of collections, and find documents that do not fit
+    /// Show and set the JSON Schemas of collections, and find documents that violate them
     Schema(schema::SchemaArguments),
-    /// Create and update the collections, indexes, rules and groups that a file names
+    /// Create and update the collections, indexes, rules and groups that a file describes
     Apply(apply::ApplyArguments),
     /// Create, list and revoke tokens for the HTTP API
     Token(token::TokenArguments),
     #[command(flatten)]
     Members(members::MembersCommand),
-    /// Set the rights and hubs of many leaves at once, without a visit to any of them
+    /// Manage groups, which let you change the permissions and hubs of many leaves remotely
     Group(group::GroupArguments),
     #[command(flatten)]
     Enroll(enroll::EnrollCommand),
-    /// On a leaf in a group: print its present invitation, for the secret file of an older version
+    /// Print the current invitation of a leaf in a group, which it needs for a rollback to 0.4
     Invitation,
-    /// Print a new formation secret, or manage the keys of former ones
+    /// Generate a new formation secret, or manage the keys of former secrets
     Secret {
         #[command(subcommand)]
         command: Option<secret::SecretCommand>,
     },
-    /// Print the name, device id and endpoint id that a node has with this environment
+    /// Print the node name, device id and endpoint id that result from the environment variables
     Identity,
-    /// Print the keys for a relay, or write them to a file; a relay with keys needs no formation secret
+    /// Print or save the keys for a relay, so that the relay doesn't need the formation secret
     RelayKeys {
-        /// File to write, readable only by its owner; `-` is standard output
+        /// File to write, which only its owner can read, or `-` for standard output
         #[arg(default_value = "-")]
         file: PathBuf,
     },
-    /// Print a script that completes commands in your shell: source <(peat-mesh-node completion bash)
+    /// Print a shell completion script, as in: source <(peat-mesh-node completion bash)
     Completion {
-        /// The shell
+        /// The shell to print the script for
         shell: Shell,
     },
 }
 
 /// The variables of a node. `/settings` shows the same ones, with the defaults in brackets.
 const RUN_HELP: &str = "\
-Environment of `run`:
-  PEAT_FORMATION_SECRET  secret of the formation in base64, or an invitation (required; see `secret`)
-  PEAT_FORMATION_SECRET_FILE  file with the secret, instead of PEAT_FORMATION_SECRET
-  HOSTNAME               name of this node [that of its last run, or of the machine]
-  PEAT_CLUSTER           prefix of the name, if two clusters have equal host names [none]
-  PEAT_DISCOVERY         how to find peers, separated by commas: kubernetes, mdns, static; or none, for a
-                         node that only listens, or is alone [kubernetes]
-  PEAT_STATIC_PEERS      name@host:port, <endpoint id>@host:port or name@relay, separated by commas
-  PEAT_K8S_NAMESPACE     namespace whose EndpointSlices are watched [the pod's own]
-  PEAT_K8S_LABEL_SELECTOR  labels of these EndpointSlices [app=peat-mesh]
-  PEAT_MDNS_INTERFACES   interfaces for mDNS, by name or address [all]
-  PEAT_START_ALONE       true: an empty node becomes ready even if it cannot reach its peers [false]
-  PEAT_APPLY_FILE        file for `apply`; the node has its settings before it serves documents [none]
+Environment variables for `run` (defaults are in brackets, and lists are separated by commas):
+  PEAT_FORMATION_SECRET  the formation secret in base64, or an invitation (required; see `secret`)
+  PEAT_FORMATION_SECRET_FILE  file that contains the secret, instead of PEAT_FORMATION_SECRET
+  HOSTNAME               name of this node [the name from its last run, or the machine's name]
+  PEAT_CLUSTER           prefix for the name, needed if two clusters use the same host names [none]
+  PEAT_DISCOVERY         how to find peers: any of kubernetes, mdns and static, or none for a node that
+                         only accepts connections or runs alone [kubernetes]
+  PEAT_STATIC_PEERS      list of peers, each as name@host:port, <endpoint id>@host:port or name@relay
+  PEAT_K8S_NAMESPACE     namespace whose EndpointSlices the node watches [the pod's own]
+  PEAT_K8S_LABEL_SELECTOR  label selector for these EndpointSlices [app=peat-mesh]
+  PEAT_MDNS_INTERFACES   network interfaces for mDNS, by name or address [all]
+  PEAT_START_ALONE       if true, an empty node becomes ready even if it cannot reach its peers [false]
+  PEAT_APPLY_FILE        file in the format of `apply`, which the node applies before it serves documents
+                         [none]
   PEAT_DATA_DIR          folder for all data [/data, or ~/.local/state/peat-mesh]
-  PEAT_BROKER_BIND       address of the HTTP API [127.0.0.1]
+  PEAT_BROKER_BIND       address on which the HTTP API listens [127.0.0.1]
   PEAT_BROKER_PORT       TCP port of the HTTP API [8081]
-  PEAT_HTTP_ACCESS       open: every client can do everything; token: clients need a token
+  PEAT_HTTP_ACCESS       with open, every client can do everything; with token, clients need a token
                          [open for local clients if the API listens on loopback, otherwise token]
-  PEAT_HTTP_ANONYMOUS    rights of clients without a token: 'read=maps,weather' [none]
-  PEAT_JWT_ISSUERS       accept logins of an OpenID Connect provider:
-                         'corp: issuer=https://login.example.org audience=peat-mesh' [none]
-                         With client=ID, the console has a button that logs in there
-  PEAT_ROLES             what their roles and groups allow: 'dispatch: read=* write=orders; ops: admin' [none]
-  PEAT_METRICS_TOKEN_FILE  file with the token that /metrics needs [none, so that /metrics is open]
-  PEAT_TLS_CERT          file with a certificate for HTTPS, in PEM [none: HTTP]
-  PEAT_TLS_KEY           file with its key
-  PEAT_HTTP_HOSTS        more host names of the HTTP API, separated by commas: mesh.example.org [none]
-  PEAT_HTTP_ORIGINS      web sites whose pages can use the HTTP API: https://*.example.org [none]
-  PEAT_HTTP_FILES        folder with a web app to serve at /; the console stays at /console/ [none]
-  PEAT_HTTP_PROXIES      proxies in front of the HTTP API, by address or network: 10.0.0.0/8 [none]
-  PEAT_IROH_BIND_PORT    UDP port of QUIC [11204]
-  PEAT_MAX_PEERS         largest formation, in nodes, in which each node connects to all others [16]
-  PEAT_MAX_LEAVES        most leaves that are connected to this node; further ones use another hub [10000]
-  PEAT_SYNC_INTERVAL     a leaf syncs this often, and sleeps in between: 15m, or off [as its group, or off]
-  PEAT_LEAF_STORE_MAX_BYTES  most space for the documents of one leaf [25-75 % of the limit, or of the disk]
-  PEAT_LEAF_BLOB_MAX_BYTES   most space for the blobs of one leaf [25-75 % of the limit, or of the disk]
-  PEAT_TAKE              collections that this node keeps, separated by commas [*: all]
-  PEAT_STORE_MAX_BYTES   most space for documents on disk: 8GB [no limit]
-  PEAT_COMPACTION_MAX_BYTES  most space for the data folder while a compaction copies the store [no limit]
-  PEAT_COMPACTION_INTERVAL   time until a compaction removes expired content from free pages: 30d [1d]
+  PEAT_HTTP_ANONYMOUS    permissions of clients without a token, such as 'read=maps,weather' [none]
+  PEAT_JWT_ISSUERS       OpenID Connect providers whose logins the node accepts, such as
+                         'corp: issuer=https://login.example.org audience=peat-mesh'.
+                         Add client=ID to give the console a login button for that provider [none]
+  PEAT_ROLES             permissions for the roles and groups of those logins, such as
+                         'dispatch: read=* write=orders; ops: admin' [none]
+  PEAT_METRICS_TOKEN_FILE  file with the token that /metrics requires [none, so that /metrics is open]
+  PEAT_TLS_CERT          PEM file with a certificate for HTTPS [none: HTTP]
+  PEAT_TLS_KEY           file with that certificate's key
+  PEAT_HTTP_HOSTS        additional host names that the HTTP API accepts, such as mesh.example.org [none]
+  PEAT_HTTP_ORIGINS      websites whose pages may use the HTTP API, such as https://*.example.org [none]
+  PEAT_HTTP_FILES        folder with a web app to serve at /; the console remains at /console/ [none]
+  PEAT_HTTP_PROXIES      addresses or networks of proxies in front of the HTTP API, such as 10.0.0.0/8 [none]
+  PEAT_IROH_BIND_PORT    UDP port for QUIC connections with peers [11204]
+  PEAT_MAX_PEERS         up to this number of nodes in the formation, each node connects to all others [16]
+  PEAT_MAX_LEAVES        how many leaves can be connected to this node; any others use another hub [10000]
+  PEAT_SYNC_INTERVAL     how often a leaf syncs, such as 15m; it sleeps in between, unless this is off
+                         [its group's setting, or off]
+  PEAT_LEAF_STORE_MAX_BYTES  each leaf's quota for documents [25-75 % of the limit, or of the disk]
+  PEAT_LEAF_BLOB_MAX_BYTES   each leaf's quota for blobs [25-75 % of the limit, or of the disk]
+  PEAT_TAKE              list of the collections that this node stores [*: all]
+  PEAT_STORE_MAX_BYTES   maximum disk space for documents, such as 8GB [no limit]
+  PEAT_COMPACTION_MAX_BYTES  maximum size of the data folder while a compaction copies the store [no limit]
+  PEAT_COMPACTION_INTERVAL   how long expired content can remain in the store's free pages before a
+                         compaction removes it, such as 30d [1d]
   PEAT_CACHE_BYTES       memory for recently changed documents, in bytes [33554432]
-  PEAT_EXTERNAL_ADDR     public addresses of this node: host:port, separated by commas [none]
+  PEAT_EXTERNAL_ADDR     list of this node's public addresses, each as host:port [none]
   PEAT_GATEWAYS          names of the nodes that use PEAT_STATIC_PEERS [all]
-  PEAT_SYNC_SCOPES       collections to sync, by peer: \"bravo/*: send=tracks receive=orders; ...\" [all]
-  PEAT_SITE              peers with the same site are near, all others far [the network decides]
-  PEAT_PEER_BANDWIDTH    most bytes per second for a peer, blobs included: ship-7=50KB,bravo/*=1MB [no limit]
-  PEAT_IROH_RELAY_URLS   relays of the formation, https://host:port, separated by commas [none]
-  PEAT_IROH_RELAY_PROXY  whether to reach them through HTTPS_PROXY: always, never, or auto: if only the
-                         proxy works at the start, and NO_PROXY allows it [auto]
-  PEAT_BLOB_POLICY       when to fetch the blobs of documents: maps=eager,archive=pinned,*=small [*=lazy;
-                         at a leaf, small under its prefixes]
-  PEAT_BLOB_GRACE_SECS   seconds until an unreferenced blob is deleted, 0 for never [604800, 7 days]
-  PEAT_BLOB_MAX_BYTES    most disk space for all blobs, such as 20GB [no limit]
-  PEAT_BLOB_BANDWIDTH    most bytes per second for blobs, in each direction, such as 5MB [no limit]
-  PEAT_EPHEMERAL         true: the data folder is lost with this node, so it is ready only with the blobs of
-                         its replicas, whose names differ only in the number at the end [false]
-  PEAT_HANDOVER_SECS     seconds after SIGTERM in which replicas get the blobs that only this node has
-                         [20 if ephemeral or with Kubernetes discovery, else 0]
-  PEAT_LOG_FORMAT        text or json [text]
+  PEAT_SYNC_SCOPES       which collections to sync with which peers, such as
+                         \"bravo/*: send=tracks receive=orders; ...\" [all]
+  PEAT_SITE              name of this node's site; peers with the same site count as near, and all others
+                         as far [detected from the network]
+  PEAT_PEER_BANDWIDTH    maximum bytes per second for each peer, including blobs, such as
+                         ship-7=50KB,bravo/*=1MB [no limit]
+  PEAT_IROH_RELAY_URLS   list of the formation's relays, each as https://host:port [none]
+  PEAT_IROH_RELAY_PROXY  whether to reach the relays through HTTPS_PROXY: always, never or auto. With auto,
+                         the node uses the proxy if nothing else works at startup and NO_PROXY allows it
+                         [auto]
+  PEAT_BLOB_POLICY       when to fetch the blobs that documents reference, by collection, such as
+                         maps=eager,archive=pinned,*=small [*=lazy; on a leaf, small under its prefixes]
+  PEAT_BLOB_GRACE_SECS   seconds until an unreferenced blob is deleted, or 0 for never [604800, 7 days]
+  PEAT_BLOB_MAX_BYTES    maximum disk space for all blobs, such as 20GB [no limit]
+  PEAT_BLOB_BANDWIDTH    maximum bytes per second for blobs, in each direction, such as 5MB [no limit]
+  PEAT_EPHEMERAL         set to true if the data folder is lost when this node stops. The node then becomes
+                         ready only after it has fetched the blobs of its replicas, which are the peers
+                         whose names differ from its own only in the number at the end [false]
+  PEAT_HANDOVER_SECS     seconds after SIGTERM in which the node hands the blobs that only it has to its
+                         replicas [20 if ephemeral or with Kubernetes discovery, else 0]
+  PEAT_LOG_FORMAT        log format, text or json [text]
   RUST_LOG               log filter [info,peat_mesh=debug]
   NO_COLOR               if set, the log has no colors";
 
 const RELAY_HELP: &str = "\
-Environment of `relay`:
-  PEAT_RELAY_KEYS_FILE   file from `peat-mesh-node relay-keys`
-  PEAT_FORMATION_SECRET or PEAT_FORMATION_SECRET_FILE, if PEAT_RELAY_KEYS_FILE is not set
-  PEAT_RELAY_BIND        address of the relay [all]
+Environment variables for `relay` (defaults are in brackets):
+  PEAT_RELAY_KEYS_FILE   file from `peat-mesh-node relay-keys`. Without it, the relay needs
+                         PEAT_FORMATION_SECRET or PEAT_FORMATION_SECRET_FILE
+  PEAT_RELAY_BIND        address on which the relay listens [all addresses]
   PEAT_RELAY_PORT        TCP and UDP port of the relay [3340]
-  PEAT_RELAY_TLS         false: no TLS, for a relay behind a TLS proxy; nodes use http:// [true]
-  PEAT_LOG_FORMAT and RUST_LOG, as for `run`";
+  PEAT_RELAY_TLS         set to false if the relay is behind a TLS proxy; nodes then use http:// [true]
+  PEAT_LOG_FORMAT and RUST_LOG work as they do for `run`";
 
 const TWO_NODES_HELP: &str = "\
-Two nodes on one machine, in two shells with the same PEAT_FORMATION_SECRET:
+To try two nodes on one machine, run these commands in two shells with the same PEAT_FORMATION_SECRET:
   HOSTNAME=one PEAT_DATA_DIR=/tmp/one PEAT_DISCOVERY=static PEAT_STATIC_PEERS=two@127.0.0.1:11205 \\
     peat-mesh-node
   HOSTNAME=two PEAT_DATA_DIR=/tmp/two PEAT_DISCOVERY=static PEAT_STATIC_PEERS=one@127.0.0.1:11204 \\

@@ -28,7 +28,7 @@ const NAMES_COUNT_MAX: usize = 20;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum MembersCommand {
-    /// Print an invitation: a line that a device gets instead of the formation secret
+    /// Print an invitation, which a device uses instead of the formation secret
     #[command(after_help = client::AFTER_HELP)]
     Invite {
         #[command(flatten)]
@@ -36,24 +36,25 @@ pub(crate) enum MembersCommand {
         #[command(flatten)]
         invitees: Invitees,
     },
-    /// Lock out an invited device for good, on all nodes
+    /// Permanently lock an invited device out of all nodes
     #[command(after_help = client::AFTER_HELP)]
     Revoke {
         #[command(flatten)]
         node: NodeOption,
-        /// Name of the device, or 'cluster/*'; all its keys are revoked
+        /// Name of the device, or 'cluster/*' for a whole cluster. All keys with that name are revoked
         #[arg(required_unless_present = "key")]
         name: Option<String>,
-        /// Revoke only this key: at least 10 of its digits. It can also be an enrollment key, or that of a pending device
+        /// Revoke only this key, which can also be an enrollment key or a pending device's key. Give at least
+        /// 10 digits
         #[arg(long)]
         key: Option<String>,
         #[command(flatten)]
         enrollment: EnrollmentOptions,
     },
-    /// List the nodes that have the secret or an invitation, and the revoked ones
+    /// List the nodes that have the secret or an invitation, including revoked ones
     #[command(after_help = client::AFTER_HELP)]
     Members(Options),
-    /// Make all nodes take this node's history of a document that has contradicting changes
+    /// Repair a document that has contradicting changes, by making all nodes use this node's history
     #[command(after_help = client::AFTER_HELP)]
     Repair {
         #[command(flatten)]
@@ -66,28 +67,34 @@ pub(crate) enum MembersCommand {
 
 #[derive(Debug, Args)]
 pub(crate) struct Invitees {
-    /// Names of the nodes, each with its cluster if it has one: vehicle-7, site7/peat-mesh-0
+    /// Names of the nodes to invite, including the cluster if they have one, such as vehicle-7 or
+    /// site7/peat-mesh-0
     #[arg(required = true, value_parser = NodeName::new)]
     names: Vec<NodeName>,
-    /// Make the node a leaf in this group, from which it has its rights and hubs, now and later
+    /// Make the node a leaf in this group. It uses the group's permissions and hubs, and follows later
+    /// changes to them
     #[arg(long, value_parser = group_name, conflicts_with_all = ["peers", "own", "read", "write", "leaf", "mesh"])]
     group: Option<String>,
-    /// Peer that the node dials, as name@host:port or name@relay; can be repeated
+    /// A peer that the node connects to, as name@host:port or name@relay. Can be repeated
     #[arg(long = "peer", value_name = "PEER")]
     peers: Vec<String>,
-    /// Collections in which the node reads and writes the ids NAME and NAME:…; makes it a leaf
+    /// Collections in which the node may read and write its own documents, whose ids are NAME or begin with
+    /// NAME: (where NAME is the node's name). This makes the node a leaf
     #[arg(long, value_name = "COLLECTIONS")]
     own: Vec<String>,
-    /// What the node receives: collection or collection/prefix with commas, or '*' [all; none with --own or --write]
+    /// What the node receives, as a comma-separated list of collection or collection/prefix, or '*' for
+    /// everything [default: everything, or nothing if you pass --own or --write]
     #[arg(long, value_name = "COLLECTIONS")]
     read: Vec<String>,
-    /// What the node may write, in the same form [all; none with --own or --read]
+    /// What the node may write, in the same form as --read [default: everything, or nothing if you pass --own
+    /// or --read]
     #[arg(long, value_name = "COLLECTIONS")]
     write: Vec<String>,
-    /// Make the node a leaf: it connects to one hub at a time, and knows no other device [with a prefix]
+    /// Make the node a leaf, which connects to one hub at a time and knows no other device. A node whose
+    /// permissions include a prefix is a leaf by default
     #[arg(long)]
     leaf: bool,
-    /// Make the node no leaf, so that it also syncs with other devices
+    /// Don't make the node a leaf, so that it also syncs with other devices
     #[arg(long, conflicts_with = "leaf")]
     mesh: bool,
 }

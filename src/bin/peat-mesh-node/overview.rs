@@ -15,7 +15,7 @@ const BLOBS_COUNT_MAX: usize = 5;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum OverviewCommand {
-    /// Show whether a node is ready, who is connected, what is not in sync and why, and how full it is
+    /// Show whether a node is ready, who is connected, what isn't in sync and why, and the space used
     #[command(after_help = client::AFTER_HELP)]
     Status(Options),
     /// List the peers of a node
@@ -26,7 +26,7 @@ pub(crate) enum OverviewCommand {
     Topology {
         #[command(flatten)]
         options: Options,
-        /// Print a graph for Graphviz: peat-mesh-node topology --dot | dot -Tsvg
+        /// Print a graph for Graphviz, as in: peat-mesh-node topology --dot | dot -Tsvg
         #[arg(long)]
         dot: bool,
     },

@@ -7,37 +7,52 @@ const UPDATE: &str = "UPDATE_DOCS=1 cargo test --workspace --all-features --bins
 /// The page describes these options once, and not with each command.
 const COMMON: [&str; 2] = ["node", "token"];
 /// The help of `--output` begins like this where the introduction describes it. Other commands have an `--output` of their own.
-const FORMAT_HELP: &str = "The form of the output";
+const FORMAT_HELP: &str = "Output format";
 
 const INTRODUCTION: &str = "\
-`peat-mesh-node` runs a node, and is also the client for a running one. `peat-mesh-node COMMAND --help` prints the text of this page.
-`run`, `relay`, `identity`, `invitation` and `relay-keys` read [environment variables](configuration.md).
+`peat-mesh-node` runs a node, and is also the command-line client for a running node. This page
+lists all its commands. To read the same text in your terminal, run `peat-mesh-node COMMAND --help`.
+
+You configure the commands `run`, `relay`, `identity`, `invitation` and `relay-keys` with
+[environment variables](configuration.md).
 
 ## Selecting the node
 
-Commands use the node at `PEAT_BROKER_BIND` and `PEAT_BROKER_PORT`, which is `http://127.0.0.1:8081` by default. Every command for a running node
-has these options:
+By default, a command talks to the node at `PEAT_BROKER_BIND` and `PEAT_BROKER_PORT`. If you haven't
+set these variables, that is `http://127.0.0.1:8081`. Every command that talks to a node also
+accepts these options:
 
 | option | meaning |
 |---|---|
-| `--node URL` | Address of another node: `http://host:port` or `https://host:port`, with a path behind a [proxy](../guides/reverse-proxy.md) |
-| `--token TOKEN` | Token for the node. Other programs on this machine can see an option, so prefer the variable `PEAT_TOKEN` |
+| `--node URL` | the address of another node, as `http://host:port` or `https://host:port` |
+| `--token TOKEN` | the token to log in with |
 
-On the machine of the node, `PEAT_FORMATION_SECRET` is enough instead of a token. For `https://` with a private authority, set `SSL_CERT_FILE` to
-the certificate of that authority.
+If the node is behind a [proxy](../guides/reverse-proxy.md), its address can include a path. If its
+HTTPS certificate comes from a private certificate authority, set `SSL_CERT_FILE` to the file with
+that authority's certificate.
+
+Other programs on your machine can see a command's options, so it is safer to put the token into the
+variable `PEAT_TOKEN`. On the node's own machine, you can set `PEAT_FORMATION_SECRET` instead of
+using a token.
 
 ## Output and exit status
 
-Results go to standard output. A command with `[-o FORMAT]` prints a `table` for people, or with `-o` or `--output`, `json` or `ndjson` for programs. Messages go to standard error, where a command that writes says
-what it did: a line begins with `peat-mesh-node: changed:` or `peat-mesh-node: nothing changed:`. A command whose standard output is closed, as by
-`| head`, stops with status 1.
+Commands print their results to standard output. Those that are shown with `[-o FORMAT]` below print
+a `table` by default. For output that a program can parse, pass `-o json` or `-o ndjson`. The long
+form of `-o` is `--output`.
+
+Messages go to standard error. A command that can change something also reports there what it did,
+in a line that begins with `peat-mesh-node: changed:` or `peat-mesh-node: nothing changed:`.
 
 | status | meaning |
 |---|---|
-| 0 | success, also if nothing changed |
-| 1 | failure; for `status`, the node is not ready |
-| 2 | wrong command line or variable, in a command for a running node |
-| 64 | wrong command line or variable, in any other command |
+| 0 | the command succeeded, even if it changed nothing |
+| 1 | the command failed, or `status` found that the node is not ready |
+| 2 | the command line or a variable is invalid, in a command that talks to a node |
+| 64 | the command line or a variable is invalid, in any other command |
+
+If a command's standard output is closed early, for example by `| head`, the command stops with
+status 1.
 ";
 
 /// Returns help as Markdown for one cell of a table.
@@ -70,8 +85,8 @@ fn spelling(argument: &Arg) -> String {
 
 fn row(argument: &Arg) -> String {
     let help = argument.get_help().unwrap_or_else(|| panic!("{} has no help", argument.get_id())).to_string();
-    // Help has a default that clap does not know in brackets at its end.
-    let (help, mut default) = match help.strip_suffix(']').and_then(|help| help.rsplit_once(" [")) {
+    // If clap doesn't know the default, the help ends with `[default: …]`.
+    let (help, mut default) = match help.strip_suffix(']').and_then(|help| help.rsplit_once(" [default: ")) {
         Some((help, default)) => (help, cell(default)),
         None => (help.as_str(), String::new()),
     };

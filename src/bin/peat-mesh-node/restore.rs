@@ -48,7 +48,8 @@ const STORING_SECS_MAX: u64 = 900;
 pub(crate) struct RestoreArguments {
     #[command(flatten)]
     node: NodeOption,
-    /// File from `peat-mesh-node backup`; - is standard input, which is copied to a temporary file first
+    /// An archive from `peat-mesh-node backup`, or `-` for standard input, which is first copied to a
+    /// temporary file
     file: PathBuf,
     #[command(flatten)]
     options: RestoreOptions,
@@ -56,20 +57,23 @@ pub(crate) struct RestoreArguments {
 
 #[derive(Debug, Args)]
 struct RestoreOptions {
-    /// Restore only this collection. It keeps today's rule, schema, indexes and ttl, and gets the rule, schema and indexes that it lacks [all]
+    /// Restore only this collection. Its current rule, schema, indexes and ttl are kept, and the backup only
+    /// adds a rule, a schema or indexes that are missing [default: all collections]
     #[arg(long, value_name = "NAME")]
     collection: Option<String>,
-    /// Merge the documents with their history, so that later changes and deletes stay, and today's rules and ttl: for a new node.
-    /// Without this option, the documents get the content of the backup, also if they were changed or deleted later
+    /// Merge the documents with their history, which keeps later edits and deletes, and the current rules and
+    /// ttl. Use this to fill a new node. Without this option, the backup overwrites documents even if they
+    /// were changed or deleted later
     #[arg(long)]
     with_history: bool,
-    /// Do not revoke the devices and tokens that were revoked when the backup was made
+    /// Don't revoke the devices and tokens that the backup lists as revoked
     #[arg(long)]
     without_revocations: bool,
-    /// Also write the documents and files that were erased after the backup
+    /// Also restore the documents and files that were erased after the backup was made
     #[arg(long)]
     erased: bool,
-    /// Also apply the erasures that an unknown secret has signed. They erase on all nodes: only for a backup of this formation
+    /// Also apply erasures that were signed with an unknown secret. They erase documents on all nodes, so
+    /// only use this if the backup is from this formation
     #[arg(long, requires = "with_history")]
     trust_markers: bool,
 }

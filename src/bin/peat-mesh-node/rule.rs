@@ -43,44 +43,47 @@ enum RuleCommand {
         /// Name of the collection
         #[arg(value_parser = collection_name)]
         collection: String,
-        /// Who can read a document, such as 'doc.driver == auth.name'; '' removes the condition [as before]
+        /// The condition for reading a document, such as 'doc.driver == auth.name'. Pass '' to remove the
+        /// condition [default: unchanged]
         #[arg(long, value_name = "EXPRESSION")]
         read: Option<String>,
-        /// Who can write a document, such as 'new.driver == auth.name'; '' removes the condition [as before]
+        /// The condition for writing a document, such as 'new.driver == auth.name'. Pass '' to remove the
+        /// condition [default: unchanged]
         #[arg(long, value_name = "EXPRESSION")]
         write: Option<String>,
-        /// Set the rule although older nodes cannot read it, and then deny everything in its collection
+        /// Set the rule even if older nodes can't parse it. Those nodes then deny everything in the
+        /// collection
         #[arg(long)]
         force: bool,
     },
-    /// Delete the rule of a collection, so that the rights of a token alone decide
+    /// Delete a collection's rule, so that only a token's permissions decide about access
     Rm {
         /// Name of the collection
         #[arg(value_parser = collection_name)]
         collection: String,
     },
-    /// Show whether a client could read and write a document; changes nothing
+    /// Show whether a client could read and write a document, without changing anything
     Test(RuleTestArguments),
 }
 
 #[derive(Debug, Args)]
 struct RuleTestArguments {
-    /// The document, as collection/id; it need not exist
+    /// The document, as collection/id. It doesn't have to exist
     #[arg(value_parser = document)]
     document: DocId,
-    /// Name of the client, which rules know as auth.name
+    /// The client's name, which rules see as auth.name
     #[arg(long)]
     name: String,
-    /// Role of the client; can be repeated
+    /// A role of the client. Can be repeated
     #[arg(long = "role", value_name = "ROLE")]
     roles: Vec<String>,
-    /// Rights of the client
+    /// The client's permissions
     #[arg(long, default_value = "read=* write=*")]
     rights: String,
-    /// Claims of a login, as a JSON object
+    /// The claims of the client's login, as a JSON object
     #[arg(long, value_name = "JSON", value_parser = client::json_object)]
     claims: Option<Map<String, Value>>,
-    /// The content that the client would write [none: a delete]
+    /// The content that the client would write. Without this option, the command tests a delete
     #[arg(long, value_name = "JSON", value_parser = client::json_object)]
     new: Option<Map<String, Value>>,
 }

@@ -37,14 +37,15 @@ enum SchemaCommand {
         #[arg(value_parser = collection_name)]
         collection: String,
     },
-    /// Set the JSON Schema that writes to a collection must fit, on all nodes
+    /// Set the JSON Schema that writes to a collection must match, on all nodes
     Set {
         /// Name of the collection
         #[arg(value_parser = collection_name)]
         collection: String,
-        /// JSON or YAML file with the schema; `-` is standard input
+        /// JSON or YAML file with the schema, or `-` for standard input
         file: PathBuf,
-        /// Set a schema with a pattern that older nodes do not know, although they then ignore the whole schema
+        /// Set the schema even if older nodes don't understand one of its patterns. Those nodes then ignore
+        /// the whole schema
         #[arg(long)]
         force: bool,
     },
@@ -54,7 +55,7 @@ enum SchemaCommand {
         #[arg(value_parser = collection_name)]
         collection: String,
     },
-    /// List the documents that do not fit the schema; exits with 1 if there are any
+    /// List the documents that violate the schema, and exit with status 1 if there are any
     Check {
         /// Name of the collection
         #[arg(value_parser = collection_name)]

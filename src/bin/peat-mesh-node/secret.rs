@@ -14,29 +14,33 @@ use crate::env::Strings;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum SecretCommand {
-    /// List the ids of the present and the former secrets. The erasures of a former one still count
+    /// List the ids of the current and former secrets. Nodes still obey erasures that were signed with a
+    /// former secret
     #[command(after_help = client::AFTER_HELP)]
     List(Options),
-    /// Stop accepting erasures that a former secret has signed, for good and on all nodes: after it was stolen
+    /// Make all nodes permanently reject erasures that were signed with a former secret. Use this after that
+    /// secret was stolen
     #[command(after_help = client::AFTER_HELP)]
     Remove {
         #[command(flatten)]
         node: NodeOption,
-        /// Ids from `secret list`
+        /// Ids of the former secrets, from `secret list`
         #[arg(required_unless_present = "all")]
         ids: Vec<String>,
         /// Remove all former secrets
         #[arg(long, conflicts_with = "ids")]
         all: bool,
     },
-    /// In a planned change of the secret: list who outlasts the old one, and print the line `retired:` that replaces it
+    /// Finish a planned change of the secret. The command lists which devices keep working without the old
+    /// secret and which are cut off, and prints the `retired:` line that replaces it in the secret file
     #[command(after_help = client::AFTER_HELP)]
     Retire {
         #[command(flatten)]
         node: NodeOption,
-        /// Id of the old secret: the last one that `secret list` calls present
+        /// Id of the old secret, which is the last one with the state `present` in `secret list`
         id: String,
-        /// Do not ask if members are cut off; needed without a terminal
+        /// Don't ask for confirmation if members would be cut off. Without a terminal, cutting them off
+        /// requires this option
         #[arg(long)]
         yes: bool,
     },

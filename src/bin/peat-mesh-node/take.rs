@@ -12,19 +12,20 @@ use crate::env::Strings;
 #[derive(Debug, Args)]
 #[command(after_help = AFTER_HELP, group(ArgGroup::new("list").args(["collections", "all", "none"])))]
 pub(crate) struct TakeArguments {
-    /// All collections to keep. The node evicts each other one when peers have its documents
+    /// The complete list of collections to store. The node evicts any other collection once its peers have
+    /// that collection's documents
     #[arg(value_delimiter = ',')]
     collections: Vec<String>,
-    /// Keep these collections in addition to the present ones
+    /// Add these collections to the current list, instead of replacing it
     #[arg(long, requires = "collections", conflicts_with_all = ["all", "none", "force"])]
     add: bool,
-    /// Keep all collections
+    /// Store all collections
     #[arg(long)]
     all: bool,
-    /// Keep only the settings of the mesh
+    /// Store no collections, only the formation's settings
     #[arg(long)]
     none: bool,
-    /// Evict without asking peers. Writes that only this node has are lost
+    /// Evict without checking that peers have the documents. Writes that only this node has are lost
     #[arg(long, requires = "list")]
     force: bool,
     #[command(flatten)]

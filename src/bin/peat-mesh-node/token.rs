@@ -30,15 +30,16 @@ pub(crate) struct TokenArguments {
 
 #[derive(Debug, Subcommand)]
 enum TokenCommand {
-    /// Print a new token, which all nodes accept at once
+    /// Create and print a token, which all nodes accept immediately
     Create(New),
-    /// List the tokens that were created or used
+    /// List the tokens that have been created or used
     List,
-    /// Revoke all tokens with a name for good, or block the person who logs in with it
+    /// Permanently revoke all tokens with a name, or block the person who logs in with that name
     Revoke {
         /// Name of the token or login
         name: String,
-        /// With now, revoke only the tokens and logins that exist now, so that the name can get new ones
+        /// Revoke only the tokens and logins that exist now, so that the name can get new ones. The only
+        /// possible value is `now`
         #[arg(long, value_name = "now", value_parser = ["now"], hide_possible_values = true)]
         before: Option<String>,
     },
@@ -46,28 +47,30 @@ enum TokenCommand {
 
 #[derive(Debug, Args)]
 struct New {
-    /// Name in logs and access rules
+    /// The token's name, which appears in logs and which access rules can use
     #[arg(long)]
     name: String,
-    /// Collections to read, separated by commas; * stands for any characters
+    /// Collections that the token may read, separated by commas, where * matches any text
     #[arg(long, value_name = "COLLECTIONS")]
     read: Option<String>,
-    /// Collections to write to, separated by commas
+    /// Collections that the token may write to, separated by commas
     #[arg(long, value_name = "COLLECTIONS")]
     write: Option<String>,
-    /// Allow everything, including changes of tokens and rules
+    /// Allow everything, including changes to tokens and rules
     #[arg(long)]
     admin: bool,
-    /// Role for access rules; can be repeated
+    /// A role that access rules can use. Can be repeated
     #[arg(long = "role", value_name = "ROLE")]
     roles: Vec<String>,
-    /// Time until the token expires, such as 30d, 12h or 5m; without it, 30d for a token that renews, and never for others
+    /// Time until the token expires, such as 30d, 12h or 5m [default: 30d for a token that renews, otherwise
+    /// never]
     #[arg(long, value_name = "TIME", value_parser = Token::parse_lifetime)]
     expires: Option<Duration>,
-    /// Let the token renew while it is used, up to this time from now, such as 365d
+    /// Let the token renew while it is in use, for at most this long from now, such as 365d
     #[arg(long, value_name = "TIME", value_parser = Token::parse_lifetime)]
     renew_for: Option<Duration>,
-    /// Print a link and its QR code, which log a phone in at this app or console; without a time, it renews for 365d
+    /// Print a link and a QR code that log a phone in to the app or console at this URL. Unless you pass
+    /// --expires or --renew-for, the token renews for 365d
     #[arg(long, value_name = "URL", value_parser = link::parse_page)]
     link: Option<Url>,
 }

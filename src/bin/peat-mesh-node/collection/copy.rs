@@ -26,28 +26,33 @@ const READ_DOCUMENTS_COUNT_MAX: usize = 64;
 
 #[derive(Debug, Args)]
 pub(super) struct CopyArguments {
-    /// The collection to read
+    /// The collection to copy
     #[arg(value_parser = super::collection_name)]
     from: String,
-    /// The collection to fill. It also gets the rule, the schema and the indexes. Each change replaces its whole document here
+    /// The new collection, which also receives the rule, the schema and the indexes. Each copied change
+    /// replaces the whole document in it
     #[arg(value_parser = super::collection_name)]
     to: String,
-    /// What the new collection keeps of its documents [like the old one, with its ttl]
+    /// Whether the new collection keeps every change (full) or only the current values (latest) [default: the
+    /// old collection's setting, including its ttl]
     #[arg(long, value_parser = ["latest", "full"])]
     history: Option<String>,
-    /// Time after which its documents expire: 90s, 10m, 1h, 30d. Copied documents keep their own deadlines
+    /// Let the new collection's documents expire after this time, such as 90s, 10m, 1h or 30d. Copied
+    /// documents keep their own deadlines
     #[arg(long, requires = "history")]
     ttl: Option<String>,
-    /// Let the copies expire with their originals, without a warning. For copies that stay, use --history full
+    /// Don't warn that the copies expire together with their originals. For copies that don't expire, use
+    /// --history full
     #[arg(long)]
     keep_deadlines: bool,
-    /// End when all documents are copied, instead of following changes until Ctrl-C
+    /// Exit when all documents are copied, instead of copying further changes until Ctrl-C
     #[arg(long)]
     once: bool,
-    /// Continue at the position that an earlier copy has printed
+    /// Resume at the position that an earlier run printed
     #[arg(long, value_name = "POSITION")]
     since: Option<String>,
-    /// Copy although the new collection has documents, and replace those with the same ids. Deletes none of them
+    /// Copy even if the new collection already has documents. Those with the same ids are replaced, and none
+    /// are deleted
     #[arg(long, conflicts_with = "since")]
     overwrite: bool,
 }

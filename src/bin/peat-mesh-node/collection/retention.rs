@@ -16,13 +16,15 @@ pub(crate) const NEVER: &str = "never";
 
 #[derive(Debug, Args)]
 pub(super) struct RetentionOptions {
-    /// With history: delete documents this long after their last change, such as 365d, or never [as before]
+    /// In a collection with history, delete documents this long after their last change, such as 365d, or
+    /// never [default: unchanged]
     #[arg(long, value_name = "TIME", value_parser = age, conflicts_with = "ttl")]
     delete_after: Option<String>,
-    /// With history: remove the history of documents this long after their delete, such as 30d, or never [as before]
+    /// In a collection with history, remove a document's history this long after the document was deleted,
+    /// such as 30d, or never [default: unchanged]
     #[arg(long, value_name = "TIME", value_parser = age, conflicts_with = "ttl")]
     purge_after: Option<String>,
-    /// Purge although nodes before version 0.4 then get no changes of the collection
+    /// Set --purge-after even if nodes older than 0.4 then stop receiving the collection's changes
     #[arg(long)]
     force: bool,
 }

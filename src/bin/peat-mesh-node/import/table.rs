@@ -9,46 +9,47 @@ use crate::client::{ClientError, Format, PrintedTable, print, query};
 #[derive(Debug, Args)]
 #[command(next_help_heading = "Tables")]
 pub(super) struct TableOptions {
-    /// The collection for the rows; needed for all files but those of `export`
+    /// The collection to import the rows into. Required unless the file is NDJSON from `export`
     #[arg(long, value_name = "NAME")]
     pub(super) collection: Option<String>,
-    /// Show what becomes of each column, and write nothing
+    /// Show how each column would be imported, but write nothing
     #[arg(long)]
     pub(super) preview: bool,
-    /// The column with the ids, or '#' for ids from the content of rows [_id, id, or #]
+    /// The column that contains the ids, or '#' to derive each id from the row's content [default: a column
+    /// named `_id` or `id`, otherwise '#']
     #[arg(long, value_name = "COLUMN")]
     id: Option<String>,
-    /// The type of a column: text, number, counter, boolean, date, time, json or skip; can be repeated
+    /// Set a column's type to text, number, counter, boolean, date, time, json or skip. Can be repeated
     #[arg(long = "type", value_name = "COLUMN=TYPE", value_parser = column_type)]
     types: Vec<(String, String)>,
-    /// Values that mean "missing", such as NA,NULL,-; their cells count as empty; can be repeated
+    /// Treat cells with these values as empty, such as NA,NULL,-. Can be repeated
     #[arg(long, value_name = "VALUES", allow_hyphen_values = true, value_parser = missing_values)]
     missing: Vec<String>,
-    /// The sheet of an Excel file [the first]
+    /// The sheet to import from an Excel file [default: the first visible sheet]
     #[arg(long, value_name = "NAME")]
     sheet: Option<String>,
-    /// The line with the names of the columns, or 0 if there is none
+    /// The number of the line with the column names, or 0 if there is none
     #[arg(long, value_name = "LINE")]
     header: Option<u32>,
-    /// The first line with data [the first one below the header and its units]
+    /// The number of the first line with data [default: the first line below the header and its units]
     #[arg(long, value_name = "LINE")]
     start: Option<u32>,
-    /// The first line below the data, or 0 to import all lines
+    /// The number of the first line below the data, or 0 to import all lines
     #[arg(long, value_name = "LINE")]
     footer: Option<u32>,
-    /// The character between fields, or tab
+    /// The character that separates fields, or the word tab
     #[arg(long, value_name = "CHARACTER")]
     delimiter: Option<String>,
-    /// Whether quotes enclose fields: true, or false for plain characters
+    /// Whether quotes enclose fields (true) or are plain characters (false)
     #[arg(long, value_name = "CHOICE")]
     quotes: Option<String>,
-    /// The decimal mark: . or ,
+    /// The decimal mark, which is a point (.) or a comma (,)
     #[arg(long, value_name = "MARK")]
     decimal: Option<String>,
-    /// The order of day, month and year: dmy, mdy or ymd
+    /// The order of day, month and year in dates: dmy, mdy or ymd
     #[arg(long, value_name = "ORDER")]
     dates: Option<String>,
-    /// The encoding, such as windows-1250 [Unicode, or windows-1252]
+    /// The file's encoding, such as windows-1250 [default: Unicode, or else windows-1252]
     #[arg(long, value_name = "NAME")]
     encoding: Option<String>,
 }

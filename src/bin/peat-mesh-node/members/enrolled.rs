@@ -15,13 +15,16 @@ use crate::terminal::counted;
 
 #[derive(Debug, Args)]
 pub(crate) struct EnrollmentOptions {
-    /// Keep the line with which the device has enrolled: for a device that was not stolen [revoke it, too]
+    /// Don't revoke the enrollment line that the device joined with. Only use this if the device wasn't
+    /// stolen
     #[arg(long)]
     keep_enrollment: bool,
-    /// Also revoke the devices that have enrolled with that line at this time or later: 2030-01-31T08:00:00Z
+    /// Also revoke the devices that joined with the same enrollment line at or after this time, such as
+    /// 2030-01-31T08:00:00Z
     #[arg(long, value_name = "TIME")]
     enrolled_since: Option<String>,
-    /// Do not ask before --enrolled-since revokes devices; needed without a terminal
+    /// Don't ask for confirmation before --enrolled-since revokes devices. Without a terminal,
+    /// --enrolled-since requires this option
     #[arg(long)]
     yes: bool,
 }
