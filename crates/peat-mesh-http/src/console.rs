@@ -106,7 +106,7 @@ pub(super) async fn page(headers: HeaderMap) -> Result<Response, ApiError> {
         .ok_or_else(|| ApiError::NoRoute { path: "/".to_owned() })
 }
 
-/// Returns the console, also if the node serves an application at `/`.
+/// Returns the console, even if the node serves an application at `/`.
 #[utoipa::path(
     get, path = "/console/", tag = "Status", operation_id = "get_console_folder",
     responses((status = 200, description = "The page", body = String, content_type = "text/html")),
@@ -115,7 +115,7 @@ pub(super) async fn own_page(headers: HeaderMap) -> Result<Response, ApiError> {
     serve("index.html", &headers).ok_or_else(|| ApiError::NoRoute { path: "/console/".to_owned() })
 }
 
-/// Returns the console at its address without the last slash.
+/// Returns the console, for requests that omit the trailing slash.
 #[utoipa::path(
     get, path = "/console", tag = "Status", operation_id = "get_console_without_slash",
     responses((status = 200, description = "The page", body = String, content_type = "text/html")),

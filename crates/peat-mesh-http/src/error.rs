@@ -446,21 +446,23 @@ impl From<WriteError> for ApiError {
 #[derive(Debug, Serialize, ToSchema)]
 #[schema(as = Error)]
 pub(crate) struct ErrorBody<'a> {
-    /// The cause and a remedy, for people.
+    /// A human-readable message that says what failed and what to do about it.
     error: &'a str,
     /// The status code.
     #[schema(example = 400)]
     status: u16,
-    /// The present version of the document, after a failed condition.
+    /// The document's current version, if a condition of the request was not met.
     #[serde(skip_serializing_if = "Option::is_none")]
     version: Option<String>,
-    /// Replaces the renewal that `/login/renew` has failed with, because the provider has rotated its refresh token.
+    /// A new renewal to use in place of the one with which `/login/renew` failed, because the provider has
+    /// rotated its refresh token.
     #[serde(skip_serializing_if = "Option::is_none")]
     renewal: Option<&'a str>,
-    /// `true` if an admin has revoked the token. A client with a copy then removes it.
+    /// `true` if an admin has revoked the token. A client that keeps a local copy of the data should then
+    /// remove that copy.
     #[serde(skip_serializing_if = "Option::is_none")]
     revoked: Option<bool>,
-    /// The fields that do not fit the schema of the collection. Missing after other errors.
+    /// The fields that do not match the collection's schema. Omitted for other errors.
     #[serde(skip_serializing_if = "Option::is_none")]
     violations: Option<Vec<ViolationJson>>,
 }

@@ -49,7 +49,7 @@ pub(super) struct Health<'a> {
     /// `healthy`, `starting` or `unhealthy`.
     pub(super) status: &'static str,
     pub(super) node_id: &'a str,
-    /// Why the node needs a restart, or how far its start is.
+    /// Why the node needs a restart, or how far its startup has progressed.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) reason: Option<String>,
 }
@@ -60,10 +60,10 @@ pub(super) struct Ready<'a> {
     pub(super) ready: bool,
     pub(super) node_id: &'a str,
     pub(super) checks: Vec<Check>,
-    /// Why the node reaches none of its relays. It is ready all the same.
+    /// Why the node cannot reach any of its relays. This does not affect its readiness.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) relay_problem: Option<String>,
-    /// Why an enrolled device does not follow its name or its enrollment line, and the remedy.
+    /// Why an enrolled device is not using its configured name or enrollment line, and how to fix that.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) identity_problem: Option<String>,
 }
@@ -76,13 +76,13 @@ impl<'a> Ready<'a> {
     }
 }
 
-/// A check of the readiness.
+/// One readiness check.
 #[derive(Debug, Serialize, ToSchema)]
 pub(super) struct Check {
     /// `store`, `blobs`, `sockets`, `discovery`, `identity`, `sync`, `history` or `relay`.
     name: &'static str,
     ok: bool,
-    /// The state, for people.
+    /// A human-readable description of the state.
     detail: String,
 }
 
@@ -97,7 +97,7 @@ pub(super) struct NodeInfo<'a> {
     /// The name of the node.
     node_id: &'a str,
     uptime_secs: u64,
-    /// The version of the program.
+    /// The version of the node's software.
     version: &'static str,
     /// The public key of the node, 64 hex digits.
     endpoint_id: String,
@@ -133,10 +133,10 @@ pub(super) struct Collections {
 pub(super) struct Collection {
     #[schema(example = "airports")]
     pub(super) collection: String,
-    /// Number of documents on this node. Missing if a rule can hide some of them from the caller.
+    /// Number of documents on this node. Omitted if a rule can hide some of them from the caller.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) count: Option<u64>,
-    /// `latest` for a collection without history. Missing otherwise.
+    /// `latest` for a collection without history. Omitted otherwise.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) history: Option<&'static str>,
 }
@@ -270,34 +270,37 @@ fn member(json: &mut Vec<u8>, name: &'static str, value: &str) {
     json.extend_from_slice(value.as_bytes());
 }
 
-/// An event: a document has changed. The member `document` has its present content, unless `include` is `none`.
+/// An event that reports a change to a document. The `document` field contains the current content, unless
+/// `include` is `none`.
 #[derive(Debug, Serialize, ToSchema)]
 pub(super) struct Change<'a> {
-    /// `change` on a WebSocket. Missing in server-sent events.
+    /// `change` on a WebSocket. Omitted in server-sent events.
     #[serde(rename = "type", skip_serializing_if = "Option::is_none")]
     kind: Option<&'static str>,
-    /// The number of the change. Each node has its own numbers, which have gaps.
+    /// The sequence number of the change. Each node numbers its changes separately, and the numbers have
+    /// gaps.
     seq: u64,
-    /// The position after the change, for `since`.
+    /// The position after this change. Pass it as `since` to resume from here.
     cursor: String,
     collection: &'a str,
     id: &'a str,
-    /// The version that this node had before. Missing for new documents and past changes.
+    /// The version that this node had before. Omitted for new documents and past changes.
     #[serde(skip_serializing_if = "Option::is_none")]
     previous: Option<String>,
     /// `put` or `delete`.
     action: &'static str,
-    /// `true` if the deadline of the document has passed. Missing otherwise.
+    /// `true` if the deadline of the document has passed. Omitted otherwise.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     #[schema(required = false)]
     expired: bool,
-    /// `true` if the document was erased. Remove all that you have kept of it. Missing otherwise.
+    /// `true` if the document was erased, in which case you should remove everything that you have kept of
+    /// it. Omitted otherwise.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     #[schema(required = false)]
     pub(crate) erased: bool,
     /// `local`, or the name of the peer that sent the change to this node.
     origin: &'a str,
-    /// The name of the token or login that made the change. Missing if it is unknown.
+    /// The name of the token or login that made the change. Omitted if it is unknown.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) by: Option<&'a str>,
     version: String,
@@ -348,11 +351,13 @@ impl<'a> Change<'a> {
     }
 }
 
-/// An event: only the newest change of each document follows, because the client was slow or its position is unknown.
-/// For an unknown position, `reset` comes before `resync`: the client must discard its documents.
+/// An event that announces that only the newest change of each document follows, because the client was too
+/// slow or its position is unknown. If the position is unknown, `reset` precedes `resync`, and the client
+/// must discard its documents.
 #[derive(Debug, Serialize, ToSchema)]
 pub(super) struct Resync {
-    /// `resync` or `reset` on a WebSocket. Missing in server-sent events, which have a type outside of the JSON.
+    /// `resync` or `reset` on a WebSocket. Omitted in server-sent events, which carry their type outside the
+    /// JSON.
     #[serde(rename = "type", skip_serializing_if = "Option::is_none")]
     kind: Option<&'static str>,
     /// The client has all changes up to this number.

@@ -79,7 +79,7 @@ pub(super) struct CollectionInPath(
 #[derive(Debug, IntoParams)]
 #[into_params(names("group"), parameter_in = Path)]
 pub(super) struct GroupInPath(
-    /// The name of the group, of `a-z A-Z 0-9 - _ .`
+    /// The name of the group, which consists of `a-z A-Z 0-9 - _ .`
     #[param(pattern = r"^[a-zA-Z0-9_-][a-zA-Z0-9_.-]*$", example = "trucks")]
     pub(super) String,
 );

@@ -76,7 +76,7 @@ impl HttpServer {
     /// Other clients need a token; see [`HttpListener::access`]. Must be called in a Tokio runtime.
     ///
     /// # Errors
-    /// When the port cannot be bound.
+    /// Fails if the port cannot be bound.
     pub fn bind(address: impl Into<SocketAddr>) -> Result<HttpListener, HttpError> {
         let address = address.into();
         Self::listening(address, listen(address))
@@ -85,7 +85,7 @@ impl HttpServer {
     /// Works like [`HttpServer::bind`] with a [kept port](HttpListener::keep_port), for the next node of this process.
     ///
     /// # Errors
-    /// When the process has no file descriptor left.
+    /// Fails if the process has no file descriptor left.
     pub fn reopen(port: &KeptPort) -> Result<HttpListener, HttpError> {
         let listener = port.socket.try_clone().and_then(TcpListener::from_std);
         Self::listening(port.address, listener.map(|listener| (port.address, listener)))
@@ -112,7 +112,7 @@ impl HttpServer {
     /// Checks a host name for [`HttpListener::hosts`].
     ///
     /// # Errors
-    /// When the text is not a host name with an optional `*.` before it. The error has the reason.
+    /// Fails if the string is not a host name with an optional `*.` before it. The error gives the reason.
     pub fn check_host(name: &str) -> Result<(), String> {
         check_host(name)
     }
@@ -120,7 +120,8 @@ impl HttpServer {
     /// Checks an origin for [`HttpListener::origins`].
     ///
     /// # Errors
-    /// When the text is not a scheme and a host, as in `https://app.example.org`. The error has the reason.
+    /// Fails if the string is not a scheme and a host, as in `https://app.example.org`. The error gives the
+    /// reason.
     pub fn check_origin(origin: &str) -> Result<(), String> {
         check_origin(origin)
     }
@@ -128,7 +129,8 @@ impl HttpServer {
     /// Checks an entry for [`HttpListener::proxies`].
     ///
     /// # Errors
-    /// When the text is neither an IP address nor a network such as `10.0.0.0/8`. The error has the reason.
+    /// Fails if the string is neither an IP address nor a network such as `10.0.0.0/8`. The error gives the
+    /// reason.
     pub fn check_proxy(network: &str) -> Result<(), String> {
         check_proxy(network)
     }
@@ -156,7 +158,7 @@ impl HttpServer {
     }
 }
 
-/// Keeps the port of a server open while no node serves it. Clients that connect meanwhile wait.
+/// Keeps a server's port open while no node is serving it. Clients that connect in the meantime wait.
 #[derive(Debug)]
 pub struct KeptPort {
     socket: std::net::TcpListener,
@@ -164,45 +166,52 @@ pub struct KeptPort {
 }
 
 impl HttpListener {
-    /// Keeps the port open until the result is dropped, so that a [renewed](Node::renewed) leaf can restart without refusing a client.
+    /// Keeps the port open until the result is dropped, so that a [renewed](Node::renewed) leaf can restart
+    /// without rejecting a client.
     ///
     /// # Errors
-    /// When the process has no file descriptor left.
+    /// Fails if the process has no file descriptor left.
     pub fn keep_port(&self) -> Result<KeptPort, HttpError> {
         let (socket, address) = (self.listener.as_fd().try_clone_to_owned(), self.address);
         Ok(KeptPort { socket: socket.map_err(|cause| HttpError::Bind { address, cause })?.into(), address })
     }
 
-    /// Sets names by which clients reach the server, in addition to IP addresses, `localhost` and the node's own name.
-    /// `*.example.org` allows all names below example.org. Requests for other names are refused, because web pages of other
-    /// sites could send them.
+    /// Sets the host names by which clients reach the server, in addition to IP addresses, `localhost` and
+    /// the node's own name.
+    ///
+    /// `*.example.org` allows all names under example.org. The server rejects requests for other names,
+    /// because they could come from pages of other websites.
     #[must_use]
     pub fn hosts(mut self, names: Vec<String>) -> Self {
         self.sites.hosts = names;
         self
     }
 
-    /// Sets the web sites whose pages can use the API in a browser, such as `https://app.example.org`, and the installed
-    /// apps, such as `capacitor://localhost`. Pages of the node itself always can.
+    /// Sets the origins that may use the API from a browser: websites such as `https://app.example.org`, and
+    /// installed apps such as `capacitor://localhost`.
+    ///
+    /// Pages that the node itself serves are always allowed.
     #[must_use]
     pub fn origins(mut self, origins: Vec<String>) -> Self {
         self.sites.origins = origins;
         self
     }
 
-    /// Sets the proxies in front of this server, as addresses or networks such as `10.0.0.0/8`. Limits then count their clients
-    /// by the address in the header `X-Forwarded-For`. Entries for which [`HttpServer::check_proxy`] fails are left out.
+    /// Sets the proxies in front of this server, as addresses or as networks such as `10.0.0.0/8`.
+    ///
+    /// Limits then identify the clients behind a proxy by the `X-Forwarded-For` header. Entries that fail
+    /// [`HttpServer::check_proxy`] are ignored.
     #[must_use]
     pub fn proxies(self, networks: &[String]) -> Self {
         let networks = networks.iter().filter_map(|network| network.parse().ok());
         Self { proxies: Proxies(networks.collect()), ..self }
     }
 
-    /// Serves HTTPS with a certificate and a private key, which are files in PEM. Changed files are used within a minute. Clients
-    /// on this machine can still use plain HTTP.
+    /// Serves HTTPS with a certificate and a private key from PEM files. The server picks up changed files
+    /// within a minute. Clients on this machine can still use plain HTTP.
     ///
     /// # Errors
-    /// When the files cannot be read, or do not belong together.
+    /// Fails if the files cannot be read, or do not belong together.
     pub fn certificate(self, certificate: PathBuf, key: PathBuf) -> Result<Self, HttpError> {
         let certificate = Certificate::load(certificate, key).map_err(HttpError::Certificate)?;
         Ok(Self { certificate: Some(certificate), ..self })
@@ -211,13 +220,13 @@ impl HttpListener {
     /// Serves the files in a folder at `/`, to all clients. The console stays at `/console/`.
     ///
     /// # Errors
-    /// When the folder cannot be read.
+    /// Fails if the folder cannot be read.
     pub fn files(self, folder: PathBuf) -> Result<Self, HttpError> {
         let files = AppFiles::open(&folder).map_err(|cause| HttpError::Files { folder, cause })?;
         Ok(Self { files: Some(files), ..self })
     }
 
-    /// Lets admins see the log of the program, and its settings. These must not have secrets.
+    /// Lets admins see your program's log and settings. Make sure that they contain no secrets.
     #[must_use]
     pub fn about(self, log: LogTail, settings: Vec<ShownSetting>) -> Self {
         Self { about: About { log, settings: settings.into() }, ..self }
@@ -235,10 +244,13 @@ impl HttpListener {
         self.address
     }
 
-    /// Waits for the `start` of a node, which reports to `progress`. Clients wait, too, but after 5 s they get 503 with the progress.
-    /// `/api/v1/health?starting=ok` gets 200 then, so that a supervisor does not end a long start.
+    /// Waits for a node's `start`, which reports to `progress`, and responds to clients in the meantime.
     ///
-    /// A start blocks its thread, so call this outside of a spawned task, for example in `main`.
+    /// Clients wait too, but after 5 seconds they get status 503 with the progress.
+    /// `/api/v1/health?starting=ok` gets 200 instead, so that a supervisor does not kill a node that is slow
+    /// to start.
+    ///
+    /// Starting a node blocks the thread, so call this outside of a spawned task, for example in `main`.
     pub async fn answer_until<T>(&self, progress: &StartupProgress, start: impl Future<Output = T>) -> T {
         // Without a descriptor, clients only wait.
         let Ok(listener) = self.listener.as_fd().try_clone_to_owned() else { return start.await };

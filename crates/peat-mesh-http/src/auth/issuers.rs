@@ -35,8 +35,8 @@ const PARAMETER: &str = "param.";
 /// Quotes that people put around a value.
 const QUOTES: [char; 7] = ['"', '\'', '“', '”', '„', '‘', '’'];
 
-/// Issuers whose tokens are accepted. As text: `corp: issuer=https://login.example.org audience=peat-mesh`, with a semicolon
-/// between two.
+/// The issuers whose tokens are accepted. The string form is
+/// `corp: issuer=https://login.example.org audience=peat-mesh`, with semicolons between issuers.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Issuers(Vec<Issuer>);
 
@@ -190,7 +190,8 @@ fn is_url(text: &str) -> bool {
     text.starts_with("https://") || text.starts_with("http://")
 }
 
-/// What people with a role or in a group can do. As text: `dispatch: read=* write=orders; ops: admin`.
+/// What people with a role or in a group may do. The string form is
+/// `dispatch: read=* write=orders; ops: admin`.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct RoleRights(Vec<(String, Rights)>);
 

@@ -17,7 +17,8 @@ pub(super) enum OpenTo {
     Everyone,
 }
 
-/// Who can use the HTTP API. By default, a server that only this machine can reach is open, and any other needs tokens.
+/// Who may use the HTTP API. By default, a server that only this machine can reach is open, and any other
+/// server requires tokens.
 #[derive(Clone)]
 pub struct HttpAccess {
     pub(super) open_to: OpenTo,
@@ -28,13 +29,13 @@ pub struct HttpAccess {
 }
 
 impl HttpAccess {
-    /// Makes every client an admin, also those of a reverse proxy.
+    /// Makes every client an admin, including clients that come through a reverse proxy.
     #[must_use]
     pub fn open() -> Self {
         Self { open_to: OpenTo::Everyone, ..Self::with_tokens(Rights::default()) }
     }
 
-    /// Requires a token. Clients without one have the rights `anonymous`.
+    /// Requires a token. Clients without one get the permissions in `anonymous`.
     #[must_use]
     pub fn with_tokens(anonymous: Rights) -> Self {
         let hint = "peat-mesh-node token create --name app --read '*'".to_owned();
@@ -75,7 +76,7 @@ impl HttpAccess {
         Self { logins: (issuers, roles), ..self }
     }
 
-    /// Sets the command that creates a token. Clients without a token see it in the error.
+    /// Sets the command for creating a token, which the error response shows to clients that have no token.
     #[must_use]
     pub fn hint(self, command: impl Into<String>) -> Self {
         Self { hint: command.into(), ..self }

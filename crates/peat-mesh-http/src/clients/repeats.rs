@@ -21,7 +21,8 @@ const REMEMBERED_COUNT_MAX: usize = 10_000;
 #[into_params(parameter_in = Header)]
 #[expect(dead_code, reason = "describes the header in the OpenAPI document")]
 pub(crate) struct KeyHeader {
-    /// Any text that is unique for the request. A repeated request has no further effect. With another body, the status is 422.
+    /// Any string that is unique to this request, which makes it safe to retry. Repeating the request has no
+    /// further effect. Reusing the key with a different body gets status 422.
     #[param(rename = "Idempotency-Key")]
     key: Option<String>,
 }

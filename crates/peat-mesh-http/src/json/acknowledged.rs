@@ -6,7 +6,7 @@ use utoipa::ToSchema;
 
 use super::sync::Timeout;
 
-/// A document after a write. The fields about nodes are only there if the request has `acks`.
+/// The result of a write. The fields about nodes are present only if the request has `acks`.
 #[derive(Debug, Serialize, ToSchema)]
 #[schema(as = Written)]
 pub(crate) struct Acknowledged {
@@ -17,13 +17,15 @@ pub(crate) struct Acknowledged {
     /// Nodes with the same content have the same version.
     #[schema(example = "5f2ab81c09d3e674")]
     version: String,
-    /// When the document expires (RFC 3339). Missing if it stays.
+    /// When the document expires (RFC 3339). Omitted if it never does.
     #[serde(skip_serializing_if = "Option::is_none")]
     expires_at: Option<String>,
-    /// The id to which the document has moved, if the write has reached its old id and counts as late work. Missing otherwise.
+    /// The id to which the document has moved, if this write went to its old id and therefore counts as late
+    /// work. Omitted otherwise.
     #[serde(skip_serializing_if = "Option::is_none")]
     moved_to: Option<String>,
-    /// With `moved_to`: what has become of the write, and how to reuse the id. Missing otherwise.
+    /// Explains what happened to a write to a moved document, and how to reuse the id. Present only with
+    /// `moved_to`.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[schema(required = false)]
     notes: Vec<String>,
@@ -35,7 +37,7 @@ pub(crate) struct Acknowledged {
     nodes: Vec<String>,
     #[schema(required = false)]
     acks_required: usize,
-    /// After a timeout: blobs that nodes with the document lack.
+    /// After a timeout, the blobs that are missing on nodes that have the document.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     missing_blobs: Vec<MissingBlobJson>,
     #[serde(flatten)]
@@ -77,7 +79,7 @@ impl Acknowledged {
     }
 }
 
-/// A blob of a document that a node lacks.
+/// A blob that a document references and that a node is missing.
 #[derive(Debug, Serialize, ToSchema)]
 #[schema(as = MissingBlob)]
 pub(super) struct MissingBlobJson {

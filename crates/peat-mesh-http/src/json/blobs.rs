@@ -55,7 +55,7 @@ impl BlobStatus {
     }
 }
 
-/// The status of a blob with everything that the client asked for.
+/// The status of a blob, with any details that the client asked for.
 #[derive(Debug, Serialize, ToSchema)]
 pub(crate) struct BlobInfo {
     #[serde(flatten)]
@@ -72,7 +72,7 @@ pub(crate) struct BlobInfo {
     pub(crate) providers: Option<Vec<BlobProvider>>,
 }
 
-/// What keeps a blob on this node, and until when.
+/// Why this node keeps a blob, and until when.
 #[derive(Debug, Serialize, ToSchema)]
 pub(crate) struct BlobRetention {
     /// Documents on this node that reference the blob.
@@ -81,7 +81,8 @@ pub(crate) struct BlobRetention {
     /// Whether the blob is kept until a client deletes it.
     #[schema(required = false)]
     pinned: bool,
-    /// Earliest time of the deletion. Null if the blob is kept, or not on this node.
+    /// The earliest time at which the node deletes the blob. Null if the blob is being kept, or is not on
+    /// this node.
     deleted_after: Option<String>,
 }
 
@@ -105,7 +106,7 @@ pub(crate) struct Fetch {
     have_bytes: u64,
     /// The peers that send the blob.
     from: Vec<Sender>,
-    /// Why the fetch waits or has ended.
+    /// Why the fetch is waiting or has ended.
     reason: Option<String>,
 }
 

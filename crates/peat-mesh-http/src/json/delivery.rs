@@ -4,10 +4,11 @@ use peat_mesh_runtime::{DocumentDelivery, PendingCause, StrandedWrites};
 use serde::Serialize;
 use utoipa::ToSchema;
 
-/// The leaves that may read a document.
+/// The delivery status of a document, across the leaves that may read it.
 #[derive(Debug, Serialize, ToSchema)]
 pub(crate) struct Delivery {
-    /// The version that the rest is about. It is newer than that of the response if the document has changed during the request.
+    /// The version that the other fields describe. It is newer than the version in the rest of the response
+    /// if the document changed during the request.
     version: String,
     /// Number of files that this version references.
     files: usize,
@@ -15,10 +16,11 @@ pub(crate) struct Delivery {
     count: usize,
     /// Number of leaves that have confirmed this version and all its files.
     delivered: usize,
-    /// Number of leaves that lack this version or a file.
+    /// Number of leaves that are missing this version or a file.
     pending: usize,
     unknown: usize,
-    /// One page, ordered by name. Only for admins, and with the right `read=_fleet`.
+    /// One page of leaves, sorted by name. Present only for admins, and for clients with the permission
+    /// `read=_fleet`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) devices: Option<Vec<DeviceDelivery>>,
     /// The value of `after` for the next page, if there is one.
@@ -33,19 +35,20 @@ pub(crate) struct DeviceDelivery {
     key: String,
     /// `delivered`, `pending` or `unknown`.
     state: &'static str,
-    /// Only if pending: `not_taken`, `paused`, `policy`, `no_space`, `needs_upgrade`, `off`, `asleep`, `over_share`,
-    /// `file_missing` or `in_transit`.
+    /// Why the delivery is pending: `not_taken`, `paused`, `policy`, `no_space`, `needs_upgrade`, `off`,
+    /// `asleep`, `over_share`, `file_missing` or `in_transit`. Set only for a pending delivery.
     #[serde(skip_serializing_if = "Option::is_none")]
     cause: Option<&'static str>,
-    /// The cause, for people.
+    /// A human-readable description of the cause.
     #[serde(skip_serializing_if = "Option::is_none")]
     reason: Option<&'static str>,
-    /// Null if that is not known.
+    /// Whether the leaf has this version. Null if that is not known.
     has_document: Option<bool>,
-    /// Null if that is not known. True for a document without files.
+    /// Whether the leaf has all of the version's files. Null if that is not known, and true if the document
+    /// has no files.
     has_files: Option<bool>,
     connected: bool,
-    /// Null if it has never connected.
+    /// The leaf's hub. Null if the leaf has never connected.
     hub: Option<String>,
     last_contact_secs: Option<u64>,
 }
@@ -84,7 +87,8 @@ impl From<&peat_mesh_runtime::DeviceDelivery> for DeviceDelivery {
     }
 }
 
-/// Documents that a leaf has written, that no hub has confirmed, and that its invitation no longer lets it send.
+/// Documents that a leaf has written, that no hub has confirmed, and that its invitation no longer allows it
+/// to send.
 #[derive(Debug, Serialize, ToSchema)]
 pub(crate) struct StrandedCollection {
     collection: String,

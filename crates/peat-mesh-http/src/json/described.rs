@@ -20,9 +20,10 @@ pub(crate) struct StoredDocument {
     /// Nodes with the same content have the same version.
     #[schema(example = "5f2ab81c09d3e674")]
     version: String,
-    /// When the document expires (RFC 3339). Missing if it stays.
+    /// When the document expires (RFC 3339). Omitted if it never does.
     expires_at: Option<String>,
-    /// Only with `conflicts`. Null if the history cannot be read.
+    /// Whether the document has conflicts. Present only if you asked for `conflicts`, and null if the history
+    /// cannot be read.
     has_conflicts: Option<bool>,
     #[schema(value_type = Object, example = json!({"name": "Frankfurt", "runways": 4}))]
     document: Map<String, Value>,
@@ -32,9 +33,9 @@ pub(crate) struct StoredDocument {
 #[derive(Serialize, ToSchema)]
 #[serde(untagged)]
 pub(crate) enum Found {
-    /// Without `aggregate`.
+    /// The result of a query without `aggregate`.
     Page(Page),
-    /// With `aggregate`.
+    /// The result of a query with `aggregate`.
     Groups(Aggregated<'static>),
 }
 
@@ -42,17 +43,18 @@ pub(crate) enum Found {
 #[derive(Serialize, ToSchema)]
 pub(crate) struct Page {
     collection: String,
-    /// Number of documents in the whole collection. Missing if a rule can hide some of them.
+    /// Number of documents in the whole collection. Omitted if a rule can hide some of them.
     #[schema(required = false)]
     count: u64,
-    /// Number of matches on all pages. Only with `total`.
+    /// Number of matches on all pages. Present only if you asked for `total`.
     total: Option<u64>,
     /// The value of `after` for the next page. Null on the last page.
     next: Option<String>,
-    /// Only with `explain`.
+    /// How the query was answered. Present only if you asked for `explain`.
     #[schema(nullable = false)]
     explain: Option<Explanation>,
-    /// Likely mistakes in `filter`, `order` and `fields`, with their remedies. Missing if there are none.
+    /// Hints about likely mistakes in `filter`, `order` and `fields`, and how to fix them. Omitted if there
+    /// are none.
     #[schema(required = false)]
     notes: Vec<String>,
     documents: Vec<PageItem>,
@@ -63,7 +65,8 @@ pub(crate) struct Page {
 struct PageItem {
     id: String,
     version: String,
-    /// Only with `conflicts`. Null if the history cannot be read.
+    /// Whether the document has conflicts. Present only if you asked for `conflicts`, and null if the history
+    /// cannot be read.
     has_conflicts: Option<bool>,
     /// The document, or only its `fields`.
     #[schema(value_type = Object)]
@@ -93,17 +96,17 @@ pub(crate) enum PatchStep {
         from: Pointer,
         path: Pointer,
     },
-    /// Changes nothing. If the field has another value, the whole patch fails.
+    /// Checks a field's value without changing it. If the value is different, the whole patch fails.
     Test {
         path: Pointer,
         value: Value,
     },
-    /// Adds a number to a counter, and creates a missing one.
+    /// Adds a number to a counter, and creates the counter if it does not exist.
     Inc {
         path: Pointer,
         by: i64,
     },
-    /// Adds an item at the end of a list, and creates a missing one.
+    /// Appends an item to a list, and creates the list if it does not exist.
     Append {
         path: Pointer,
         value: Value,
@@ -132,17 +135,18 @@ pub(crate) struct Pointer(String);
 #[serde(untagged)]
 #[schema(example = json!({"fields": ["doc.country", "doc.elevation_ft"]}))]
 pub(crate) enum IndexDefinition {
-    /// For comparisons of these fields, the first ones by equality. A field can be `timestamp(doc.at)`.
+    /// An index for comparisons of these fields, where the leading fields are compared for equality. A field
+    /// can also be an expression such as `timestamp(doc.at)`.
     Fields {
         #[schema(min_items = 1, max_items = 4)]
         fields: Vec<String>,
     },
-    /// For `distance` and `within`.
+    /// An index for `distance` and `within`.
     Geo {
         #[schema(example = "doc.position")]
         geo: String,
     },
-    /// For `search`.
+    /// An index for `search`.
     Text {
         #[schema(min_items = 1, max_items = 4)]
         text: Vec<String>,

@@ -4,11 +4,11 @@ use peat_mesh_runtime::{DroppedWriteInfo, Node};
 use serde::Serialize;
 use utoipa::ToSchema;
 
-/// The writes that this node has dropped since its start, because they build on an erased history.
+/// The writes that this node has dropped since it started, because they were based on an erased history.
 #[derive(Debug, Serialize, ToSchema)]
 pub(super) struct DroppedWrites {
     count: u64,
-    /// The last 100, the newest first.
+    /// The 100 most recent dropped writes, newest first.
     last: Vec<DroppedWrite>,
 }
 
@@ -18,9 +18,9 @@ struct DroppedWrite {
     id: String,
     /// The node where the write was made. Null if it is unknown.
     node: Option<String>,
-    /// The name of the token or login that wrote. Null if it is unknown.
+    /// The name of the token or login that made the write. Null if it is unknown.
     by: Option<String>,
-    /// The clock of that node (RFC 3339).
+    /// When the write was made (RFC 3339), by the clock of the node that made it.
     at: Option<String>,
 }
 

@@ -6,7 +6,7 @@ use utoipa::ToSchema;
 
 use super::{member, open_object};
 
-/// An event of a live query. With `enter` and `update`, the member `document` has the content.
+/// An event of a live query. For `enter` and `update`, the `document` field contains the content.
 #[derive(Debug, Serialize, ToSchema)]
 pub(crate) struct LiveChange<'a> {
     /// `query` on a WebSocket.
@@ -23,15 +23,17 @@ pub(crate) struct LiveChange<'a> {
     cursor: Option<String>,
     /// `enter`, `update` or `leave`; `live` when the client is up to date; `reset` before a new snapshot.
     action: &'static str,
-    /// `true` if the deadline of the document has passed. Missing otherwise.
+    /// `true` if the deadline of the document has passed. Omitted otherwise.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     #[schema(required = false)]
     expired: bool,
-    /// `true` if the document was erased. Remove all that you have kept of it. Missing otherwise.
+    /// `true` if the document was erased, in which case you should remove everything that you have kept of
+    /// it. Omitted otherwise.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     #[schema(required = false)]
     pub(crate) erased: bool,
-    /// As in a lookup. Only if `snapshot` is `versions` or `never`, and not in an `update` with `previous`.
+    /// The names of the id's markers, as in a lookup. Present only if `snapshot` is `versions` or `never`,
+    /// and never in an `update` that has `previous`.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[schema(required = false)]
     pub(crate) markers: Vec<String>,
@@ -41,23 +43,25 @@ pub(crate) struct LiveChange<'a> {
     id: Option<&'a str>,
     #[serde(skip_serializing_if = "Option::is_none")]
     version: Option<String>,
-    /// When this version expires (RFC 3339). Missing if it stays.
+    /// When this version expires (RFC 3339). Omitted if it never does.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     expires_at: Option<String>,
-    /// Only with `order` or `limit`. Remove the document from your list if you have it, and then insert it at this index.
+    /// The document's position in a query with `order` or `limit`. Remove the document from your list if it
+    /// is there, and then insert it at this index.
     #[serde(skip_serializing_if = "Option::is_none")]
     index: Option<usize>,
-    /// The version that this node had before. Missing for new documents and past changes.
+    /// The version that this node had before. Omitted for new documents and past changes.
     #[serde(skip_serializing_if = "Option::is_none")]
     previous: Option<String>,
     /// `local`, or the name of the peer that sent the change to this node.
     #[serde(skip_serializing_if = "Option::is_none")]
     origin: Option<&'a str>,
-    /// The name of the token or login that made the change. Missing if it is unknown.
+    /// The name of the token or login that made the change. Omitted if it is unknown.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) by: Option<&'a str>,
-    /// Only with `conflicts`. Null if the history cannot be read.
+    /// Whether the document has conflicts. Present only if you asked for `conflicts`, and null if the history
+    /// cannot be read.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<bool>)]
     pub(crate) has_conflicts: super::ConflictFlag,

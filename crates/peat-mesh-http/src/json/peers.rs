@@ -46,7 +46,7 @@ pub(crate) struct Peer {
     #[schema(value_type = Vec<String>)]
     addresses: Vec<SocketAddr>,
     pub(super) last_error: Option<String>,
-    /// The system clock of the peer minus that of this node. Only present if they differ by over a minute.
+    /// The peer's system clock minus this node's. Present only if they differ by more than a minute.
     #[serde(skip_serializing_if = "Option::is_none")]
     clock_ahead_secs: Option<i64>,
     /// The collections that sync with this peer, such as `send=tracks receive=orders`. Null for all.
@@ -76,7 +76,7 @@ pub(crate) struct Peer {
 pub(super) struct FarLoad {
     /// Whether another connection carries the documents between both sites.
     standby: bool,
-    /// The speed towards the peer when documents last filled the link. Null until then.
+    /// The speed toward the peer when documents last saturated the link. Null if they never have.
     bytes_per_sec: Option<u64>,
     /// Bytes of documents that still have to reach the peer (estimated).
     bytes_left: u64,

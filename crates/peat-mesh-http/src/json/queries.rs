@@ -25,10 +25,10 @@ pub(crate) struct Aggregated<'a> {
     pub(crate) collection: &'a str,
     /// An object for each group, with its fields and the values of the functions.
     pub(crate) groups: Vec<Value>,
-    /// Only with `explain`.
+    /// How the query was answered. Present only if you asked for `explain`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) explain: Option<Explanation>,
-    /// Values that were left out, and other likely mistakes, with their remedies. Missing if there are none.
+    /// Hints about skipped values and other likely mistakes, and how to fix them. Omitted if there are none.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(crate) notes: Vec<String>,
 }
@@ -42,10 +42,10 @@ pub(crate) struct Deleted<'a> {
     /// Number of documents that match. Only in a dry run.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) matched: Option<u64>,
-    /// The first 100 of them.
+    /// The ids of the first 100 matching documents.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) ids: Option<Vec<&'a str>>,
-    /// Likely mistakes in the filter, with their remedies. Missing if there are none.
+    /// Hints about likely mistakes in the filter, and how to fix them. Omitted if there are none.
     #[serde(skip_serializing_if = "<[_]>::is_empty")]
     pub(crate) notes: &'a [String],
     #[serde(flatten)]
@@ -66,12 +66,13 @@ pub(crate) struct Index {
     definition: Value,
     /// Whether this node has indexed all documents.
     complete: bool,
-    /// The share of the documents that this node has indexed, from 0 to 1.
+    /// The fraction of the documents that this node has indexed, from 0 to 1.
     progress: f64,
-    /// Why this node does not build the index. Missing if it does.
+    /// Why this node does not build the index. Omitted if it does.
     #[serde(skip_serializing_if = "Option::is_none")]
     error: Option<String>,
-    /// Why the index serves fewer queries than its definition suggests, with the remedy. Missing if the node has seen no reason.
+    /// Why the index helps fewer queries than its definition suggests, and how to fix that. Omitted if the
+    /// node has found no such problem.
     #[serde(skip_serializing_if = "Option::is_none")]
     warning: Option<String>,
 }
@@ -105,14 +106,15 @@ pub(crate) struct PastChange {
     pub(crate) version: String,
     /// The node that wrote the change. Null if it is unknown.
     pub(crate) node: Option<String>,
-    /// The name of the token or login that wrote. Null if it is unknown.
+    /// The name of the token or login that made the write. Null if it is unknown.
     pub(crate) by: Option<String>,
     pub(crate) at: String,
     /// `put` or `delete`.
     pub(crate) action: &'static str,
-    /// The fields that the change wrote. After a delete, all fields that came back.
+    /// The fields that the change wrote. For a change that follows a delete, these are all the fields that
+    /// came back.
     pub(crate) fields: Vec<String>,
-    /// The version that the change has restored. Missing for other writes.
+    /// The version that the change has restored. Omitted for other writes.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) restored: Option<String>,
 }
@@ -126,7 +128,7 @@ pub(crate) struct Conflicts<'a> {
 
 #[derive(Debug, Serialize, ToSchema)]
 pub(crate) struct Conflict {
-    /// The name with which the conflict is resolved.
+    /// The id to pass when you resolve the conflict.
     pub(crate) id: String,
     /// `value`, `moved`, `removed`, `deleted` or `doubled`. A moved document can also have `late` and `forked`.
     pub(crate) kind: &'static str,
@@ -136,15 +138,16 @@ pub(crate) struct Conflict {
     pub(crate) value: Box<serde_json::value::RawValue>,
     /// The node that wrote the value. Null if it is unknown.
     pub(crate) node: Option<String>,
-    /// The name of the token or login that wrote. Null if it is unknown.
+    /// The name of the token or login that made the write. Null if it is unknown.
     pub(crate) by: Option<String>,
     pub(crate) at: String,
     pub(crate) version: String,
-    /// For a conflict of a moved document, the id that has got the write. `version` belongs to that id.
+    /// If the document has moved, the id that received the write. `version` refers to that id.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub(crate) from: Option<String>,
-    /// For late work, the value that its writer has changed. Missing if the field is new.
+    /// For late work (an edit to a moved document's old id), the value that the edit replaced. Omitted if the
+    /// field is new.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<Value>)]
     pub(crate) previous: Option<Box<serde_json::value::RawValue>>,
@@ -161,7 +164,7 @@ pub(crate) struct BatchResults {
     pub(crate) late: Option<Late>,
 }
 
-/// The additional fields if too few nodes have confirmed the writes in time.
+/// The additional fields of a response if too few nodes confirmed the writes in time.
 #[derive(Debug, Serialize, ToSchema)]
 pub(crate) struct Late {
     #[schema(required = false)]
@@ -188,14 +191,16 @@ pub(crate) struct OperationResult {
     version: String,
     /// Whether the document did not exist before.
     created: bool,
-    /// The id to which the document has moved, if the write has reached its old id and counts as late work. Missing otherwise.
+    /// The id to which the document has moved, if this write went to its old id and therefore counts as late
+    /// work. Omitted otherwise.
     #[serde(skip_serializing_if = "Option::is_none")]
     moved_to: Option<String>,
-    /// With `moved_to`: what has become of the write, and how to reuse the id. Missing otherwise.
+    /// Explains what happened to a write to a moved document, and how to reuse the id. Present only with
+    /// `moved_to`.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[schema(required = false)]
     notes: Vec<String>,
-    /// After a timeout: blobs that nodes with the document lack.
+    /// After a timeout, the blobs that are missing on nodes that have the document.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     missing_blobs: Vec<MissingBlobJson>,
 }
@@ -221,21 +226,25 @@ pub(crate) struct Import {
     pub(crate) imported: u64,
     /// Number of lines that were not written.
     pub(crate) failed: u64,
-    /// Number of lines that were left out, because their deadline has passed. Missing if there are none.
+    /// Number of lines that were skipped because they had already expired. Omitted if there are none.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) expired: Option<u64>,
-    /// Only for a backup: number of documents of which its purge markers have removed versions on this node. Missing if there are none.
+    /// When merging a backup, the number of documents from which the backup's purge markers removed versions
+    /// on this node. Omitted if there are none.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) erased: Option<u64>,
-    /// Only for a backup: number of documents whose purge markers were left out. `notes` names them. Missing if there are none.
+    /// When merging a backup, the number of documents whose purge markers were skipped. `notes` names them.
+    /// Omitted if there are none.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) unverified: Option<u64>,
-    /// Number of stored documents that deleted rows of CouchDB have deleted. Missing if the table has no such rows.
+    /// Number of stored documents that were deleted because a CouchDB export marks their rows as deleted.
+    /// Omitted if the table has no such rows.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) deleted: Option<u64>,
     /// The first lines that failed.
     pub(super) errors: Vec<ImportError>,
-    /// Decisions about a table, and warnings of moved ids, lost deadlines or purge markers. Missing if there are none.
+    /// The decisions that the node made about a table, and warnings about moved ids, lost deadlines or purge
+    /// markers. Omitted if there are none.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(crate) notes: Vec<String>,
 }
@@ -273,7 +282,7 @@ pub(super) struct ImportError {
     /// The number of the line, counted from 1.
     line: u64,
     error: String,
-    /// The fields that do not fit the schema of the collection. Missing after other errors.
+    /// The fields that do not match the collection's schema. Omitted for other errors.
     #[serde(skip_serializing_if = "Option::is_none")]
     violations: Option<Vec<ViolationJson>>,
 }

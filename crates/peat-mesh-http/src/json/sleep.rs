@@ -8,23 +8,23 @@ use peat_mesh_runtime::Node;
 use serde::Serialize;
 use utoipa::ToSchema;
 
-/// When a leaf with a sync interval syncs.
+/// The schedule of a leaf that has a sync interval.
 #[derive(Debug, Serialize, ToSchema)]
 pub(super) struct SyncSchedule {
     #[schema(example = "15m")]
     interval: String,
-    /// Who has set the interval: `device` or `group`.
+    /// Where the interval is set: `device` or `group`.
     source: &'static str,
-    /// Whether the leaf has hung up, and waits for its next sync.
+    /// Whether the leaf has disconnected until its next sync.
     pub(super) asleep: bool,
-    /// When its last sync has ended (RFC 3339). Null before the first one since its start.
+    /// When the last sync ended (RFC 3339). Null if the leaf has not synced since it started.
     last_sync: Option<String>,
-    /// When its next sync begins (RFC 3339). Null while it is connected or dials.
+    /// When the next sync begins (RFC 3339). Null while the leaf is connected or dialing.
     next_sync: Option<String>,
-    /// Why the last sync has left documents behind. Only present if the cause lasts.
+    /// Why the last sync did not transfer all documents. Present only while the cause persists.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) unfinished: Option<String>,
-    /// Only present if a ttl is below twice the interval.
+    /// A warning that is present only if a `ttl` is less than twice the interval.
     #[serde(skip_serializing_if = "Option::is_none")]
     warning: Option<String>,
 }

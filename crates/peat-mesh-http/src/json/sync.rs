@@ -27,31 +27,33 @@ pub(crate) struct Sync {
     summary: String,
     node_id: String,
     as_of: String,
-    /// Local documents and tombstones. Null if a write hangs.
+    /// Number of documents and tombstones on this node. Null if a write is hanging.
     documents: Option<u64>,
     /// Number of connected peers.
     connected: usize,
-    /// Only present at a leaf with a sync interval.
+    /// Present only on a leaf with a sync interval.
     #[serde(skip_serializing_if = "Option::is_none")]
     schedule: Option<SyncSchedule>,
-    /// The data usage of the current day (UTC). Only present on a leaf.
+    /// The data usage of the current day (UTC). Present only on a leaf.
     #[serde(skip_serializing_if = "Option::is_none")]
     usage_today: Option<UsedData>,
-    /// The data usage of the current calendar month (UTC). Only present on a leaf.
+    /// The data usage of the current calendar month (UTC). Present only on a leaf.
     #[serde(skip_serializing_if = "Option::is_none")]
     usage_month: Option<UsedData>,
-    /// Documents of which this leaf has more than its hub, and which it cannot send. Only present after a comparison with the
-    /// connected hub. Does not affect `in_sync`.
+    /// Number of documents that are missing or older on this leaf's hub, and that the leaf cannot send.
+    /// Present only after a comparison with the connected hub. Does not affect `in_sync`.
     #[serde(skip_serializing_if = "Option::is_none")]
     ahead: Option<u64>,
-    /// Only present if there are some. Does not affect `in_sync`.
+    /// The writes that this node has dropped because of an erasure. Present only if there are any. Does not
+    /// affect `in_sync`.
     #[serde(skip_serializing_if = "Option::is_none")]
     dropped_writes: Option<DroppedWrites>,
-    /// Number of documents that this leaf has written, and that have expired before a hub got them, since its first start. Only
-    /// present if there are some. Does not affect `in_sync`.
+    /// Number of documents that this leaf has written since its first start, and that expired before a hub
+    /// received them. Present only if there are any. Does not affect `in_sync`.
     #[serde(skip_serializing_if = "Option::is_none")]
     expired_writes: Option<u64>,
-    /// Writes that this leaf can no longer deliver. Only present if there are some. Does not affect `in_sync`.
+    /// Writes that this leaf can no longer deliver. Present only if there are some. Does not affect
+    /// `in_sync`.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[schema(required = false)]
     stranded: Vec<StrandedCollection>,
@@ -59,16 +61,19 @@ pub(crate) struct Sync {
     /// The expected peers that are not connected. Unlike `peers`, this includes those from before the last restart.
     absent_peers: Vec<AbsentPeer>,
     quarantined: Vec<QuarantinedDocument>,
-    /// Does not affect `in_sync`. Null if the store cannot be read.
+    /// The blobs that are missing here, or that exist only here. Null if the store cannot be read. Does not
+    /// affect `in_sync`.
     blobs: Option<BlobRisksJson>,
-    /// Only present at a leaf that may write. Does not affect `in_sync`.
+    /// The blobs that no hub is known to have. Present only on a leaf that may write. Does not affect
+    /// `in_sync`.
     #[serde(skip_serializing_if = "Option::is_none")]
     undelivered_blobs: Option<UndeliveredBlobsJson>,
-    /// Only present while a clock is wrong by over a minute. Does not affect `in_sync`.
+    /// Present only while a clock is wrong by over a minute. Does not affect `in_sync`.
     #[serde(skip_serializing_if = "Option::is_none")]
     clock: Option<WrongClock>,
     waited_ms: u64,
-    /// Whether a file of this node can still have erased content, until its next compaction. Does not affect `in_sync`.
+    /// Whether this node's files may still contain erased content, which the next compaction removes. Does
+    /// not affect `in_sync`.
     scrub_pending: bool,
     #[serde(flatten)]
     #[schema(value_type = Timeout)]
@@ -79,7 +84,8 @@ pub(crate) struct Sync {
 #[derive(Debug, Serialize, ToSchema)]
 struct WrongClock {
     warning: String,
-    /// `system`, `peers`, or `stored` for a node that guesses.
+    /// Where the time comes from: `system`, `peers`, or `stored` if the node has to rely on the last time
+    /// that it stored.
     source: &'static str,
     /// The time of this node minus its system clock.
     offset_secs: i64,
@@ -95,7 +101,8 @@ impl WrongClock {
     }
 }
 
-/// Referenced blobs that this node lacks, or that would be lost with it. Each list has the first 100, by hash.
+/// Referenced blobs that this node is missing, or that would be lost if this node were lost. Each list
+/// contains the first 100, sorted by hash.
 #[derive(Debug, Serialize, ToSchema)]
 #[schema(as = BlobRisks)]
 struct BlobRisksJson {
@@ -111,7 +118,7 @@ struct BlobRisksJson {
 #[derive(Debug, Serialize, ToSchema)]
 #[schema(as = UndeliveredBlobs)]
 struct UndeliveredBlobsJson {
-    /// Blobs that the hub is going to fetch, or that are not offered yet. `wait_ms` waits for them.
+    /// Blobs that the hub is going to fetch, or that the leaf has not offered yet. `wait_ms` waits for them.
     pending: u64,
     /// Blobs that the hub cannot store, usually for lack of space.
     refused: u64,
@@ -163,7 +170,7 @@ impl Timeout {
     }
 }
 
-/// A document that this node refuses from a peer.
+/// A document that this node rejects from a peer.
 #[derive(Debug, Serialize, ToSchema)]
 struct QuarantinedDocument {
     collection: String,
@@ -176,7 +183,7 @@ struct QuarantinedDocument {
     bytes: u64,
 }
 
-/// How far a peer is in sync.
+/// The sync status of a peer.
 #[derive(Debug, Serialize, ToSchema)]
 #[schema(as = PeerSync)]
 struct PeerSync {
@@ -196,16 +203,17 @@ struct PeerSync {
     bytes_to_send: u64,
     documents_to_receive: u64,
     documents_to_apply: u64,
-    /// Received documents that are not visible yet, because this node first gets their access rules.
+    /// Received documents that are not visible yet, because this node is waiting for their access rules.
     documents_without_rules: u64,
-    /// Documents by which this leaf is ahead of the peer. Only present for a connected hub of version 0.4 or newer.
+    /// Documents by which this leaf is ahead of the peer. Present only for a connected hub of version 0.4 or
+    /// newer.
     #[serde(skip_serializing_if = "Option::is_none")]
     ahead: Option<u64>,
     /// `near` or `far`. Null if the peer is not connected, or runs an older version.
     distance: Option<&'static str>,
     /// Null unless the peer is far.
     link: Option<FarLoad>,
-    /// The system clock of the peer minus that of this node. Only present if they differ by over a minute.
+    /// The peer's system clock minus this node's. Present only if they differ by more than a minute.
     #[serde(skip_serializing_if = "Option::is_none")]
     clock_ahead_secs: Option<i64>,
     last_error: Option<String>,
@@ -434,7 +442,7 @@ pub(crate) struct Replicas {
     peers: Vec<PeerReplica>,
     /// The blobs of the document. Does not affect `all_connected_have`. Null if the store cannot be read.
     blobs: Option<BlobRisksJson>,
-    /// The leaves, which no other field includes. Only at a hub.
+    /// The delivery status on the leaves, which the other fields do not cover. Present only on a hub.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) delivery: Option<super::Delivery>,
     waited_ms: u64,
@@ -446,7 +454,7 @@ pub(crate) struct Replicas {
 #[derive(Debug, Serialize, ToSchema)]
 struct PeerReplica {
     name: String,
-    /// Null if the peer was not asked.
+    /// Whether the peer has this version. Null if the peer was not asked.
     has_document: Option<bool>,
     reason: Option<String>,
 }

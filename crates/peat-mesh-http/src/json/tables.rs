@@ -14,30 +14,30 @@ const DOCUMENTS_COUNT_MAX: usize = 10;
 /// Largest document of a preview, in bytes.
 const DOCUMENT_BYTES_MAX: usize = 64 * 1024;
 
-/// What an import would make of a file. Fields are null if its format does not have them.
+/// How an import would read a file. Fields that do not apply to the file's format are null.
 #[derive(Debug, Serialize, ToSchema)]
 pub(crate) struct ImportPreview {
     format: TableFormat,
     encoding: Option<String>,
     delimiter: Option<String>,
-    /// The line with the names of the columns; 0 if there is none.
+    /// The line that contains the column names, or 0 if there is none.
     header: Option<u32>,
     sheet: Option<String>,
     sheets: Vec<String>,
-    /// The column with the ids, or `#` for ids from the content of rows.
+    /// The column that contains the ids, or `#` if ids are derived from the content of the rows.
     id: String,
     /// Number of rows with data.
     rows: usize,
     columns: Vec<PreviewColumn>,
-    /// The first documents, without very large ones.
+    /// The first few documents, leaving out very large ones.
     documents: Vec<PreviewDocument>,
     /// Decisions that the node has made.
     notes: Vec<String>,
-    /// What has several meanings. The import fails until parameters answer all of these.
+    /// Ambiguities in the file. The import fails until you settle all of them with parameters.
     questions: Vec<String>,
-    /// Number of rows that give no document, or one that the schema refuses.
+    /// Number of rows that produce no document, or a document that the schema rejects.
     failed: u64,
-    /// The first of these rows.
+    /// The first few rows that failed.
     errors: Vec<ImportError>,
 }
 
@@ -47,7 +47,7 @@ struct PreviewColumn {
     name: String,
     #[serde(rename = "type")]
     kind: ColumnType,
-    /// Whether each row has a different value, which can be its id.
+    /// Whether each row has a different value, so that the column could serve as the id.
     unique: bool,
     examples: Vec<Value>,
 }

@@ -11,7 +11,7 @@ use utoipa::ToSchema;
 
 #[derive(Debug, Serialize, ToSchema)]
 pub(crate) struct Topology {
-    /// The node that answers. All states are as this node sees them.
+    /// The node that responded. All states are as this node sees them.
     node_id: String,
     as_of: String,
     formation: Formation,

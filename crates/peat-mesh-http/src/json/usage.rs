@@ -4,7 +4,8 @@ use peat_mesh_runtime::ByteCount;
 use serde::Serialize;
 use utoipa::ToSchema;
 
-/// What a leaf has sent and received for the mesh, including packet headers, failed dials and relay traffic.
+/// The data that a leaf has sent and received for the mesh, including packet headers, failed dials and relay
+/// traffic.
 #[derive(Debug, Serialize, ToSchema)]
 pub(crate) struct UsedData {
     /// The sum of both directions.

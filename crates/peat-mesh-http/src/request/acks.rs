@@ -26,11 +26,12 @@ const ACKS_MS_MAX: u64 = 60_000;
 pub(crate) struct WriteConcern {
     #[param(ignore)]
     is_requested: bool,
-    /// Wait until this many nodes have the write on disk. This node counts. With 2 or more, a node needs the blobs of the
-    /// document, too.
+    /// Wait until this many nodes, including this one, have the write on disk. With 2 or more, a node counts
+    /// only once it also has the document's blobs.
     #[param(rename = "acks", value_type = Option<u64>, minimum = 1, maximum = 256)]
     pub(crate) nodes: usize,
-    /// How long to wait for other nodes, by default 2000. After that, the status is 504, and the write stays. Only with `acks`.
+    /// How long to wait for other nodes, in milliseconds. The default is 2000. On a timeout, the status is
+    /// 504, but the write is not rolled back. Applies only with `acks`.
     #[param(rename = "timeout_ms", value_type = Option<u64>, maximum = 60000)]
     pub(crate) timeout: Duration,
 }

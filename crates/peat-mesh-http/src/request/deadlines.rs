@@ -16,10 +16,11 @@ const TTL_DAYS_MAX: u64 = 36_500;
 #[derive(Debug, Clone, Copy, Default, IntoParams)]
 #[into_params(parameter_in = Query)]
 pub(crate) struct DeadlineParams {
-    /// The document expires after this time, such as `90s`, `10m`, `1h` or `30d`. Only with `history: latest`.
+    /// Makes the document expire after this duration, such as `90s`, `10m`, `1h` or `30d`. Requires
+    /// `history: latest`.
     #[param(value_type = Option<String>, pattern = "^[0-9]+(ms|s|m|h|d)?$")]
     ttl: Option<Duration>,
-    /// The document expires at this time (RFC 3339). Only with `history: latest`.
+    /// Makes the document expire at this time (RFC 3339). Requires `history: latest`.
     #[param(value_type = Option<String>)]
     expires_at: Option<SystemTime>,
 }

@@ -59,12 +59,12 @@ impl IntoResponses for Saved {
         let responses = [
             (
                 200,
-                "The document existed before, and has this version now. If the write had no effect, the header `Peat-Changed` is `false`",
+                "The document already existed, and now has this version. If the write had no effect, the header `Peat-Changed` is `false`",
             ),
             (201, "The document is new"),
             (
                 504,
-                "Too few nodes confirmed the write in time. The write stays, and reaches the others later.",
+                "Too few nodes confirmed the write in time. The write is kept, and reaches the others later.",
             ),
         ];
         responses.map(response).into()

@@ -33,7 +33,7 @@ pub(crate) async fn log(app: AppState, params: Params) -> Result<Response, ApiEr
     Ok(Json(LogLines { lines: app.about.log.lines() }).into_response())
 }
 
-/// Returns the settings of the program, without secrets.
+/// Returns the node's settings, without any secrets.
 #[utoipa::path(
     get, path = "/api/v1/settings", tag = "Status", operation_id = "list_settings",
     responses((status = 200, description = "All settings", body = ShownSettings)),

@@ -16,24 +16,28 @@ use crate::state::AppState;
 
 #[derive(Serialize, ToSchema)]
 struct WriteRights {
-    /// False if every new content would be refused. Otherwise, a rule can still refuse some.
+    /// False if every write would be rejected, whatever its content. Even if this is true, a rule can reject
+    /// some writes.
     write: bool,
     /// Whether the document exists, and the client can read and delete it.
     delete: bool,
-    /// The prefixes of the ids that this node has. Null unless its invitation limits it to some, and empty for none.
+    /// The id prefixes that this node stores. Null if its invitation does not limit it to certain prefixes,
+    /// and empty if it stores none.
     prefixes: Option<Vec<String>>,
-    /// The prefixes of the ids that this node may write. Null for all ids, and empty for none.
+    /// The id prefixes that this node may write. Null if it may write all ids, and empty if it may write
+    /// none.
     write_prefixes: Option<Vec<String>>,
     /// Whether the collection keeps versions. Null unless the client can read the collection, or `write` is true.
     has_history: Option<bool>,
 }
 
-/// Returns what the rights of this client and the rule of a collection allow. Changes nothing.
+/// Returns what this client's permissions and the collection's rule allow. This changes nothing.
 ///
-/// A client that may neither read nor write the collection gets only false and null.
+/// If the client may neither read nor write the collection, all fields are false or null.
 #[utoipa::path(
     get, path = "/api/v1/rights/{collection}", tag = "Access", operation_id = "get_rights",
-    params(CollectionInPath, ("id" = Option<String>, Query, description = "The document. The default is a new one.")),
+    params(CollectionInPath, ("id" = Option<String>, Query, description = "The id of the document. If you omit it, the \
+        result is for a new document.")),
     responses((status = 200, description = "The possible writes", body = WriteRights), Fails<409, 422, 500>),
 )]
 pub(crate) async fn read(

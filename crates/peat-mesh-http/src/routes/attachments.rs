@@ -16,7 +16,8 @@ const PAGE_COUNT_DEFAULT: u64 = 100;
 /// Most attachments of a page.
 const PAGE_COUNT_MAX: u64 = 1000;
 
-/// A reference of a document to a blob. Name, type and size are what the document states, or null.
+/// A document's reference to a blob. The name, type and size are taken from the document, and are null if it
+/// does not give them.
 #[derive(Serialize, ToSchema)]
 struct ListedAttachment {
     hash: String,
@@ -47,10 +48,10 @@ struct AttachmentPage {
 #[utoipa::path(
     get, path = "/api/v1/attachments", tag = "Blobs", operation_id = "list_attachments",
     params(
-        ("name" = Option<String>, Query, description = "A part of the name, in any letter case"),
+        ("name" = Option<String>, Query, description = "A part of the file name, ignoring case"),
         ("limit" = Option<u64>, Query, description = "Maximum number of files. The default is 100.", minimum = 1,
             maximum = 1000),
-        ("after" = Option<String>, Query, description = "The `next` of the page before"),
+        ("after" = Option<String>, Query, description = "The `next` value from the previous page"),
     ),
     responses((status = 200, description = "A page of files", body = AttachmentPage), Fails<422, 500>),
 )]

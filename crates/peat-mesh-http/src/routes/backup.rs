@@ -37,14 +37,16 @@ pub(crate) struct SavedLine {
     collection: String,
     #[schema(min_length = 1)]
     id: String,
-    /// The content for people and other programs; null if the document is deleted. Not read when the line is merged.
+    /// The document's content, for people and other programs, or null if the document is deleted. The node
+    /// ignores it when it merges the line.
     #[serde(default, rename = "document")]
     #[schema(value_type = Option<Object>)]
     _document: Option<IgnoredAny>,
     /// The history of the document: Automerge chunks in base64.
     #[schema(content_encoding = "base64")]
     changes: String,
-    /// Whether the history has purge markers that its node has verified. That counts only at an empty node, or with `trust_markers`.
+    /// Whether the history contains purge markers that the backed-up node verified. Only an empty node, or a
+    /// request with `trust_markers`, relies on this.
     #[serde(default)]
     verified: bool,
 }
@@ -74,12 +76,14 @@ impl SavedLine {
     }
 }
 
-/// Returns all documents as of one moment, with their history, including deleted ones and the settings of the mesh.
+/// Returns a snapshot of all documents with their history, including deleted documents and the mesh's
+/// settings.
 #[utoipa::path(
     get, path = "/api/v1/backup", tag = "Bulk", operation_id = "backup",
     params(
-        ("ahead" = Option<bool>, Query, description = "At a leaf: only the documents by which it is ahead of its hub"),
-        ("Peat-End" = Option<String>, Header, description = "With `mark`, the response has this header, too, and ends with `#peat-mesh-end` if it is complete"),
+        ("ahead" = Option<bool>, Query, description = "On a leaf, return only the documents by which the leaf is ahead of its hub"),
+        ("Peat-End" = Option<String>, Header, description = "With `mark`, the response repeats this header, and ends \
+            with `#peat-mesh-end` if it is complete"),
     ),
     responses(
         (status = 200, description = "A `SavedLine` for each document", body = String,
@@ -109,11 +113,12 @@ pub(crate) async fn save(app: AppState, params: Params, headers: HeaderMap) -> R
     Ok(download(&headers, "application/x-ndjson", lines))
 }
 
-/// Merges lines of a backup. Later changes stay, and so do later deletes.
+/// Merges lines from a backup. Later changes and deletes are kept.
 #[utoipa::path(
     post, path = "/api/v1/backup", tag = "Bulk", operation_id = "merge_backup",
     params(
-        ("trust_markers" = Option<bool>, Query, description = "Also apply the purge markers of unknown secrets in `verified` lines. They erase on all nodes"),
+        ("trust_markers" = Option<bool>, Query, description = "Also apply purge markers from unknown secrets in \
+            `verified` lines. They erase data on all nodes"),
     ),
     request_body(
         content = String, content_type = "application/x-ndjson", description = "A `SavedLine` on each line, up to 48 MiB",

@@ -34,7 +34,8 @@ const PAGE_BLOBS_MAX: u64 = 1000;
 
 const DOWNLOADS_BUSY: ApiError = ApiError::Busy { what: "blob downloads" };
 
-/// Stores a file or any other bytes. Of a form (`multipart/form-data`), it stores the one file.
+/// Stores a file or any other binary data. If you send a form (`multipart/form-data`), the node stores its
+/// single file.
 #[utoipa::path(
     post, path = "/api/v1/blobs", tag = "Blobs", operation_id = "add_blob",
     request_body(content_type = "application/octet-stream"),
@@ -103,12 +104,12 @@ fn etag(hash: BlobHash) -> String {
         Named,
         FileLink,
         ("Range" = Option<String>, Header, description = "One range, such as `bytes=0-1023`"),
-        ("If-Range" = Option<String>, Header, description = "The hash in quotes: ignore `Range` if it is another one"),
+        ("If-Range" = Option<String>, Header, description = "The hash in quotes. If it does not match, the node ignores `Range`"),
         ("If-None-Match" = Option<String>, Header,
             description = "The hash in quotes, or `*` for a complete blob on this node"),
     ),
     responses(
-        (status = 200, description = "The content, with the `type` of the link if a browser may show that",
+        (status = 200, description = "The content, with the link's `type` if it is safe for a browser to display",
             content(("application/octet-stream"), ("*/*"))),
         (status = 206, description = "The range of the content", content(("application/octet-stream"), ("*/*")),
             headers(("Content-Range", description = "The range and the size, such as `bytes 0-1023/4096`"))),
@@ -159,7 +160,8 @@ async fn whole(node: &Node, hash: BlobHash) -> Result<Option<Blob>, ApiError> {
     }
 }
 
-/// Returns the headers of a blob that is complete on this node. Fetches nothing, and ignores `Range`.
+/// Returns the headers of a blob that is complete on this node. The node does not fetch the blob, and ignores
+/// `Range`.
 #[utoipa::path(
     head, path = "/api/v1/blobs/{hash}", tag = "Blobs", operation_id = "head_blob",
     params(Named, FileLink, ("If-None-Match" = Option<String>, Header, description = "The hash in quotes, or `*`")),
@@ -207,7 +209,7 @@ fn head_of(blob: Blob, range: Option<&Range<u64>>) -> Response {
     }
 }
 
-/// Returns how much of a blob is on this node, and what keeps the blob there.
+/// Returns how much of a blob is on this node, and why the node keeps it.
 #[utoipa::path(
     get, path = "/api/v1/blobs/{hash}/status", tag = "Blobs", operation_id = "get_blob_status",
     params(Named, ("providers" = Option<bool>, Query,
@@ -274,7 +276,7 @@ pub(crate) async fn delete(Caller(node): Caller, Named(hash): Named) -> Result<S
     params(
         ("limit" = Option<u64>, Query, description = "Maximum number of blobs. The default is 100.", minimum = 1,
             maximum = 1000),
-        ("after" = Option<String>, Query, description = "The `next` of the page before", pattern = "^[0-9a-f]{64}$"),
+        ("after" = Option<String>, Query, description = "The `next` value from the previous page", pattern = "^[0-9a-f]{64}$"),
     ),
     responses((status = 200, description = "A page of blobs", body = json::Blobs)),
 )]

@@ -64,25 +64,26 @@ pub(crate) struct Operation<'a> {
     #[serde(borrow)]
     #[schema(value_type = Option<Object>)]
     document: Option<&'a RawValue>,
-    /// Only for `patch`: an object with fields to change, or a list of steps.
+    /// Only for `patch`. Either an object with the fields to change, or a list of steps.
     #[serde(borrow)]
     #[schema(value_type = Option<Value>)]
     patch: Option<&'a RawValue>,
-    /// The version that the client has read, or `body` if `base` has that document. Later changes stay.
-    /// With `nothing`, a put merges as if another node had created the document, too.
+    /// The version that the client read, or `body` if `base` contains that document. Changes made since then
+    /// are kept. With `nothing`, a put merges as if another node had created the document concurrently.
     pub(crate) based_on: Option<String>,
-    /// The document that the client has read, for a node that does not have its version.
+    /// The document that the client read, in case the node does not have that version.
     #[serde(borrow)]
     #[schema(value_type = Option<Object>)]
     base: Option<&'a RawValue>,
-    /// The `markers` with which a lookup has returned `base`. They show that it has no erased content.
+    /// The `markers` that a lookup returned along with `base`. They show that `base` contains no erased
+    /// content.
     #[serde(default)]
     base_markers: Vec<String>,
     /// Set this if the client reads every number as a 64-bit float, as JavaScript does. A number that comes back as the same float
     /// then keeps its stored value: `30` does not replace `30.0`, and a long integer keeps its last digits.
     #[serde(default)]
     rounded_numbers: bool,
-    /// Up to 16 versions that the client has seen. Write only if the history of this node has all of them.
+    /// Up to 16 versions that the client has seen. The node writes only if its history contains all of them.
     #[serde(default)]
     #[schema(max_items = 16)]
     seen: Vec<String>,
@@ -171,7 +172,7 @@ pub(crate) fn operations(text: &[u8]) -> Result<Vec<Operation<'_>>, ApiError> {
     request_body = BatchRequest,
     responses(
         (status = 200, description = "All writes are on disk", body = json::BatchResults),
-        (status = 504, description = "Too few nodes confirmed the writes in time. The writes stay.",
+        (status = 504, description = "Too few nodes confirmed the writes in time. The writes are not rolled back.",
             body = json::BatchResults),
         Fails<404, 408, 409, 412, 413, 415, 422, 500, 507>, Fails<410>,
     ),
@@ -266,14 +267,15 @@ async fn commit(
     Ok((results, group))
 }
 
-/// Writes each line of the body, or each row of a table.
+/// Imports each line of the body, or each row of a table, as a document.
 ///
-/// The response comes when all lines are on disk. An error of one line does not stop the others.
+/// The node responds once all lines are on disk. If one line fails, the others are still imported.
 #[utoipa::path(
     post, path = "/api/v1/import", tag = "Bulk", operation_id = "import",
     params(
         KeyHeader, DeadlineParams, tables::TableParams,
-        ("ignore_schema" = Option<bool>, Query, description = "Also write lines that do not fit the schema, or undo a move. For admins, and not for tables."),
+        ("ignore_schema" = Option<bool>, Query, description = "Also write lines that do not match the schema, or that \
+            undo a move. Only for admins, and not for tables."),
     ),
     request_body(
         content = String, content_type = "application/x-ndjson", 

@@ -16,7 +16,7 @@ use crate::request::{CollectionInPath, Params, read_json};
 use crate::response::annotations::Fails;
 use crate::state::AppState;
 
-/// `full` keeps every change of a document. `latest` keeps only the present fields.
+/// `full` keeps every change of a document. `latest` keeps only the current fields.
 #[derive(Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "lowercase")]
 pub(super) enum HistoryKind {
@@ -34,9 +34,10 @@ impl From<History> for HistoryKind {
 #[serde(deny_unknown_fields)]
 #[schema(example = json!({"history": "latest", "ttl": "1h"}))]
 struct WantedSettings {
-    /// Without it, the collection keeps its kind.
+    /// If you omit this field, the collection keeps its current history setting.
     history: Option<HistoryKind>,
-    /// Documents expire this long after their last write: a time such as `90s`, `10m`, `1h` or `30d`, or a number of seconds.
+    /// How long after their last write documents expire, as a duration such as `90s`, `10m`, `1h` or `30d`,
+    /// or as a number of seconds.
     ttl: Option<Value>,
 }
 
@@ -44,9 +45,11 @@ struct WantedSettings {
 struct ConfiguredCollection {
     name: String,
     history: HistoryKind,
-    /// Null if documents expire only when their write says so.
+    /// How long after their last write documents expire. Null if they expire only when a write sets a
+    /// deadline.
     ttl: Option<String>,
-    /// Number of hidden documents of the other kind, from nodes that did not know the setting. Null unless the caller is an admin.
+    /// Number of hidden documents, which were written by nodes that did not know the current history setting.
+    /// Null unless the caller is an admin.
     aside: Option<u64>,
 }
 
@@ -58,31 +61,33 @@ struct ConfiguredCollections {
 #[derive(Serialize, ToSchema)]
 struct AdoptionReport {
     adopted: u64,
-    /// Documents whose id exists, or was deleted.
+    /// Number of documents that were skipped, because their id exists or was deleted.
     skipped: u64,
-    /// Documents with a counter or a text.
+    /// Number of documents that were rejected, because they contain a counter or a mergeable text.
     refused: u64,
 }
 
 #[derive(Serialize, ToSchema)]
 pub(crate) struct CollectionSync {
-    /// Whether this node has caught up with the peers that have the collection, or has none.
+    /// Whether this node has caught up with the peers that have the collection, or has no such peers.
     complete: bool,
-    /// Why documents can be missing. Null if `complete` is true.
+    /// Why documents may be missing. Null if `complete` is true.
     reason: Option<String>,
-    /// Whether the only reason is that this node reaches none of its peers, and it is no device with limited rights. Such a node
-    /// serves a client better than a leaf that is cut off.
+    /// Whether the only reason is that this node cannot reach any of its peers, and the node is not a limited
+    /// device. Such a node is a better choice for a client than a leaf that is cut off.
     lone_hub: bool,
-    /// Only present, and true, if the only reason is that this leaf sleeps between its syncs, and is not overdue.
+    /// Present, and true, if the only reason is that this leaf is asleep between syncs and is not overdue.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     #[schema(required = false)]
     on_schedule: bool,
-    /// Whether this node has any document of the collection, also a hidden one or a tombstone. Null unless the caller is an admin.
+    /// Whether this node has any document of the collection, including a hidden one or a tombstone. Null
+    /// unless the caller is an admin.
     used: Option<bool>,
-    /// A peer that this node dials in vain, or that does not send it the collection. Devices with limited rights do not count. Null
-    /// if there is none, or the caller is no admin.
+    /// A peer that this node keeps failing to reach, or that does not send it the collection. Limited devices
+    /// are not considered. Null if there is no such peer, or the caller is not an admin.
     unheard_peer: Option<String>,
-    /// Known nodes without limited rights that this node does not reach. Null unless the caller is an admin.
+    /// The known nodes with unlimited permissions that this node cannot reach. Null unless the caller is an
+    /// admin.
     absent_hubs: Option<Vec<String>>,
 }
 
@@ -125,9 +130,10 @@ pub(crate) async fn read(
     Ok(Json(describe(&node, name).await?).into_response())
 }
 
-/// Sets the history and the expiry of a collection, on all nodes.
+/// Sets a collection's history and expiry on all nodes.
 ///
-/// Choose the history before the first write. The `ttl` can change, and applies to later writes.
+/// Choose the history before the first write. You can change the `ttl` at any time, and it applies to later
+/// writes.
 #[utoipa::path(
     put, path = "/api/v1/collections/{collection}", tag = "Documents", operation_id = "put_collection_settings",
     params(CollectionInPath), request_body = WantedSettings,
@@ -160,7 +166,7 @@ pub(crate) async fn write(
     Ok((status, Json(describe(&app.node, name).await?)).into_response())
 }
 
-/// Writes the documents that are aside to their collection, unless it has their id.
+/// Makes a collection's hidden documents visible, unless the collection already uses their id.
 #[utoipa::path(
     post, path = "/api/v1/collections/{collection}/adopt", tag = "Documents", operation_id = "adopt_documents",
     params(CollectionInPath),
@@ -181,11 +187,12 @@ pub(crate) async fn adopt(
         .into_response())
 }
 
-/// Returns whether this node has all documents of a collection. Ask this before you replace a copy by them.
+/// Returns whether this node has all documents of a collection. Check this before you replace a local copy
+/// with them.
 #[utoipa::path(
     get, path = "/api/v1/collections/{collection}/sync", tag = "Documents", operation_id = "get_collection_sync",
     params(CollectionInPath),
-    responses((status = 200, description = "The node receives the collection", body = CollectionSync), Fails<409, 422, 500>),
+    responses((status = 200, description = "This node receives the collection", body = CollectionSync), Fails<409, 422, 500>),
 )]
 pub(crate) async fn sync(
     Caller(node): Caller,

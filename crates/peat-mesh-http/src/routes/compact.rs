@@ -15,14 +15,14 @@ use crate::state::AppState;
 
 #[derive(Serialize, ToSchema)]
 struct Compacted {
-    /// The space that the database of the documents took on disk.
+    /// The size of the document database on disk before the compaction.
     bytes_before: u64,
     bytes_after: u64,
-    /// Documents whose history was compressed. It still has all versions.
+    /// Number of documents whose history was compressed. Compression keeps all versions.
     folded_documents: u64,
     /// Documents that retention has deleted or purged.
     retention_documents: u64,
-    /// Blobs of erased documents.
+    /// Number of blobs of erased documents that were removed.
     removed_blobs: u64,
 }
 
@@ -47,11 +47,11 @@ pub(crate) struct CompactionProgress {
     phase: Option<&'static str>,
     /// How much of the phase is done, if that is known.
     percent: Option<u8>,
-    /// Whether a file of this node can still have erased content.
+    /// Whether this node's files may still contain erased content.
     scrub_pending: bool,
-    /// The result of the last compaction since the start, unless it has failed.
+    /// The result of the last compaction since the node started, unless that compaction failed.
     last: Option<Compacted>,
-    /// Why it has failed.
+    /// Why the last compaction failed.
     last_error: Option<String>,
 }
 
@@ -77,13 +77,14 @@ pub(crate) async fn read(Caller(node): Caller, params: Params) -> Result<Json<Co
     progress(&node)
 }
 
-/// Applies due retention, shrinks the store of this node, and removes erased and expired content from its files.
+/// Applies the retention policies, shrinks this node's store, and removes erased and expired content from its
+/// files.
 #[utoipa::path(
     post, path = "/api/v1/compact", tag = "Documents", operation_id = "compact",
-    params(("wait" = Option<bool>, Query, description = "With `false`, answer at once")),
+    params(("wait" = Option<bool>, Query, description = "With `false`, the node responds immediately")),
     responses(
         (status = 200, description = "The compaction is complete", body = Compacted),
-        (status = 202, description = "The compaction is requested", body = CompactionProgress),
+        (status = 202, description = "The compaction has been requested", body = CompactionProgress),
         Fails<507>,
     ),
 )]

@@ -41,7 +41,7 @@ struct ConflictedDocument {
 
 #[derive(Default, Serialize, ToSchema)]
 struct ConflictPage {
-    /// Can be empty although further pages follow.
+    /// The documents that have conflicts. This can be empty even if more pages follow.
     documents: Vec<ConflictedDocument>,
     /// Number of documents that this request has checked.
     checked: usize,
@@ -56,15 +56,17 @@ struct ConflictPage {
 #[serde(default, deny_unknown_fields)]
 #[schema(example = json!({"use": ["5f2ab81c09d3e674"]}))]
 struct ConflictChoices {
-    /// Their values come back. An undone delete deletes the document, and a doubled item gives its content to the first copy.
-    /// Late work applies only its difference, and a forked move deletes this copy.
+    /// The conflicts whose values you want to restore. An undone delete deletes the document, and a doubled
+    /// list item gives its content to the first copy. Late work applies only what it changed, and a forked
+    /// move deletes this copy.
     #[serde(rename = "use")]
     used: Vec<String>,
-    /// Their values stay only in the history.
+    /// The conflicts to discard. Their values remain only in the history.
     discard: Vec<String>,
 }
 
-/// Lists values that lost against concurrent writes, and work that has arrived for an old id of the document.
+/// Lists the values that lost to concurrent writes, and the edits that arrived for one of the document's old
+/// ids.
 #[utoipa::path(
     get, path = "/api/v1/documents/{collection}/{id}/conflicts", tag = "Versions", operation_id = "get_conflicts",
     params(DocumentInPath),
@@ -97,7 +99,8 @@ fn shown_conflict(conflict: peat_mesh_runtime::FieldConflict) -> json::Conflict 
     }
 }
 
-/// Resolves conflicts of a document in one write. The status is 412 if one of them is not listed.
+/// Resolves conflicts of a document in one write. The status is 412 if the document does not have one of
+/// them.
 #[utoipa::path(
     post, path = "/api/v1/documents/{collection}/{id}/conflicts", tag = "Versions", operation_id = "resolve_conflicts",
     params(DocumentInPath, WriteConcern), request_body = ConflictChoices,
@@ -155,7 +158,7 @@ pub(super) async fn conflict_flags(
         CollectionInPath,
         ("limit" = Option<u64>, Query, description = "Maximum number of documents to check. The default is 1,000.",
             minimum = 1, maximum = 1000),
-        ("after" = Option<String>, Query, description = "The `next` of the page before"),
+        ("after" = Option<String>, Query, description = "The `next` value from the previous page"),
     ),
     responses((status = 200, description = "The conflicts of some documents", body = ConflictPage), Fails<409, 422, 500>),
 )]

@@ -15,8 +15,8 @@ const PAGE_DEVICES_COUNT_MAX: u64 = 10_000;
 #[derive(IntoParams)]
 #[into_params(parameter_in = Query)]
 pub(super) struct DeliveryParams {
-    /// Only the leaf with this name. `wait_ms` then waits until it has the document and its files. This parameter and the following
-    /// ones need the right `read=_fleet`.
+    /// Report only the leaf with this name. `wait_ms` then waits until that leaf has the document and its
+    /// files. This parameter and the following ones require the permission `read=_fleet`.
     #[param(value_type = Option<String>)]
     pub(super) device: Option<NodeName>,
     /// List only the leaves in this state.
@@ -25,7 +25,7 @@ pub(super) struct DeliveryParams {
     /// Maximum number of listed leaves. The default is 100.
     #[param(value_type = Option<u64>, maximum = 10000)]
     limit: usize,
-    /// The `next` of the page before.
+    /// The `next` value from the previous page.
     #[param(value_type = Option<String>)]
     after: Option<(NodeName, EndpointId)>,
 }

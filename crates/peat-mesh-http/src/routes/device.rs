@@ -15,39 +15,45 @@ use crate::request::deadlines::print_ttl;
 use crate::request::{NodeKey, Params};
 use crate::response::annotations::Fails;
 
-/// A leaf with all that the hubs know about it, as of its last contact.
+/// Everything that the hubs know about a leaf, as of its last contact.
 #[derive(Serialize, ToSchema)]
 pub(crate) struct DevicePage {
     #[serde(flatten)]
     row: FleetDevice,
-    /// What it receives. `*` stands for all. Null if the hubs no longer have the secret of its invitation.
+    /// What the device receives. `*` stands for all collections. Null if the hubs no longer have the secret
+    /// that signed its invitation.
     read: Option<Vec<String>>,
-    /// What it may write.
+    /// What the device may write.
     write: Option<Vec<String>>,
-    /// Where it can still have documents that it may neither read nor write. Missing if there is no such place.
+    /// Where the device may still have documents that it is no longer allowed to read or write. Omitted if
+    /// there are none.
     #[serde(skip_serializing_if = "Option::is_none")]
     withdrawn: Option<WithdrawnData>,
-    /// How often it syncs, such as `15m`: its own setting, or else that of its group. Null if it stays connected.
+    /// How often the device syncs, such as `15m`. This is its own setting, or else its group's. Null if it
+    /// stays connected.
     sync_interval: Option<String>,
-    /// How long its node had run at the last contact. A renewal restarts the node.
+    /// How long the device's node had been running at the last contact. Receiving new permissions, secrets or
+    /// addresses restarts the node.
     uptime_secs: Option<u64>,
-    /// The file system of its data folder. This field and the next two are null unless the device and its hub run version 0.5.
+    /// The space used on the file system of the device's data folder. This field and the next two are null
+    /// unless the device and its hub run version 0.5 or later.
     disk: Option<ListedSpace>,
-    /// The store of its documents.
+    /// The space used by the device's document store.
     store: Option<ListedSpace>,
-    /// Its blobs.
+    /// The space used by the device's blobs.
     files: Option<ListedSpace>,
-    /// What its documents use of its share of this hub. Null while the hub counts them.
+    /// How much of the device's quota on this hub its documents use. Null while the hub is counting them.
     store_share: Option<ListedSpace>,
-    /// What its blobs use of its share of this hub.
+    /// How much of the device's quota on this hub its blobs use.
     files_share: Option<ListedSpace>,
-    /// Its warnings, and what else is wrong.
+    /// The device's warnings and other problems.
     problems: Vec<ListedProblem>,
-    /// Its last 8 connections to any hub, the newest one first.
+    /// The device's last 8 connections to any hub, newest first.
     connections: Vec<ListedConnection>,
-    /// Null unless this hub has refused its last attempt to connect here.
+    /// When and why this hub rejected the device's last attempt to connect. Null if it did not reject that
+    /// attempt.
     refusal: Option<LastRefusal>,
-    /// The other keys with its name that are not revoked.
+    /// The other keys that have the same name and are not revoked.
     other_keys: Vec<FleetDevice>,
 }
 
@@ -55,7 +61,7 @@ pub(crate) struct DevicePage {
 struct WithdrawnData {
     /// Collections and prefixes. `*` stands for all.
     collections: Vec<String>,
-    /// What removes the documents, for people.
+    /// A human-readable description of how to remove the documents.
     remedy: String,
 }
 
@@ -84,25 +90,26 @@ struct ListedSpace {
 struct ListedProblem {
     /// A warning, `pending`, `paused`, `ahead`, or the part of the device that has the problem, such as `store`.
     kind: String,
-    /// The cause, for people.
+    /// A human-readable description of the cause.
     message: String,
 }
 
 #[derive(Serialize, ToSchema)]
 struct ListedConnection {
     hub: String,
-    /// How long ago it began.
+    /// How long ago the connection began.
     began_secs: u64,
     duration_secs: u64,
-    /// `stopped`, `silence`, `reconnected`, `restarted`, `renewed`, `hub_stopped`, `moved`, `asleep`, `other` or `unknown`. Null while it works.
+    /// Why the connection ended: `stopped`, `silence`, `reconnected`, `restarted`, `renewed`, `hub_stopped`,
+    /// `moved`, `asleep`, `other` or `unknown`. Null while the connection is up.
     end: Option<&'static str>,
-    /// Why it has ended, for people.
+    /// A human-readable description of why the connection ended.
     reason: Option<String>,
 }
 
 #[derive(Serialize, ToSchema)]
 struct LastRefusal {
-    /// How long ago it was, to within a minute.
+    /// How long ago this happened, to within a minute.
     ago_secs: u64,
     reason: String,
 }
@@ -170,9 +177,10 @@ impl From<DeviceStatus> for DevicePage {
     }
 }
 
-/// Returns a leaf, by its name or key: its rights, its space, its problems and its last connections.
+/// Returns a leaf's permissions, space, problems and recent connections, given its name or key.
 ///
-/// Of several keys with one name, this is the one that has connected last. Needs the admin right, or `read=_fleet`.
+/// If several keys have the name, you get the one that connected most recently. The client must be an admin,
+/// or have the permission `read=_fleet`.
 #[utoipa::path(
     get, path = "/api/v1/fleet/devices/{*id}", tag = "Status", operation_id = "get_device", params(NodeKey),
     responses((status = 200, description = "The device", body = DevicePage), Fails<404>),

@@ -64,7 +64,7 @@ pub(crate) async fn collections(Caller(node): Caller, params: Params) -> Result<
     ),
     responses(
         (status = 200, description = "The document", body = json::StoredDocument,
-            headers(("ETag" = String, description = "The version in quotes. Missing if the request names a version."))),
+            headers(("ETag" = String, description = "The version in quotes. Omitted if the request names a version."))),
         (status = 304, description = "The client has this version",
             headers(("ETag" = String, description = "The version in quotes"))),
         Fails<404, 409, 422, 500>,
@@ -147,8 +147,9 @@ struct Conditions {
 #[into_params(parameter_in = Query)]
 #[expect(dead_code, reason = "describes the parameter in the OpenAPI document")]
 struct BaseParam {
-    /// The version that the client has read. Later changes stay. With `body`, the request has that document instead:
-    /// `{"base":…,"document":…}` for a put, `{"base":…,"patch":…}` for a patch, and `{"base":…}` for a delete.
+    /// The version that the client read. Changes made since then are kept. With `body`, the request contains
+    /// the document that the client read instead: `{"base":…,"document":…}` for a put, `{"base":…,"patch":…}`
+    /// for a patch, and `{"base":…}` for a delete.
     #[param(pattern = "^(body|[0-9a-f]{16}([.][0-9a-f]{16})*)$")]
     based_on: Option<String>,
 }
@@ -239,7 +240,7 @@ fn with_options(write: Write, base: Option<SentBase>, headers: &HeaderMap) -> Re
 
 /// Creates or replaces a document.
 ///
-/// Writes only the differences, so concurrent changes of different fields are both kept.
+/// The node writes only the fields that differ, so concurrent changes to different fields are both kept.
 #[utoipa::path(
     put, path = "/api/v1/documents/{collection}/{id}", tag = "Documents", operation_id = "put_document",
     params(DocumentInPath, WriteConcern, Conditions, BaseParam, DeadlineParams, KeyHeader),
@@ -308,14 +309,15 @@ pub(crate) async fn patch(
 
 /// Creates a document with an id that the node chooses.
 ///
-/// With an `Idempotency-Key`, a client can repeat the request at any node, and gets the same document with status 200. A repeat
-/// changes nothing. The same key of another caller creates another document.
+/// With an `Idempotency-Key`, you can safely retry the request on any node. The retry changes nothing, and
+/// returns the same document with status 200. If a different caller uses the same key, it creates a separate
+/// document.
 #[utoipa::path(
     post, path = "/api/v1/documents/{collection}", tag = "Documents", operation_id = "create_document",
     params(
         CollectionInPath, WriteConcern, DeadlineParams, KeyHeader,
         ("prefix" = Option<String>, Query,
-            description = "Begin the id with this text and a colon. A node that may write only one prefix uses that by default."),
+            description = "Begin the id with this prefix and a colon. A node that may write only one prefix uses it by default."),
     ),
     request_body(content = Object, description = "A JSON object", example = json!({"name": "Frankfurt", "runways": 4})),
     responses(Saved, Fails<408, 412, 413, 415, 422, 500, 507>),
@@ -365,7 +367,7 @@ pub(crate) async fn create(
         (status = 204, description = "The document is deleted"),
         (status = 200, description = "The document is deleted, and `acks` nodes have confirmed it",
             body = json::Acknowledged),
-        (status = 504, description = "Too few nodes confirmed the deletion in time. It stays.",
+        (status = 504, description = "Too few nodes confirmed the deletion in time. It is not rolled back.",
             body = json::Acknowledged),
         Fails<404, 408, 409, 412, 413, 415, 422, 500, 507>,
     ),

@@ -34,29 +34,33 @@ struct EditResults {
 
 #[derive(Clone, Serialize, ToSchema)]
 struct EditResult {
-    /// 200, or the status that a single request would get. 424: not tried, because an earlier edit of the document failed.
+    /// 200, or the status that the edit would get as a single request. 424 means that the edit was not
+    /// attempted, because an earlier edit to the same document failed.
     status: u16,
-    /// The base for the next edit. If the edit has a key, and changes the version in `based_on`, it has no concurrent changes.
+    /// The version to use as the base of the next edit. If the edit has a key and changes the version in
+    /// `based_on`, this version does not include any concurrent changes.
     #[serde(skip_serializing_if = "Option::is_none")]
     version: Option<String>,
-    /// As in a lookup.
+    /// The names of the id's erasures, as in a lookup.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[schema(required = false)]
     erasures: Vec<String>,
-    /// As in a lookup.
+    /// The names of the id's markers, as in a lookup.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[schema(required = false)]
     markers: Vec<String>,
-    /// The id to which the document has moved, if the write has reached its old id and counts as late work. Missing otherwise.
+    /// The id to which the document has moved, if this write went to its old id and therefore counts as late
+    /// work. Omitted otherwise.
     #[serde(skip_serializing_if = "Option::is_none")]
     moved_to: Option<String>,
-    /// With `moved_to`: what has become of the write, and how to reuse the id. Missing otherwise.
+    /// Explains what happened to a write to a moved document, and how to reuse the id. Present only with
+    /// `moved_to`.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[schema(required = false)]
     notes: Vec<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     error: Option<String>,
-    /// The fields that do not fit the schema of the collection. Missing after other errors.
+    /// The fields that do not match the collection's schema. Omitted for other errors.
     #[serde(skip_serializing_if = "Option::is_none")]
     violations: Option<Vec<ViolationJson>>,
 }
@@ -76,9 +80,11 @@ impl EditResult {
     }
 }
 
-/// Writes up to 1,000 edits, each with its base and key. A refused edit stops only later edits of its document.
+/// Writes up to 1,000 edits, each with its own base and key. A rejected edit stops only later edits to the
+/// same document.
 ///
-/// With `"based_on":"previous"`, an edit builds on the edit of the same document before it, which must have a key.
+/// With `"based_on":"previous"`, an edit builds on the preceding edit to the same document, which must have a
+/// key.
 #[utoipa::path(
     post, path = "/api/v1/edits", tag = "Bulk", operation_id = "write_edits", request_body = BatchRequest,
     responses((status = 200, description = "The result of each edit", body = EditResults), Fails<408, 413, 415>),

@@ -13,12 +13,13 @@ use crate::request::{GroupInPath, Params, flag, read_json};
 use crate::response::annotations::Fails;
 use crate::state::AppState;
 
-/// Has either `max` or `approve`.
+/// The enrollment line to create. Set either `max` or `approve`.
 #[derive(Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 #[schema(example = json!({"max": 500}))]
 struct WantedEnrollment {
-    /// Most devices that join by themselves, under names that come from their keys. Further ones wait for approval.
+    /// The maximum number of devices that join without approval, under names derived from their keys. Any
+    /// further devices wait for approval.
     #[schema(minimum = 1)]
     max: Option<u32>,
     /// Whether each device chooses its name, and waits for approval.
@@ -30,7 +31,7 @@ struct WantedEnrollment {
 pub(crate) struct CreatedEnrollment {
     /// The public part of the key in the line.
     key: String,
-    /// What each device gets instead of the formation secret.
+    /// The line to give to each device in place of the formation secret.
     line: String,
 }
 
@@ -41,24 +42,27 @@ pub(crate) struct ListedPending {
 
 #[derive(Serialize, ToSchema)]
 struct UnapprovedDevice {
-    /// The name that it claims. Anyone who has the line can claim any name.
+    /// The name that the device claims. Anyone who has the enrollment line can claim any name.
     name: String,
-    /// What it calls its machine, which is a claim, too. Null for a device of version 0.5.
+    /// The host name that the device reports, which is not verified either. Null for a device of version 0.5.
     host: Option<String>,
-    /// The IP address from which it has last asked. Null through a relay.
+    /// The IP address from which the device's last request came. Null if it came through a relay.
     address: Option<String>,
-    /// For how long it has asked this hub. A restart of the hub begins the count again.
+    /// How long the device has been asking this hub to enroll it. The count starts over when the hub
+    /// restarts.
     pending_secs: u64,
-    /// How long ago it has last asked.
+    /// How long ago the device last asked.
     last_asked_secs: u64,
     key: String,
-    /// The group of its line, or the one that it claims.
+    /// The group of the device's enrollment line, or the group that the device claims.
     group: String,
-    /// The enrollment key of its line. All zeros for a device that shows the invitation of a retired secret.
+    /// The key of the device's enrollment line. All zeros if the device presents an invitation from a retired
+    /// secret.
     enrollment: String,
-    /// `approval`; its line is `used_up` or `revoked`; or it comes with a `retired` secret.
+    /// Why the device has to wait: it needs `approval`, its line is `used_up` or `revoked`, or it comes from
+    /// a `retired` secret.
     reason: &'static str,
-    /// Why only its key approves it, and no name.
+    /// Why you can approve the device only by its key, and not by its name.
     objection: Option<&'static str>,
 }
 
@@ -79,12 +83,14 @@ impl From<PendingLeaf> for UnapprovedDevice {
     }
 }
 
-/// All pending devices that match one of the names or one of the keys. Each name and key must match.
+/// Selects every pending device that matches one of the names or keys. Each name and each key must match a
+/// device.
 #[derive(Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 #[schema(example = json!({"names": ["truck-*"]}))]
 struct DevicesToApprove {
-    /// `*` stands for any text. A name skips a device with an `objection`, or with the line of another group.
+    /// Device names, in which `*` matches any characters. Selecting by name skips any device that has an
+    /// `objection`, or another group's enrollment line.
     #[serde(default)]
     names: Vec<String>,
     /// At least 10 hex digits of each key.
@@ -92,12 +98,12 @@ struct DevicesToApprove {
     keys: Vec<String>,
 }
 
-/// Creates a line with which many devices join a group, each under a key of its own.
+/// Creates an enrollment line, with which many devices can join a group, each with its own key.
 #[utoipa::path(
     post, path = "/api/v1/groups/{group}/enrollments", tag = "Access", operation_id = "create_enrollment",
     params(GroupInPath), request_body = WantedEnrollment,
     responses(
-        (status = 200, description = "The line. It cannot be read again", body = CreatedEnrollment),
+        (status = 200, description = "The enrollment line. You cannot retrieve it again", body = CreatedEnrollment),
         Fails<404, 408, 409, 413, 415, 507>,
     ),
 )]
@@ -122,7 +128,7 @@ pub(crate) async fn create(
 /// Lists the devices that have asked this hub to enroll them, and wait for approval.
 #[utoipa::path(
     get, path = "/api/v1/members/pending", tag = "Access", operation_id = "list_pending",
-    responses((status = 200, description = "The devices, ordered by name", body = ListedPending)),
+    responses((status = 200, description = "The devices, sorted by name", body = ListedPending)),
 )]
 pub(crate) async fn pending(app: AppState, params: Params) -> Result<Json<ListedPending>, ApiError> {
     let [] = params.only([])?;
@@ -131,10 +137,10 @@ pub(crate) async fn pending(app: AppState, params: Params) -> Result<Json<Listed
     }))
 }
 
-/// Lets pending devices into a group.
+/// Approves pending devices, and adds them to a group.
 #[utoipa::path(
     post, path = "/api/v1/groups/{group}/approvals", tag = "Access", operation_id = "approve_devices",
-    params(GroupInPath, ("dry_run" = Option<bool>, Query, description = "List the devices, and change nothing")),
+    params(GroupInPath, ("dry_run" = Option<bool>, Query, description = "List the devices without changing anything")),
     request_body = DevicesToApprove,
     responses(
         (status = 200, description = "The devices that match. Check `skipped`", body = PlacedDevices),

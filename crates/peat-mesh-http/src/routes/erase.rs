@@ -21,8 +21,9 @@ use crate::response::annotations::Fails;
 #[derive(IntoParams)]
 #[into_params(parameter_in = Query)]
 pub(super) struct ForceParam {
-    /// Go on although nodes before version 0.4 are known. They get no changes of the collection until their upgrade. With
-    /// `keep=current`, also go on although this node has not caught up with the other hubs.
+    /// Proceed even if nodes older than version 0.4 are known. They receive no more changes to the collection
+    /// until they are upgraded. With `keep=current`, this also proceeds if this node has not caught up with
+    /// the other hubs.
     #[param(rename = "force", value_type = Option<bool>)]
     pub(super) older: OlderNodes,
 }
@@ -43,14 +44,16 @@ struct ErasedDocument {
     /// Names of the nodes that are known to have the erasure on disk.
     nodes: Vec<String>,
     history: HistoryKind,
-    /// Known nodes before version 0.4. They keep the content until their upgrade.
+    /// The known nodes older than version 0.4. They keep the content until they are upgraded.
     older_nodes: Vec<String>,
-    /// Known nodes without limited rights that this node does not reach. Their edits that it lacks are dropped.
+    /// The known nodes with unlimited permissions that this node cannot reach. Any of their edits that this
+    /// node has not received are dropped.
     absent_hubs: Vec<String>,
     /// The earlier and later ids of a moved document. They keep their copy of the content until you erase them, too. Null if a
     /// history could not be read.
     other_ids: Option<Vec<String>>,
-    /// The devices that have lost the right to read this, and can still have a copy. Missing if there are none.
+    /// The devices that have lost permission to read this content, but may still have a copy. Omitted if
+    /// there are none.
     #[serde(skip_serializing_if = "Option::is_none")]
     unreached: Option<UnreachedDevices>,
 }
@@ -61,18 +64,19 @@ struct DroppedCollection {
     /// Number of documents that this request has erased, including deleted and hidden ones.
     erased: u64,
     history: HistoryKind,
-    /// Known nodes before version 0.4. They keep the content until their upgrade.
+    /// The known nodes older than version 0.4. They keep the content until they are upgraded.
     older_nodes: Vec<String>,
-    /// The devices that have lost the right to read this, and can still have a copy. Missing if there are none.
+    /// The devices that have lost permission to read this content, but may still have a copy. Omitted if
+    /// there are none.
     #[serde(skip_serializing_if = "Option::is_none")]
     unreached: Option<UnreachedDevices>,
 }
 
 #[derive(Serialize, ToSchema)]
 struct UnreachedDevices {
-    /// Their names.
+    /// The names of the devices.
     devices: Vec<String>,
-    /// What removes their copies, for people.
+    /// A human-readable description of how to remove their copies.
     remedy: String,
 }
 
@@ -99,22 +103,23 @@ pub(super) fn absent_hubs(collection: &Collection) -> Result<Vec<String>, ApiErr
     Ok(collection.absent_hubs()?.iter().map(ToString::to_string).collect())
 }
 
-/// Removes a document with its history and its files from all nodes. This cannot be undone.
+/// Permanently removes a document, its history and its files from all nodes. This cannot be undone.
 ///
-/// Also works after a delete. Edits that this node has not received yet are dropped. With `history: latest`, this is a delete, after
-/// which this node compacts its store.
+/// You can also erase a document that is already deleted. Edits that this node has not received yet are
+/// dropped. With `history: latest`, an erasure is a delete, after which this node compacts its store.
 ///
-/// With `keep=current`, the node first waits up to 30 s until it has caught up with the other hubs, and otherwise answers 409.
+/// With `keep=current`, the node first waits up to 30 seconds to catch up with the other hubs, and responds
+/// with 409 if it cannot.
 #[utoipa::path(
     post, path = "/api/v1/documents/{collection}/{id}/erase", tag = "Documents", operation_id = "erase_document",
     params(
         DocumentInPath, WriteConcern, ForceParam,
-        ("keep" = Option<String>, Query, description = "With `current`, only the past is removed", pattern = "^current$"),
+        ("keep" = Option<String>, Query, description = "With `current`, erase only the history and keep the current content", pattern = "^current$"),
         ("If-Match" = Option<String>, Header, description = "Erase only if this node has this version"),
     ),
     responses(
         (status = 200, description = "The erasure is on disk", body = ErasedDocument),
-        (status = 504, description = "Too few nodes confirmed the erasure in time. It stays.", body = json::Acknowledged),
+        (status = 504, description = "Too few nodes confirmed the erasure in time. It is not rolled back.", body = json::Acknowledged),
         Fails<404, 409, 412, 422, 500, 507>,
     ),
 )]
@@ -171,12 +176,12 @@ pub(crate) async fn document(
     Ok(Json(body).into_response())
 }
 
-/// Erases all documents that this node has of a collection, on all nodes. This cannot be undone.
+/// Erases all of a collection's documents that this node has, on all nodes. This cannot be undone.
 ///
-/// The rule and the other settings stay. If the request ends early, repeat it.
+/// The rule and the other settings are kept. If the request is interrupted, repeat it.
 #[utoipa::path(
     delete, path = "/api/v1/collections/{collection}", tag = "Documents", operation_id = "drop_collection",
-    params(CollectionInPath, ForceParam, ("confirm" = String, Query, description = "The name of the collection again")),
+    params(CollectionInPath, ForceParam, ("confirm" = String, Query, description = "The name of the collection, repeated as a confirmation")),
     responses((status = 200, description = "All erasures are on disk", body = DroppedCollection), Fails<409, 422, 500, 507>),
 )]
 pub(crate) async fn collection(

@@ -26,27 +26,29 @@ use crate::state::AppState;
 /// that have disconnected.
 pub(crate) const KEEP_ALIVE_SECS: u64 = 15;
 
-/// Streams changes of documents and of the formation, or the results of a live query.
+/// Streams changes to documents and to the formation, or the results of a live query.
 ///
-/// `data` is a `Change`, and a `LiveChange` with `filter`, `snapshot`, `order` or `limit`. Other events have a type: `resync`, `node`,
-/// `partition`, `healed`, `live` and `reset`. After `reset`, the client must discard its documents, and gets all of them again.
+/// An event's `data` is a `Change`, or a `LiveChange` if you set `filter`, `snapshot`, `order` or `limit`.
+/// Other events have one of the types `resync`, `node`, `partition`, `healed`, `live` and `reset`. After
+/// `reset`, the client must discard its documents, and then receives all of them again.
 ///
-/// `id` is a cursor. Outside a live query, it is the `seq` if the client has sent a number as its position.
+/// An event's `id` is a cursor. Outside a live query, it is the `seq` instead if the client sent a number as
+/// its position.
 #[utoipa::path(
     get, path = "/api/v1/events", tag = "Events", operation_id = "watch_events",
     params(
         ChangesQuery,
         ("filter" = Option<String>, Query, description = "Send the documents that match, and their changes"),
         ("snapshot" = inline(Option<SnapshotChoice>), Query,
-            description = "Whether to begin with all documents that match. `versions`: only with their ids and versions. \
-                `never`: not even after `reset`"),
+            description = "Whether to begin with all matching documents. `versions` sends only their ids and versions, \
+                and `never` sends no snapshot even after `reset`"),
         ("order" = Option<String>, Query, example = "-doc.at",
             description = "Keep only the first documents in this order. Events then have their `index`"),
         ("limit" = Option<u64>, Query, minimum = 1, maximum = 1000,
             description = "Keep only this many documents. With `order`, the default is 100"),
         ("conflicts" = Option<bool>, Query, description = "Whether to add `has_conflicts` in a live query"),
         ("Last-Event-ID" = Option<String>, Header,
-            description = "The last event that the client has. Overrides `since`"),
+            description = "The last event that the client received. Overrides `since`"),
     ),
     responses((status = 200, description = "Server-sent events", body = String, content_type = "text/event-stream"),
         Fails<422, 500>),

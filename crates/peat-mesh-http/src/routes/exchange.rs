@@ -31,14 +31,14 @@ const PACKED_BYTES_MAX: usize = 32 * 1024;
 const NO_LOGIN: ApiError =
     ApiError::NoExchange("only logins of the providers in PEAT_JWT_ISSUERS can be exchanged");
 
-/// Wishes for the new token.
+/// Options for the new token.
 #[derive(Default, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 #[schema(example = json!({"expires_secs": 86400}))]
 struct ExchangeRequest {
-    /// Shortens the lifetime, which is `offline=` of the issuer, or 7 days.
+    /// A shorter lifetime for the token. The default is the issuer's `offline=` setting, or else 7 days.
     expires_secs: Option<u64>,
-    /// The refresh token of the login. With it, the response has a `renewal`.
+    /// The login's refresh token. If you send it, the response contains a `renewal`.
     refresh_token: Option<String>,
 }
 
@@ -46,22 +46,22 @@ struct ExchangeRequest {
 #[serde(deny_unknown_fields)]
 #[schema(example = json!({"renewal": "eyJpc3N1ZXIiOiJodHRwczovL2xvZ2luIn0"}))]
 struct RenewalRequest {
-    /// From the last exchange or renewal, or from its error.
+    /// The `renewal` from the last exchange or renewal, or from its error response.
     renewal: String,
 }
 
-/// A token of the formation, with the name, roles, claims and rights of a login.
+/// A token of the formation, with the name, roles, claims and permissions of a login.
 #[derive(Serialize, ToSchema)]
 struct ExchangedToken {
     #[schema(example = "corp:anna")]
     name: String,
-    /// The text for the header `Authorization: Bearer`.
+    /// The string to send in the `Authorization: Bearer` header.
     token: String,
-    /// Seconds since 1970.
+    /// When the token expires, in seconds since 1970.
     expires: u64,
     /// When to try a renewal, in seconds since 1970.
     renew_after: u64,
-    /// For `/login/renew`. As secret as the refresh token, which it contains.
+    /// The value to send to `/login/renew`. Keep it as secret as the refresh token, which it contains.
     #[serde(skip_serializing_if = "Option::is_none")]
     renewal: Option<String>,
 }
@@ -132,7 +132,8 @@ pub(super) fn unpack<T: DeserializeOwned>(text: &str, name: &str) -> Result<T, A
     value.ok_or_else(|| ApiError::Malformed(format!("the {name} was not issued by a node")))
 }
 
-/// Exchanges the login in the header `Authorization` for a token that works without its provider.
+/// Exchanges the login in the `Authorization` header for a token that works even when the provider is
+/// unreachable.
 #[utoipa::path(
     post, path = "/api/v1/login/exchange", tag = "Access", operation_id = "exchange_login", request_body = ExchangeRequest,
     responses((status = 200, description = "The token", body = ExchangedToken), Fails<408, 413, 415>),
@@ -161,7 +162,8 @@ pub(crate) async fn exchange(
 
 /// Asks the provider whether a login is still valid, and returns a new token for it.
 ///
-/// If an error has a `renewal`, send that one next time. After a lost response, repeat the request at the same node.
+/// If an error response contains a `renewal`, send that one next time. If the response gets lost, repeat the
+/// request on the same node.
 #[utoipa::path(
     post, path = "/api/v1/login/renew", tag = "Access", operation_id = "renew_login", request_body = RenewalRequest,
     responses((status = 200, description = "The token", body = ExchangedToken), Fails<408, 413, 415, 502>),

@@ -36,7 +36,7 @@ const RATE_SPAN_MS_MIN: u64 = 200;
     post, path = "/api/v1/blobs/{hash}/fetch", tag = "Blobs", operation_id = "fetch_blob", params(Named),
     responses(
         (status = 200, description = "The blob is complete", body = json::BlobInfo),
-        (status = 202, description = "The node fetches the blob", body = json::BlobInfo),
+        (status = 202, description = "The node is fetching the blob", body = json::BlobInfo),
         Fails<404>,
     ),
 )]
@@ -49,7 +49,7 @@ pub(crate) async fn start(Caller(node): Caller, Named(hash): Named) -> Result<Re
     Ok((status, Json(info(&node, hash, state))).into_response())
 }
 
-/// Cancels a fetch. The received data stays on this node.
+/// Cancels a fetch. The node keeps the data that it has already received.
 #[utoipa::path(
     delete, path = "/api/v1/blobs/{hash}/fetch", tag = "Blobs", operation_id = "cancel_fetch", params(Named),
     responses((status = 204, description = "The fetch has ended"), Fails<404>),

@@ -24,39 +24,40 @@ use crate::state::AppState;
 
 #[derive(Serialize, ToSchema)]
 pub(crate) struct ListedFleet {
-    /// Number of leaves that are not revoked, with the pending devices.
+    /// Number of leaves that are not revoked, including pending devices.
     count: usize,
-    /// How many of them are connected to a hub.
+    /// Number of devices that are connected to a hub.
     connected: usize,
-    /// How many of them are in sync with their hub.
+    /// Number of devices that are in sync with their hub.
     in_sync: usize,
-    /// How many of them have the state `in_sync`, and no missing file.
+    /// Number of devices that are in the state `in_sync` and have no missing files.
     up_to_date: usize,
-    /// How many of them have `files_missing`, in any state.
+    /// Number of devices that have `files_missing`, in any state.
     files_missing: usize,
-    /// How many of them sleep until their next sync, and are not overdue. Only present if there are any.
+    /// Number of devices that are asleep until their next sync, and are not overdue. Present only if there
+    /// are any.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(required = false, nullable = false)]
     asleep: Option<usize>,
-    /// The sum of their `ahead`.
+    /// The sum of `ahead` over all devices.
     ahead: u64,
-    /// How many of them have each warning. Only present if there are any.
+    /// Number of devices with each warning. Present only if there are any.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     #[schema(required = false)]
     warnings: BTreeMap<String, usize>,
-    /// How many of them are in each state.
+    /// Number of devices in each state.
     states: BTreeMap<&'static str, usize>,
-    /// How many of them are in each group.
+    /// Number of devices in each group.
     groups: BTreeMap<String, usize>,
-    /// How many of them have any `attention`.
+    /// Number of devices that have anything in `attention`.
     need_attention: usize,
-    /// How many of them have each name in `attention`, for the 64 most common names.
+    /// Number of devices with each name in `attention`, for the 64 most common names.
     attention: BTreeMap<String, usize>,
-    /// The same for the names in `notices`.
+    /// Number of devices with each name in `notices`, for the 64 most common names.
     notices: BTreeMap<String, usize>,
-    /// How many of them match the search and the filters.
+    /// Number of devices that match the search and the filters.
     matches: usize,
-    /// The settings that leaves have, and of which the hubs have no trace. Only present if there are any.
+    /// The settings that leaves still have, but the hubs have lost. Present only if there are any.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[schema(required = false)]
     lost_settings: Vec<LostSetting>,
@@ -68,9 +69,9 @@ struct LostSetting {
     collection: String,
     /// `rule` or `history`.
     setting: &'static str,
-    /// Number of leaves whose documents wait for it.
+    /// Number of leaves whose documents are waiting for this setting.
     devices: usize,
-    /// The cause and the remedy, for people.
+    /// The cause and what to do about it, in human-readable form.
     message: String,
 }
 
@@ -97,102 +98,119 @@ impl LostSetting {
     }
 }
 
-/// A leaf, as its last hub has reported. Fields are null if it has never connected.
+/// A leaf, as reported by its last hub. Fields are null if the leaf has never connected.
 #[derive(Serialize, ToSchema)]
 pub(super) struct FleetDevice {
     name: String,
     /// The endpoint id.
     key: String,
-    /// What it calls its machine. That is its own claim, which nothing proves. Only present if it and its hub run version 0.6.
+    /// The host name that the device reports, which is not verified. Present only if the device and its hub
+    /// run version 0.6 or later.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(required = false, nullable = false)]
     host: Option<String>,
-    /// The IP address from which it has last connected. Only present for admins, and not if that was through a relay.
+    /// The IP address from which the device last connected. Present only for admins, and only if the device
+    /// did not use a relay.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(required = false, nullable = false)]
     address: Option<String>,
     /// `in_sync`, `syncing`, `paused`, `asleep`, `off`, `invited` if it has never connected, or `pending` if it waits for approval.
     state: &'static str,
-    /// For how long it has asked this hub. Only present if it is pending. A restart of the hub begins the count again.
+    /// How long a pending device has been asking this hub to enroll it. Omitted for other devices. The count
+    /// starts over when the hub restarts.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(required = false, nullable = false)]
     pending_secs: Option<u64>,
-    /// Only present if it is in a group. For a pending device, the group of its enrollment line.
+    /// The device's group, if it has one. For a pending device, this is the group of its enrollment line.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(required = false, nullable = false)]
     group: Option<String>,
     hub: Option<String>,
     connected: bool,
-    /// Whether it is connected, and each end has all that it may get from the other.
+    /// Whether the device is connected, and the device and its hub each have everything that they may receive
+    /// from the other.
     in_sync: bool,
-    /// Whether a hub still waits for one of its files. `in_sync` and `state` only cover documents.
+    /// Whether a hub is still waiting for one of the device's files. `in_sync` and `state` cover only
+    /// documents.
     files_missing: bool,
-    /// Up to a minute for a connected device.
+    /// How long ago the hub last heard from the device. This can be up to a minute even while the device is
+    /// connected.
     last_contact_secs: Option<u64>,
     last_in_sync_secs: Option<u64>,
-    /// When its next sync is due (RFC 3339). Only present if it has hung up to sleep. An overdue device is `off`.
+    /// When the device's next sync is due (RFC 3339). Present only if it disconnected in order to sleep. An
+    /// overdue device has the state `off`.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(required = false, nullable = false)]
     due_at: Option<String>,
-    /// Documents on their way, in both directions. For a device that is off: those that this hub has for it.
+    /// Number of documents in transit, in both directions. For a device that is off, this is the number that
+    /// this hub has waiting for it.
     waiting: u64,
     /// UDP bytes that the hub has sent over the last connection.
     bytes_sent: u64,
     /// UDP bytes that the hub has received over the last connection.
     bytes_received: u64,
-    /// Its own count of the current day (UTC), as of its last report. Null if it hasn't reported today, or if it or its hub
-    /// runs version 0.6 or older.
+    /// The device's data usage for the current day (UTC), by its own count as of its last report. Null if it
+    /// hasn't reported today, or if it or its hub runs version 0.6 or older.
     usage_today: Option<UsedData>,
-    /// The same for the current calendar month.
+    /// Like `usage_today`, but for the current calendar month.
     usage_month: Option<UsedData>,
-    /// What it will have used by the end of the month at its usual rate. Only present once it has counted for three days.
+    /// How much data the device will have used by the end of the month at its usual rate. Present only once
+    /// it has counted for three days.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(required = false, nullable = false)]
     usage_forecast_bytes: Option<u64>,
-    /// The monthly data budget of its group. Only present if the group has one.
+    /// The monthly data budget of its group. Present only if the group has one.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(required = false, nullable = false)]
     data_budget_bytes: Option<u64>,
     version: Option<String>,
-    /// Its system clock minus that of the hub.
+    /// The device's system clock minus the hub's.
     clock_ahead_secs: Option<i64>,
-    /// Documents of which it has more than its hub, and which it cannot send. Null if one of the two runs version 0.3.
+    /// Number of documents that are missing or older on the hub, and that the device cannot send. Null if the
+    /// device or its hub runs version 0.3.
     ahead: Option<u64>,
-    /// The collections that do not sync with it, because of `lost_settings`. Only present if there are any.
+    /// The collections that do not sync with the device because of `lost_settings`. Present only if there are
+    /// any.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[schema(required = false)]
     paused: Vec<String>,
-    /// `duplicate`, `over_share`, `needs_upgrade`, `needs_invitation`, `refuses_writes`, `stranded_writes`, `outdated`,
-    /// `not_renewed`, `hubs_unreached` or `group_lost`. Only present if there are any.
+    /// `duplicate`, `over_share`, `needs_upgrade`, `needs_invitation`, `refuses_writes`, `stranded_writes`,
+    /// `outdated`, `not_renewed`, `hubs_unreached` or `group_lost`. Present only if there are any.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[schema(required = false)]
     warnings: Vec<&'static str>,
-    /// Why a person has something to do about it: its warnings, `paused`, `ahead`, `silent`, `refused`, `wrong_clock`, `low_space`,
-    /// `files_missing`, `over_budget`, `will_exceed_budget`, and `reports:` with the kind of a problem that it reports itself.
-    /// Only present if there are any.
+    /// Why the device needs attention. The list can contain its warnings, `paused`, `ahead`, `silent`,
+    /// `refused`, `wrong_clock`, `low_space`, `files_missing`, `over_budget`, `will_exceed_budget`, and
+    /// `reports:` followed by the kind of a problem that the device itself reports. Omitted if it is empty.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[schema(required = false)]
     attention: Vec<String>,
-    /// Its normal states, which need nobody: `off`, `overdue`, `unused_invitation`, and names of `attention` while they are
-    /// harmless, such as `wrong_clock` right after booting. Only present if there are any.
+    /// Normal states that need no attention: `off`, `overdue`, `unused_invitation`, and names from
+    /// `attention` while they are harmless, such as `wrong_clock` right after booting. Present only if there
+    /// are any.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[schema(required = false)]
     notices: Vec<String>,
-    /// How long it may be off before it is `silent`: the limit of its group, or else 4 days.
+    /// How long the device may be off before it counts as `silent`. This is its group's limit, or else 4
+    /// days.
     silence_limit_secs: u64,
-    /// How full its disk or its store was at the last contact, whichever is fuller. Only present if it has reported that.
+    /// How full the device's disk or store was at the last contact, whichever was fuller. Present only if the
+    /// device has reported it.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(required = false, nullable = false, maximum = 100)]
     used_percent: Option<u8>,
-    /// The resource that it expects to run out of first. Only present if it and its hub run version 0.7.
+    /// The resource that the device expects to run out of first. Present only if the device and its hub run
+    /// version 0.7 or later.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(required = false, nullable = false)]
     space_forecast: Option<DeviceForecast>,
-    /// Up to 16 collections in which it has writes that it can no longer deliver. Only present if there are any.
+    /// Up to 16 collections in which the device has writes that it can no longer deliver. Present only if
+    /// there are any.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[schema(required = false)]
     stranded: Vec<StrandedCollection>,
-    /// Only present, and true, if another key of this name has connected later. That one counts in deliveries and metrics.
+    /// Present, and true, if another key with the same name has connected more recently. Deliveries and
+    /// metrics then use that key.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     #[schema(required = false)]
     inactive_key: bool,
@@ -201,9 +219,10 @@ pub(super) struct FleetDevice {
 /// The most urgent entry of a device's own `/space`, as of its last report.
 #[derive(Serialize, ToSchema)]
 struct DeviceForecast {
-    /// Its name, such as `disk` or `memory`.
+    /// The name of the resource, such as `disk` or `memory`.
     resource: String,
-    /// About how long the rest lasts. Null if the data doesn't grow, or the device hasn't measured its growth yet.
+    /// Roughly how long until the resource runs out. Null if the data isn't growing, or the device hasn't
+    /// measured its growth yet.
     full_in_secs: Option<u64>,
     /// Whether the device warns about it.
     warning: bool,
@@ -303,18 +322,20 @@ impl ListedFleet {
 
 /// Lists the leaves of the formation. Each hub has the same list.
 ///
-/// Needs the admin right, or `read=_fleet`.
+/// The client must be an admin, or have the permission `read=_fleet`.
 #[utoipa::path(
     get, path = "/api/v1/fleet", tag = "Status", operation_id = "list_fleet",
     params(
-        ("search" = Option<String>, Query, description = "A part of the name, group, hub or version, a warning, `pending`, `asleep`, `files_missing`, or 6 digits of the key"),
+        ("search" = Option<String>, Query, description = "Search for a part of the name, group, hub or version, for a warning, \
+            `pending`, `asleep` or `files_missing`, or for 6 digits of the key"),
         ("hosts" = Option<bool>, Query, description = "Let `search` also find a part of the host name, or the beginning of the address"),
         ("state" = Option<String>, Query, example = "off,paused", description = "Only devices in one of these states"),
         ("group" = Option<String>, Query, description = "Only devices of this group"),
-        ("attention" = Option<String>, Query, example = "any", description = "Only devices with this name in `attention`, `notices` or `warnings`. `any` finds all with an `attention`."),
+        ("attention" = Option<String>, Query, example = "any", description = "Only devices with this name in `attention`, \
+            `notices` or `warnings`. `any` finds all that need attention."),
         ("order" = Option<String>, Query, example = "-last_contact_secs",
-            description = "A field of a device. A minus sign reverses the order. The default is `name`."),
-        ("natural" = Option<bool>, Query, description = "Order the numbers in texts by value: van-2 before van-10"),
+            description = "The device field to sort by. A minus sign reverses the order. The default is `name`."),
+        ("natural" = Option<bool>, Query, description = "Sort numbers within strings by value, so that van-2 comes before van-10"),
         ("offset" = Option<u64>, Query, description = "Number of matching devices to skip", maximum = 100_000),
         ("limit" = Option<u64>, Query, description = "Maximum number of devices. The default is all.", maximum = 100_000),
     ),
@@ -362,15 +383,16 @@ pub(crate) async fn list(Caller(node): Caller, params: Params) -> Result<Json<Li
 struct DeviceAhead {
     #[schema(pattern = "^[0-9a-f]{64}$")]
     key: String,
-    /// If the device has reported another number since, the request gets 409.
+    /// The device's `ahead` count. If the device has since reported a different number, the request gets
+    /// status 409.
     ahead: u64,
 }
 
-/// Orders a leaf to drop the documents by which it is ahead. Revocations stay.
+/// Tells a leaf to drop the documents by which it is ahead of its hub. The leaf never drops revocations.
 #[utoipa::path(
     post, path = "/api/v1/fleet/drop-ahead", tag = "Status", operation_id = "drop_ahead",
     request_body(content = DeviceAhead, example = json!({"key": "7".repeat(64), "ahead": 2})),
-    responses((status = 204, description = "The order is stored, and applies when the device is connected to any hub"),
+    responses((status = 204, description = "The instruction is stored, and takes effect once the device is connected to any hub"),
         Fails<408, 409, 413, 415, 507>),
 )]
 pub(crate) async fn drop_ahead(

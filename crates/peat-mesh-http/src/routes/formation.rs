@@ -24,7 +24,7 @@ const FINGERPRINT_BYTES: usize = 8;
 /// What a node knows about its formation.
 #[derive(Serialize, ToSchema)]
 pub(crate) struct FormationSigns {
-    /// A fingerprint of the public key of each present and former secret. Empty for a client without a token.
+    /// A fingerprint of the public key of each current and former secret. Empty for a client without a token.
     #[schema(example = json!(["5d1c0f3a9b7e2c44"]))]
     fingerprints: Vec<String>,
     /// Whether this node joined with an invitation. Such a node may not know the secrets from before it joined.
@@ -37,10 +37,10 @@ fn fingerprint(key: AuthorityKey) -> String {
     HEXLOWER.encode(&Sha256::digest(format!("{FINGERPRINT_START}{key}"))[..FINGERPRINT_BYTES])
 }
 
-/// Returns signs by which a client can recognize this formation. Needs no admin right.
+/// Returns details by which a client can recognize this formation. The client does not have to be an admin.
 ///
-/// Two nodes that share a fingerprint belong to the same formation. Nodes that share none can still belong together, for example
-/// if one of them got a new disk after the secret was changed.
+/// Two nodes that share a fingerprint belong to the same formation. Nodes that share none can still belong
+/// together, for example if one of them got a new disk after the secret was changed.
 #[utoipa::path(
     get, path = "/api/v1/formation", tag = "Status", operation_id = "get_formation",
     responses((status = 200, description = "The signs", body = FormationSigns)),

@@ -24,9 +24,9 @@ struct ListedFormerKeys {
     can_sign: bool,
     /// The keys of the secrets that this node has now.
     present: Vec<String>,
-    /// The keys of former secrets whose purge markers count.
+    /// The keys of former secrets whose purge markers this node accepts.
     former: Vec<String>,
-    /// The keys whose markers never count again.
+    /// The keys whose markers this node will never accept again.
     removed: Vec<String>,
 }
 
@@ -35,16 +35,17 @@ struct ListedFormerKeys {
 #[serde(deny_unknown_fields)]
 #[schema(example = json!({"trusted": [], "removed": []}))]
 struct KeysToAdopt {
-    /// The present and the former keys of its node.
+    /// The current and former keys of the node that made the backup.
     trusted: Vec<String>,
     removed: Vec<String>,
 }
 
 #[derive(Serialize, ToSchema)]
 struct AdoptedKeys {
-    /// Whether this node has nothing but settings. Only such a node adopts keys, and only if it has the secret.
+    /// Whether this node contains nothing but settings. A node adopts keys only if it is empty and has the
+    /// secret.
     empty: bool,
-    /// The keys whose markers count from now on.
+    /// The keys whose markers this node accepts from now on.
     adopted: Vec<String>,
 }
 
@@ -83,7 +84,7 @@ pub(crate) async fn list(app: AppState, params: Params) -> Result<Response, ApiE
     Ok(Json(listed(&app).await?).into_response())
 }
 
-/// Adopts the keys that a backup names, if this node is an empty hub. Any other node changes nothing.
+/// Adopts the keys that a backup names, if this node is an empty hub. On any other node, this has no effect.
 #[utoipa::path(
     post, path = "/api/v1/former-keys/adopt", tag = "Access", operation_id = "adopt_former_keys", request_body = KeysToAdopt,
     responses((status = 200, description = "What the node has adopted", body = AdoptedKeys), Fails<408, 413, 415, 507>),
@@ -109,7 +110,8 @@ pub(crate) async fn adopt(
     Ok(Json(answer).into_response())
 }
 
-/// Removes keys of former secrets for good, on all nodes. Markers that a node has stay in effect.
+/// Permanently removes keys of former secrets from all nodes. Markers that a node already has remain in
+/// effect.
 #[utoipa::path(
     post, path = "/api/v1/former-keys/remove", tag = "Access", operation_id = "remove_former_keys", request_body = KeysToRemove,
     responses((status = 200, description = "The keys afterwards", body = ListedFormerKeys), Fails<408, 409, 413, 415, 507>),

@@ -21,30 +21,32 @@ use crate::request::{GroupInPath, Params, flag, read_json};
 use crate::response::annotations::Fails;
 use crate::state::AppState;
 
-/// The rights and the hubs of a group.
+/// A group's permissions and hubs.
 #[derive(Serialize, ToSchema)]
 struct GroupRights {
     /// The collections in which each leaf reads and writes the ids with its own name as their prefix.
     own: Vec<String>,
-    /// What else the leaves receive. `*` stands for all.
+    /// What the leaves receive in addition to `own`. `*` stands for all collections.
     read: Vec<String>,
-    /// What else they may write.
+    /// What the leaves may write in addition to `own`.
     write: Vec<String>,
-    /// What `own` had before. Leaves accept no new writes there, and still hand in earlier ones.
+    /// Earlier entries of `own`. Leaves accept no new writes there, but still upload their earlier ones.
     former_own: Vec<String>,
-    /// The same for `write`.
+    /// Earlier entries of `write`, which are treated like `former_own`.
     former_write: Vec<String>,
-    /// The former rights under which hubs take nothing.
+    /// The former permissions under which the hubs no longer accept any writes.
     refused: Vec<String>,
     /// The hubs that the leaves dial first.
     peers: Vec<String>,
-    /// How often the leaves sync, such as `15m`. Missing if they stay connected.
+    /// How often the leaves sync, such as `15m`. Omitted if they stay connected.
     #[serde(skip_serializing_if = "Option::is_none")]
     sync_interval: Option<String>,
-    /// How much data each leaf may use in a calendar month before it needs attention, such as `100MB`. Missing without a budget.
+    /// How much data each leaf may use in a calendar month before it needs attention, such as `100MB`.
+    /// Omitted without a budget.
     #[serde(skip_serializing_if = "Option::is_none")]
     data_budget: Option<String>,
-    /// How long a leaf may be silent before it needs attention, such as `30m`. Missing if the group has the default of 4 days.
+    /// How long a leaf may be silent before it needs attention, such as `30m`. Omitted if the group has the
+    /// default of 4 days.
     #[serde(skip_serializing_if = "Option::is_none")]
     silence_limit: Option<String>,
 }
@@ -92,16 +94,18 @@ pub(crate) struct ListedGroup {
     name: String,
     #[serde(flatten)]
     rights: GroupRights,
-    /// Number of its leaves that are not revoked.
+    /// Number of the group's leaves that are not revoked.
     count: usize,
-    /// How many of them have not connected with the present settings yet, or have reached none of the peers.
+    /// Number of leaves that have not yet connected with the current settings, or could not reach any of the
+    /// peers.
     outdated: usize,
-    /// For each peer, the number of leaves that have tried it in vain. Only present if there are any.
+    /// For each peer, the number of leaves that have tried and failed to reach it. Present only if there are
+    /// any.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     #[schema(required = false)]
     unreached: BTreeMap<String, usize>,
     enrollments: Vec<ListedEnrollment>,
-    /// The leaves, ordered by name. Missing in the list of all groups.
+    /// The leaves, sorted by name. Omitted in the list of all groups.
     #[serde(skip_serializing_if = "Option::is_none")]
     devices: Option<Vec<PlacedLeaf>>,
 }
@@ -134,9 +138,9 @@ impl ListedGroup {
 struct ListedEnrollment {
     /// The public part of the key in the line.
     key: String,
-    /// Most devices that join by themselves. Null if each one needs approval.
+    /// The maximum number of devices that join without approval. Null if every device needs approval.
     max: Option<u32>,
-    /// The devices that have joined, with those that were moved or revoked later.
+    /// Number of devices that have joined, including those that were later moved or revoked.
     count: usize,
     revoked: bool,
 }
@@ -146,9 +150,10 @@ struct ListedEnrollment {
 pub(super) struct PlacedLeaf {
     name: String,
     key: String,
-    /// Whether it has not connected with the present settings of its group yet, or has reached none of its peers.
+    /// Whether the leaf has not yet connected with its group's current settings, or could not reach any of
+    /// the group's peers.
     outdated: bool,
-    /// The enrollment key with which it has joined. Null if it came with an invitation.
+    /// The enrollment key with which the leaf joined. Null if it joined with an invitation.
     enrollment: Option<String>,
     #[schema(format = DateTime)]
     enrolled_at: Option<String>,
@@ -168,30 +173,33 @@ impl From<GroupDevice> for PlacedLeaf {
     }
 }
 
-/// A change of a group. A missing field keeps its value, and an empty list clears it.
+/// A change to a group. A field that you omit keeps its value, and an empty list clears it.
 #[derive(Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 #[schema(example = json!({"own": ["orders"], "read": ["depots"], "peers": ["hub-0@hub-0.example.org:11204"]}))]
 struct WantedGroup {
     /// The collections in which each leaf reads and writes the ids with its own name as their prefix.
     own: Option<Vec<String>>,
-    /// What else the leaves receive: `collection` or `collection/prefix`. `*` stands for all.
+    /// What the leaves receive in addition to `own`, as `collection` or `collection/prefix`. `*` stands for
+    /// all collections.
     read: Option<Vec<String>>,
-    /// What else they may write.
+    /// What the leaves may write in addition to `own`.
     write: Option<Vec<String>>,
-    /// Former write rights to end at the hubs. Writes that a leaf has not handed in yet then stay on that leaf.
+    /// The former write permissions under which the hubs should now reject writes. Writes that a leaf has not
+    /// uploaded yet then remain on that leaf.
     refuse: Option<Vec<String>>,
     /// The hubs that the leaves dial first: `name@host:port` or `name@relay`.
     peers: Option<Vec<String>>,
-    /// Makes the leaves connect, sync and hang up about this often, from `10s` to `12h`. With `off`, they stay connected. Needs
-    /// version 0.6 on the leaf and on its hub.
+    /// Makes the leaves connect, sync and disconnect at roughly this interval, from `10s` to `12h`. With
+    /// `off`, they stay connected. Requires version 0.6 or later on the leaf and on its hub.
     sync_interval: Option<String>,
     /// How much data each leaf may use in a calendar month before it needs attention, such as `100MB`. `off` removes the budget.
     /// A budget only warns, and never cuts a device off.
     data_budget: Option<String>,
     /// How long a leaf may be silent before it needs attention, from `1m` to `365d`. `default` restores the default of 4 days.
     silence_limit: Option<String>,
-    /// Whether the leaves remove what they may no longer read, with its files, as far as a hub has it. Needs `confirm`.
+    /// Whether the leaves remove the documents and files that they may no longer read, provided that a hub
+    /// has them. Requires `confirm`.
     remove_data: Option<bool>,
 }
 
@@ -202,28 +210,29 @@ pub(crate) struct ChangedGroup {
     /// Null for a new group.
     before: Option<GroupRights>,
     after: GroupRights,
-    /// Number of its leaves.
+    /// Number of leaves in the group.
     count: usize,
-    /// The rights that they gain, such as `read depots`. These need `confirm`.
+    /// The permissions that the leaves gain, such as `read depots`. These require `confirm`.
     wider: Vec<String>,
-    /// What an admin should know about the change, for people. Only present if there is anything.
+    /// Human-readable warnings about the change. Present only if there are any.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[schema(required = false)]
     warnings: Vec<String>,
 }
 
-/// All devices that match one of the names or one of the keys. Each name and key must match.
+/// Selects every device that matches one of the names or keys. Each name and each key must match a device.
 #[derive(Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 #[schema(example = json!({"names": ["truck-*"]}))]
 struct LeavesToAdd {
-    /// `*` stands for any text.
+    /// Device names, in which `*` matches any characters.
     #[serde(default)]
     names: Vec<String>,
-    /// At least 10 hex digits of each key. Only a key chooses a leaf of a secret that the hubs no longer have.
+    /// At least 10 hex digits of each key. If the hubs no longer have the secret that invited a leaf, you can
+    /// select that leaf only by its key.
     #[serde(default)]
     keys: Vec<String>,
-    /// The group that the leaves are in. Without it, only leaves without a group are added.
+    /// The group to move the leaves from. If you omit it, only leaves without a group are added.
     from: Option<String>,
 }
 
@@ -231,9 +240,9 @@ struct LeavesToAdd {
 pub(crate) struct PlacedDevices {
     /// The devices that are new in the group.
     added: Vec<NotedDevice>,
-    /// Those that were in it already.
+    /// The devices that were already in the group.
     unchanged: Vec<NotedDevice>,
-    /// Those that match, but stay where they are. Each has the reason as its note.
+    /// The devices that matched, but were not added. Each one's note gives the reason.
     skipped: Vec<NotedDevice>,
 }
 
@@ -249,7 +258,7 @@ impl From<Placement> for PlacedDevices {
 pub(super) struct NotedDevice {
     name: String,
     key: String,
-    /// What an admin should know about the device, for people.
+    /// A human-readable note about the device.
     note: Option<String>,
 }
 
@@ -264,7 +273,7 @@ impl NotedDevice {
 /// Lists the groups.
 #[utoipa::path(
     get, path = "/api/v1/groups", tag = "Access", operation_id = "list_groups",
-    responses((status = 200, description = "The groups, ordered by name", body = ListedGroups)),
+    responses((status = 200, description = "The groups, sorted by name", body = ListedGroups)),
 )]
 pub(crate) async fn list(app: AppState, params: Params) -> Result<Json<ListedGroups>, ApiError> {
     let [] = params.only([])?;
@@ -293,10 +302,11 @@ pub(crate) async fn read(
     put, path = "/api/v1/groups/{group}", tag = "Access", operation_id = "put_group", request_body = WantedGroup,
     params(
         GroupInPath,
-        ("confirm" = Option<bool>, Query, description = "Allow `remove_data`, and wider rights for a group that has leaves or an enrollment line"),
-        ("force" = Option<bool>, Query, description = "Go on although a hub is older than version 0.5, another hub does not sync \
-            a collection that the leaves write, or `refuse` can strand writes"),
-        ("dry_run" = Option<bool>, Query, description = "Check the request, and change nothing. It needs no `confirm`"),
+        ("confirm" = Option<bool>, Query, description = "Confirm `remove_data`, or wider permissions for a group that \
+            has leaves or an enrollment line"),
+        ("force" = Option<bool>, Query, description = "Proceed even if a hub is older than version 0.5, another hub does not sync \
+            a collection that the leaves write, or `refuse` could strand writes"),
+        ("dry_run" = Option<bool>, Query, description = "Check the request without changing anything. A dry run needs no `confirm`"),
     ),
     responses((status = 200, description = "The change", body = ChangedGroup), Fails<404, 408, 409, 413, 415, 507>),
 )]
@@ -355,7 +365,7 @@ pub(crate) async fn write(
     }))
 }
 
-/// Removes a group whose devices and enrollment lines are all moved or revoked.
+/// Removes a group, once all its devices and enrollment lines have been moved or revoked.
 #[utoipa::path(
     delete, path = "/api/v1/groups/{group}", tag = "Access", operation_id = "delete_group", params(GroupInPath),
     responses((status = 204, description = "The group is removed"), Fails<404, 409, 507>),
@@ -370,13 +380,13 @@ pub(crate) async fn remove(
     Ok(StatusCode::NO_CONTENT)
 }
 
-/// Puts invited leaves into a group, or moves them there.
+/// Adds invited leaves to a group, or moves them there from another group.
 #[utoipa::path(
     post, path = "/api/v1/groups/{group}/devices", tag = "Access", operation_id = "add_to_group", request_body = LeavesToAdd,
     params(
         GroupInPath,
-        ("force" = Option<bool>, Query, description = "Go on although a hub is older than version 0.5"),
-        ("dry_run" = Option<bool>, Query, description = "List the leaves, and change nothing"),
+        ("force" = Option<bool>, Query, description = "Proceed even if a hub is older than version 0.5"),
+        ("dry_run" = Option<bool>, Query, description = "List the leaves without changing anything"),
     ),
     responses(
         (status = 200, description = "The leaves that match. Check `skipped`", body = PlacedDevices),

@@ -21,14 +21,14 @@ use crate::response::annotations::{Fails, Saved};
 /// Changes of a page if the client sets no limit.
 const CHANGES_COUNT_DEFAULT: u64 = 20;
 
-/// Lists the changes of a document, the newest one first. Also works after a delete.
+/// Lists a document's changes, newest first, even if the document has been deleted.
 #[utoipa::path(
     get, path = "/api/v1/documents/{collection}/{id}/history", tag = "Versions", operation_id = "get_history",
     params(
         DocumentInPath,
         ("limit" = Option<u64>, Query, description = "Maximum number of changes. The default is 20.", minimum = 1,
             maximum = 100),
-        ("before" = Option<String>, Query, description = "The `next` of the page before",
+        ("before" = Option<String>, Query, description = "The `next` value from the previous page",
             pattern = "^[0-9a-f]{16}([.][0-9a-f]{16})*$"),
     ),
     responses((status = 200, description = "A page of changes", body = json::History), Fails<404, 409, 422, 500>),
@@ -68,7 +68,7 @@ pub(crate) async fn changes(
     Ok(Json(body).into_response())
 }
 
-/// Writes an earlier version of a document again. Also works after a delete.
+/// Restores an earlier version of a document, even if the document has been deleted.
 #[utoipa::path(
     post, path = "/api/v1/documents/{collection}/{id}/restore", tag = "Versions", operation_id = "restore_document",
     params(DocumentInPath, WriteConcern, KeyHeader, ("version" = String, Query, description = "A version from the history",

@@ -54,7 +54,7 @@ pub(crate) async fn list(
     Ok(Json(json::Indexes { collection: &collection, indexes }).into_response())
 }
 
-/// Returns an index with the progress of this node.
+/// Returns an index, and this node's progress in building it.
 #[utoipa::path(
     get, path = "/api/v1/indexes/{collection}/{name}", tag = "Indexes", operation_id = "get_index",
         params(IndexAddress),
@@ -77,7 +77,8 @@ async fn find(node: &Node, collection: &str, name: &str) -> Result<IndexInfo, Ap
 
 /// Defines an index.
 ///
-/// The definition replicates, and each node builds its own index in the background. All collections together can have 256.
+/// The definition replicates, and each node builds its own index in the background. There can be up to 256
+/// indexes across all collections.
 #[utoipa::path(
     put, path = "/api/v1/indexes/{collection}/{name}", tag = "Indexes", operation_id = "put_index",
         params(IndexAddress),

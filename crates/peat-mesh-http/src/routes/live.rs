@@ -52,9 +52,10 @@ pub(crate) struct ChangesQuery {
     /// Only changes of this collection.
     #[param(example = "airports")]
     collection: Option<String>,
-    /// Only the ids that are this text, or begin with it and a colon.
+    /// Include only ids that equal this prefix, or begin with it followed by a colon.
     prefix: Option<String>,
-    /// Continue after this cursor or `seq`. `start` and `0` are the beginning. Without it, only new changes are sent.
+    /// Resume after this cursor or `seq`. Use `start` or `0` to start from the beginning. If you omit it, you
+    /// receive only new changes.
     #[param(value_type = Option<String>)]
     pub(crate) since: Option<ClientPosition>,
     /// `document`, or `none` for changes without documents.
@@ -238,7 +239,8 @@ impl LiveStart {
     }
 }
 
-/// `true`, `false`, `versions` for a snapshot without the content of documents, or `never`, not even after `reset`.
+/// Whether to send a snapshot: `true`, `false`, `versions` for a snapshot without the documents' content, or
+/// `never` for no snapshot even after `reset`.
 #[derive(Debug, Deserialize, ToSchema)]
 #[serde(untagged, expecting = "snapshot must be true, false, \"versions\" or \"never\"")]
 pub(crate) enum SnapshotChoice {

@@ -40,11 +40,13 @@ pub(crate) struct Who {
     /// What the client can do: `read=tracks,orders write=notes`, or `admin`.
     #[schema(example = "read=tracks")]
     rights: String,
-    /// Whether every client is admin. Tokens and rules have no effect then, as the header `Peat-Warning` of a response reports.
+    /// Whether every client is an admin. If so, tokens and rules have no effect, and responses report that in
+    /// the `Peat-Warning` header.
     open: bool,
     /// When the token expires, in seconds since 1970. Null if it does not expire.
     expires: Option<i64>,
-    /// When to call `/login/extend`, in seconds since 1970. Null if this node cannot renew the token, or the token is at its limit.
+    /// When to call `/login/extend`, in seconds since 1970. Null if this node cannot renew the token, or the
+    /// token has reached its renewal limit.
     renew_after: Option<u64>,
     /// When the login ends even if it is renewed, in seconds since 1970. Null if it does not end.
     ends: Option<u64>,
@@ -56,15 +58,16 @@ pub(crate) struct Who {
 #[schema(example = json!({}))]
 struct ExtensionRequest {}
 
-/// A renewed token, with the name, roles and rights of the old one.
+/// A renewed token, with the name, roles and permissions of the old one.
 #[derive(Serialize, ToSchema)]
 struct ExtendedToken {
     name: String,
-    /// The text for the header `Authorization: Bearer`. Null if the old token was in the cookie, which has the new one now.
+    /// The string to send in the `Authorization: Bearer` header. Null if the old token came from the cookie,
+    /// which now contains the new one.
     token: Option<String>,
-    /// Seconds since 1970.
+    /// When the token expires, in seconds since 1970.
     expires: Option<u64>,
-    /// When to renew it again, in seconds since 1970. Null if it is at its limit.
+    /// When to renew the token again, in seconds since 1970. Null if it has reached its renewal limit.
     renew_after: Option<u64>,
     /// When the login ends even if it is renewed, in seconds since 1970.
     ends: Option<u64>,
@@ -128,9 +131,10 @@ pub(crate) async fn who(
     Ok(Json(who).into_response())
 }
 
-/// Renews the token of the client, up to the limit that the admin has set. Needs no other node.
+/// Renews the client's token, up to the limit that the admin has set. This works without any other node.
 ///
-/// The old token stays valid until it expires. A token that does not renew, or not at this node, gets 403.
+/// The old token remains valid until it expires. If the token cannot be renewed, or not on this node, the
+/// status is 403.
 #[utoipa::path(
     post, path = "/api/v1/login/extend", tag = "Access", operation_id = "extend_login", request_body = ExtensionRequest,
     responses((status = 200, description = "The new token", body = ExtendedToken), Fails<408, 413, 415>),

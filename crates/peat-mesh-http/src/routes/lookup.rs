@@ -33,20 +33,22 @@ const DETAILS_MS_TARGET: u64 = 500;
 #[schema(example = json!({"collection": "airports", "documents": [{"id": "EDDF", "seen": ["5f2ab81c09d3e674"]}]}))]
 struct LookupRequest {
     collection: String,
-    /// Only documents that match have content in the response.
+    /// A filter. The response contains content only for the documents that match it.
     filter: Option<String>,
     #[serde(default)]
     #[schema(value_type = Object)]
     args: Map<String, Value>,
     #[schema(max_items = 1000)]
     documents: Vec<LookupItem>,
-    /// Whether each document says if it has conflicts.
+    /// Whether to report for each document if it has conflicts.
     #[serde(default)]
     conflicts: bool,
-    /// Whether the results tell only `erasures` and `erased`, whatever the filter. The right to write is enough for that.
+    /// Whether to report only `erasures` and `erased`, regardless of the filter. Permission to write is
+    /// enough for such a request.
     #[serde(default)]
     only_erasures: bool,
-    /// Whether each document has `details`. With `conflicts`, also those that fail the filter then say if they have conflicts.
+    /// Whether to add `details` to each document. If you also set `conflicts`, even documents that do not
+    /// match the filter report whether they have conflicts.
     #[serde(default)]
     details: bool,
 }
@@ -55,58 +57,63 @@ struct LookupRequest {
 #[serde(deny_unknown_fields)]
 struct LookupItem {
     id: String,
-    /// Versions that the client has seen at other nodes.
+    /// Versions that the client has seen on other nodes.
     #[serde(default)]
     #[schema(max_items = 16)]
     seen: Vec<String>,
-    /// The cursor of an event, for `unchanged` in the details.
+    /// The cursor of an event, from which the node computes `unchanged` in the details.
     since: Option<String>,
 }
 
 #[derive(Serialize, ToSchema)]
 struct LookupResults {
-    /// In the order of the request. If the list is shorter, ask again for the rest.
+    /// The results, in the order of the request. If there are fewer than you asked for, request the rest
+    /// again.
     documents: Vec<LookupResult>,
 }
 
 #[derive(Serialize, ToSchema)]
 struct LookupResult {
     id: String,
-    /// Whether this node lacks a version in `seen`. Then the client should keep its copy.
+    /// Whether this node is missing one of the versions in `seen`. If so, the client should keep its copy.
     behind: bool,
     version: Option<String>,
-    /// When this version expires (RFC 3339). Missing if it stays, or without a document.
+    /// When this version expires (RFC 3339). Omitted if it never does, or if there is no document.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     expires_at: Option<String>,
-    /// `true` if the id was erased, and this node has no version of `seen`. Discard the copy, unless it came with all `erasures`.
+    /// `true` if the id was erased, and this node has none of the versions in `seen`. Discard your copy,
+    /// unless you received it together with all of the `erasures`.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     #[schema(required = false)]
     erased: bool,
-    /// A name for each erasure of this id, the same on all nodes. Missing if there was none.
+    /// A name for each erasure of this id, the same on all nodes. Omitted if there was none.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[schema(required = false)]
     erasures: Vec<String>,
-    /// The same for erasures with `keep=current`.
+    /// Like `erasures`, but for erasures with `keep=current`.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[schema(required = false)]
     cuts: Vec<String>,
-    /// The names of all markers of this id: erasures, cuts, and purges by a retention.
+    /// The names of all markers of this id, which record erasures, cuts, and purges by a retention policy.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[schema(required = false)]
     markers: Vec<String>,
-    /// With `markers`, the versions of `seen` that this node lacks. It is behind if a node with all these markers had one of them.
+    /// If there are `markers`, the versions in `seen` that this node is missing. This node is behind if a
+    /// node with all of these markers had one of those versions.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[schema(required = false)]
     missing: Vec<String>,
-    /// Only with `conflicts`. Null if the history cannot be read.
+    /// Whether the document has conflicts. Present only if you asked for `conflicts`, and null if the history
+    /// cannot be read.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<bool>)]
     has_conflicts: crate::json::ConflictFlag,
     /// Null if the node is behind, or the document is deleted, hidden, or does not match.
     #[schema(value_type = Option<Object>)]
     document: Option<Box<RawValue>>,
-    /// Only with `details` and a document. Missing if the document has changed during the request.
+    /// Present only if you asked for `details` and there is a document. Omitted if the document changed
+    /// during the request.
     #[serde(skip_serializing_if = "Option::is_none")]
     details: Option<LookupDetails>,
 }
@@ -175,7 +182,7 @@ pub(super) async fn is_behind(node: &Node, doc: &DocId, seen: &[String]) -> Resu
     Ok(states.contains(&LookedUp::Behind))
 }
 
-/// Returns several documents, unless this node lacks versions that the client has seen.
+/// Returns several documents, except those of which the client has seen versions that this node is missing.
 #[utoipa::path(
     post, path = "/api/v1/lookup", tag = "Bulk", operation_id = "lookup", request_body = LookupRequest,
     responses((status = 200, description = "The documents", body = LookupResults), Fails<408, 409, 413, 415, 422, 500>),

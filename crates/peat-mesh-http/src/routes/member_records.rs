@@ -12,12 +12,13 @@ use crate::request::{Params, read_json};
 use crate::response::annotations::Fails;
 use crate::state::AppState;
 
-/// Records of the member list. They have no private key.
+/// Records of the member list. They contain no private keys.
 #[derive(Deserialize, Serialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 #[schema(example = json!({"records": ["group:…"]}))]
 pub(crate) struct SavedRecords {
-    /// Lines that begin with `revoked:`, `invited:` or `group:`. A restore in several requests must keep their order.
+    /// Lines that begin with `revoked:`, `invited:` or `group:`. If you restore them in several requests,
+    /// keep them in order.
     records: Vec<String>,
 }
 
@@ -26,7 +27,8 @@ pub(crate) struct SavedRecords {
 pub(crate) struct SavedNotes {
     /// The lines that version 0.6 and later restore.
     records: Vec<String>,
-    /// The lines with the data budgets and silence limits of groups, which version 0.7 and later restore. Only present if there are any.
+    /// The lines with the data budgets and silence limits of groups, which version 0.7 and later restore.
+    /// Present only if there are any.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[schema(required = false)]
     budgets: Vec<String>,
@@ -36,7 +38,8 @@ pub(crate) struct SavedNotes {
 pub(crate) struct RestoredRecords {
     /// Number of records that the node did not have.
     added: usize,
-    /// Number of records of groups that stay unknown, because neither a secret of the node nor a retired one has signed them.
+    /// Number of group records that were not restored, because they were not signed by one of the node's
+    /// secrets or by a retired secret.
     lost_groups: usize,
 }
 
@@ -48,9 +51,10 @@ pub(crate) struct RetiredSecret {
     renewed: Vec<NotedDevice>,
     /// The leaves in groups that get a newer secret whenever they return.
     carried_over: Vec<NotedDevice>,
-    /// The members that lose their access, or can lose it. Each has the remedy as its note.
+    /// The members that will or may lose their access. Each one's note says what to do.
     cut_off: Vec<NotedDevice>,
-    /// The lines `retired:…` for the secret file, also those of earlier changes. Empty without groups.
+    /// The `retired:…` lines for the secret file, including those from earlier rotations. Empty if there are
+    /// no groups.
     lines: Vec<String>,
 }
 
@@ -64,7 +68,7 @@ pub(crate) async fn list(app: AppState, params: Params) -> Result<Json<SavedReco
     Ok(Json(SavedRecords { records: app.node.member_lines().await? }))
 }
 
-/// Returns the further records of the member list that only version 0.6 and later restore.
+/// Returns the additional records of the member list that only version 0.6 and later can restore.
 #[utoipa::path(
     get, path = "/api/v1/members/notes", tag = "Access", operation_id = "save_member_notes",
     responses((status = 200, description = "The records", body = SavedNotes)),
@@ -77,10 +81,10 @@ pub(crate) async fn notes(app: AppState, params: Params) -> Result<Json<SavedNot
     }))
 }
 
-/// Merges the member list of a backup. Later changes and revocations stay.
+/// Merges the member list from a backup. Later changes and revocations are kept.
 ///
-/// The node signs again what a retired secret has signed about groups, and each revocation. It ignores other records of secrets that it
-/// does not have.
+/// The node re-signs every revocation, and every group record that a retired secret signed. It ignores other
+/// records from secrets that it does not have.
 #[utoipa::path(
     post, path = "/api/v1/members/records", tag = "Access", operation_id = "restore_members", request_body = SavedRecords,
     responses((status = 200, description = "The records are stored", body = RestoredRecords), Fails<408, 413, 415, 507>),
@@ -97,7 +101,8 @@ pub(crate) async fn restore(
     Ok(Json(RestoredRecords { added: done.added_count, lost_groups: done.lost_groups_count }))
 }
 
-/// Tells who is carried over, and who is cut off, when the hubs no longer have a secret.
+/// Reports which members would be carried over, and which would be cut off, if the hubs no longer had a
+/// secret.
 #[utoipa::path(
     get, path = "/api/v1/members/retirement", tag = "Access", operation_id = "get_retirement",
     params(("secret" = String, Query, description = "The id of the older secret", example = "3fa9c1")),

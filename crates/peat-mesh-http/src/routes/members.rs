@@ -42,16 +42,17 @@ struct ListedMember {
     write: Vec<String>,
     /// Whether the node is a leaf, which connects to one hub and knows no other device.
     leaf: bool,
-    /// The group of a leaf, whose rights `read` and `write` show. Missing without one.
+    /// The leaf's group, whose permissions `read` and `write` show. Omitted if the node has no group.
     #[serde(skip_serializing_if = "Option::is_none")]
     group: Option<String>,
-    /// The enrollment key with which a leaf has joined. Missing if it came with an invitation.
+    /// The enrollment key with which a leaf has joined. Omitted if it came with an invitation.
     #[serde(skip_serializing_if = "Option::is_none")]
     enrollment: Option<String>,
     reachable: bool,
     /// The ids of the secrets that the node has, or of the one that has signed its invitation. Empty if they are not known here.
     secrets: Vec<String>,
-    /// The revocations of the key, as lines for `POST /members` or the secret file. Missing unless the key is revoked.
+    /// The revocations of the key, as lines for `POST /members` or the secret file. Omitted unless the key is
+    /// revoked.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[schema(required = false)]
     revocations: Vec<String>,
@@ -76,13 +77,15 @@ impl From<MemberInfo> for ListedMember {
     }
 }
 
-/// A node to invite. Without `group`, `own`, `read` and `write`, it has no limits.
+/// A node to invite. If you set none of `group`, `own`, `read` and `write`, the node has unlimited
+/// permissions.
 #[derive(Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 #[schema(example = json!({"name": "vehicle-7", "read": ["maps"], "write": ["tracks"]}))]
 struct NewMember {
     name: String,
-    /// The group from which the leaf has its rights and peers, now and later. Excludes the other fields.
+    /// The group from which the leaf gets its permissions and peers, now and after later changes. You cannot
+    /// combine it with the other fields.
     group: Option<String>,
     /// The collections in which the node reads and writes the ids with its name as their prefix.
     own: Option<Vec<String>>,
@@ -90,7 +93,8 @@ struct NewMember {
     read: Option<Vec<String>>,
     /// What the node may write.
     write: Option<Vec<String>>,
-    /// Whether the node connects only to one hub at a time. The default is true if its rights have a prefix.
+    /// Whether the node connects only to one hub at a time. The default is true if its permissions have a
+    /// prefix.
     leaf: Option<bool>,
     /// Peers that the node dials: `name@host:port` or `name@relay`.
     #[serde(default)]
@@ -101,7 +105,7 @@ struct NewMember {
 struct InvitedMember {
     name: String,
     key: String,
-    /// The line that the node gets instead of the formation secret.
+    /// The line to give to the node in place of the formation secret.
     invitation: String,
 }
 
@@ -114,7 +118,8 @@ struct MembersToRevoke {
     name: Option<String>,
     /// At least 10 hex digits of one key. It can also be an enrollment key, or that of a pending device.
     key: Option<String>,
-    /// Whether the enrollment keys of these devices stay valid. By default they are revoked, because a thief has the line.
+    /// Whether the enrollment keys of these devices remain valid. By default they are revoked, because a
+    /// thief can read the enrollment line from a device.
     #[serde(default)]
     keep_enrollment: bool,
     /// Also revokes the devices that have joined with these enrollment keys at this time or later.
@@ -137,30 +142,34 @@ struct RevokedKey {
     key: String,
 }
 
-/// An enrollment key that a revoked device has had, or that was revoked itself.
+/// An enrollment key that a revoked device joined with, or that was itself revoked.
 #[derive(Serialize, ToSchema)]
 struct KeyOfLine {
     key: String,
     revoked: bool,
-    /// Up to 10 devices that have joined with it and are still members, the latest one first. A thief can have enrolled them.
+    /// Up to 10 devices that joined with this key and are still members, most recent first. A thief may have
+    /// enrolled them.
     latest: Vec<PlacedLeaf>,
 }
 
 #[derive(Serialize, ToSchema)]
 struct MemberListChange {
-    /// The keys of devices.
+    /// The device keys that were revoked.
     revoked: BTreeSet<RevokedKey>,
     /// The revocations as lines for the secret file.
     lines: Vec<String>,
-    /// The number of other nodes that get the change now.
+    /// Number of other nodes that receive the change now.
     reachable: usize,
-    /// The nodes that get it from the first node that they meet.
+    /// The unreachable nodes, which receive the change from the first node that they meet.
     unreachable: BTreeSet<String>,
-    /// The reachable nodes that do not get it, because they have an older version or are behind such a node.
+    /// The reachable nodes that do not receive the change, because they run an older version or are behind a
+    /// node that does.
     not_sent: BTreeSet<String>,
-    /// Why keys of the selected names are still members. These nodes are locked out only if this is empty.
+    /// Why some keys with the selected names are still members. The selected nodes are locked out only if
+    /// this is empty.
     remaining: Vec<String>,
-    /// The enrollment keys of these devices. `lines` also has their revocations. Only present if there are any.
+    /// The enrollment keys of the revoked devices. Their revocations are included in `lines`. Present only if
+    /// there are any.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[schema(required = false)]
     enrollments: Vec<KeyOfLine>,
@@ -214,7 +223,7 @@ struct DocumentToRepair {
 /// Lists all invited and revoked keys, and those of the other known nodes.
 #[utoipa::path(
     get, path = "/api/v1/members", tag = "Access", operation_id = "list_members",
-    responses((status = 200, description = "The members, ordered by name", body = ListedMembers)),
+    responses((status = 200, description = "The members, sorted by name", body = ListedMembers)),
 )]
 pub(crate) async fn list(app: AppState, params: Params) -> Result<Response, ApiError> {
     let [] = params.only([])?;
@@ -247,7 +256,7 @@ pub(crate) async fn add(
 #[utoipa::path(
     post, path = "/api/v1/members/invite", tag = "Access", operation_id = "invite_member", request_body = NewMember,
     responses(
-        (status = 200, description = "The invitation. It cannot be read again", body = InvitedMember),
+        (status = 200, description = "The invitation. You cannot retrieve it again", body = InvitedMember),
         Fails<404, 408, 409, 413, 415, 507>,
     ),
 )]
@@ -285,10 +294,10 @@ pub(crate) async fn invite(
     Ok(answer(app.node.invite(&device, rights.leaf(is_leaf), &peers.join(",")).await?))
 }
 
-/// Revokes invitations for good. All connected nodes disconnect these keys within a second.
+/// Revokes invitations permanently. All connected nodes disconnect these keys within a second.
 #[utoipa::path(
     post, path = "/api/v1/members/revoke", tag = "Access", operation_id = "revoke_members", request_body = MembersToRevoke,
-    params(("dry_run" = Option<bool>, Query, description = "List what would be revoked, without `lines`, and change nothing")),
+    params(("dry_run" = Option<bool>, Query, description = "List what would be revoked, without changing anything or returning `lines`")),
     responses(
         (status = 200, description = "The revocations are stored. Check `remaining`", body = MemberListChange),
         Fails<404, 408, 409, 413, 415, 507>,
@@ -317,7 +326,7 @@ pub(crate) async fn revoke(
     Ok(Json(change).into_response())
 }
 
-/// Makes all nodes take this node's history of a document where theirs contradicts it.
+/// Makes all nodes adopt this node's history of a document wherever theirs contradicts it.
 #[utoipa::path(
     post, path = "/api/v1/repair", tag = "Access", operation_id = "repair_document", request_body = DocumentToRepair,
     responses((status = 204, description = "The choice is stored"), Fails<404, 408, 413, 415, 507>),

@@ -75,7 +75,7 @@ const DEVICES_COUNT_MAX: usize = 100;
 
 /// Returns metrics for Prometheus.
 ///
-/// They have its classic text format, unless `Accept` prefers `application/openmetrics-text`.
+/// They are in the classic text format, unless the `Accept` header prefers `application/openmetrics-text`.
 #[utoipa::path(
     get, path = "/metrics", tag = "Status", operation_id = "get_metrics",
     responses((status = 200, description = "The metrics",

@@ -26,11 +26,12 @@ struct MoveTarget {
 
 /// Moves a document to another id.
 ///
-/// One commit creates the new document, and sets `moved_to` in the old one. The answer is about the new document. Edits that arrive
-/// for the old id afterwards are conflicts of the new one.
+/// In one commit, the node creates the new document and sets `moved_to` in the old one. The response
+/// describes the new document. Edits that arrive for the old id afterwards become conflicts of the new
+/// document.
 ///
-/// The status is 409 if the new id exists and the document has not come from there, if the document has moved already, or if the
-/// collection keeps no history.
+/// The status is 409 if the new id exists and the document was not moved from there, if the document has
+/// already moved, or if the collection keeps no history.
 #[utoipa::path(
     post, path = "/api/v1/documents/{collection}/{id}/move", tag = "Documents", operation_id = "move_document",
     params(

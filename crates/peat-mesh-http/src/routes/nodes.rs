@@ -26,7 +26,8 @@ struct NodeList {
     nodes: Vec<ListedNode>,
 }
 
-/// Lists the nodes of the formation, and whether this node reaches them. Needs no admin right.
+/// Lists the nodes of the formation, and whether this node reaches them. The client does not have to be an
+/// admin.
 #[utoipa::path(
     get, path = "/api/v1/nodes", tag = "Status", operation_id = "list_nodes",
     responses((status = 200, description = "All nodes", body = NodeList)),

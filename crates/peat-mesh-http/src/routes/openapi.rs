@@ -26,18 +26,18 @@ const CAUSES: [(u16, &str); 18] = [
     (401, "The token is missing or not valid"),
     (
         403,
-        "The client does not have the right, a rule forbids the write, or a web page of another origin sent the request",
+        "The client does not have permission, a rule forbids the write, or a web page from another origin sent the request",
     ),
     (404, "The document, index, blob, upload, fetch or peer does not exist"),
     (408, "The request body did not arrive in time"),
     (
         409,
-        "This node does not take the collection or lacks this version of the document, the blob is being fetched, the upload is at another offset, the name was revoked, an erasure or retention lacks the secret or would cut off older nodes, or what a leaf is ahead by is unknown or has changed",
+        "The request conflicts with the node's state. The node does not store the collection or is missing this version of the document, the blob is being fetched, the upload is at a different offset, the name was revoked, an erasure or retention policy needs the secret or would cut off older nodes, or the documents by which a leaf is ahead are unknown or have changed",
     ),
-    (410, "The base of the edit could bring erased content back"),
+    (410, "The edit's base could bring erased content back"),
     (
         412,
-        "The document has another version, which the body names, or does not exist; or an upload lacks `Tus-Resumable`",
+        "The document does not exist or has another version, which the response names. For an upload, the `Tus-Resumable` header is missing",
     ),
     (413, "The request body is too large"),
     (415, "The content type of the request body is missing or not supported"),
@@ -45,16 +45,16 @@ const CAUSES: [(u16, &str); 18] = [
     (421, "The host in the request is not a name of this node, or a proxy has left its prefix in the path"),
     (
         422,
-        "The document cannot be stored, the key belongs to another write, or the query would read or return too much",
+        "The document cannot be stored, the idempotency key belongs to another write, or the query would read or return too much",
     ),
     (426, "The request does not open a WebSocket"),
     (500, "A stored document is corrupt"),
     (
         502,
-        "Peers did not send all of the blob, and the next request continues it; or the provider of a login cannot be reached",
+        "Peers sent only part of the blob, and the next request resumes the fetch. For a login, the provider cannot be reached",
     ),
     (503, "The node is too busy or is shutting down, or its store has failed"),
-    (507, "The disk is full, or documents or blobs have reached the limit of this node"),
+    (507, "The disk is full, or documents or blobs have reached this node's limit"),
 ];
 
 /// Examples for members that have the same meaning in all schemas.
@@ -77,13 +77,13 @@ const EXAMPLES: [(&str, &str); 7] = [
     tags(
         (name = "Documents", description = "JSON objects in collections. By default, each node has all of them."),
         (name = "Versions",
-            description = "What a document was before, and values that lost against concurrent writes."),
-        (name = "Indexes", description = "Make queries faster. Every query also works without an index."),
-        (name = "Schemas", description = "A JSON Schema for a collection, which the writes of clients must fit."),
-        (name = "Bulk", description = "Many documents at once."),
+            description = "Earlier versions of documents, and values that lost to concurrent writes."),
+        (name = "Indexes", description = "Indexes make queries faster. Every query also works without one."),
+        (name = "Schemas", description = "A collection can have a JSON Schema, which clients' writes must match."),
+        (name = "Bulk", description = "Read or write many documents in one request."),
         (name = "Events", description = "Changes as they happen."),
         (name = "Access", description = "Tokens for clients, and rules that decide who can read and write a document."),
-        (name = "Blobs", description = "Files and other bytes. The name of a blob is the hash of its content."),
+        (name = "Blobs", description = "Files and other binary data. A blob is named by the hash of its content."),
         (name = "Status", description = "This node, its peers, and whether they are in sync."),
     ),
     components(schemas(
@@ -129,7 +129,7 @@ fn complete(mut api: Value) -> Value {
         let mut response =
             json!({ "description": cause, "content": { "application/json": { "schema": schema } } });
         if status == 503 {
-            let description = "Seconds after which to try again. Missing if the node is not busy.";
+            let description = "Seconds to wait before retrying. Omitted if the node is not busy.";
             response["headers"] =
                 json!({ "Retry-After": { "description": description, "schema": { "type": "integer" } } });
         }
@@ -139,7 +139,7 @@ fn complete(mut api: Value) -> Value {
     api["components"]["securitySchemes"] = json!({
         "token": {
             "type": "http", "scheme": "bearer", "bearerFormat": "JWT",
-            "description": "From `peat-mesh-node token create`, or from an OpenID Connect provider",
+            "description": "A token from `peat-mesh-node token create`, or from an OpenID Connect provider",
         },
     });
     // The empty entry stands for open nodes, anonymous rights, and the cookie of a browser.

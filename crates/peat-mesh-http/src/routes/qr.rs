@@ -29,7 +29,7 @@ struct QrText {
     text: String,
 }
 
-/// Draws a text as a QR code.
+/// Renders a string as a QR code.
 #[utoipa::path(
     post, path = "/api/v1/qr", tag = "Access", operation_id = "draw_qr_code", request_body = QrText,
     responses(

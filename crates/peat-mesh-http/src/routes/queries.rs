@@ -46,43 +46,46 @@ struct QueryRequest {
     #[param(ignore)]
     #[schema(required, min_length = 1)]
     collection: String,
-    /// A CEL expression, such as `doc.country == args.c && doc.runways > 2`. In a URL, the value of `args.c` is a parameter of
-    /// this name.
+    /// A CEL expression, such as `doc.country == args.c && doc.runways > 2`. In a URL, pass the value of
+    /// `args.c` as a parameter with that name.
     #[param(example = "doc.runways > 2")]
     filter: Option<String>,
-    /// Only the ids that are this text, or begin with it and a colon.
+    /// Include only ids that equal this prefix, or begin with it followed by a colon.
     prefix: Option<String>,
     /// Values for the filter, and for `order`, `aggregate` and `group`.
     #[serde(default)]
     #[param(ignore)]
     #[schema(value_type = Object)]
     args: Map<String, Value>,
-    /// Fields to sort by, such as `-doc.runways,id`. A minus sign reverses the order. The default is `id`. A part can be
-    /// any expression, such as `fold(doc.name)` or `distance(doc.position, 50, 8)`.
-    /// With `aggregate`, the parts of `aggregate` and `group` to sort the groups by, such as `-count`.
+    /// The fields to sort by, such as `-doc.runways,id`. A minus sign reverses the order, and the default is
+    /// `id`. You can also sort by any expression, such as `fold(doc.name)` or
+    /// `distance(doc.position, 50, 8)`. With `aggregate`, this sorts the groups by parts of `aggregate` and
+    /// `group`, such as `-count`.
     #[param(example = "-doc.runways,id")]
     order: Option<String>,
-    /// Maximum number of documents. The default is 100. With `aggregate`, that of groups, and the default is all.
+    /// The maximum number of documents, which is 100 by default. With `aggregate`, this is the maximum number
+    /// of groups, and all are returned by default.
     #[param(minimum = 1, maximum = 1000)]
     #[schema(minimum = 1, maximum = 1000)]
     limit: Option<u64>,
-    /// The `next` of the page before.
+    /// The `next` value from the previous page.
     after: Option<String>,
     /// The fields to return, such as `doc.name,doc.position.h`.
     #[param(example = "doc.name")]
     fields: Option<String>,
-    /// Functions to calculate instead of returning documents: `count,sum(doc.x),avg(doc.x),min(doc.x),max(doc.x)`. They look into
-    /// lists, as in `sum(doc.lines.qty)`, and take expressions, as in `sum(doc.qty * double(doc.price))`.
+    /// The functions to compute instead of returning documents, such as
+    /// `count,sum(doc.x),avg(doc.x),min(doc.x),max(doc.x)`. They can look into lists, as in
+    /// `sum(doc.lines.qty)`, and accept expressions, as in `sum(doc.qty * double(doc.price))`.
     aggregate: Option<String>,
     /// What to group by: fields or expressions, such as `prefix` or `day(doc.at, 'Europe/Berlin')`. Only with `aggregate`.
     group: Option<String>,
-    /// Whether to return the used index, and how many documents were read.
+    /// Whether to report which index was used, and how many documents were read.
     #[serde(default)]
     explain: bool,
     /// Whether to return the number of matches on all pages.
     #[serde(default)]
     total: bool,
-    /// Whether each document says if it has conflicts.
+    /// Whether to report for each document if it has conflicts.
     #[serde(default)]
     conflicts: bool,
 }
@@ -296,13 +299,13 @@ fn explanation(
     delete, path = "/api/v1/documents/{collection}", tag = "Documents", operation_id = "delete_documents",
     params(
         CollectionInPath, WriteConcern, KeyHeader,
-        ("filter" = String, Query, description = "An expression as in a query; `true` deletes all",
+        ("filter" = String, Query, description = "An expression as in a query. `true` deletes all documents",
             example = "doc.runways == 0"),
         ("dry_run" = Option<bool>, Query, description = "Only count the documents, and return the first ids"),
     ),
     responses(
         (status = 200, description = "The documents are deleted", body = json::Deleted),
-        (status = 504, description = "Too few nodes confirmed the deletions in time. They stay.", body = json::Deleted),
+        (status = 504, description = "Too few nodes confirmed the deletions in time. They are not rolled back.", body = json::Deleted),
         Fails<422, 500, 507>,
     ),
 )]

@@ -22,20 +22,22 @@ use crate::state::AppState;
 #[serde(deny_unknown_fields)]
 #[schema(example = json!({"delete_after": "365d", "purge_after": "30d"}))]
 struct WantedRetention {
-    /// A document is deleted this long after its last change, such as `12h` or `365d`. Without it, never.
+    /// How long after its last change a document is deleted, such as `12h` or `365d`. If you omit this,
+    /// documents are never deleted.
     delete_after: Option<String>,
-    /// A deleted document loses its history this long after the delete. Without it, never.
+    /// How long after its delete a document loses its history. If you omit this, the history is never purged.
     purge_after: Option<String>,
 }
 
 #[derive(Serialize, ToSchema)]
 struct CollectionRetention {
     collection: String,
-    /// Null for never.
+    /// How long after its last change a document is deleted. Null means never.
     delete_after: Option<String>,
-    /// Null for never.
+    /// How long after its delete a document loses its history. Null means never.
     purge_after: Option<String>,
-    /// Known nodes before version 0.4. After the first purge or erasure, they get no changes of the collection.
+    /// The known nodes older than version 0.4. After the first purge or erasure, they receive no more changes
+    /// to the collection.
     older_nodes: Vec<String>,
 }
 
@@ -53,7 +55,7 @@ fn describe(collection: &Collection, policy: RetentionPolicy) -> Result<Collecti
     })
 }
 
-/// Lists the collections that have a retention.
+/// Lists the collections that have a retention policy.
 #[utoipa::path(
     get, path = "/api/v1/retention", tag = "Documents", operation_id = "list_retention",
     responses((status = 200, description = "The collections, by name", body = RetentionList)),
@@ -82,13 +84,14 @@ pub(crate) async fn read(
     Ok(Json(describe(&collection, collection.retention().await?)?).into_response())
 }
 
-/// Sets when the documents of a collection with history are deleted and purged, also those that exist already.
+/// Sets when the documents of a collection with history are deleted and purged. The policy also applies to
+/// existing documents.
 #[utoipa::path(
     put, path = "/api/v1/retention/{collection}", tag = "Documents", operation_id = "put_retention",
-    params(CollectionInPath, ForceParam, ("dry_run" = Option<bool>, Query, description = "Check the request, and change nothing")),
+    params(CollectionInPath, ForceParam, ("dry_run" = Option<bool>, Query, description = "Check the request without changing anything")),
     request_body = WantedRetention,
     responses(
-        (status = 200, description = "The collection has this retention", body = CollectionRetention),
+        (status = 200, description = "The collection now has this retention policy", body = CollectionRetention),
         Fails<408, 409, 413, 415, 422, 500, 507>,
     ),
 )]
@@ -117,11 +120,11 @@ pub(crate) async fn write(
     Ok((unchanged, Json(describe(&collection, policy)?)).into_response())
 }
 
-/// Ends the retention of a collection, so that it keeps everything from now on.
+/// Removes a collection's retention policy, so that the collection keeps everything from now on.
 #[utoipa::path(
     delete, path = "/api/v1/retention/{collection}", tag = "Documents", operation_id = "delete_retention",
     params(CollectionInPath),
-    responses((status = 204, description = "The collection has no retention"), Fails<409, 500, 507>),
+    responses((status = 204, description = "The collection no longer has a retention policy"), Fails<409, 500, 507>),
 )]
 pub(crate) async fn delete(
     Caller(node): Caller,

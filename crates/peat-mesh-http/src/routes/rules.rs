@@ -15,24 +15,24 @@ use crate::request::{CollectionInPath, Params, flag, read_json};
 use crate::response::annotations::Fails;
 use crate::state::AppState;
 
-/// Conditions in CEL. `auth` has `name`, `roles` and `claims` of the client.
+/// Conditions written in CEL. `auth` contains the client's `name`, `roles` and `claims`.
 #[derive(Deserialize, Serialize, ToSchema)]
 #[schema(example = json!({"read": "doc.driver == auth.name || 'dispatch' in auth.roles"}))]
 pub(crate) struct RuleBody {
-    /// Who can read a document. Without it, the right to read the collection is enough.
+    /// Who may read a document. If you omit this, permission to read the collection is enough.
     read: Option<String>,
-    /// Who can write a document. `doc` is the document before the write, and `new` the one after. Without it, the right to
-    /// write to the collection is enough.
+    /// Who may write a document. `doc` is the document before the write, and `new` is the document after it.
+    /// If you omit this, permission to write to the collection is enough.
     write: Option<String>,
 }
 
 #[derive(Serialize, ToSchema)]
 struct CollectionRule<'a> {
     collection: &'a str,
-    /// Null if this version does not understand the rule. Then only admins have access.
+    /// The rule, or null if this version does not understand it. In that case, only admins have access.
     #[schema(value_type = Option<RuleBody>)]
     rule: Value,
-    /// The older nodes that may read the rule differently. Missing if there are none.
+    /// The older nodes that may read the rule differently. Omitted if there are none.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     warnings: Vec<String>,
 }
@@ -53,18 +53,18 @@ struct RuleList<'a> {
     rules: Vec<CollectionRule<'a>>,
 }
 
-/// A question: what can a client do with a document?
+/// A client and a document whose access you want to test.
 #[derive(Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 #[schema(example = json!({"collection": "orders", "id": "17", "principal": {"name": "anna", "rights": "read=*"}}))]
 struct Question {
     #[schema(min_length = 1)]
     collection: String,
-    /// The document. It need not exist.
+    /// The id of the document, which does not have to exist.
     #[schema(min_length = 1)]
     id: String,
     principal: TestedPrincipal,
-    /// The content that the client would write. Without it, the write is a delete.
+    /// The content that the client would write. If you omit it, the node tests a delete.
     #[schema(value_type = Option<Object>)]
     new: Option<Map<String, Value>>,
 }
@@ -140,9 +140,9 @@ pub(crate) async fn read(
     put, path = "/api/v1/rules/{collection}", tag = "Access", operation_id = "put_rule",
     params(
         CollectionInPath,
-        ("force" = Option<bool>, Query, description = "Set the rule although known nodes are too old to \
-            read it. Until their upgrade, they deny everything in the collection to all but admins"),
-        ("dry_run" = Option<bool>, Query, description = "Check the request, and change nothing"),
+        ("force" = Option<bool>, Query, description = "Set the rule even if known nodes are too old to understand it. Until they \
+            are upgraded, they allow only admins to access the collection"),
+        ("dry_run" = Option<bool>, Query, description = "Check the request without changing anything"),
     ),
     request_body = RuleBody,
     responses(
@@ -171,7 +171,7 @@ pub(crate) async fn write(
     Ok(Json(CollectionRule::new(&app.node, &collection, rule)).into_response())
 }
 
-/// Deletes the rule of a collection. Rights alone decide then.
+/// Deletes a collection's rule, so that permissions alone decide.
 #[utoipa::path(
     delete, path = "/api/v1/rules/{collection}", tag = "Access", operation_id = "delete_rule", params(CollectionInPath),
     responses((status = 204, description = "The rule is deleted"), Fails<404, 507>),

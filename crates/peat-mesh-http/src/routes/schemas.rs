@@ -24,10 +24,11 @@ struct CollectionSchema {
     collection: String,
     #[schema(value_type = Object)]
     schema: Value,
-    /// The parts of the schema that check nothing, for people. Missing if there are none.
+    /// Human-readable warnings about parts of the schema that check nothing. Omitted if there are none.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     warnings: Vec<String>,
-    /// True if the schema has its meaning from version 0.4, and would refuse more if it were set again. Otherwise, it is missing.
+    /// True if the schema is still interpreted as in version 0.4, and would reject more documents if you set
+    /// it again. Omitted otherwise.
     #[serde(skip_serializing_if = "Option::is_none")]
     lenient: Option<bool>,
 }
@@ -68,7 +69,8 @@ struct SchemaFieldEntry {
     default: Option<Value>,
     /// Whether each alternative of the schema requires the field.
     required: bool,
-    /// The fields of an object in the document itself. Empty for deeper objects.
+    /// The nested fields, if this is a top-level field that holds an object. Empty for more deeply nested
+    /// objects.
     #[schema(no_recursion)]
     fields: Vec<SchemaFieldEntry>,
 }
@@ -89,11 +91,11 @@ struct SchemaList {
 #[derive(Serialize, ToSchema)]
 struct UnfitList {
     collection: String,
-    /// Even if this is empty, later pages can have documents.
+    /// The documents that do not match the schema. Even if this is empty, later pages can contain some.
     documents: Vec<UnfitEntry>,
     /// Number of documents that were checked for this page.
     checked: u64,
-    /// The value of `after` for the next page; null on the last one.
+    /// The value of `after` for the next page, or null on the last one.
     next: Option<String>,
 }
 
@@ -133,15 +135,15 @@ pub(crate) async fn read(
     Ok(Json(CollectionSchema::stored(&node, collection, schema).await?).into_response())
 }
 
-/// Sets the JSON Schema of a collection on all nodes. Stored documents stay as they are.
+/// Sets a collection's JSON Schema on all nodes. Existing documents are not changed.
 #[utoipa::path(
     put, path = "/api/v1/schemas/{collection}", tag = "Schemas", operation_id = "put_schema",
     params(
         CollectionInPath,
-        ("force" = Option<bool>, Query, description = "Set a schema although older nodes do not know one of its \
-            patterns. Until their upgrade, they ignore the whole schema"),
-        ("lenient" = Option<bool>, Query, description = "Give the schema its meaning from version 0.4, as for a restore"),
-        ("dry_run" = Option<bool>, Query, description = "Check the request, and change nothing"),
+        ("force" = Option<bool>, Query, description = "Set the schema even if older nodes do not support one of its patterns. \
+            Until they are upgraded, they ignore the whole schema"),
+        ("lenient" = Option<bool>, Query, description = "Interpret the schema as version 0.4 did, for example when restoring a backup"),
+        ("dry_run" = Option<bool>, Query, description = "Check the request without changing anything"),
     ),
     request_body(content = Object, example = json!({"properties": {"qty": {"type": "integer", "minimum": 1}}})),
     responses(
@@ -173,7 +175,8 @@ pub(crate) async fn write(
     Ok(Json(CollectionSchema::new(collection, schema, review, !choices.is_lenient)).into_response())
 }
 
-/// Lists the fields that the schema of a collection names, for a form. Needs only the right to write to the collection.
+/// Lists the fields in a collection's schema, so that you can build a form. Permission to write to the
+/// collection is enough.
 #[utoipa::path(
     get, path = "/api/v1/schemas/{collection}/fields", tag = "Schemas", operation_id = "list_schema_fields", params(CollectionInPath),
     responses((status = 200, description = "The fields", body = SchemaFieldList)),
@@ -208,10 +211,10 @@ pub(crate) async fn delete(
     }
 }
 
-/// Lists the documents of this node that do not fit the schema. One request checks up to 1,000 documents.
+/// Lists the documents of this node that do not match the schema. One request checks up to 1,000 documents.
 #[utoipa::path(
     get, path = "/api/v1/schemas/{collection}/violations", tag = "Schemas", operation_id = "list_violations",
-    params(CollectionInPath, ("after" = Option<String>, Query, description = "The `next` of the page before.")),
+    params(CollectionInPath, ("after" = Option<String>, Query, description = "The `next` value from the previous page")),
     responses((status = 200, description = "A page of documents", body = UnfitList), Fails<404, 409, 422, 500>),
 )]
 pub(crate) async fn violations(

@@ -50,9 +50,9 @@ struct SignOnProvider {
 #[serde(deny_unknown_fields)]
 #[schema(example = json!({"provider": "corp", "redirect_uri": "https://mesh.example.org/console/"}))]
 struct SignOnStart {
-    /// A name of `/login/providers`.
+    /// One of the names that `/login/providers` returns.
     provider: String,
-    /// The page to which the provider sends the browser back. It must be registered there.
+    /// The page to which the provider redirects the browser. It must be registered with the provider.
     redirect_uri: String,
     /// Asks for a refresh token, too. The provider may then ask the person for consent.
     #[serde(default)]
@@ -64,7 +64,8 @@ struct SignOnStart {
 struct SignOnStarted {
     /// The page of the provider. Send the browser there.
     url: String,
-    /// For `/login/finish`. Keep it in `sessionStorage`, and out of addresses: it proves that this browser has begun the login.
+    /// The value to send to `/login/finish`. It proves that this browser began the login, so keep it in
+    /// `sessionStorage`, and never put it in a URL.
     attempt: String,
 }
 
@@ -72,9 +73,9 @@ struct SignOnStarted {
 #[serde(deny_unknown_fields)]
 #[schema(example = json!({"attempt": "eyJwcm92aWRlciI6ImNvcnAifQ", "url": "https://mesh.example.org/console/?code=a&state=b"}))]
 struct SignOnFinish {
-    /// From `/login/start`.
+    /// The `attempt` that `/login/start` returned.
     attempt: String,
-    /// The address to which the provider has sent the browser, with its query.
+    /// The URL to which the provider redirected the browser, including its query string.
     url: String,
 }
 
@@ -85,7 +86,7 @@ struct SignOnFinished {
     token: String,
     #[serde(skip_serializing_if = "Option::is_none")]
     refresh_token: Option<String>,
-    /// Why the login has no rights at all, with the remedy. Show it to the person.
+    /// Why the login has no permissions at all, and how to fix that. Show this to the user.
     #[serde(skip_serializing_if = "Option::is_none")]
     warning: Option<String>,
 }
@@ -234,7 +235,7 @@ pub(crate) async fn start(
     Ok(([(header::CACHE_CONTROL, "no-store")], Json(body)).into_response())
 }
 
-/// Ends a login: checks the answer of the provider, and redeems its code.
+/// Completes a login by checking the provider's response and redeeming its code.
 #[utoipa::path(
     post, path = "/api/v1/login/finish", tag = "Access", operation_id = "finish_login", request_body = SignOnFinish,
     responses((status = 200, description = "The login", body = SignOnFinished), Fails<408, 413, 415, 502>),

@@ -38,10 +38,10 @@ struct ListedResource {
     bytes_max: u64,
     /// The part of `bytes` that causes no warning, because this leaf drops these files when it needs their space.
     droppable_bytes: u64,
-    /// About when the rest is used up. Null if the data does not grow, if expiry will stop its growth in time, and for 20 minutes after
-    /// the start.
+    /// Roughly how long until the resource runs out. Null if the data is not growing, if expiry will stop the
+    /// growth in time, and for the first 20 minutes after the node starts.
     full_in_secs: Option<u64>,
-    /// Why an operator should act now, and the remedy.
+    /// Why an operator should act now, and what to do.
     warning: Option<String>,
 }
 
@@ -49,7 +49,7 @@ struct ListedResource {
 struct CollectionSize {
     name: String,
     documents: u64,
-    /// With histories and deleted documents, and without indexes and blobs.
+    /// The collection's size, including histories and deleted documents, but not indexes and blobs.
     bytes: u64,
 }
 

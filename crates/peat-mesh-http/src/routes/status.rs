@@ -29,7 +29,8 @@ const WAIT_MS_MAX: u64 = 300_000;
 /// Reports whether the node needs a restart.
 #[utoipa::path(
     get, path = "/api/v1/health", tag = "Status", operation_id = "get_health",
-    params(("starting" = Option<String>, Query, pattern = "^ok$", description = "With `ok`, a long start gets 200 while it makes progress. For probes that would end the node.")),
+    params(("starting" = Option<String>, Query, pattern = "^ok$", description = "With `ok`, a node that is slow to start responds \
+        with 200 as long as it makes progress. Use this for probes that would otherwise kill the node.")),
     responses(
         (status = 200, description = "The node works", body = json::Health),
         (status = 503, description = "The node needs a restart, or is still starting", body = json::Health),
@@ -82,9 +83,10 @@ struct NetworkSwitch {
     online: bool,
 }
 
-/// Disconnects this node from all peers, or connects it again.
+/// Disconnects this node from all peers, or reconnects it.
 ///
-/// Offline nodes accept reads and writes as usual, and everything is merged later. A node is online after its start.
+/// An offline node accepts reads and writes as usual, and everything is merged later. A node always starts
+/// online.
 #[utoipa::path(
     put, path = "/api/v1/network", tag = "Status", operation_id = "put_network", request_body = NetworkSwitch,
     responses((status = 200, description = "This node", body = json::NodeInfo), Fails<408, 413, 415>),
@@ -149,7 +151,7 @@ pub(crate) async fn topology(Caller(node): Caller) -> Response {
     Json(json::Topology::new(&node)).into_response()
 }
 
-/// Reports whether this node is in sync with its peers, and why not.
+/// Reports whether this node is in sync with its peers, and if not, why.
 #[utoipa::path(
     get, path = "/api/v1/sync", tag = "Status", operation_id = "get_sync", params(WaitParams),
     responses(
@@ -231,7 +233,7 @@ fn wait_status(is_late: bool) -> StatusCode {
 #[derive(IntoParams)]
 #[into_params(parameter_in = Query)]
 struct WaitParams {
-    /// Wait up to this long until all connected peers are in sync, or have the document.
+    /// Wait up to this many milliseconds until all connected peers are in sync, or have the document.
     #[param(rename = "wait_ms", value_type = Option<u64>, maximum = 300000, example = 0)]
     timeout: Duration,
     #[param(ignore)]

@@ -17,7 +17,7 @@ use crate::state::AppState;
 #[serde(deny_unknown_fields)]
 #[schema(example = json!({"collections": null}))]
 struct TakeBody {
-    /// The whole list; null or `["*"]` for all collections.
+    /// The complete list of collections to store. Use null or `["*"]` for all collections.
     #[serde(deserialize_with = "Option::deserialize")]
     #[schema(required = true)]
     collections: Option<Vec<String>>,
@@ -25,15 +25,15 @@ struct TakeBody {
 
 #[derive(Serialize, ToSchema)]
 pub(crate) struct TakenList {
-    /// Null for all collections.
+    /// The collections that this node is set to store, or null for all collections.
     collections: Option<Vec<String>>,
     /// The other collections that this node still has, and those with documents outside its invitation.
     evicting: Vec<EvictedCollection>,
-    /// The collections with hidden documents that `force` does not remove. Missing if there are none.
+    /// The collections with hidden documents that `force` does not remove. Omitted if there are none.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[schema(required = false)]
     staying: Vec<EvictedCollection>,
-    /// The collections of which the invitation of this node allows only some ids. Missing if there are none.
+    /// The collections of which the invitation of this node allows only some ids. Omitted if there are none.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[schema(required = false)]
     parts: Vec<TakenPart>,
@@ -75,7 +75,7 @@ fn answer(status: TakeStatus) -> Json<TakenList> {
     })
 }
 
-/// Returns the collections that this node keeps, and why other ones are not evicted yet.
+/// Returns the collections that this node is set to store, and why any others have not been evicted yet.
 #[utoipa::path(
     get, path = "/api/v1/take", tag = "Documents", operation_id = "get_take",
     responses((status = 200, description = "The collections", body = TakenList)),
@@ -85,7 +85,8 @@ pub(crate) async fn read(Caller(node): Caller, params: Params) -> Result<Json<Ta
     Ok(answer(node.take_status()?))
 }
 
-/// Sets the collections that this node keeps. It evicts each other one when peers have confirmed all its documents.
+/// Sets the collections that this node stores. The node evicts every other collection once peers have
+/// confirmed all its documents.
 #[utoipa::path(
     put, path = "/api/v1/take", tag = "Documents", operation_id = "put_take", request_body = TakeBody,
     params(("force" = Option<bool>, Query, description = "Evict without asking peers. Writes that only this node has are lost")),

@@ -37,11 +37,11 @@ struct NewToken {
     renew_for_secs: Option<u64>,
 }
 
-/// A token. Only its text gives access, and nodes do not store the text.
+/// A new token. Only the token string grants access, and nodes do not store it.
 #[derive(Serialize, ToSchema)]
 struct CreatedToken {
     name: String,
-    /// The text for the header `Authorization: Bearer`.
+    /// The string to send in the `Authorization: Bearer` header.
     token: String,
 }
 
@@ -51,14 +51,15 @@ struct ListedToken {
     name: String,
     rights: String,
     roles: Vec<String>,
-    /// Seconds since 1970.
+    /// When the token was created, in seconds since 1970.
     created: u64,
-    /// Seconds since 1970; for a token that renews, the limit of its renewals. Null if the token does not expire.
+    /// When the token expires, in seconds since 1970. For a renewable token, this is its renewal limit. Null
+    /// if the token does not expire.
     expires: Option<u64>,
-    /// Whether the token renews while it is used, and otherwise ends before `expires`.
+    /// Whether the token is renewed as long as it is in use. If it is not used, it ends before `expires`.
     renews: bool,
     revoked: bool,
-    /// Whether the name is revoked for good, and not only this token.
+    /// Whether the name is revoked permanently, and not only this token.
     blocked: bool,
 }
 
@@ -87,9 +88,9 @@ struct Tokens {
 #[derive(Serialize, ToSchema)]
 struct RevokedTokens {
     name: String,
-    /// The nodes that still accept these tokens, until they are upgraded. Has only nodes that this node knows.
+    /// The known nodes that keep accepting these tokens until they are upgraded.
     older_nodes: Vec<String>,
-    /// Whether the name was revoked for good before, so that no new token can have it.
+    /// Whether the name was revoked permanently before, so that no new token can have it.
     blocked: bool,
 }
 
@@ -113,7 +114,7 @@ impl<S: Send + Sync> FromRequestParts<S> for TokenName {
 /// Lists the tokens that were created or used on any node. Several can have one name.
 #[utoipa::path(
     get, path = "/api/v1/tokens", tag = "Access", operation_id = "list_tokens",
-    responses((status = 200, description = "All tokens, without their texts", body = Tokens)),
+    responses((status = 200, description = "All tokens, without the token strings", body = Tokens)),
 )]
 pub(crate) async fn list(Caller(node): Caller, params: Params) -> Result<Response, ApiError> {
     let [] = params.only([])?;
@@ -121,11 +122,11 @@ pub(crate) async fn list(Caller(node): Caller, params: Params) -> Result<Respons
     Ok(Json(Tokens { tokens }).into_response())
 }
 
-/// Creates a token. All nodes accept it at once.
+/// Creates a token. All nodes accept it immediately.
 #[utoipa::path(
     post, path = "/api/v1/tokens", tag = "Access", operation_id = "create_token", request_body = NewToken,
     responses(
-        (status = 201, description = "The token. It cannot be read again", body = CreatedToken),
+        (status = 201, description = "The token. You cannot retrieve it again", body = CreatedToken),
         Fails<408, 409, 413, 415, 507>,
     ),
 )]
@@ -156,11 +157,13 @@ pub(crate) async fn create(
     Ok((StatusCode::CREATED, Json(CreatedToken { name, token: text })).into_response())
 }
 
-/// Revokes all tokens with a name for good, or blocks the person who logs in with this name.
+/// Permanently revokes all tokens with a name, or blocks the person who logs in with this name.
 ///
-/// With `before=now`, only the earlier tokens and logins end, and the name can get new ones. All connected nodes refuse them within a second, and end their streams, downloads and uploads.
+/// With `before=now`, only the existing tokens and logins are revoked, and the name can get new ones. Within
+/// a second, all connected nodes reject the revoked tokens, and end their streams, downloads and uploads.
 ///
-/// At a leaf, the revocation applies only there, and the response has `Peat-Revoked-On: this-node`.
+/// On a leaf, the revocation applies only locally, and the response has the header
+/// `Peat-Revoked-On: this-node`.
 #[utoipa::path(
     delete, path = "/api/v1/tokens/{name}", tag = "Access", operation_id = "revoke_token", 
     params(

@@ -32,14 +32,14 @@ const METADATA_BYTES_MAX: usize = 4096;
 #[derive(Debug, Serialize, ToSchema)]
 #[schema(as = Upload)]
 pub(crate) struct UploadJson {
-    /// The last part of its path.
+    /// The last segment of the upload's path.
     #[schema(example = "5f0c2a7d91e3b8465f0c2a7d91e3b846")]
     id: String,
     /// Length of the whole file, in bytes.
     size: u64,
     /// Number of bytes that the node has.
     offset: u64,
-    /// The hash of the blob. Missing until the node has all bytes.
+    /// The hash of the blob. Omitted until the node has all bytes.
     #[serde(skip_serializing_if = "Option::is_none")]
     hash: Option<String>,
 }
@@ -54,7 +54,7 @@ impl From<UploadStatus> for UploadJson {
 #[derive(Debug, IntoParams)]
 #[into_params(names("id"), parameter_in = Path)]
 pub(crate) struct UploadInPath(
-    /// From the header `Location` of its creation.
+    /// The id of the upload, from the `Location` header that you received when you created it.
     #[param(example = "5f0c2a7d91e3b8465f0c2a7d91e3b846")]
     String,
 );
@@ -137,7 +137,7 @@ async fn status(node: &Node, id: &str) -> Result<UploadStatus, ApiError> {
     uploads(node)?.status(&owner(node), id).await.map_err(|error| refused(node, error))
 }
 
-/// Names the version and the extensions of tus that this node has.
+/// Reports the tus version and extensions that this node supports.
 #[utoipa::path(
     options, path = "/api/v1/uploads", tag = "Blobs", operation_id = "get_upload_options",
     responses((status = 204, description = "The headers `Tus-Version` and `Tus-Extension`")),
@@ -149,15 +149,15 @@ pub(crate) async fn options() -> impl IntoResponse {
     )
 }
 
-/// Starts a resumable upload, with the protocol tus 1.0. The body can have its first bytes.
+/// Starts a resumable upload, using the tus 1.0 protocol. The body can contain the first bytes.
 #[utoipa::path(
     post, path = "/api/v1/uploads", tag = "Blobs", operation_id = "create_upload",
     params(
         ("Tus-Resumable" = String, Header, description = "The version of tus", example = "1.0.0"),
         ("Upload-Length" = u64, Header, description = "Length of the whole file, in bytes"),
-        ("Upload-Metadata" = Option<String>, Header, description = "Up to 4 KiB, which `HEAD` returns"),
+        ("Upload-Metadata" = Option<String>, Header, description = "Up to 4 KiB of metadata, which `HEAD` returns"),
         ("Idempotency-Key" = Option<String>, Header,
-            description = "A digest of the content. With the same key and length, a client gets its earlier upload"),
+            description = "A digest of the content. A client that repeats the key and the length gets its earlier upload back"),
     ),
     responses(
         (status = 201, description = "The upload", body = UploadJson,
@@ -191,7 +191,8 @@ pub(crate) async fn create(app: AppState, headers: HeaderMap, body: Body) -> Res
     versioned(&headers, answer).await
 }
 
-/// Returns how far an upload is, and the hash of a finished one. Ends a request that still sends bytes to it.
+/// Returns an upload's progress, and its hash once it is finished. This ends any request that is still
+/// sending bytes to the upload.
 #[utoipa::path(
     get, path = "/api/v1/uploads/{id}", tag = "Blobs", operation_id = "get_upload", params(UploadInPath),
     responses((status = 200, description = "The upload", body = UploadJson), Fails<404, 507>),
@@ -201,7 +202,8 @@ pub(crate) async fn read(app: AppState, UploadInPath(id): UploadInPath) -> Resul
     Ok((headers_of(&app.node, &upload), Json(UploadJson::from(upload))).into_response())
 }
 
-/// Returns where an upload continues. Ends a request that still sends bytes to it.
+/// Returns the offset at which to resume an upload. This ends any request that is still sending bytes to the
+/// upload.
 #[utoipa::path(
     head, path = "/api/v1/uploads/{id}", tag = "Blobs", operation_id = "head_upload",
     params(UploadInPath, ("Tus-Resumable" = String, Header, description = "The version of tus", example = "1.0.0")),
@@ -222,7 +224,7 @@ pub(crate) async fn head(app: AppState, UploadInPath(id): UploadInPath, headers:
     versioned(&headers, answer).await
 }
 
-/// Adds bytes to an upload. If the request breaks, the node keeps those that have arrived.
+/// Appends bytes to an upload. If the request is interrupted, the node keeps the bytes that have arrived.
 #[utoipa::path(
     patch, path = "/api/v1/uploads/{id}", tag = "Blobs", operation_id = "continue_upload",
     params(
@@ -251,7 +253,7 @@ pub(crate) async fn append(
     versioned(&headers, answer).await
 }
 
-/// Removes an upload. The blob of a finished one stays.
+/// Removes an upload. If the upload is finished, its blob is kept.
 #[utoipa::path(
     delete, path = "/api/v1/uploads/{id}", tag = "Blobs", operation_id = "delete_upload",
     params(UploadInPath, ("Tus-Resumable" = String, Header, description = "The version of tus", example = "1.0.0")),
@@ -268,7 +270,7 @@ pub(crate) async fn delete(app: AppState, UploadInPath(id): UploadInPath, header
     versioned(&headers, answer).await
 }
 
-/// Stands for `PATCH` or `DELETE`, where a client or a proxy lacks these methods.
+/// Stands in for `PATCH` or `DELETE`, for clients and proxies that do not support these methods.
 #[utoipa::path(
     post, path = "/api/v1/uploads/{id}", tag = "Blobs", operation_id = "override_upload_method",
     params(

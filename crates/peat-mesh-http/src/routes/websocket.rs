@@ -48,7 +48,7 @@ const WITHOUT_LOGIN: ApiError = ApiError::Busy { what: "WebSockets without a log
 /// The client sends `ClientMessage`.
 #[utoipa::path(
     get, path = "/api/v1/ws", tag = "Events", operation_id = "open_websocket",
-    params(ChangesQuery, ("changes" = Option<bool>, Query, description = "`false`: only live queries")),
+    params(ChangesQuery, ("changes" = Option<bool>, Query, description = "With `false`, the node sends only live queries")),
     responses((status = 101, description = "The connection is a WebSocket now"), Fails<403, 426>),
 )]
 pub(crate) async fn upgrade(

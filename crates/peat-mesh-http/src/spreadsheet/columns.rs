@@ -28,13 +28,13 @@ pub(crate) enum ColumnType {
     /// A `$counter`, from a whole number.
     Counter,
     Boolean,
-    /// A text in ISO 8601, without a zone.
+    /// A string in ISO 8601 format, without a time zone.
     Date,
     /// A `$timestamp`.
     Time,
     /// Objects, lists, or values of several types.
     Json,
-    /// Nothing.
+    /// The column is not imported.
     Skip,
 }
 

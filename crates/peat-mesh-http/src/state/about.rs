@@ -47,7 +47,7 @@ impl LogTail {
     }
 }
 
-/// A setting of the program, for admins. It must not have a secret.
+/// One of the program's settings, as shown to admins. It must not contain a secret.
 #[derive(Debug, Clone, Serialize, ToSchema)]
 pub struct ShownSetting {
     /// The name of the variable.

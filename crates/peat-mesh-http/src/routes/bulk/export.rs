@@ -110,26 +110,27 @@ impl Export {
     }
 }
 
-/// Returns all documents, those of a collection, or those that match a filter.
+/// Exports all documents, the documents of one collection, or those that match a filter.
 #[utoipa::path(
     get, path = "/api/v1/export", tag = "Bulk", operation_id = "export",
     params(
-        ("collection" = Option<String>, Query, description = "The default is all collections"),
+        ("collection" = Option<String>, Query, description = "The collection to export. The default is all collections."),
         ("filter" = Option<String>, Query, description = "An expression as in a query"),
-        ("prefix" = Option<String>, Query, description = "Only the ids that are this text, or begin with it and a colon"),
+        ("prefix" = Option<String>, Query, description = "Export only ids that equal this prefix, or begin with it followed by a colon"),
         ("format" = Option<String>, Query, description = "The default is `ndjson`. `csv` needs a collection.",
             pattern = "^(ndjson|csv)$"),
         ("delimiter" = Option<String>, Query,
-            description = "The character between the fields of CSV, or `tab`. With `;`, numbers have decimal commas."),
+            description = "The character that separates CSV fields, or `tab`. With `;`, numbers use a decimal comma."),
         ("excel" = Option<bool>, Query,
-            description = "Write texts of CSV that a spreadsheet would change as formulas that give the text"),
-        ("Peat-End" = Option<String>, Header, description = "With `mark`, the response has this header, too, and ends with `#peat-mesh-end` if it is complete"),
+            description = "In CSV, protect strings that a spreadsheet would alter, such as `0001`, by writing them as formulas"),
+        ("Peat-End" = Option<String>, Header, description = "With `mark`, the response repeats this header, and ends \
+            with `#peat-mesh-end` if it is complete"),
     ),
     responses(
         (status = 200, description = "A `Line` or a row for each document",
             content((String = "application/x-ndjson"), (String = "text/csv")),
             headers(("Peat-Dropped-Deadlines" = u64,
-                description = "Number of documents that lose their deadline in CSV. Missing if there are none."))),
+                description = "Number of documents that lose their deadline in CSV. Omitted if there are none."))),
         Fails<422, 500>,
     ),
 )]

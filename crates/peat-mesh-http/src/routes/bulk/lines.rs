@@ -42,12 +42,14 @@ pub(crate) struct Line<'a> {
     #[serde(borrow)]
     #[schema(value_type = Object)]
     document: &'a RawValue,
-    /// When the document expires (RFC 3339), or null if it stays. Without it, the `ttl` of the collection applies. A line whose
-    /// time has passed is left out. In a collection with history, the other documents stay, and the report has a note.
+    /// When the document expires (RFC 3339), or null if it never does. If you omit this field, the
+    /// collection's `ttl` applies. A line that has already expired is skipped. In a collection with history,
+    /// the remaining documents do not expire, and the report says so in a note.
     #[serde(default, deserialize_with = "present")]
     #[schema(value_type = Option<String>)]
     expires_at: Option<Option<String>>,
-    /// The `version` and the time (`at`) in a leaf's file of replaced content. An import ignores it.
+    /// The `version` and the time (`at`), as written to a leaf's file of replaced content. An import ignores
+    /// this field.
     #[serde(default, rename = "replaced")]
     #[schema(value_type = Option<Object>)]
     _replaced: Option<IgnoredAny>,

@@ -38,22 +38,25 @@ use crate::state::AppState;
 #[into_params(parameter_in = Query)]
 #[expect(dead_code, reason = "describes the parameters in the OpenAPI document")]
 pub(super) struct TableParams {
-    /// The collection for the rows of a table: CSV, Excel (.xlsx), GeoJSON, or plain JSON objects. A parameter `type.COLUMN` sets
-    /// the type of a column: `text`, `number`, `counter`, `boolean`, `date`, `time`, `json` or `skip`.
+    /// The collection into which to import a table, which can be CSV, Excel (.xlsx), GeoJSON, or plain JSON
+    /// objects. To set a column's type, add a parameter `type.COLUMN` with the value `text`, `number`,
+    /// `counter`, `boolean`, `date`, `time`, `json` or `skip`.
     collection: Option<String>,
-    /// The column with the ids, or `#` for ids from the content of rows. The default is a column `_id` or `id`, otherwise `#`.
+    /// The column that contains the ids, or `#` to derive ids from the content of the rows. The default is a
+    /// column named `_id` or `id` if there is one, and otherwise `#`.
     id: Option<String>,
     /// The sheet of an Excel file. The default is the first visible one.
     sheet: Option<String>,
-    /// The line with the names of the columns, or 0 if there is none.
+    /// The line that contains the column names, or 0 if there is none.
     header: Option<u32>,
-    /// The first line with data. By default, lines of units below the header are left out.
+    /// The first line that contains data. By default, lines of units below the header are skipped.
     start: Option<u32>,
-    /// The first line below the data, or 0 to import all lines. By default, a total and remarks at the end are left out.
+    /// The first line below the data, or 0 to import all lines. By default, a total and remarks at the end
+    /// are skipped.
     footer: Option<u32>,
-    /// The character between the fields of CSV, or `tab`.
+    /// The character that separates CSV fields, or `tab`.
     delimiter: Option<String>,
-    /// Whether quotes enclose the fields of CSV. With `false`, they are plain characters.
+    /// Whether quotes enclose CSV fields. With `false`, quotes are ordinary characters.
     quotes: Option<bool>,
     /// The decimal mark.
     #[param(pattern = "^[.,]$")]
@@ -221,7 +224,8 @@ fn check_put(documents: &Collection, schema: &ActiveSchema, id: &str, json: &str
     Err(WriteError::Unfit { doc: DocId::new(documents.name(), id)?, violations }.into())
 }
 
-/// Shows what an import would make of a table, and writes nothing. With `collection`, it also checks the schema.
+/// Shows how an import would read a table, without writing anything. With `collection`, it also checks the
+/// rows against the schema.
 #[utoipa::path(
     post, path = "/api/v1/import/preview", tag = "Bulk", operation_id = "preview_import", params(TableParams),
     request_body(

@@ -20,7 +20,7 @@ const PART_DIGITS_MAX: usize = 7;
 /// Most documents of a part that the answer names.
 const NAMED_COUNT_MAX: usize = 16;
 
-/// The answer to `compare`.
+/// The response to `compare`.
 #[derive(Debug, Serialize, ToSchema)]
 #[schema(as = Comparison)]
 pub(crate) struct ComparedParts {
@@ -32,13 +32,13 @@ pub(crate) struct ComparedParts {
     parts: Vec<ComparedPart>,
 }
 
-/// Has one of its two fields.
+/// One compared part, in which only one of the two fields is set.
 #[derive(Debug, Serialize, ToSchema)]
 struct ComparedPart {
-    /// For up to 16 documents: the version of each id.
+    /// The version of each id, if the part has up to 16 documents.
     #[serde(skip_serializing_if = "Option::is_none")]
     versions: Option<BTreeMap<String, String>>,
-    /// Otherwise: the digest of each of the 16 parts with one more digit.
+    /// For a larger part, the digest of each of the 16 subparts that have one more digit.
     #[serde(skip_serializing_if = "Option::is_none")]
     digests: Option<Vec<u32>>,
 }

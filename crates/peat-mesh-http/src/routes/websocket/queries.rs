@@ -30,17 +30,17 @@ const QUERIES_COUNT_MAX: usize = 1_000;
 /// Longest name of a query, in bytes.
 const NAME_BYTES_MAX: usize = 128;
 
-/// A message of the client.
+/// A message from the client.
 #[derive(Debug, Deserialize, ToSchema)]
 #[serde(tag = "type", rename_all = "lowercase", deny_unknown_fields)]
 #[schema(as = ClientMessage)]
 pub(crate) enum Message {
     Subscribe {
-        /// Any name, which is in all events of the query.
+        /// A name of your choice, which the node includes in all events of this query.
         query: String,
         collection: String,
         filter: Option<String>,
-        /// Only the ids that are this text, or begin with it and a colon.
+        /// Include only ids that equal this prefix, or begin with it followed by a colon.
         prefix: Option<String>,
         #[serde(default)]
         #[schema(value_type = Object)]
@@ -51,24 +51,26 @@ pub(crate) enum Message {
         order: Option<String>,
         /// Keeps only this many documents, up to 1,000. With `order`, the default is 100.
         limit: Option<u64>,
-        /// Most changes without an acknowledgement. Without a window, none is needed.
+        /// The maximum number of changes that the node sends without an acknowledgment. If you set no window,
+        /// you do not have to acknowledge changes.
         window: Option<u32>,
-        /// Whether each document says if it has conflicts.
+        /// Whether to report for each document if it has conflicts.
         #[serde(default)]
         conflicts: bool,
     },
-    /// Asks for the versions in some parts of a result. The answer is a `Comparison`.
+    /// Asks for the versions in some parts of a result. The response is a `Comparison`.
     Compare {
-        /// Any name that no open query has.
+        /// A name of your choice that no open query is using.
         query: String,
         collection: String,
         filter: Option<String>,
         #[serde(default)]
         #[schema(value_type = Object)]
         args: Map<String, Value>,
-        /// The first hex digits of the hashes of ids. The empty text is the whole result.
+        /// The parts to compare, each given as the first hex digits of the ids' hashes. An empty string
+        /// stands for the whole result.
         parts: Vec<String>,
-        /// The first state of all hashes.
+        /// The initial state of all hashes.
         seed: u32,
         /// Whether a version ends with `!` if its document has conflicts, and with `?` if the history cannot be read.
         #[serde(default)]
@@ -82,7 +84,8 @@ pub(crate) enum Message {
         /// The number of the last change that the client has processed.
         n: u64,
     },
-    /// The node answers with `pong`. Web pages cannot see the pings of the protocol.
+    /// The node responds with `pong`. This message exists because web pages cannot see the WebSocket
+    /// protocol's own pings.
     Ping,
 }
 
