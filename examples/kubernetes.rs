@@ -1,4 +1,4 @@
-//! A node in a pod, which finds the other pods of its StatefulSet. `docs/kubernetes.md` lists what the pod needs.
+//! A node in a pod, which finds the other pods of its StatefulSet. `docs/reference/kubernetes.md` lists what the pod needs.
 //!
 //!     cargo build --release --example kubernetes
 

@@ -1,7 +1,7 @@
 //! Syncs JSON documents and files between machines, without a central server.
 //!
-//! Nodes that share a secret are a *formation*. They find each other, connect over QUIC, and merge their documents. Each
-//! node can be read and written while it is offline, and edits are merged when the nodes meet again.
+//! Nodes that share a secret make up a *formation*. They find each other, connect over QUIC, and merge their documents.
+//! You can read and write on any node while it is offline, and the edits are merged when the nodes reconnect.
 //!
 //! ```
 //! use peat_mesh::Node;
@@ -22,33 +22,45 @@
 //! }
 //! ```
 //!
-//! Nodes that keep running on one LAN find each other, and each has all positions. `examples/` has five programs: two nodes
-//! in one process, a sensor that writes while it is offline, a live view of a collection, a web service with a node inside,
-//! and a pod that finds its peers in Kubernetes.
+//! If you keep several such nodes running on one LAN, they find each other, and each one receives all positions.
 //!
-//! | for | use |
+//! The repository's `examples/` folder contains five complete programs: two nodes in one process, a sensor that writes while
+//! it is offline, a live view of a collection, a web service that embeds a node, and a pod that finds its peers in Kubernetes.
+//!
+//! # Where to start
+//!
+//! | task | API |
 //! |---|---|
 //! | starting and connecting nodes | [`Node`], also named [`PeatMesh`]; [`NodeBuilder`], [`Discovery`] |
 //! | reading and writing | [`Node::collection`], [`Collection`] |
 //! | queries | [`List`], [`Filter`] |
-//! | reacting to changes, also after a restart | [`Collection::changes`], [`Changes`] |
+//! | reacting to changes, even after a restart | [`Collection::changes`], [`Changes`] |
 //! | waiting until other nodes have a write | [`Write::replicas`] |
 //! | seeing why a peer is behind | [`Node::status`], [`PeerStatus::lag`] |
-//! | devices that can be stolen | [`Node::invite`], [`Node::revoke`] |
-//! | many such devices, changed without a visit | [`Node::set_group`], [`Node::enroll`] |
+//! | adding devices that could be stolen | [`Node::invite`], [`Node::revoke`] |
+//! | managing a fleet of such devices remotely | [`Node::set_group`], [`Node::enroll`] |
 //! | files | [`Node::blobs`], [`Blobs`] |
-//! | programs in other languages | `HttpServer`, or the program `peat-mesh-node` |
+//! | serving programs in other languages | `HttpServer`, or the `peat-mesh-node` binary |
+//!
+//! # Terms
+//!
+//! A *peer* is another node, as seen from this one. A *device* is a node that has an invitation instead of the secret. In a
+//! *fleet*, each device is a *leaf* that connects to one *hub* at a time, and a hub is a node that has the secret. A *blob* is a
+//! file that is named by the hash of its content.
+//!
+//! The *caller* is the [`Principal`] that you pass to [`Node::on_behalf_of`]. Without one, the caller is your program itself,
+//! which counts as an admin.
 //!
 //! # Features
 //!
 //! | feature | adds |
 //! |---|---|
-//! | `automerge-backend` | Automerge documents in redb, and their sync over iroh. Every build has them, also without this feature |
+//! | `automerge-backend` | Automerge documents in redb, and their sync over iroh. Every build includes them, even without this feature |
 //! | `http`, or `broker` | the HTTP, SSE and WebSocket API |
-//! | `kubernetes` | discovery by EndpointSlices |
+//! | `kubernetes` | discovery through EndpointSlices |
 //! | `relay` | a relay for nodes that have no direct path |
-//! | `program` | `http`, and the program `peat-mesh-node` |
-//! | `node` | all of these; the default |
+//! | `program` | `http`, and the `peat-mesh-node` binary |
+//! | `node` (the default) | all of the above |
 //!
 //! With `default-features = false`, you get only the library.
 //!
@@ -66,7 +78,7 @@ pub use peat_mesh_http::{REJECTIONS_TARGET, check_age, check_ttl};
 #[doc(inline)]
 pub use peat_mesh_runtime::*;
 
-/// An invitation for one device. [`Node::invite`] creates it, and has an example.
+/// An invitation for one device. Create it with [`Node::invite`], whose documentation has an example.
 ///
 #[doc(inline)]
 pub use peat_mesh_runtime::Invitation;

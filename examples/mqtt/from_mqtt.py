@@ -1,4 +1,4 @@
-"""Writes the messages of an MQTT broker to a node, one document for each topic. See docs/reference/fleet.md.
+"""Writes the messages of an MQTT broker to a node, one document for each topic. See docs/guides/sensor-data.md.
 
 A message is acknowledged to the broker only when the node has it on disk. So after a crash of this program or of the
 node, the broker sends it again, and the repeated PUT does no harm. PEAT_TOKEN has the token, if the node needs one.

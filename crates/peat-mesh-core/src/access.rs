@@ -39,7 +39,8 @@ pub struct Principal {
 }
 
 impl Principal {
-    /// Returns a principal. Rules see everything except for the rights, as `auth.name`, `auth.roles` and `auth.claims`.
+    /// Creates a principal. Rules can see everything except its permissions, as `auth.name`, `auth.roles` and
+    /// `auth.claims`.
     #[must_use]
     pub fn new(name: &str, roles: Vec<String>, claims: Map<String, Value>, rights: Rights) -> Self {
         let mut auth = json!({ "name": name, "roles": roles, "claims": claims });
@@ -61,8 +62,10 @@ impl Principal {
         Self { issued_ms: Some(issued_ms), ..self }
     }
 
-    /// Returns when the token was issued, or when its person logged in at the provider if that was earlier, in milliseconds since
-    /// 1970. `None` if neither is known; only a block ends such a principal.
+    /// Returns when the token was issued, or when its holder logged in at the provider if that was earlier,
+    /// in milliseconds since 1970.
+    ///
+    /// It is `None` if neither is known. You can end the access of such a principal only by blocking it.
     #[must_use]
     pub fn issued_ms(&self) -> Option<u64> {
         // A refresh token gets a new `iat`, but keeps `auth_time`.
@@ -72,7 +75,8 @@ impl Principal {
         self.issued_ms.into_iter().chain(login_ms).min()
     }
 
-    /// Sets who is behind the name of a login. A block applies to this id, which stays when the name changes.
+    /// Sets the id of the person behind a login. Blocks apply to this id, which remains the same when the
+    /// person's name changes.
     #[must_use]
     pub fn of_person(self, person: Option<String>) -> Self {
         Self { person, ..self }
@@ -88,7 +92,7 @@ impl Principal {
         }
     }
 
-    /// Adds rights.
+    /// Adds permissions.
     #[must_use]
     pub fn with_rights(mut self, more: &Rights) -> Self {
         self.rights.add(more);
@@ -101,7 +105,7 @@ impl Principal {
         &self.scope["auth"]["claims"]
     }
 
-    /// Returns the lasting id of a login; `None` if the caller has only a name.
+    /// Returns the permanent id of a login, or `None` if the caller has only a name.
     #[must_use]
     pub fn person(&self) -> Option<&str> {
         self.person.as_deref()
@@ -121,13 +125,13 @@ impl Principal {
         }
     }
 
-    /// Returns the name; `None` for an anonymous caller.
+    /// Returns the name, or `None` for an anonymous caller.
     #[must_use]
     pub fn name(&self) -> Option<&str> {
         self.name.as_deref()
     }
 
-    /// Returns when the access ends, in milliseconds since 1970; `None` if it does not end.
+    /// Returns when the access ends, in milliseconds since 1970, or `None` if it does not end.
     #[must_use]
     pub fn expires_ms(&self) -> Option<i64> {
         self.expires_ms
@@ -138,7 +142,7 @@ impl Principal {
         self.scope["auth"]["roles"].as_array().into_iter().flatten().filter_map(Value::as_str)
     }
 
-    /// Returns the rights.
+    /// Returns the permissions.
     #[must_use]
     pub fn rights(&self) -> &Rights {
         &self.rights
@@ -152,7 +156,7 @@ impl Principal {
     }
 }
 
-/// Why a principal cannot do something, whatever the document is.
+/// Why a principal is not allowed to do something, regardless of the document's content.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum Denial {
@@ -170,13 +174,13 @@ pub enum Denial {
         /// The name of the principal.
         name: String,
     },
-    /// The principal can read only other collections.
+    /// The principal has no permission to read this collection.
     #[error("no permission to read collection {collection:?}")]
     Read {
         /// The collection.
         collection: String,
     },
-    /// The principal can write only other collections.
+    /// The principal has no permission to write to this collection.
     #[error("no permission to write to collection {collection:?}")]
     Write {
         /// The collection.
@@ -195,7 +199,8 @@ pub enum Denial {
         /// The collection.
         collection: String,
     },
-    /// The file of this node changes the history of the collection, which the first document would prevent.
+    /// The node has not yet applied the collection's history setting from `PEAT_APPLY_FILE`. Writing the
+    /// first document would make that impossible.
     #[error(
         "this node cannot give collection {collection:?} the history setting in PEAT_APPLY_FILE yet; the \
          node's log says why, and what to do"
@@ -212,13 +217,13 @@ pub enum Denial {
         /// The collection.
         collection: String,
     },
-    /// No peer would take the change from this node.
+    /// This node's invitation does not allow the write, so no peer would accept it.
     #[error("the invitation of this node does not allow writes to collection {collection:?}")]
     Invitation {
         /// The collection.
         collection: String,
     },
-    /// No peer would take the change of this document from this node.
+    /// This node may not write ids with this prefix, so no peer would accept the change.
     #[error(
         "the invitation of this node allows only writes to these ids of collection {collection:?}: {}",
         ids(prefixes)
@@ -234,7 +239,8 @@ pub enum Denial {
     OtherPart {
         /// The collection.
         collection: String,
-        /// The prefixes that this node has. Empty if its invitation lacks the collection.
+        /// The prefixes that this node stores. The list is empty if its invitation does not include the
+        /// collection.
         prefixes: Vec<String>,
     },
     /// The principal cannot see the devices of the fleet.

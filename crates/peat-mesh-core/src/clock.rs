@@ -62,10 +62,11 @@ pub enum TimeSource {
     /// The wall clock of the machine.
     #[default]
     System,
-    /// Peers with the formation secret, because the wall clock differs from theirs. An invited device keeps their time
-    /// across a restart while its wall clock is behind.
+    /// The time of peers that have the formation secret, because the wall clock differs from theirs. An
+    /// invited device keeps their time across a restart while its wall clock is behind.
     Peers,
-    /// The last time that the node stored, because the wall clock is not set, and no peer has told the time yet.
+    /// The last time that the node stored, because the wall clock is not set, and no peer has reported the
+    /// time yet.
     Stored,
 }
 

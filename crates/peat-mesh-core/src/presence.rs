@@ -214,7 +214,8 @@ impl Label {
     /// Creates a label from text.
     ///
     /// # Errors
-    /// When the text is empty, too long, or has spaces or other characters that are not printable ASCII.
+    /// Fails if the string is empty, too long, or has spaces or other characters that are not printable
+    /// ASCII.
     pub fn new(text: &str) -> Result<Self, LabelError> {
         let fits = (1..=limits::LABEL_BYTES_MAX).contains(&text.len());
         if fits && text.bytes().all(|byte| byte.is_ascii_graphic()) {

@@ -67,11 +67,11 @@ pub use vocabulary::MOVED_TO;
 
 use crate::limits::GROUPS_COUNT_MAX;
 
-/// Why an expression is refused.
+/// Why an expression is rejected.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum ExpressionError {
-    /// The text is too long.
+    /// The string is too long.
     #[error("the expression has {bytes} bytes; at most {bytes_max} are allowed")]
     TooLong {
         /// Length of the text, in bytes.
@@ -79,7 +79,7 @@ pub enum ExpressionError {
         /// The limit, in bytes.
         bytes_max: usize,
     },
-    /// The text is no valid expression.
+    /// The string is not a valid expression.
     #[error("at character {position}: {reason}")]
     Invalid {
         /// The place in the text, counted in characters from 1.

@@ -9,8 +9,8 @@ use crate::latest::SETTINGS;
 /// Most required settings that one end of a session names.
 pub(crate) const REQUIRED_SETTINGS_COUNT_MAX: usize = 4096;
 
-/// A setting of the named collection that decides who sees its documents. If a leaf has it, and its hub has no trace of it, the
-/// collection does not sync between the two.
+/// A collection setting that decides who sees the documents. If a leaf has the setting and its hub has lost
+/// it, the collection does not sync between the two.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 #[non_exhaustive]
 pub enum RequiredSetting {
@@ -49,7 +49,7 @@ impl RequiredSetting {
         }
     }
 
-    /// Returns what an admin can do if the hubs have lost the setting, for people.
+    /// Returns a human-readable message that tells an admin what to do if the hubs have lost the setting.
     #[must_use]
     pub fn remedy(&self) -> String {
         match self {

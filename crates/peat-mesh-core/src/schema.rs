@@ -16,18 +16,20 @@ const CHECK_STEPS_MIN: u64 = 1_000_000;
 /// Further steps for each byte of the checked documents.
 const CHECK_STEPS_PER_BYTE: u64 = 32;
 
-/// A value that does not fit the schema of its collection.
+/// A value that does not match its collection's schema.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct SchemaViolation {
-    /// A JSON Pointer to the value, also if it is missing, such as `/items/2/qty`. Empty for the whole document.
+    /// A JSON Pointer to the invalid or missing value, such as `/items/2/qty`. It is empty for the whole
+    /// document.
     pub path: String,
-    /// The keyword of the schema, such as `minimum`. `limit` if the check is too much work, and `hidden` if the caller may not know.
+    /// The schema keyword that failed, such as `minimum`. It is `limit` if the check was too expensive, and
+    /// `hidden` if the caller may not know the keyword.
     pub keyword: String,
-    /// What the schema demands, for people. It never quotes the document.
+    /// A human-readable description of what the schema requires. It never quotes the document.
     pub message: String,
-    /// For a write with a base: where the value is in the document that the caller has sent, if that differs from `path` because others
-    /// have added or removed list items since.
+    /// For a write with a base, the path of the value in the document that the caller sent. It is set only if
+    /// it differs from `path`, because others have since added or removed list items.
     pub sent_path: Option<String>,
 }
 

@@ -66,12 +66,12 @@ pub struct StoredDocument {
     pub json: String,
 }
 
-/// A document with its history, as a backup has it.
+/// A document and its history, as stored in a backup.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SavedDocument {
-    /// The address.
+    /// The document's collection and id.
     pub doc: DocId,
-    /// The content as JSON text; `None` if the document is deleted.
+    /// The content as JSON text, or `None` if the document is deleted.
     pub json: Option<String>,
     /// All changes, as Automerge chunks in the order in which they must be loaded.
     pub changes: Bytes,
@@ -157,7 +157,8 @@ pub struct DocumentChange {
 }
 
 impl DocumentChange {
-    /// Returns whether the change is a delete because the deadline of the document has passed. The version has only zeros then.
+    /// Returns whether the change is a delete caused by the document's expiry. In that case, the version is
+    /// all zeros.
     #[must_use]
     pub fn is_expired(&self) -> bool {
         self.action == Action::Delete && self.version.has(&ChangeHash([0; 32]))

@@ -13,7 +13,7 @@ use crate::withdrawn::LeavingDocument;
 /// Most collections in a list. A scope has room for as many that are being evicted.
 pub(crate) const COLLECTIONS_COUNT_MAX: usize = limits::SCOPE_COLLECTIONS_COUNT_MAX / 2;
 
-/// The collections that a node keeps. As text: names with commas between them, or `*`.
+/// The collections that a node stores. The string form is a comma-separated list of names, or `*`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Take(pub(crate) Collections);
 
@@ -36,7 +36,7 @@ impl Take {
     /// Returns a list of collections. Each node also keeps the settings of the mesh.
     ///
     /// # Errors
-    /// When a name is not valid, or there are more than 128.
+    /// Fails if a name is not valid, or there are more than 128.
     pub fn only(names: impl IntoIterator<Item = impl Into<String>>) -> Result<Self, TakeError> {
         let names: BTreeSet<String> = names.into_iter().map(Into::into).collect();
         names.iter().try_for_each(|name| check_collection(name))?;
@@ -47,7 +47,7 @@ impl Take {
         }
     }
 
-    /// Returns the names in their order; `None` for all collections.
+    /// Returns the names in their order, or `None` for all collections.
     #[must_use]
     pub fn names(&self) -> Option<Vec<String>> {
         self.0.names().map(|names| names.into_iter().map(str::to_owned).collect())
@@ -83,7 +83,7 @@ impl fmt::Display for Take {
     }
 }
 
-/// A collection that a node does not take, and still has.
+/// A collection that a node is not set to store, but has not evicted yet.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Eviction {
@@ -93,7 +93,7 @@ pub struct Eviction {
     pub documents: u64,
     /// Documents that no peer has confirmed yet.
     pub unconfirmed: u64,
-    /// What the eviction waits for, for people.
+    /// A human-readable description of what the eviction is waiting for.
     pub reason: String,
 }
 

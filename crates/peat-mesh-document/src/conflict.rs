@@ -25,16 +25,16 @@ pub enum ConflictKind {
     Removed,
     /// The write was a delete, and an edit has undone it.
     Deleted,
-    /// The write has moved a list item, and so has another one. The item is in the list twice.
+    /// This write and a concurrent one both moved a list item, so the item is in the list twice.
     Doubled,
-    /// A move of the document. The write was made for its old id.
+    /// A move of the document. The write was made to the document's old id.
     Late,
-    /// The write has moved the document, and so has another one. Two ids have the document.
+    /// This write and a concurrent one both moved the document, so it now exists under two ids.
     Forked,
 }
 
 impl ConflictKind {
-    /// Returns the name in the HTTP API.
+    /// Returns the name used in the HTTP API.
     #[must_use]
     pub fn as_str(self) -> &'static str {
         match self {

@@ -91,10 +91,12 @@ impl fmt::Debug for Heads {
     }
 }
 
-/// The version of a document, shown to clients: the first 8 bytes of the hash of each newest change.
+/// The version of a document as clients see it, which consists of the first 8 bytes of the hash of each of
+/// its newest changes.
 ///
-/// Any node that has these changes can return to the version. A version with more than [`VERSION_CHANGES_COUNT_MAX`] newest
-/// changes is a single hash of all of them, and no node can return to it.
+/// Any node that has these changes can reconstruct the version. If there are more than
+/// [`VERSION_CHANGES_COUNT_MAX`] newest changes, the version is a single hash of all of them, and no node can
+/// reconstruct it.
 #[derive(Clone, PartialEq, Eq, Hash)]
 pub struct Version(Arc<[[u8; Version::CHANGE_BYTES]]>);
 
@@ -102,7 +104,7 @@ impl Version {
     /// Length of the hash of a change, in bytes.
     pub const CHANGE_BYTES: usize = 8;
 
-    /// Returns the hashes as one text of bytes.
+    /// Returns the hashes, concatenated.
     #[must_use]
     pub fn to_bytes(&self) -> Vec<u8> {
         self.0.concat()
@@ -144,7 +146,7 @@ impl fmt::Debug for Version {
     }
 }
 
-/// The error for text that is not a version.
+/// The error returned when a string is not a valid version.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("not a version; a version looks like 5f2ab81c09d3e674")]
 pub struct VersionError;

@@ -39,7 +39,7 @@ pub enum NameError {
         character: char,
         /// The position of this character, counted in characters from 1.
         position: usize,
-        /// The allowed characters, as text for people.
+        /// The allowed characters, in human-readable form.
         allowed: &'static str,
     },
     /// The name has only dots. Programs that handle URLs or paths rewrite `.` and `..`.
@@ -175,7 +175,7 @@ impl DocId {
     /// Creates the address of a document. `key` is the id within the collection.
     ///
     /// # Errors
-    /// When one of the names is empty, too long or has a character that is not allowed.
+    /// Fails if one of the names is empty, too long or has a character that is not allowed.
     pub fn new(collection: &str, key: &str) -> Result<Self, NameError> {
         COLLECTION.check(collection)?;
         DOCUMENT.check(key)?;
@@ -240,7 +240,7 @@ impl DocId {
         self.split().1
     }
 
-    /// Returns the text of the id before its first `:`, or the whole id if it has none.
+    /// Returns the part of the id before its first `:`, or the whole id if it has none.
     #[must_use]
     #[inline]
     pub fn prefix(&self) -> &str {
@@ -304,7 +304,7 @@ impl NodeName {
     /// Creates a name from text.
     ///
     /// # Errors
-    /// When the text is empty, too long, has a character that is not allowed, or more than one slash.
+    /// Fails if the string is empty, too long, has a character that is not allowed, or more than one slash.
     pub fn new(name: &str) -> Result<Self, NameError> {
         NODE.check(name)?;
         for part in name.splitn(2, '/') {
@@ -420,12 +420,12 @@ impl NodeTag {
 /// Whether a connection stays within one site.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Distance {
-    /// The peer has protocol 4, which knows no distances.
+    /// The peer uses protocol version 4, which does not report distances.
     #[default]
     Unknown,
     /// Both nodes are in one network or cluster.
     Near,
-    /// The link can be thin, and its bytes can cost money.
+    /// The link may be slow or metered.
     Far,
 }
 

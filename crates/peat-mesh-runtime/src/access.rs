@@ -83,9 +83,11 @@ fn matches_in_time(
 }
 
 impl Node {
-    /// Returns this node as a principal can use it. Collections, changes, live queries and [`Node::can_read_blob`] obey the
-    /// rights of the principal and the rules of the collections. Everything else works as before, so check
-    /// [`Node::check_admin`] where it matters.
+    /// Returns a handle to this node that acts with the permissions of a principal.
+    ///
+    /// Collections, changes, live queries and [`Node::can_read_blob`] enforce the principal's permissions and
+    /// the collections' rules. Everything else works as before, so call [`Node::check_admin`] where it
+    /// matters.
     #[must_use]
     pub fn on_behalf_of(&self, principal: Arc<Principal>) -> Self {
         let mut node = self.clone();
@@ -94,16 +96,18 @@ impl Node {
         node
     }
 
-    /// Returns the principal on whose behalf this is used; `None` for the program itself.
+    /// Returns the principal for which this handle acts, or `None` if it acts for your program itself.
     #[must_use]
     pub fn principal(&self) -> Option<&Principal> {
         self.principal.as_deref()
     }
 
-    /// Returns the rules by collection. A rule that this version does not understand is `null`, and denies everything.
+    /// Returns the rules of all collections, by collection name.
+    ///
+    /// A rule that this version does not understand appears as `null`, and denies everything.
     ///
     /// # Errors
-    /// When the caller is no admin.
+    /// Fails if the caller is not an admin.
     pub fn rules(&self) -> Result<BTreeMap<String, Value>, Denial> {
         self.check_admin()?;
         let settings = self.shared().changes.current_settings();
@@ -118,10 +122,10 @@ impl Node {
         self.principal().is_none_or(can_write)
     }
 
-    /// Checks whether the caller can read documents of a collection; with `None`, of any collection.
+    /// Checks whether the caller may read a collection's documents. With `None`, any collection will do.
     ///
     /// # Errors
-    /// When the caller has no right for that.
+    /// Fails if the caller does not have that permission.
     pub fn check_read(&self, collection: Option<&str>) -> Result<(), Denial> {
         match (collection, self.principal()) {
             (Some(collection), _) => self.readable(collection).map(drop),
@@ -132,10 +136,11 @@ impl Node {
         }
     }
 
-    /// Checks whether the caller is an admin. A node without a principal belongs to its program, which can do everything.
+    /// Checks whether the caller is an admin. A handle without a principal acts for your program, which may
+    /// do everything.
     ///
     /// # Errors
-    /// When the caller is no admin, or the name is blocked.
+    /// Fails if the caller is not an admin, or its name is blocked.
     pub fn check_admin(&self) -> Result<(), Denial> {
         match self.principal() {
             Some(caller) => self.shared().changes.current_settings().check_admin(caller),
@@ -305,7 +310,7 @@ impl Node {
     /// Returns the collections that the caller can read.
     ///
     /// # Errors
-    /// When the store cannot be read.
+    /// Fails if the store cannot be read.
     pub async fn collections(&self) -> Result<Vec<CollectionInfo>, ReadError> {
         let mut found: BTreeMap<_, _> = self.read(|store| store.collections()).await?.into_iter().collect();
         let latest = self.shared().changes.latest().borrow().clone();
@@ -344,7 +349,7 @@ impl Node {
     /// Returns whether the caller can read a document that references this blob. Admins can read all blobs.
     ///
     /// # Errors
-    /// When the store cannot be read, or the name of the caller is blocked.
+    /// Fails if the store cannot be read, or the caller's name is blocked.
     pub async fn can_read_blob(&self, hash: BlobHash) -> Result<bool, ReadError> {
         match self.check_admin() {
             Ok(()) => return Ok(true),
@@ -368,8 +373,8 @@ impl Node {
         Ok(false)
     }
 
-    /// Waits until the access of the caller ends: the token expires or is revoked. Never returns for the program
-    /// itself.
+    /// Waits until the caller's token expires or is revoked. On a handle without a principal, this never
+    /// returns.
     pub async fn until_access_ends(&self) {
         let Some(caller) = self.principal() else { return std::future::pending().await };
         let expired = async {

@@ -59,7 +59,7 @@ resources! {
     FileSize = "file_size" in Bytes,
 }
 
-/// What the amounts of a [`SpaceResource`] count.
+/// The unit in which a [`SpaceResource`] is measured.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum SpaceUnit {
@@ -70,7 +70,7 @@ pub enum SpaceUnit {
 }
 
 impl SpaceUnit {
-    /// Returns the name in the HTTP API.
+    /// Returns the name used in the HTTP API.
     #[must_use]
     pub fn as_str(self) -> &'static str {
         match self {

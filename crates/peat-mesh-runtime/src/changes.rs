@@ -43,9 +43,13 @@ pub enum Change {
     Put(DocumentChange, Cursor),
     /// A document was deleted.
     Delete(DocumentChange, Cursor),
-    /// The reader is behind. Until it catches up, it gets only the newest change of each document.
+    /// The reader has fallen behind. Until it catches up, it receives only the newest change of each
+    /// document.
     Skipped(Cursor),
-    /// This store does not know the position, or documents have vanished without a change. All documents follow from the start; discard what you have.
+    /// The stream cannot continue, because the store does not know the cursor, or documents have disappeared
+    /// without a change.
+    ///
+    /// Discard everything that you have derived from the stream. All documents follow again from the start.
     Reset(Cursor),
     /// The reader has all past changes. Only with [`ChangesRequest::with_positions`].
     #[doc(hidden)]
@@ -53,7 +57,7 @@ pub enum Change {
 }
 
 impl Change {
-    /// Returns the position after this item, to continue from later.
+    /// Returns the cursor after this item, from which you can resume later.
     #[must_use]
     pub fn cursor(&self) -> Cursor {
         match self {
@@ -74,7 +78,8 @@ impl Node {
 }
 
 impl<T> Collection<T> {
-    /// Returns a live query: the documents that match a filter, and then every change of this result.
+    /// Returns a live query, which yields the documents that match a filter, and then every change to that
+    /// result.
     pub fn watch(&self) -> LiveRequest {
         LiveRequest::new(self.node.clone(), self.name.clone())
     }
@@ -85,7 +90,7 @@ impl<T> Collection<T> {
     }
 }
 
-/// Opens a stream of changes when awaited.
+/// A request for a stream of changes. Await it to open the stream.
 #[derive(Debug)]
 #[must_use = "the stream opens when this is awaited"]
 pub struct ChangesRequest {
@@ -101,19 +106,19 @@ impl ChangesRequest {
         Self { node, collection, prefix: None, since: None, has_positions: false }
     }
 
-    /// Returns only changes of the ids with a [prefix](crate::Filter::prefix).
+    /// Limits the stream to documents whose id has this [prefix](crate::Filter::prefix).
     pub fn prefix(mut self, prefix: impl Into<Option<String>>) -> Self {
         self.prefix = prefix.into();
         self
     }
 
-    /// Starts after a saved position. With `None`, the stream starts with the next change.
+    /// Resumes after a saved cursor. With `None`, the stream starts with the next change.
     pub fn since(mut self, cursor: impl Into<Option<Cursor>>) -> Self {
         self.since = cursor.into().map(Resume::Cursor);
         self
     }
 
-    /// Starts after a sequence number of this node's current store. 0 is before the first change.
+    /// Starts after a sequence number of this node's current store. Pass 0 to start with the first change.
     pub fn since_seq(mut self, seq: u64) -> Self {
         self.since = Some(Resume::Seq(seq));
         self
@@ -152,10 +157,10 @@ impl IntoFuture for ChangesRequest {
     }
 }
 
-/// A stream of document changes of one node, in the order of their commits there.
+/// A stream of the document changes on one node, in the order in which that node committed them.
 ///
-/// It leaves out collections that the caller cannot read, and those with a rule that can hide documents from the caller. Use
-/// [`Collection::watch`](crate::Collection::watch) for them.
+/// The stream omits collections that the caller cannot read. It also omits collections whose rule can hide
+/// documents from the caller. To follow those, use [`Collection::watch`](crate::Collection::watch).
 ///
 /// # Examples
 /// Read a change, and continue later from its [`Cursor`]:
@@ -200,13 +205,14 @@ pub struct Changes {
 }
 
 impl Changes {
-    /// Returns the current position, to continue from later.
+    /// Returns the current cursor, from which you can resume later.
     #[must_use]
     pub fn cursor(&self) -> Cursor {
         self.stream.cursor()
     }
 
-    /// Returns how many changes the store has had up to the current position. Sequence numbers cannot tell, because they have gaps.
+    /// Returns the number of changes that the store has had up to the current cursor. You cannot derive this
+    /// from sequence numbers, because they have gaps.
     #[must_use]
     pub fn count(&self) -> u64 {
         self.stream.node.shared().lives.changes_count(self.cursor().seq())
@@ -218,10 +224,10 @@ impl Changes {
         self.is_reset
     }
 
-    /// Waits for the next change. Returns `None` when the node stops. Cancel safe.
+    /// Waits for the next change, and returns `None` when the node stops. This method is cancel safe.
     ///
     /// # Errors
-    /// When the store cannot be read.
+    /// Fails if the store cannot be read.
     pub async fn next(&mut self) -> Result<Option<Change>, ReadError> {
         let stopping = self.stream.node.shared().stopping.clone();
         while !stopping.is_cancelled() {
@@ -237,12 +243,13 @@ impl Changes {
         Ok(None)
     }
 
-    /// Returns the document after the last change that this stream has returned; `None` if it does not exist.
+    /// Returns the document as of the last change that this stream returned, or `None` if it does not exist.
     ///
-    /// The content of past changes, of documents over 4 KiB, and of erased versions is read now. So it can be newer than the change.
+    /// For past changes, documents over 4 KiB and erased versions, the node reads the content when you call
+    /// this method. In those cases, the content can be newer than the change.
     ///
     /// # Errors
-    /// When the store cannot be read.
+    /// Fails if the store cannot be read.
     pub async fn document(&self) -> Result<Option<Document<String>>, ReadError> {
         let Some(StreamedChange { change, content, .. }) = &self.last else { return Ok(None) };
         let is_erased = || self.stream.node.is_erased_since(change.seq, &change.doc, &change.version);
@@ -267,14 +274,18 @@ impl Changes {
         self.last.as_ref()?.by.as_ref().map(Author::as_str)
     }
 
-    /// Returns the version that this node had before the last change of this stream; `None` for new documents and past changes.
+    /// Returns the version that this node had before the last change that this stream returned. It is `None`
+    /// for new documents and for past changes.
     #[must_use]
     pub fn previous(&self) -> Option<&Version> {
         self.last.as_ref()?.previous.as_ref()
     }
 
-    /// Returns whether the last change of this stream is a delete by an [erasure](Collection::erase). Remove all that you have kept
-    /// of the document then. Among past changes, each delete of an id that was ever erased counts, because it can hide the erasure.
+    /// Returns whether the last change that this stream returned is a delete caused by an
+    /// [erasure](Collection::erase).
+    ///
+    /// If so, remove everything that you have kept of the document. Among past changes, every delete of an id
+    /// that was ever erased counts as an erasure, because a later delete can hide the erasure.
     #[must_use]
     pub fn is_erased(&self) -> bool {
         self.last.as_ref().is_some_and(|last| last.is_erased)

@@ -63,15 +63,15 @@ use crate::node::Node;
 use crate::node::reads::in_time;
 use crate::status::Replicas;
 
-/// A collection in a list.
+/// An entry in the list of collections.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct CollectionInfo {
     /// The name.
     pub name: String,
-    /// Number of documents; `None` if a rule can hide some of them from the caller.
+    /// Number of documents, or `None` if a rule can hide some of them from the caller.
     pub count: Option<u64>,
-    /// The kind of the documents.
+    /// Whether the collection keeps the history of its documents.
     pub history: History,
 }
 
@@ -139,15 +139,16 @@ impl<T> fmt::Debug for Collection<T> {
 }
 
 impl Node {
-    /// Returns a collection. It need not exist: the first write creates it.
+    /// Returns a handle to a collection. The collection does not have to exist, because the first write
+    /// creates it.
     ///
     /// # Errors
-    /// When the name is not valid.
+    /// Fails if the name is not valid.
     pub fn collection<T>(&self, name: &str) -> Result<Collection<T>, NameError> {
         Collection::new(self.clone(), name)
     }
 
-    /// Prepares several writes that become one commit, or none of them if one fails.
+    /// Prepares a batch of writes that are committed together. If one of them fails, none is committed.
     pub fn batch(&self, writes: impl IntoIterator<Item = Write>) -> Batch {
         Batch::new(self.clone(), writes.into_iter().collect())
     }
@@ -165,7 +166,8 @@ impl<T> Collection<T> {
         &self.name
     }
 
-    /// Makes a document equal to a JSON object, given as text. The write is on disk when `.await` returns `Ok`.
+    /// Creates or replaces a document, given as a JSON object in a string. The write is on disk when `.await`
+    /// returns `Ok`.
     pub fn put_json(&self, id: &str, json: &[u8]) -> Write {
         if json.len() > DEFERRED_TEXT_BYTES_MIN {
             return self.put_text(id, Bytes::copy_from_slice(json));
@@ -194,10 +196,10 @@ impl<T> Collection<T> {
         self.write(id, Ok(WriteOp::PutText(Bytes::copy_from_slice(json)))).oversized()
     }
 
-    /// Returns the JSON text of a document, as it is stored; `None` if the document does not exist.
+    /// Returns the JSON text of a document, as it is stored, or `None` if the document does not exist.
     ///
     /// # Errors
-    /// When the store cannot be read.
+    /// Fails if the store cannot be read.
     pub async fn get_json(&self, id: &str) -> Result<Option<Document<String>>, ReadError> {
         self.present(id, |stored| Ok(Document::text(stored))).await
     }
@@ -207,8 +209,8 @@ impl<T> Collection<T> {
         List::new(self.node.clone(), &self.name, |stored| Ok(Document::text(stored)))
     }
 
-    /// Computes values such as `count,avg(doc.elevation_ft)` without returning documents. Functions are `count`, `sum`, `avg`,
-    /// `min` and `max`.
+    /// Computes values such as `count,avg(doc.elevation_ft)` without returning documents. The available
+    /// functions are `count`, `sum`, `avg`, `min` and `max`.
     pub fn aggregate(&self, functions: impl Into<String>) -> Aggregate {
         Aggregate::new(self.node.clone(), &self.name, functions.into())
     }
@@ -231,11 +233,13 @@ impl<T> Collection<T> {
         Collection { node: self.node.clone(), name: self.name.clone(), documents: PhantomData }
     }
 
-    /// Returns which nodes have the current version of a document; `None` if the document never existed. Waits until all
-    /// connected peers have it, but not longer than `timeout`. A leaf that sleeps connects for this, unless `timeout` is zero.
+    /// Returns which nodes have the current version of a document, or `None` if the document never existed.
+    ///
+    /// This waits up to `timeout` for all connected peers to receive the version. A sleeping leaf connects to
+    /// its hub for this call, unless `timeout` is zero.
     ///
     /// # Errors
-    /// When the store cannot be read, or the node stops.
+    /// Fails if the store cannot be read, or the node stops.
     pub async fn replicas(&self, id: &str, timeout: Duration) -> Result<Option<Replicas>, ReadError> {
         self.find_replicas(id, timeout, true).await
     }
@@ -263,10 +267,10 @@ impl<T> Collection<T> {
 }
 
 impl<T: DeserializeOwned> Collection<T> {
-    /// Returns a document; `None` if it does not exist.
+    /// Returns a document, or `None` if it does not exist.
     ///
     /// # Errors
-    /// When the store cannot be read, or the document does not have the type `T`.
+    /// Fails if the store cannot be read, or the document does not have the type `T`.
     pub async fn get(&self, id: &str) -> Result<Option<Document<T>>, ReadError> {
         self.present(id, Document::new).await
     }
@@ -281,9 +285,10 @@ impl<T: DeserializeOwned> Collection<T> {
 }
 
 impl<T: Serialize> Collection<T> {
-    /// Makes a document equal to `value`. The write is on disk when `.await` returns `Ok`.
+    /// Creates or replaces a document. The write is on disk when `.await` returns `Ok`.
     ///
-    /// Fields that `value` lacks are removed. Equal fields are not written, so concurrent edits of them stay.
+    /// Fields that are not in `value` are removed. Fields whose value has not changed are not written, so
+    /// concurrent edits to them are kept.
     pub fn put(&self, id: &str, value: &T) -> Write {
         match serde_json::to_vec(value) {
             Ok(json) => self.put_json(id, &json),
@@ -292,7 +297,7 @@ impl<T: Serialize> Collection<T> {
     }
 }
 
-/// A document as it was read.
+/// A document that was read from a collection, together with its id and version.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Document<T = Value> {
     address: DocId,
@@ -313,7 +318,7 @@ impl Document<String> {
     /// of another type yourself, and with [`Changes::document`](crate::Changes::document).
     ///
     /// # Errors
-    /// When the document does not have the type `T`.
+    /// Fails if the document does not have the type `T`.
     pub fn typed<T: DeserializeOwned>(&self) -> Result<Document<T>, ReadError> {
         let value = typed::convert(&self.address, &self.value)?;
         Ok(Document {
@@ -341,20 +346,20 @@ impl<T> Document<T> {
         self.address.key()
     }
 
-    /// Returns the version: equal on all nodes that have the same edits of the document.
+    /// Returns the document's version, which is the same on all nodes that have the same edits.
     #[must_use]
     pub fn version(&self) -> &Version {
         &self.version
     }
 
-    /// Returns when the document expires; `None` if it stays. Only [`Collection::get`], [`Collection::get_json`] and
-    /// [`Collection::lookup`] read this.
+    /// Returns when the document expires, or `None` if it never does. Only [`Collection::get`],
+    /// [`Collection::get_json`] and [`Collection::lookup`] read this.
     #[must_use]
     pub fn expires_at(&self) -> Option<SystemTime> {
         self.expires_at
     }
 
-    /// Returns the content alone.
+    /// Returns the document's content, without its id and version.
     #[must_use]
     pub fn into_value(self) -> T {
         self.value

@@ -152,7 +152,7 @@ pub(crate) fn is_listed_as(name: &str, listed: &str) -> bool {
     listed.eq_ignore_ascii_case(name) || listed.eq_ignore_ascii_case(host)
 }
 
-/// A source that finds peers without a list from the operator.
+/// A way for a node to find peers without being given a list of them.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Discovery {
     /// Multicast DNS on the local networks.
@@ -218,26 +218,27 @@ pub struct DataFolder {
 #[cfg(feature = "kubernetes")]
 pub const K8S_LABEL_SELECTOR_DEFAULT: &str = "app=peat-mesh";
 
-/// Where the API server of the cluster is, and which EndpointSlices list the peers.
+/// The address of the cluster's API server, and which EndpointSlices list the peers.
 ///
-/// Each node must have the name of its pod, and the Service a UDP port named `quic`. `examples/kubernetes.rs` is a whole program.
+/// Each node must be named after its pod, and the Service must have a UDP port named `quic`. See
+/// `examples/kubernetes.rs` for a complete program.
 #[cfg(feature = "kubernetes")]
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct KubernetesOptions {
     /// The API server: `https://<host>:<port>`.
     pub api: String,
-    /// The file with the token of the service account. Read again after a change.
+    /// The file that contains the service account's token. The node reloads it when it changes.
     pub token_file: PathBuf,
-    /// The file with the CA certificates of the API server. Read again after a change.
+    /// The file that contains the API server's CA certificates. The node reloads it when it changes.
     pub ca_file: PathBuf,
-    /// The namespace of the EndpointSlices. `None`: the one in `namespace_file`.
+    /// The namespace of the EndpointSlices. With `None`, the node reads it from `namespace_file`.
     pub namespace: Option<String>,
     /// The file with the namespace of the service account.
     pub namespace_file: PathBuf,
-    /// The label selector of the EndpointSlices. Default: `app=peat-mesh`.
+    /// The label selector of the EndpointSlices. The default is `app=peat-mesh`.
     pub label_selector: String,
-    /// How long one watch lasts before it is renewed, in seconds: at least 1, default 60. A dead connection is noticed at
-    /// most 5 s later.
+    /// How long a watch lasts before the node renews it, in seconds. The minimum is 1, and the default is 60.
+    /// The node notices a dead connection at most 5 seconds after that.
     pub watch_secs: u32,
 }
 

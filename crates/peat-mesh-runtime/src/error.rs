@@ -32,13 +32,13 @@ pub enum Error {
     /// A move failed.
     #[error(transparent)]
     Move(#[from] MoveError),
-    /// The node is not in sync.
+    /// Waiting for the node to be in sync failed.
     #[error(transparent)]
     Sync(#[from] SyncError),
-    /// A peer was not forgotten.
+    /// A peer could not be forgotten.
     #[error(transparent)]
     Forget(#[from] crate::node::ForgetError),
-    /// The documents by which a leaf is ahead were not saved or dropped.
+    /// The documents by which a leaf is ahead could not be backed up or dropped.
     #[error(transparent)]
     Ahead(#[from] AheadError),
     /// A request for a blob failed.
@@ -72,7 +72,7 @@ pub enum HttpError {
     /// The certificate cannot be used.
     #[error("cannot serve HTTPS: {0}")]
     Certificate(String),
-    /// The folder with the files of an app cannot be read.
+    /// The folder that contains the app's files cannot be read.
     #[error("cannot serve the files in {}: {cause}", folder.display())]
     Files {
         /// The folder.
@@ -95,14 +95,14 @@ pub enum ReadError {
     Type {
         /// The document.
         doc: DocId,
-        /// What differs.
+        /// How the document differs from the type.
         #[source]
         error: serde_json::Error,
     },
     /// A filter, an order or another expression is not valid.
     #[error(transparent)]
     Expression(#[from] ExpressionError),
-    /// A query was too slow, or its position belongs to another order.
+    /// The query was too slow, or its starting position belongs to a different sort order.
     #[error(transparent)]
     Query(QueryError),
     /// This node does not have all changes of a version. Another node may have them.
@@ -113,10 +113,11 @@ pub enum ReadError {
         /// The version.
         version: Version,
     },
-    /// The caller cannot read this.
+    /// The caller is not allowed to read this.
     #[error(transparent)]
     Denied(#[from] Denial),
-    /// A rule can hide documents of this collection from the caller. A stream of all changes would reveal their ids.
+    /// The caller can follow this collection only with a live query. A rule can hide documents from the
+    /// caller, and a stream of all changes would reveal their ids.
     #[error("collection {0:?} has a rule, so its changes are only available as a live query")]
     OnlyLive(String),
     /// The stored document is corrupt.
@@ -124,7 +125,7 @@ pub enum ReadError {
     Corrupt {
         /// The document.
         doc: DocId,
-        /// The cause, for people.
+        /// A human-readable description of the cause.
         reason: String,
     },
     /// The store failed.
@@ -133,7 +134,7 @@ pub enum ReadError {
     /// The node has stopped, or is about to.
     #[error("this node is shutting down")]
     Stopped,
-    /// Other large reads have had the memory for a minute.
+    /// Other large reads have occupied the available memory for a minute. Try again later.
     #[error("too many large reads at the moment; try again later")]
     Busy,
 }
@@ -154,7 +155,7 @@ pub enum WriteError {
     /// The name of the collection or the id of the document is not valid.
     #[error(transparent)]
     Name(#[from] NameError),
-    /// The text is not a JSON object.
+    /// The string is not a JSON object.
     #[error(transparent)]
     Json(#[from] ParseError),
     /// The value cannot be converted to JSON.
@@ -166,36 +167,38 @@ pub enum WriteError {
     /// The definition of an index is not valid.
     #[error(transparent)]
     Index(#[from] DefinitionError),
-    /// Nodes keep settings in this collection, and each kind of setting has its own functions.
+    /// This collection stores settings, which you can change only through the functions for each kind of
+    /// setting.
     #[error("{0} is in a collection of this node's settings, which cannot be written directly")]
     ReadOnly(DocId),
-    /// The caller cannot write this.
+    /// The caller is not allowed to write this.
     #[error(transparent)]
     Denied(#[from] Denial),
     /// The rule of the collection does not allow this write.
     #[error("the rule of the collection does not allow this write of document {0}")]
     Forbidden(DocId),
-    /// The document must not exist, but the id is taken. The caller cannot read the document.
+    /// The write requires a new document, but the id belongs to a document that the caller cannot read.
     #[error("the id of document {0} is taken")]
     Taken(DocId),
-    /// The document has another write with the same idempotency key.
+    /// A different write to this document has already used the same idempotency key.
     #[error("the idempotency key was used for another write of document {0}; use a new key")]
     KeyReused(DocId),
-    /// The collection has, or had, documents of the other kind.
+    /// The collection has, or once had, documents with the other history setting.
     #[error(
         "collection {0:?} is already in use with another history setting, which cannot be changed; use a new name"
     )]
     OtherHistory(String),
-    /// The base of the edit could bring erased content back.
+    /// The edit is based on content that could bring erased data back.
     #[error("the edit could bring erased content of document {0} back; discard your copy, and edit again")]
     Erased(DocId),
-    /// An erasure that did not know this write has dropped it, before enough nodes had it. This node has the erasure now, so a second
-    /// attempt works.
+    /// A concurrent erasure dropped this write before enough nodes had it. This node has now received the
+    /// erasure, so a retry will work.
     #[error(
         "this write was dropped by a concurrent erasure of document {0}; write again if it still applies"
     )]
     Dropped(DocId),
-    /// This node can lack the present content, and would make an older version the content of all nodes. Nothing was erased.
+    /// Nothing was erased, because this node may not have the current content, and would have imposed an
+    /// older version on all nodes.
     #[error(
         "this node may have an old version of the documents in {collection:?}, because {reason}; wait, use \
          another node, or use force"
@@ -203,13 +206,14 @@ pub enum WriteError {
     Behind {
         /// The collection.
         collection: String,
-        /// The cause, for people.
+        /// A human-readable description of the cause.
         reason: String,
     },
-    /// Only the secret of the formation can sign an erasure.
+    /// This node does not have the formation secret, which it needs to sign an erasure.
     #[error("this node has an invitation; use a node with the secret to erase, or to set a retention")]
     NoSecret,
-    /// The first erasure or purge in a collection would cut these nodes off from it. Nothing was written.
+    /// The first erasure or purge in this collection would stop it from syncing with these older nodes.
+    /// Nothing was written.
     #[error(
         "nodes before version 0.4 would keep their copy of collection {collection:?}, and would no longer \
          receive its changes: {}; upgrade them, or use force",
@@ -218,10 +222,10 @@ pub enum WriteError {
     OlderNodes {
         /// The collection.
         collection: String,
-        /// All such nodes that this one knows.
+        /// All known nodes that are too old.
         nodes: Vec<NodeName>,
     },
-    /// The rule has a function or a form that these nodes do not know. Nothing was written.
+    /// The rule uses a function or syntax that these nodes do not support. Nothing was written.
     #[error(
         "older nodes cannot read this rule, and would deny everything in collection {collection:?} to \
          all but admins: {}; upgrade them, or use force",
@@ -230,10 +234,10 @@ pub enum WriteError {
     RuleTooNew {
         /// The collection.
         collection: String,
-        /// All such nodes that this one knows.
+        /// All known nodes that are too old.
         nodes: Vec<NodeName>,
     },
-    /// The schema has a pattern that these nodes do not know. Nothing was written.
+    /// The schema contains a pattern that these nodes do not support. Nothing was written.
     #[error(
         "a pattern needs version 0.5 for a lookaround, and 0.6 for a loose spelling such as [\\w-.] instead of [\\w\\-.], so these \
          nodes would ignore the whole schema of collection {collection:?}: {}; upgrade them, or use force",
@@ -242,10 +246,10 @@ pub enum WriteError {
     SchemaTooNew {
         /// The collection.
         collection: String,
-        /// All such nodes that this one knows.
+        /// All known nodes that are too old.
         nodes: Vec<NodeName>,
     },
-    /// Only collections with history have a retention.
+    /// Only collections with history can have a retention policy.
     #[error("collection {0:?} keeps no history, so it has no retention; set a ttl instead")]
     NoRetention(String),
     /// Only documents without history can expire.
@@ -253,7 +257,8 @@ pub enum WriteError {
         "collection {0:?} keeps history, so its documents cannot expire; use a new collection with \"history\":\"latest\""
     )]
     CannotExpire(String),
-    /// No write fails with this error: a node without a clock corrects the dates of its writes when it learns the time.
+    /// No write fails with this error, because a node without a clock corrects the dates of its writes once
+    /// it learns the time.
     #[error(
         "the clock of this node is not set, and no peer has sent the time yet; in a collection without \
          history, deletes and deadlines need the time"
@@ -273,7 +278,7 @@ pub enum WriteError {
         /// The first 100 new violations, sorted by path.
         violations: Vec<SchemaViolation>,
     },
-    /// The document does not have the state that the write requires.
+    /// The document does not meet the write's condition.
     #[error("document {doc} {}", match current {
         Some(version) => format!("has version {version}"),
         None => "does not exist".to_owned(),
@@ -281,7 +286,7 @@ pub enum WriteError {
     Unexpected {
         /// The document.
         doc: DocId,
-        /// Its version on this node; `None` if it does not exist.
+        /// Its version on this node, or `None` if it does not exist.
         current: Option<Version>,
     },
     /// This node does not have all changes of a version. Another node may have them.
@@ -295,7 +300,7 @@ pub enum WriteError {
     /// Nothing was written, because another write of the same batch failed.
     #[error("not written, because write {failed} of the batch failed")]
     Canceled {
-        /// The place of the write that failed, counted from 0.
+        /// The index of the failed write in the batch, counted from 0.
         failed: usize,
     },
     /// There is no such document to delete or to patch.
@@ -306,7 +311,7 @@ pub enum WriteError {
     Refused {
         /// The document.
         doc: DocId,
-        /// The cause, for people.
+        /// A human-readable description of the cause.
         reason: String,
     },
     /// The stored document is corrupt.
@@ -314,14 +319,14 @@ pub enum WriteError {
     Corrupt {
         /// The document.
         doc: DocId,
-        /// The cause, for people.
+        /// A human-readable description of the cause.
         reason: String,
     },
     /// The store failed. Nothing was written.
     #[error(transparent)]
     Store(StoreError),
-    /// The document is on this node's disk, and reaches the other nodes later. In time, fewer nodes than required confirmed
-    /// that they have it.
+    /// Too few nodes confirmed the write before the timeout. The write is on this node's disk, and will reach
+    /// the other nodes later.
     #[error("{} of {required} nodes have the write on disk in time; the write stays", receipt.replicas.len())]
     Unreplicated {
         /// What was written, and the nodes that have it.
@@ -329,7 +334,8 @@ pub enum WriteError {
         /// The number of nodes that the caller required.
         required: usize,
     },
-    /// A leaf knows only of its own copy, and of that of its hub. Nothing was written.
+    /// The write asked for more replicas than a leaf can confirm, because a leaf knows only about its own
+    /// copy and its hub's. Nothing was written.
     #[error(
         "this node is a leaf, so only the node itself and its hub can confirm a write; wait for 2 nodes, not {required}"
     )]
@@ -346,20 +352,20 @@ pub enum WriteError {
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum MoveError {
-    /// Another document has the new id.
+    /// Another document already has the new id.
     #[error(
         "document {0} already exists, and the document that you are moving did not come from there; choose another id"
     )]
     Exists(DocId),
-    /// The document has the field `moved_to`.
+    /// The document already has a `moved_to` field.
     #[error("document {0} has already moved; move the document named in its field moved_to instead")]
     Moved(DocId),
-    /// Only a history can show which work has arrived after a move.
+    /// The collection keeps no history, which a move needs in order to detect later edits to the old id.
     #[error(
         "collection {0:?} keeps no history, so late work would be lost; write the new document, and delete the old one"
     )]
     NoHistory(String),
-    /// Others have changed one of the two documents during each attempt.
+    /// On every attempt, another writer changed one of the two documents.
     #[error("document {0} or its new id is changing too often at the moment; try again")]
     Busy(DocId),
     /// One of the documents cannot be read.
@@ -425,8 +431,10 @@ impl From<write::WriteError> for WriteError {
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum SyncError {
-    /// A connected peer is not in sync, no expected peer is connected, or a wait for the blobs of a leaf has timed out.
-    /// [`PeerStatus::lag`](crate::PeerStatus::lag) has the reason.
+    /// The node did not get in sync in time. A connected peer is not in sync, none of the expected peers is
+    /// connected, or a leaf's blobs are still pending.
+    ///
+    /// See [`PeerStatus::lag`](crate::PeerStatus::lag) for the reason.
     #[error("not in sync with the peers in time")]
     Late(SyncStatus),
     /// The node has stopped, or is about to.

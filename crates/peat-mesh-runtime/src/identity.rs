@@ -32,21 +32,24 @@ pub(crate) fn can_be_blocked(name: &str) -> bool {
     DocId::new(BLOCKED, name).is_ok() || name.contains([':', '=']) && Author::new(name).is_some()
 }
 
-/// What makes a node a member: the secret of the formation, or an invitation. It is never printed, and wiped from memory when
-/// dropped.
+/// The credential that makes a node a member: the formation's secret, or an invitation. It is never printed,
+/// and is wiped from memory when dropped.
 ///
-/// While the secret changes, there are several lines, newest first. The last line that fits the name of a node decides its key,
-/// and the node trusts all lines.
+/// While you rotate the secret, it consists of several lines, newest first. The node trusts all of them, and
+/// derives its key from the last line that is valid for its name.
 #[derive(Clone)]
 pub struct FormationSecret(Arc<Keyring>, Arc<[String]>);
 
 impl FormationSecret {
-    /// Parses a secret in base64, invitations (`peat1:…`), an enrollment line (`peat-enroll1:…`), older secrets
-    /// (`previous:…`), retired secrets (`retired:…`) and revocations (`revoked:…`, and
-    /// `revoked:token:NAME` on a line of its own). Ignores quotes, comments, and line breaks in the middle.
+    /// Parses the contents of a secret file.
+    ///
+    /// The file can contain a secret in base64, invitations (`peat1:…`), an enrollment line
+    /// (`peat-enroll1:…`), older secrets (`previous:…`), retired secrets (`retired:…`) and revocations
+    /// (`revoked:…`, or `revoked:token:NAME` on a line of its own). Quotes, comments, and line breaks within
+    /// an entry are ignored.
     ///
     /// # Errors
-    /// When one of them is not valid.
+    /// Fails if one of the entries is not valid.
     pub fn parse(text: &str) -> Result<Self, SecretError> {
         // With enough capacity from the start, no copy of the secret stays in memory.
         let mut keys = Zeroizing::new(String::with_capacity(text.len()));
@@ -90,19 +93,21 @@ impl FormationSecret {
         &self.0
     }
 
-    /// Returns `false` if there are only invitations. These can neither invite, nor revoke, nor run a relay.
+    /// Returns whether this contains a secret, and not only invitations. You need a secret to invite devices,
+    /// revoke them, or run a relay.
     #[must_use]
     pub fn can_sign(&self) -> bool {
         self.0.secrets().next().is_some()
     }
 
-    /// Returns 6 hex digits for each trusted secret, newest first. They do not reveal the secret.
+    /// Returns an id of 6 hex digits for each trusted secret, newest first. The ids do not reveal the
+    /// secrets.
     #[must_use]
     pub fn ids(&self) -> Vec<String> {
         self.0.trusted().iter().map(|keys| keys.id().to_string()).collect()
     }
 
-    /// Returns the names in the invitations, sorted and each once.
+    /// Returns the names in the invitations, sorted and without duplicates.
     #[must_use]
     pub fn invited_names(&self) -> Vec<NodeName> {
         let mut names: Vec<_> =
@@ -113,7 +118,7 @@ impl FormationSecret {
         names
     }
 
-    /// Returns why a node with this name is no member; `None` if it is one.
+    /// Returns why a node with this name would not be a member, or `None` if it would be.
     #[must_use]
     pub fn name_mismatch(&self, name: &NodeName) -> Option<String> {
         let invited: Vec<String> = self.invited_names().iter().map(ToString::to_string).collect();
@@ -129,18 +134,21 @@ impl FormationSecret {
             || self.0.fits(name) && Identity::new(self.clone(), name.clone()).keys.rights().are_limited()
     }
 
-    /// Returns the peers in the invitations of a node, as [`NodeBuilder::peers`](crate::NodeBuilder::peers) takes them.
+    /// Returns the peers listed in a node's invitations, in the format that
+    /// [`NodeBuilder::peers`](crate::NodeBuilder::peers) accepts.
     #[must_use]
     pub fn peers_of(&self, name: &NodeName) -> String {
         Vec::from_iter(self.0.first_peers(name).map(|peer| format!("{}@{}", peer.name, peer.address)))
             .join(",")
     }
 
-    /// Signs an invitation with a new key. The node dials `peers`: `name@host:port` or `name@relay`, with commas. If a peer behind
-    /// a relay has an invitation itself, its key must be in `known`.
+    /// Creates and signs an invitation with a new key.
+    ///
+    /// The invited node dials `peers`, a comma-separated list of `name@host:port` or `name@relay`. If a peer
+    /// behind a relay is itself an invited device, its key must be in `known`.
     ///
     /// # Errors
-    /// When there is no secret, or the peers or the rights are not valid.
+    /// Fails if there is no secret, or the peers or the permissions are not valid.
     pub fn invite(
         &self,
         name: &NodeName,
@@ -161,7 +169,7 @@ impl FormationSecret {
         self.0.invite(&Zeroizing::new(rand::random::<[u8; 32]>()), name, rights, peers)
     }
 
-    /// Returns the endpoint id of the node with this name, if that node has the same lines.
+    /// Returns the endpoint id of the node with this name, assuming that it has the same secret lines.
     #[must_use]
     pub fn endpoint_of(&self, name: &NodeName) -> EndpointId {
         self.0.endpoint_of(name)
@@ -179,8 +187,8 @@ impl FormationSecret {
         self.0.trusted()[0].lan_tag
     }
 
-    /// Returns the key that signs the tokens of HTTP clients. A token that an invitation has signed is valid only on nodes with
-    /// that invitation.
+    /// Returns the key that signs the tokens of HTTP clients. A token signed with an invitation is valid only
+    /// on nodes that have that invitation.
     #[must_use]
     pub fn token_key(&self) -> TokenKey {
         self.token_key_accepting([])
@@ -191,7 +199,8 @@ impl FormationSecret {
         TokenKey::new(self.0.newest().token_key(), self.0.trusted().iter().map(|keys| keys.token).chain(own))
     }
 
-    /// Derives the keys for a relay of this formation. Nodes refuse that relay unless [`FormationSecret::can_sign`] is true.
+    /// Derives the keys for a relay of this formation. Nodes reject that relay unless
+    /// [`FormationSecret::can_sign`] is true.
     #[must_use]
     pub fn relay_keys(&self) -> RelayKeys {
         let tokens = self.0.trusted().iter().map(|keys| hex(&keys.relay_token)).collect();
@@ -238,7 +247,7 @@ pub struct RelayKeys {
     pub(crate) tokens: Vec<Zeroizing<String>>,
 }
 
-/// The error for text without complete relay keys.
+/// The error returned when a string does not contain complete relay keys.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("no relay keys found; `peat-mesh-node relay-keys` prints them")]
 pub struct RelayKeysError;
@@ -247,7 +256,7 @@ impl RelayKeys {
     /// Parses the text that [`RelayKeys::to_text`] returns.
     ///
     /// # Errors
-    /// When a key is missing or does not have 64 hex digits.
+    /// Fails if a key is missing or does not have 64 hex digits.
     pub fn parse(text: &str) -> Result<Self, RelayKeysError> {
         let read = |name: &str| {
             let key = |rest: &str| {

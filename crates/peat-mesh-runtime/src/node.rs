@@ -92,10 +92,10 @@ use crate::status::{Path, PeerDetails, PeerStatus, ReadinessCheck, Status};
 use crate::tasks::spawn_blocking;
 use crate::tokens::TokenKey;
 
-/// A running node. Clones are cheap and refer to the same node.
+/// A running node. Cloning is cheap, and all clones refer to the same node.
 ///
-/// Call [`Node::shutdown`] before the program exits. If the last clone is dropped instead, the node stops at once, and its
-/// peers notice that only after a timeout.
+/// Call [`Node::shutdown`] before your program exits. If you drop the last clone instead, the node stops
+/// immediately, and its peers notice only after a timeout.
 ///
 /// # Examples
 /// Two nodes on one machine, and a write that waits until both have it:
@@ -285,7 +285,8 @@ impl Node {
         self.shared.endpoint
     }
 
-    /// Returns 32 hex digits that identify the device. They follow from name and secret, so they survive a restart.
+    /// Returns 32 hex digits that identify the device. They are derived from the name and the secret, so they
+    /// remain the same after a restart.
     #[must_use]
     pub fn device_id(&self) -> &str {
         &self.shared.device_id
@@ -303,7 +304,8 @@ impl Node {
         self.shared.diagnostics.bound_addresses()
     }
 
-    /// Returns the blobs of this node: files and other bytes, named by their hash.
+    /// Returns this node's blob store, which holds files and other binary data under the hash of their
+    /// content.
     #[must_use]
     pub fn blobs(&self) -> &dyn Blobs {
         &*self.shared.blobs
@@ -331,14 +333,15 @@ impl Node {
         }
     }
 
-    /// Returns the conditions of being ready.
+    /// Returns the results of the readiness checks.
     #[must_use]
     pub fn checks(&self) -> Vec<ReadinessCheck> {
         let checks = self.shared.diagnostics.checks().into_iter();
         checks.chain(self.attachments_check()).chain(self.shared.apply.check()).collect()
     }
 
-    /// Returns why only a restart can help the node. `None` for a node that works, even if it is not ready.
+    /// Returns why the node is stuck and needs a restart, or `None` if it is working, even if it is not
+    /// ready.
     #[must_use]
     pub fn stalled(&self) -> Option<String> {
         self.shared.diagnostics.stalled()
@@ -351,7 +354,7 @@ impl Node {
         self.shared.store().is_ok_and(|store| store.folder_loss().is_some())
     }
 
-    /// Returns the documents that this node refuses from peers.
+    /// Returns the documents that this node rejects from peers.
     #[must_use]
     pub fn quarantined(&self) -> Vec<Quarantined> {
         self.shared.faults.borrow().quarantined.clone()
@@ -365,10 +368,10 @@ impl Node {
         known.or_else(|| Some(self.member_list().invitation(peer)?.name().clone()))
     }
 
-    /// Returns the state of all known peers, apart from [leaves](Node::leaves) and the [absent peers](Node::absent_peers) from before
-    /// the last restart.
+    /// Returns the state of all known peers, except for [leaves](Node::leaves) and for [absent
+    /// peers](Node::absent_peers) from before the last restart.
     ///
-    /// The node keeps the addresses that discovery finds, dials them, and reconnects by itself.
+    /// The node remembers the addresses that discovery finds, dials them, and reconnects automatically.
     #[must_use]
     #[doc(alias("PeerConnector", "StaticProvider"))]
     pub fn peers(&self) -> Vec<PeerStatus> {
@@ -389,16 +392,17 @@ impl Node {
         }
     }
 
-    /// Returns every known node of the formation, also those that are not connected to this one.
+    /// Returns every known node of the formation, including those that are not connected to this one.
     #[must_use]
     pub fn topology(&self) -> Arc<Topology> {
         Arc::clone(&self.shared.topology.borrow())
     }
 
-    /// Disconnects from all peers and stays offline, or goes online again. Reads and writes work as before, and everything is
-    /// merged later. A node is online after its start.
+    /// Takes the node offline, disconnecting it from all peers, or brings it back online. A node always
+    /// starts online.
     ///
-    /// Use it to save an expensive link, or to see how your application behaves without a network.
+    /// Reads and writes keep working while the node is offline, and everything is merged later. Use this to
+    /// spare an expensive link, or to test how your application behaves without a network.
     pub fn set_online(&self, is_online: bool) {
         self.shared.diagnostics.set_online(is_online);
     }
@@ -409,19 +413,21 @@ impl Node {
         self.shared.diagnostics.is_online()
     }
 
-    /// Returns why this node reaches none of its relays; `None` if it reaches one, or has none.
+    /// Returns why this node cannot reach any of its relays, or `None` if it can reach one or has no relays.
     #[must_use]
     pub fn relay_problem(&self) -> Option<String> {
         self.shared.diagnostics.relay_problem()
     }
 
-    /// Returns a stream of events: peers that connect and disconnect, nodes that become unreachable, partitions.
+    /// Returns a stream of network events, such as peers that connect and disconnect, nodes that become
+    /// unreachable, and partitions.
     #[must_use]
     pub fn events(&self) -> broadcast::Receiver<Event> {
         self.shared.events.subscribe()
     }
 
-    /// Converts a time of [`Topology`] or an [`Event`], in milliseconds since the node started, to milliseconds since 1970.
+    /// Converts a time in a [`Topology`] or an [`Event`] from milliseconds since the node started to
+    /// milliseconds since 1970.
     #[must_use]
     pub fn wall_clock_ms(&self, since_start_ms: i64) -> i64 {
         self.now_ms() - self.uptime().as_millis() as i64 + since_start_ms
@@ -433,7 +439,8 @@ impl Node {
         self.shared.stopping.child_token()
     }
 
-    /// Waits until the node fails, and returns the cause. Restart the program then. Never returns after a shutdown.
+    /// Waits until the node fails, and returns the cause. You should then restart your program. After a
+    /// shutdown, this never returns.
     pub async fn failed(&self) -> String {
         match &self.running {
             Some(running) => running.failed().await,
@@ -441,7 +448,7 @@ impl Node {
         }
     }
 
-    /// Stops the node and releases its ports and files. See [`Node::leave`] for the order.
+    /// Stops the node, and releases its ports and files. [`Node::leave`] describes the steps.
     pub async fn shutdown(&self) {
         self.leave().await;
         if let Some(running) = &self.running {
@@ -449,12 +456,13 @@ impl Node {
         }
     }
 
-    /// Stops the node as [`Node::shutdown`] does, but does not wait until its ports are free. The process can exit after
-    /// this.
+    /// Stops the node like [`Node::shutdown`], but does not wait until its ports are free. Your process can
+    /// exit once this returns.
     ///
-    /// HTTP servers finish their requests, accepted writes go to disk, connected peers get what they lack (for up to 10 s),
-    /// replicas get the blobs that only this node has (see [`NodeBuilder::handover`](crate::NodeBuilder::handover)), and then the
-    /// node disconnects.
+    /// First, HTTP servers finish their requests, and the node writes all accepted writes to disk. It then
+    /// spends up to 10 seconds sending connected peers what they are missing, and gives its replicas the
+    /// blobs that only it has (see [`NodeBuilder::handover`](crate::NodeBuilder::handover)). Finally, it
+    /// disconnects.
     pub async fn leave(&self) {
         if let Some(running) = &self.running {
             running.leave().await;

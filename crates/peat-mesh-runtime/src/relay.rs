@@ -35,9 +35,10 @@ const FREE_PORT_TRIES_MAX: u32 = 32;
 /// Configuration of a [`Relay`].
 #[derive(Debug, Clone)]
 pub struct RelaySettings {
-    /// The keys of the relay. `PEAT_RELAY_KEYS_FILE`, or derived from the formation secret.
+    /// The relay's keys. The binary reads them from `PEAT_RELAY_KEYS_FILE`, or derives them from the
+    /// formation secret.
     pub keys: RelayKeys,
-    /// The address to listen on; `None` for all of IPv4 and, if available, IPv6. `PEAT_RELAY_BIND`.
+    /// The address to listen on, or `None` for all of IPv4 and, if available, IPv6. `PEAT_RELAY_BIND`.
     pub bind: Option<IpAddr>,
     /// The port, TCP and UDP; 0 picks a free one. `PEAT_RELAY_PORT`, default 3340.
     pub port: u16,
@@ -64,7 +65,7 @@ pub enum RelayError {
     Certificate(String),
 }
 
-/// A running relay. Dropping this value stops the relay at once.
+/// A running relay. Dropping this value stops the relay immediately.
 #[derive(Debug)]
 pub struct Relay {
     /// The UDP port.
@@ -84,7 +85,7 @@ impl Relay {
     /// Binds the ports and starts the relay.
     ///
     /// # Errors
-    /// When a port cannot be bound, or the certificate cannot be created.
+    /// Fails if a port cannot be bound, or the certificate cannot be created.
     pub async fn start(settings: RelaySettings) -> Result<Self, RelayError> {
         Self::start_with(settings, LOGIN_TIMEOUT).await
     }
@@ -123,7 +124,7 @@ impl Relay {
         format!("{scheme}://{}", SocketAddr::from((ip, self.address.port())))
     }
 
-    /// Waits until the relay fails. Returns the cause.
+    /// Waits until the relay fails, and returns the cause.
     pub async fn broken(&mut self) -> String {
         match self.listeners.join_next().await {
             Some(Err(error)) => format!("the relay task failed; this is a bug: {error}"),

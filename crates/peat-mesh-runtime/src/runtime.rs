@@ -70,7 +70,8 @@ pub enum StartError {
     /// The blobs cannot be opened.
     #[error(transparent)]
     Blobs(#[from] blobs::BlobOpenError),
-    /// The member list cannot be read. Without it, the node would accept revoked keys.
+    /// The member list cannot be read. The node does not start without it, because it would accept revoked
+    /// keys.
     #[error("the file `members` in the data folder cannot be read: {0}")]
     Members(#[source] std::io::Error),
     /// A leaf cannot read or store its key and its group.

@@ -20,19 +20,19 @@ use crate::blobs::api::BlobRisks;
 pub struct Status {
     /// Whether all checks pass, so that clients can rely on this node.
     pub is_ready: bool,
-    /// The conditions of being ready.
+    /// The results of the readiness checks.
     pub checks: Vec<ReadinessCheck>,
-    /// Why only a restart can help the node. `None` for a node that works, even if it is not ready.
+    /// Why the node is stuck and needs a restart, or `None` if it is working, even if it is not ready.
     pub stalled: Option<String>,
     /// All known peers.
     pub peers: Vec<PeerStatus>,
-    /// How often peers violated the protocol since the start, by kind of violation.
+    /// How often peers violated the protocol since the node started, by kind of violation.
     pub violations: Vec<(Violation, u64)>,
-    /// Documents that this node refuses from peers.
+    /// Documents that this node rejects from peers.
     pub quarantined: Vec<Quarantined>,
 }
 
-/// A condition of being ready.
+/// One of the conditions that a node has to meet to be ready.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ReadinessCheck {
     /// The checked condition.
@@ -51,7 +51,7 @@ pub enum CheckName {
     Store,
     /// The UDP sockets are bound.
     Sockets,
-    /// A source of peers works.
+    /// At least one discovery source works.
     Discovery,
     /// The relays. This check never fails, because nodes can have direct paths.
     Relay,
@@ -63,10 +63,11 @@ pub enum CheckName {
     History,
     /// The blob store works. This check appears only if it fails, or while lost blobs are missing.
     Blobs,
-    /// This node has the referenced blobs of its [replicas](crate::NodeBuilder::ephemeral). Only nodes that wait for them have
-    /// this check.
+    /// This node has fetched the referenced blobs from its [replicas](crate::NodeBuilder::ephemeral). The
+    /// check appears only on nodes that wait for those blobs.
     Attachments,
-    /// This node has had the settings of `PEAT_APPLY_FILE` since its start. Only nodes with such a file have this check.
+    /// The settings in `PEAT_APPLY_FILE` have been in effect at some point since this node started. The check
+    /// appears only on nodes with such a file.
     Apply,
 }
 
@@ -101,9 +102,9 @@ pub struct PeerStatus {
     pub state: PeerState,
     /// How long the peer has been in this state.
     pub state_time: Duration,
-    /// Whether the peer is a pod that Kubernetes has removed. No wait for sync waits for it.
+    /// Whether the peer is a pod that Kubernetes has removed. Calls that wait for sync ignore such a peer.
     pub has_left: bool,
-    /// Why the peer is not in sync with this node. `None`: it is in sync.
+    /// Why the peer is not in sync with this node, or `None` if it is in sync.
     pub lag: Option<Lag>,
     /// How long ago both were last in sync.
     pub last_in_sync: Option<Duration>,
@@ -119,10 +120,13 @@ pub struct PeerStatus {
     pub documents_to_receive: u64,
     /// Changes of the peer that are not on disk yet.
     pub documents_to_apply: u64,
-    /// Received documents that are not visible yet, because this node first gets their access rules.
+    /// Received documents that are not visible yet, because this node is waiting for their access rules.
     pub documents_without_rules: u64,
-    /// At a leaf: the documents of which it has more than this hub, and which it cannot send. `None` until the two have compared
-    /// their documents over this connection, and for a hub of version 0.3.
+    /// On a leaf, the number of documents that are missing or older on this hub, and that the leaf cannot
+    /// send.
+    ///
+    /// It is `None` until the two have compared their documents over this connection, or if the hub runs
+    /// version 0.3.
     pub ahead: Option<u64>,
     /// Changes received over this connection.
     pub documents_received: u64,
@@ -134,9 +138,10 @@ pub struct PeerStatus {
     pub distance: Distance,
     /// Speed and backlog of the link to a far peer. `None` for other peers.
     pub load: Option<LinkLoad>,
-    /// How long no packet has arrived over a connection that still exists. `None` while packets arrive.
+    /// How long an open connection has gone without receiving a packet, or `None` while packets are arriving.
     pub silent: Option<Duration>,
-    /// The system clock of the peer minus that of this node, in seconds. `None` until a connected peer has told it.
+    /// The peer's system clock minus this node's, in seconds. It is `None` until a connected peer has
+    /// reported its time.
     pub clock_ahead_secs: Option<i64>,
     /// Addresses from discovery, and of the last connection.
     pub addresses: Vec<SocketAddr>,
@@ -144,7 +149,7 @@ pub struct PeerStatus {
     pub last_error: Option<String>,
     /// Time until the next dial.
     pub next_dial: Option<Duration>,
-    /// The collections that the peer may receive and send. `None`: all.
+    /// The collections that the peer may receive and send, or `None` for all collections.
     pub scope: Option<String>,
     /// What the operator has set for the peer, from discovery.
     pub metadata: BTreeMap<String, String>,
@@ -163,7 +168,8 @@ pub struct Path {
     pub bytes_received: u64,
 }
 
-/// What discovery knows about a peer beyond its addresses. It is shown, and not used to connect.
+/// What discovery knows about a peer besides its addresses. These details are only displayed, and are not
+/// used to connect.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct PeerDetails {
     /// What the operator has set for the peer, by key.
@@ -179,7 +185,7 @@ pub struct Reconciliation {
     pub started: Duration,
     /// How long it took, or has taken so far.
     pub duration: Duration,
-    /// Answers from the peer.
+    /// Number of responses from the peer.
     pub rounds: u32,
     /// Bytes sent.
     pub bytes_sent: u64,
@@ -283,10 +289,12 @@ pub struct AbsentPeer {
 pub struct SyncStatus {
     /// Whether this node is in sync with every connected peer. `false` if it should have a peer, and none is connected.
     pub is_in_sync: bool,
-    /// Documents of this node, with tombstones. `None` if the engine did not answer because a commit takes very long; the
-    /// status of the peers may be old then.
+    /// Number of documents on this node, including tombstones.
+    ///
+    /// It is `None` if the sync engine did not respond because a commit is taking very long. In that case,
+    /// the peers' status may be out of date.
     pub documents: Option<u64>,
-    /// The peers that this node has known since its start.
+    /// The peers that this node has known since it started.
     pub peers: Vec<PeerStatus>,
     /// The expected peers that are not connected, including those from before the last restart.
     pub absent_peers: Vec<AbsentPeer>,
@@ -304,6 +312,7 @@ pub struct Replicas {
     pub all_connected_have: bool,
     /// All known peers.
     pub peers: Vec<(PeerStatus, ReplicaState)>,
-    /// The blobs of the document that this node lacks, or that no other node is known to have. `None` if the store cannot be read.
+    /// The blobs of the document that this node is missing, or that no other node is known to have. `None` if
+    /// the store cannot be read.
     pub blobs: Option<BlobRisks>,
 }

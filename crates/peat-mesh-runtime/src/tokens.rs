@@ -75,17 +75,17 @@ struct ExchangedLogin {
     claims: Map<String, Value>,
 }
 
-/// Why a token is refused.
+/// Why a token is rejected.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum TokenError {
-    /// The text is not a token of this program.
+    /// The string is not a peat-mesh token.
     #[error("not a valid token")]
     Malformed,
     /// Another formation signed the token, or the token was changed.
     #[error("the token was not signed with the secret of this formation")]
     Signature,
-    /// The token is too old.
+    /// The token has expired.
     #[error("the token {name:?} has expired")]
     Expired {
         /// The name of the token.
@@ -99,7 +99,7 @@ pub enum TokenError {
     /// A role is not valid.
     #[error("a token can have at most {ROLES_COUNT_MAX} roles, each with 1 to {ROLE_BYTES_MAX} bytes")]
     Roles,
-    /// The rights are not valid.
+    /// The permissions are not valid.
     #[error(transparent)]
     Rights(#[from] RightsError),
     /// The token would allow nothing.
@@ -108,7 +108,8 @@ pub enum TokenError {
     /// The token was not created as a renewable one.
     #[error("this token does not renew; an admin can create one that does, with `token create --renew-for`")]
     NotRenewable,
-    /// This node signs with another key than the token has, so other nodes would accept the renewed one.
+    /// This node signs with a different key than the token was signed with, so the renewed token would be
+    /// valid on a different set of nodes.
     #[error(
         "this node cannot renew the token, because it signs with another secret or with its invitation; use a node like the one that \
          created the token"
@@ -166,7 +167,7 @@ impl Token {
     /// Describes a token that does not expire. The name is shown in logs, and rules know it as `auth.name`.
     ///
     /// # Errors
-    /// When the name is not valid, or there are no rights.
+    /// Fails if the name is not valid, or there are no permissions.
     pub fn new(name: &str, rights: Rights) -> Result<Self, TokenError> {
         let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte);
         let is_name = (1..=NAME_BYTES_MAX).contains(&name.len()) && name.bytes().all(is_allowed);
@@ -192,7 +193,8 @@ impl Token {
         Self { name: format!("{COMMAND_NAME}.{:016x}", rand::random::<u64>()), ..Self::for_command(lifetime) }
     }
 
-    /// Describes a token that stands for the login of a provider. Rules and blocks treat both alike. Nodes do not list such tokens.
+    /// Describes a token that stands for a login at an identity provider. Rules and blocks treat the token
+    /// like the login. Nodes do not list such tokens.
     #[must_use]
     pub fn for_login(login: &Principal, lifetime: Duration) -> Self {
         let claims = login.claims().as_object().cloned().unwrap_or_default();
@@ -210,10 +212,10 @@ impl Token {
         self.login.is_some()
     }
 
-    /// Parses a time such as `30d`, `12h`, `1h30m` or `90s`.
+    /// Parses a duration such as `30d`, `12h`, `1h30m` or `90s`.
     ///
     /// # Errors
-    /// When the text is no such time. The error has the reason.
+    /// Fails if the string is not such a duration. The error gives the reason.
     pub fn parse_lifetime(text: &str) -> Result<Duration, String> {
         let time = peat_mesh_core::duration::parse(text.strip_prefix('+').unwrap_or(text));
         // Tokens count whole seconds.
@@ -224,7 +226,7 @@ impl Token {
     /// Adds roles, which rules know as `auth.roles`.
     ///
     /// # Errors
-    /// When there are too many, or one is empty or too long.
+    /// Fails if there are too many, or one is empty or too long.
     pub fn with_roles(mut self, roles: Vec<String>) -> Result<Self, TokenError> {
         let is_valid = |role: &String| (1..=ROLE_BYTES_MAX).contains(&role.len());
         if roles.len() > ROLES_COUNT_MAX || !roles.iter().all(is_valid) {
@@ -234,14 +236,17 @@ impl Token {
         Ok(self)
     }
 
-    /// Sets how long the token is valid, from now on. It does not renew, unless [`Token::renews_for`] follows.
+    /// Sets how long the token is valid, counting from now. The token cannot be renewed unless you then call
+    /// [`Token::renews_for`].
     #[must_use]
     pub fn expires_in(self, time: Duration) -> Self {
         Self { expires_secs: Some(self.created_secs.saturating_add(time.as_secs())), renewal: None, ..self }
     }
 
-    /// Lets the holder renew the token before it expires, each time for its lifetime, or for 30 days if it has none. Neither the
-    /// token nor a renewal lasts beyond `limit` from now on.
+    /// Allows the holder to renew the token before it expires.
+    ///
+    /// Each renewal lasts for the token's lifetime, or for 30 days if it has none. Neither the token nor any
+    /// renewal lasts longer than `limit`, counting from now.
     #[must_use]
     pub fn renews_for(self, limit: Duration) -> Self {
         let secs = self.expires_secs.map_or(RENEWABLE_SECS, |at| at.saturating_sub(self.created_secs));
@@ -283,7 +288,7 @@ impl Token {
         &self.name
     }
 
-    /// Returns the rights.
+    /// Returns the permissions.
     #[must_use]
     pub fn rights(&self) -> &Rights {
         &self.rights
@@ -301,19 +306,21 @@ impl Token {
         self.created_secs
     }
 
-    /// Returns when the token expires, in seconds since 1970; `None` if it does not expire.
+    /// Returns when the token expires, in seconds since 1970, or `None` if it does not expire.
     #[must_use]
     pub fn expires_secs(&self) -> Option<u64> {
         self.expires_secs
     }
 
-    /// Returns when the token ends even if it is renewed, in seconds since 1970; `None` if it does not end.
+    /// Returns when the token ends even if it is renewed, in seconds since 1970, or `None` if it does not
+    /// end.
     #[must_use]
     pub fn ends_secs(&self) -> Option<u64> {
         self.renewal.map(|terms| terms.until).or(self.expires_secs)
     }
 
-    /// Returns from when on the holder should renew the token, in seconds since 1970; `None` if no renewal would last longer.
+    /// Returns the time after which the holder should renew the token, in seconds since 1970, or `None` if a
+    /// renewal would not last any longer.
     #[must_use]
     pub fn renew_after_secs(&self) -> Option<u64> {
         let RenewalTerms { secs, until } = self.renewal?;
@@ -371,7 +378,7 @@ impl TokenKey {
         Self { id: id(&key.verifying_key()), key, accepted: accepted.map(|key| (id(&key), key)).collect() }
     }
 
-    /// Returns the text of a token, for the header `Authorization: Bearer`.
+    /// Signs a token, and returns the string to send in the `Authorization: Bearer` header.
     #[must_use]
     pub fn sign(&self, token: &Token) -> String {
         let part = |json: serde_json::Result<Vec<u8>>| URL_SAFE_NO_PAD.encode(json.unwrap_or_default());
@@ -385,7 +392,7 @@ impl TokenKey {
     /// Checks the signature and the age of a token.
     ///
     /// # Errors
-    /// When the token is not valid. The text of the error does not contain the token.
+    /// Fails if the token is not valid. The text of the error does not contain the token.
     pub fn check(&self, text: &str) -> Result<Token, TokenError> {
         self.check_at(text, now().as_secs()).map(|(token, _)| token)
     }

@@ -6,7 +6,7 @@ use std::str::FromStr;
 use crate::assignments::assignments;
 use crate::limits::RIGHTS_BYTES_MAX;
 
-/// Names of collections, in which `*` stands for any characters: `tracks,sensor-*`.
+/// A list of collection names, in which `*` matches any characters, such as `tracks,sensor-*`.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Patterns(Vec<String>);
 
@@ -63,7 +63,7 @@ impl fmt::Display for Patterns {
     }
 }
 
-/// What a principal can read and write. As text: `read=tracks,orders write=notes`, or `admin`.
+/// What a principal may read and write. The string form is `read=tracks,orders write=notes`, or `admin`.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Rights {
     /// Collections whose documents the principal can read.
@@ -75,20 +75,20 @@ pub struct Rights {
 }
 
 impl Rights {
-    /// Returns the rights of an admin.
+    /// Returns the permissions of an admin.
     #[must_use]
     pub fn admin() -> Self {
         Self { is_admin: true, ..Self::default() }
     }
 
-    /// Returns whether the principal can see the devices of the fleet: it is an admin, or `read` names `_fleet`. No `*` stands for that
-    /// name.
+    /// Returns whether the principal may see the fleet's devices, because it is an admin or `read` names
+    /// `_fleet`. A `*` never matches that name.
     #[must_use]
     pub fn can_see_fleet(&self) -> bool {
         self.is_admin || self.read.0.iter().any(|pattern| pattern == "_fleet")
     }
 
-    /// Adds the rights of another.
+    /// Adds another set of permissions to this one.
     pub fn add(&mut self, other: &Self) {
         self.read.add(&other.read);
         self.write.add(&other.write);
@@ -102,17 +102,17 @@ impl Rights {
     }
 }
 
-/// The error for text without valid rights.
+/// The error returned when a string does not describe valid permissions.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum RightsError {
-    /// A part is no name of a collection.
+    /// An entry is not a valid collection name.
     #[error("{0:?} is not the name of a collection, in which * can stand for any characters")]
     Pattern(String),
-    /// A word is no right.
+    /// A word is not a known permission.
     #[error("{0:?} is not a right; rights are read=tracks,orders write=notes, or admin")]
     Word(String),
-    /// The text is too long.
+    /// The string is too long.
     #[error("rights can have at most {RIGHTS_BYTES_MAX} bytes")]
     TooLong,
 }

@@ -36,17 +36,17 @@ pub struct Rule {
     pub write: Option<String>,
 }
 
-/// Why a rule is refused.
+/// Why a rule is rejected.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum RuleError {
     /// The name of the collection is not valid.
     #[error(transparent)]
     Name(#[from] NameError),
-    /// The collection has settings of the mesh.
+    /// The collection stores the mesh's settings.
     #[error("collection {0:?} holds settings of the mesh, which only admins can read")]
     Settings(String),
-    /// The JSON is no rule.
+    /// The JSON is not a rule.
     #[error(
         "expected an object such as {{\"read\":\"doc.driver == auth.name\",\"write\":\"new.driver == auth.name\"}}"
     )]

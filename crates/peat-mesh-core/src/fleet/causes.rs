@@ -16,13 +16,14 @@ pub enum PendingCause {
     Paused,
     /// The policy of the device does not fetch one of the files.
     Policy,
-    /// The store of the device refuses writes, or a file is larger than its space.
+    /// The store of the device rejects writes, or a file is larger than its space.
     NoSpace,
     /// The program of the device is too old for some collections.
     NeedsUpgrade,
     /// The device is not connected.
     Off,
-    /// Writes wait on the device, which keeps the hubs from confirming deliveries in their collections.
+    /// The device's writes are waiting because of its quota, which keeps the hubs from confirming deliveries
+    /// in those collections.
     OverShare,
     /// The device has the document, and has not fetched a file yet, or has dropped it.
     FileMissing,
@@ -33,7 +34,7 @@ pub enum PendingCause {
 }
 
 impl PendingCause {
-    /// Returns the name in the HTTP API.
+    /// Returns the name used in the HTTP API.
     #[must_use]
     pub fn as_str(self) -> &'static str {
         match self {
@@ -50,7 +51,7 @@ impl PendingCause {
         }
     }
 
-    /// Returns the cause for people.
+    /// Returns a human-readable description of the cause.
     #[must_use]
     pub fn message(self) -> &'static str {
         match self {

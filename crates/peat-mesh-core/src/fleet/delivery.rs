@@ -17,9 +17,9 @@ const HISTORY_BYTES_MAX: u64 = 256 * 1024;
 /// Whether a device has a version of a document with all its files.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum DeliveryState {
-    /// The device has confirmed that they are on its disk.
+    /// The device has confirmed that the version and its files are on its disk.
     Delivered,
-    /// It lacked the version or a file when it last confirmed what it has.
+    /// The device was missing the version or a file when it last confirmed what it has.
     Pending,
     /// This hub cannot tell.
     Unknown,

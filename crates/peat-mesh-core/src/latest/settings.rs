@@ -9,22 +9,23 @@ use crate::settings::SettingKind;
 /// The collection with the settings. The id of a document is the name of its collection.
 pub const SETTINGS: &str = SettingKind::Latest.collection();
 
-/// What a collection keeps of the past of its documents.
+/// How much of its documents' history a collection keeps.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum History {
-    /// Every change. Lists, texts and counters merge.
+    /// Keeps every change. Concurrent edits to lists, texts and counters are merged.
     #[default]
     Full,
-    /// Only the present fields. The later write of a top-level field wins. Documents stay small, and can expire.
+    /// Keeps only the current fields. In each top-level field, the later write wins. Documents stay small,
+    /// and can expire.
     Latest,
 }
 
-/// How all nodes keep the documents of a collection.
+/// A collection's history and expiry settings, which apply on all nodes.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct CollectionSettings {
-    /// The kind of the documents.
+    /// Whether the collection keeps the history of its documents.
     pub history: History,
     /// How long a document exists after its last write, unless that write has its own deadline. Only for [`History::Latest`].
     pub ttl: Option<Duration>,

@@ -97,14 +97,14 @@ impl GroupEdit {
     }
 }
 
-/// Why a group, a place in one, or an enrollment cannot be signed.
+/// Why a group, a group membership or an enrollment cannot be signed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum GroupError {
     /// The signer has only invitations.
     #[error("only a node with the formation secret manages groups; use a hub")]
     NoSecret,
-    /// The name is not that of a group.
+    /// The name is not a valid group name.
     #[error("{0:?} is not a valid group name: use letters a-z A-Z, digits and - _ .")]
     Name(String),
     /// No group has this name.

@@ -19,7 +19,7 @@ pub(super) const PREFIX: &str = "peat1:";
 /// Most keys of one peer.
 pub(super) const PEER_KEYS_COUNT_MAX: usize = 4;
 
-/// Makes its holder one node of a formation, and nothing more.
+/// A credential that lets its holder join a formation as one particular node.
 #[derive(Debug, Clone)]
 pub struct Invitation {
     pub(super) key: SigningKey,
@@ -46,7 +46,8 @@ impl Invitation {
         &self.record
     }
 
-    /// Returns the line that the node gets instead of the formation secret. It has the private key.
+    /// Returns the line to give to the node in place of the formation secret. The line contains the private
+    /// key.
     #[must_use]
     pub fn to_text(&self) -> Zeroizing<String> {
         let text = Zeroizing::new(BASE64URL_NOPAD.encode(&self.encode()));

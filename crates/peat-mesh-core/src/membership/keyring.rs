@@ -42,7 +42,7 @@ pub enum SignError {
     /// The signer has only invitations.
     #[error("an invitation cannot invite or revoke; use a machine that has the formation secret")]
     NoSecret,
-    /// A node with the secret could come back under any name.
+    /// The node has the secret, so revoking it would not help: it could come back under any name.
     #[error("{0} has the formation secret. Change the secret instead")]
     HasSecret(NodeName),
     /// A list of collections is not valid.

@@ -14,22 +14,22 @@ pub const PENDING_PER_ORIGIN_COUNT_MAX: usize = 1024;
 /// A device that has not asked for this long makes room, in milliseconds. A refused leaf asks each hub at least once an hour.
 const SILENT_MS_MAX: u64 = 3 * 3_600_000;
 
-/// Why a device has not joined by itself.
+/// Why a device needs approval to join.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum PendingReason {
-    /// Its enrollment needs approval, or it has chosen its own name.
+    /// The device's enrollment line requires approval, or the device has chosen its own name.
     Approval,
-    /// Its enrollment key has brought as many devices as it may.
+    /// The device's enrollment key has reached its maximum number of devices.
     UsedUp,
     /// Its enrollment key is revoked.
     Revoked,
-    /// Its line or its invitation is of a retired secret.
+    /// The device's enrollment line or invitation comes from a retired secret.
     Retired,
 }
 
 impl PendingReason {
-    /// Returns the name in the HTTP API.
+    /// Returns the name used in the HTTP API.
     #[must_use]
     pub fn as_str(self) -> &'static str {
         match self {
@@ -40,7 +40,7 @@ impl PendingReason {
         }
     }
 
-    /// Returns the reason for people.
+    /// Returns a human-readable description of the reason.
     #[must_use]
     pub fn message(self) -> &'static str {
         match self {

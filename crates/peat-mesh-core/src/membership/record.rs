@@ -35,9 +35,9 @@ const LEAF_OF_GROUP: &str = "/leaf, ";
 pub enum MemberKind {
     /// The key has an invitation.
     Invited = 1,
-    /// The node has the formation secret. Such a record is in no member list.
+    /// The node has the formation secret. Such a record never appears in a member list.
     Secret = 2,
-    /// The key is locked out for good.
+    /// The key is locked out permanently.
     Revoked = 3,
 }
 
@@ -53,7 +53,7 @@ impl MemberKind {
     }
 }
 
-/// What a formation secret has signed about one key. A record is public, and is printed as one line.
+/// A statement about one key, signed with a formation secret. A record is public, and is printed as one line.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct MemberRecord {
     kind: MemberKind,
@@ -194,7 +194,7 @@ impl MemberRecord {
         &self.name
     }
 
-    /// Returns the rights of the node.
+    /// Returns the permissions of the node.
     #[must_use]
     pub fn rights(&self) -> &MemberRights {
         &self.rights

@@ -4,7 +4,7 @@ use super::{Capabilities, SignError};
 use crate::id::{DocId, NodeName, check_prefix};
 use crate::scope::{Collections, Coverage};
 
-/// The documents that a node receives, and those whose changes it may bring to others.
+/// The documents that a node receives, and the documents whose changes it may send to other nodes.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct MemberRights {
     pub(crate) read: Collections,
@@ -16,7 +16,7 @@ impl MemberRights {
     /// No limits.
     pub const ALL: Self = Self { read: Collections::All, write: Collections::All, is_leaf: false };
 
-    /// Returns rights without any collection.
+    /// Returns permissions without any collection.
     #[must_use]
     pub fn none() -> Self {
         Self { read: Collections::none(), write: Collections::none(), is_leaf: false }
@@ -26,11 +26,13 @@ impl MemberRights {
         Self { read, write, is_leaf: true }
     }
 
-    /// Parses two lists. Each is `*`, or has any number of `collection` and `collection/prefix` with commas between them. A prefix
-    /// makes the device a [leaf](MemberRights::leaf).
+    /// Parses the lists of what a node may read and write.
+    ///
+    /// Each list is either `*`, or comma-separated entries of the form `collection` or `collection/prefix`. A
+    /// prefix makes the device a [leaf](MemberRights::leaf).
     ///
     /// # Errors
-    /// When a name is not that of a collection or a prefix.
+    /// Fails if an entry is not a valid collection name or prefix.
     pub fn new(read: &str, write: &str) -> Result<Self, SignError> {
         let (read, write) =
             (parse(read).map_err(SignError::Rights)?, parse(write).map_err(SignError::Rights)?);
@@ -38,11 +40,11 @@ impl MemberRights {
         Ok(Self { is_leaf: rights.has_prefixes(), ..rights })
     }
 
-    /// Also lets a device read and write the ids with its name as their prefix, in collections with commas between them. This makes
-    /// it a [leaf](MemberRights::leaf).
+    /// Also lets a device read and write the ids that have its name as their prefix, in these comma-separated
+    /// collections. This makes the device a [leaf](MemberRights::leaf).
     ///
     /// # Errors
-    /// When a name is not that of a collection, or no id can have the name of the device as its prefix.
+    /// Fails if an entry is not a valid collection name, or the device's name is not a valid prefix.
     pub fn own(self, collections: &str, device: &NodeName) -> Result<Self, SignError> {
         let names = collections.split(',').map(str::trim).filter(|name| !name.is_empty());
         let partitions: Vec<String> = names.map(|name| format!("{name}/{device}")).collect();
@@ -123,7 +125,7 @@ impl MemberRights {
         })
     }
 
-    /// Returns whether the rights name a prefix.
+    /// Returns whether the permissions name a prefix.
     #[must_use]
     pub fn has_prefixes(&self) -> bool {
         self.read.partitions().chain(self.write.partitions()).next().is_some()
@@ -155,8 +157,8 @@ impl MemberRights {
         self.read.has_part(collection)
     }
 
-    /// Returns whether peers take changes of a collection, or of a part of it, from the node. They take no settings from a node with
-    /// limits.
+    /// Returns whether peers accept the node's changes to all or part of a collection. Peers never accept
+    /// settings from a limited node.
     #[must_use]
     pub fn may_write(&self, collection: &str) -> bool {
         !self.are_limited() || !collection.starts_with('_') && self.write.has_part(collection)
@@ -176,7 +178,7 @@ impl MemberRights {
         self.may_read_document(doc) && named.any(|prefix| prefix == doc.prefix())
     }
 
-    /// Returns whether peers take changes of a document from the node.
+    /// Returns whether peers accept the node's changes to a document.
     #[must_use]
     pub fn may_write_document(&self, doc: &DocId) -> bool {
         !self.are_limited() || !doc.is_setting() && self.write.has(doc)

@@ -20,7 +20,8 @@ pub struct RootSecret {
     authority: Box<SigningKey>,
 }
 
-/// Names a secret without revealing it: the start of the public key that checks its records.
+/// Identifies a secret without revealing it. The id is the start of the public key that verifies the secret's
+/// records.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct SecretId(pub(super) [u8; 8]);
 

@@ -27,14 +27,14 @@ const GENERATED_CHARS: usize = 44;
 /// No further word is added to an entry of this length, in characters.
 const ENTRY_CHARS_MAX: usize = 2 * enrollment::LINE_BYTES_MAX;
 
-/// Why a text is not a valid secret.
+/// Why a string is not a valid secret.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum SecretError {
     /// The text has no secret and no invitation.
     #[error("the secret is empty")]
     Empty,
-    /// The text is not base64.
+    /// The string is not base64.
     #[error("the secret is not base64")]
     NotBase64,
     /// The secret is too short.

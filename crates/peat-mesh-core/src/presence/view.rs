@@ -77,7 +77,8 @@ pub struct NodeView {
     pub secrets: Vec<String>,
     /// The version of the program.
     pub version: Label,
-    /// What the node says that it can do, in words that follow its version. Empty for older programs.
+    /// The features that the node reports, as words that follow its version number. Older versions report
+    /// none.
     pub features: Vec<String>,
     /// Whether the node has version 0.1, and so neither accepts invitations nor passes on the member list.
     pub is_old: bool,
@@ -89,7 +90,7 @@ pub struct NodeView {
     pub since_ms: i64,
     /// When the process of the node started.
     pub started_ms: i64,
-    /// When the node created its last record.
+    /// When the node last published its state.
     pub spoke_ms: i64,
     /// The links in the last record of the node.
     pub links: Vec<LinkView>,

@@ -58,14 +58,14 @@ pub(crate) enum IndexKind {
     Text(Vec<FieldPath>),
 }
 
-/// Why a definition is refused.
+/// Why a definition is rejected.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum DefinitionError {
     /// The collection or the name of the index is not valid.
     #[error(transparent)]
     Name(#[from] NameError),
-    /// The JSON is no definition.
+    /// The JSON is not a definition.
     #[error(
         "{reason}; a definition is {{\"fields\":[\"doc.country\"]}}, {{\"geo\":\"doc.position\"}} or \
          {{\"text\":[\"doc.name\"]}}"

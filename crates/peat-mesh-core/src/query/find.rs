@@ -47,12 +47,12 @@ pub enum QueryError {
         (None, _) => String::new(),
     })]
     Stopped {
-        /// Number of documents that were read; `None` if the caller cannot read all of them.
+        /// Number of documents that were read, or `None` if the caller cannot read all of them.
         documents_read: Option<u64>,
         /// The definition of an index that would help, if there is one.
         index: Option<Value>,
     },
-    /// The position does not belong to this order.
+    /// The starting position belongs to a different sort order.
     #[error("the cursor belongs to another order; use the value of `next` with the same `order` and `args`")]
     Cursor,
     /// An aggregation has too many groups.
@@ -63,7 +63,8 @@ pub enum QueryError {
 /// How a query was answered.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Explanation {
-    /// The name of the index; `None` if the ids or the whole collection were read. Several names are joined by `, `.
+    /// The name of the index, or a comma-separated list of several. It is `None` if the node read the
+    /// documents by id, or scanned the whole collection.
     pub index: Option<String>,
     /// Number of documents that were read.
     pub documents_read: u64,

@@ -16,10 +16,10 @@ pub struct Projection {
 }
 
 impl Projection {
-    /// Parses fields with commas between them, such as `doc.name,doc.position.h`.
+    /// Parses a comma-separated list of fields, such as `doc.name,doc.position.h`.
     ///
     /// # Errors
-    /// When a part is no field, or there are too many.
+    /// Fails if a part is not a field, or there are too many.
     pub fn parse(text: &str) -> Result<Self, ExpressionError> {
         let (mut paths, mut at) = (Vec::new(), 0);
         for part in text.split(',') {

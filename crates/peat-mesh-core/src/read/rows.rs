@@ -7,13 +7,14 @@ use crate::store::{SavedDocument, Store, StoredRow};
 use crate::wire::{Want, WantStage, pack_write, unpack_write};
 
 impl SavedDocument {
-    /// Returns the kind of the document. Clients see it only while its collection has the same kind.
+    /// Returns the document's history setting. Clients see the document only while its collection has the
+    /// same setting.
     #[must_use]
     pub fn history(&self) -> History {
         if is_row(&self.changes) { History::Latest } else { History::Full }
     }
 
-    /// Returns when the document expires, in milliseconds since 1970; `None` if it stays.
+    /// Returns when the document expires, in milliseconds since 1970, or `None` if it never does.
     #[must_use]
     pub fn deadline_ms(&self) -> Option<u64> {
         Lifetime::read(&self.changes)?.deadline_ms

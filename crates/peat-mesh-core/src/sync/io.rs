@@ -441,15 +441,15 @@ pub enum Event {
         /// The cause, for logs and status output.
         reason: String,
     },
-    /// This node refuses a document from a peer. Other documents of the peer are not affected.
+    /// This node rejects a document from a peer. Other documents of the peer are not affected.
     Quarantined {
         /// The peer that sent the document.
         peer: NodeName,
-        /// The refused document.
+        /// The rejected document.
         document: DocId,
         /// The cause, for logs and status output.
         reason: String,
-        /// Size of the refused changes, in bytes.
+        /// Size of the rejected changes, in bytes.
         bytes: u64,
     },
     /// This node has learned that a key is revoked.
@@ -459,7 +459,8 @@ pub enum Event {
         /// Whether this node has closed a connection to it.
         was_connected: bool,
     },
-    /// A member has made two different changes with one number. The document stays split until an admin repairs it.
+    /// A member has made two different changes with the same sequence number. The document's history remains
+    /// split until an admin repairs it.
     Contradiction {
         /// The document.
         document: DocId,
@@ -470,7 +471,7 @@ pub enum Event {
     },
     /// A document cannot be sent to a peer. Reported once for each version of the document.
     Unsendable {
-        /// The peer that lacks the document.
+        /// The peer that is missing the document.
         peer: NodeName,
         /// The document that cannot be sent.
         document: DocId,
@@ -492,7 +493,7 @@ pub enum Event {
         /// Start of the outage, on the engine's clock.
         since_ms: u64,
     },
-    /// A node is reachable that was unreachable, had left or was unknown.
+    /// A node that was unreachable, had left or was unknown is now reachable.
     NodeReachable {
         /// The reachable node.
         node: PeerRef,

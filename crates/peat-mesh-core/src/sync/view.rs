@@ -157,7 +157,7 @@ pub struct PeerView {
 pub struct LinkLoad {
     /// Whether another connection carries the documents between the two sites.
     pub is_standby: bool,
-    /// The speed towards the peer when the link was last full. `None` until then.
+    /// The speed toward the peer when the link was last saturated, or `None` if it never was.
     pub bytes_per_s: Option<u64>,
     /// Bytes that still have to reach the peer, after compression (estimated).
     pub bytes_left: u64,

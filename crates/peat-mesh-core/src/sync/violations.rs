@@ -61,23 +61,23 @@ impl Violation {
     }
 }
 
-/// A document that this node refuses from one peer.
+/// A document that this node rejects from one peer.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Quarantined {
-    /// The refused document.
+    /// The rejected document.
     pub document: DocId,
     /// The peer that sent the document.
     pub peer: NodeName,
     /// The cause, for logs and status output.
     pub reason: String,
-    /// Time of the first refusal, on the engine's clock.
+    /// Time of the first rejection, on the engine's clock.
     pub since_ms: u64,
-    /// Time of the last refusal, on the engine's clock.
+    /// Time of the last rejection, on the engine's clock.
     pub last_ms: u64,
-    /// How many times the document was refused.
+    /// How many times the document was rejected.
     pub times: u64,
-    /// Size of the last refused changes, in bytes.
+    /// Size of the last rejected changes, in bytes.
     pub bytes: u64,
 }
 

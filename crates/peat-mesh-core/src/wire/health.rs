@@ -73,7 +73,8 @@ pub struct LeafHealth {
 pub struct SpaceForecast {
     /// The name of the resource, such as `disk` or `memory`. Newer devices can have further names.
     pub resource: String,
-    /// About how long the rest lasts. `None` if the data doesn't grow, or the device hasn't measured its growth yet.
+    /// Roughly how long until the resource runs out. It is `None` if the data isn't growing, or the device
+    /// hasn't measured its growth yet.
     pub full_in: Option<Duration>,
     /// Whether the device warns that an operator should act now.
     pub has_warning: bool,
@@ -117,7 +118,7 @@ impl HostName {
 pub struct SpaceUse {
     /// The used bytes.
     pub bytes: u64,
-    /// The size or limit in bytes; `None` if there is none.
+    /// The size or limit in bytes, or `None` if there is none.
     pub bytes_max: Option<u64>,
 }
 
@@ -127,7 +128,7 @@ pub struct SpaceUse {
 pub struct DeviceProblem {
     /// The part that it concerns, such as `store`. Newer devices can have further kinds.
     pub kind: String,
-    /// The cause, for people.
+    /// A human-readable description of the cause.
     pub detail: String,
 }
 

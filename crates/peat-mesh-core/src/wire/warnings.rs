@@ -5,25 +5,26 @@
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum LeafWarning {
-    /// Two processes run with its invitation.
+    /// Two processes are running with the device's invitation.
     Duplicate = 1,
-    /// It has used up its share of the hub's space.
+    /// The device has used up its quota on the hub.
     OverShare = 2,
-    /// Its program is too old for some of its documents.
+    /// The device's software is too old for some of its documents.
     NeedsUpgrade = 4,
-    /// It has no group, and the secret that has signed its invitation has ended, or is about to.
+    /// The device has no group, and the secret that signed its invitation has been retired, or is about to
+    /// be.
     NeedsInvitation = 8,
-    /// Its store is full or fails, so its applications cannot write.
+    /// The device's store is full or failing, so its applications cannot write.
     RefusesWrites = 32,
-    /// It has writes that no hub has confirmed, and that its invitation no longer lets it send.
+    /// The device has writes that no hub has confirmed, and that its invitation no longer allows it to send.
     StrandedWrites = 64,
-    /// It has not connected with the present rights and hubs of its group yet.
+    /// The device has not yet connected with its group's current permissions and hubs.
     Outdated = 128,
-    /// It is in a group, and has not connected with the newest secret yet.
+    /// The device is in a group, and has not yet connected with the newest secret.
     NotRenewed = 256,
-    /// It has the present addresses of its group, and none of them has worked for it.
+    /// The device has its group's current addresses, but could not reach any of them.
     HubsUnreached = 512,
-    /// It was invited into a group, and the hubs have lost the record that says into which one.
+    /// The device was invited into a group, but the hubs have lost the record of which group.
     GroupLost = 1024,
 }
 
@@ -42,7 +43,7 @@ impl LeafWarning {
         Self::GroupLost,
     ];
 
-    /// Returns the name in the HTTP API and in metrics.
+    /// Returns the name used in the HTTP API and in metrics.
     #[must_use]
     pub fn as_str(self) -> &'static str {
         match self {
@@ -59,7 +60,7 @@ impl LeafWarning {
         }
     }
 
-    /// Returns the cause and the remedy, for people.
+    /// Returns the cause and what to do about it, in human-readable form.
     #[must_use]
     pub fn message(self) -> &'static str {
         match self {

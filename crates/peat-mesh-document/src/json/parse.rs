@@ -14,7 +14,7 @@ use crate::limits;
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum ParseError {
-    /// The text is not JSON.
+    /// The string is not JSON.
     #[error("invalid JSON: {reason} (line {line}, column {column})")]
     NotJson {
         /// The message of the JSON parser.
@@ -24,7 +24,7 @@ pub enum ParseError {
         /// The column of the error.
         column: usize,
     },
-    /// The text is valid JSON, but not an object.
+    /// The string is valid JSON, but not an object.
     #[error("a document must be a JSON object, not {found}")]
     NotAnObject {
         /// The type of the value: "a list", "a string" …

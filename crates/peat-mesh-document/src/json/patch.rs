@@ -29,16 +29,16 @@ enum PatchForm {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum PatchError {
-    /// The text is not JSON.
+    /// The string is not JSON.
     #[error(transparent)]
     Json(#[from] ParseError),
-    /// The JSON is no patch.
+    /// The JSON is not a patch.
     #[error("{reason}")]
     Invalid {
         /// What is wrong, with an example.
         reason: String,
     },
-    /// The document has no place for a step, or another value than the step requires.
+    /// The step's path does not exist in the document, or has a different value than the step requires.
     #[error("step {number} of the patch, at {path:?}: {reason}")]
     Step {
         /// The number of the step, counted from 1.

@@ -12,7 +12,7 @@ use futures_util::stream::BoxStream;
 use peat_mesh_core::{DocId, EndpointId, NodeName};
 use tokio::sync::{mpsc, watch};
 
-/// The name of a blob: the BLAKE3 hash of its content. As text, it has 64 hex digits.
+/// The BLAKE3 hash of a blob's content, which serves as the blob's name. It is printed as 64 hex digits.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct BlobHash(pub [u8; 32]);
 
@@ -28,7 +28,7 @@ impl fmt::Debug for BlobHash {
     }
 }
 
-/// The error for a text that is not a valid blob hash.
+/// The error returned when a string is not a valid blob hash.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("invalid blob hash {text:?}: expected 64 hex digits, the BLAKE3 hash of the content")]
 pub struct BlobHashError {
@@ -64,7 +64,7 @@ pub enum BlobState {
     },
     /// The node has a part of the blob, because a fetch is running or was interrupted.
     Partial {
-        /// Length of the whole blob, in bytes; `None` if unknown.
+        /// Length of the whole blob, in bytes, or `None` if unknown.
         size: Option<u64>,
         /// Number of bytes that the node has.
         have_bytes: u64,
@@ -76,28 +76,28 @@ pub enum BlobState {
 /// The progress of a fetch.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Fetching {
-    /// The blob that is fetched.
+    /// The blob that is being fetched.
     pub hash: BlobHash,
     /// The current step.
     pub step: FetchStep,
-    /// Length of the whole blob, in bytes; `None` if unknown.
+    /// Length of the whole blob, in bytes, or `None` if unknown.
     pub size: Option<u64>,
     /// Number of bytes on this node.
     pub have_bytes: u64,
-    /// The peers that send the blob, and how many bytes each has sent in this fetch.
+    /// The peers that are sending the blob, and how many bytes each has sent in this fetch.
     pub from: Vec<(EndpointId, u64)>,
 }
 
 /// A step of a fetch.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum FetchStep {
-    /// The node asks its peers for the blob.
+    /// The node is asking its peers for the blob.
     Looking,
-    /// Peers send the blob.
+    /// Peers are sending the blob.
     Coming,
     /// No peer has the blob, or all transfers failed. The node tries again later.
     Waiting {
-        /// Why no peer sends the blob.
+        /// Why no peer is sending the blob.
         reason: String,
     },
     /// The blob is complete on this node. No step follows.
@@ -126,7 +126,8 @@ pub struct BlobProvider {
     pub state: BlobState,
 }
 
-/// A blob of a document that a node lacks. So the node does not count as a replica of the document.
+/// A blob that a document references and that a node is missing. Without the blob, the node does not count as
+/// a replica of the document.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct MissingBlob {
@@ -138,18 +139,19 @@ pub struct MissingBlob {
     pub reason: String,
 }
 
-/// Referenced blobs that a node lacks, or that would be lost with it. See [`Node::blob_risks`](crate::Node::blob_risks).
+/// Referenced blobs that a node is missing, or that would be lost if the node were lost. See
+/// [`Node::blob_risks`](crate::Node::blob_risks).
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct BlobRisks {
     /// Number of blobs that are not on this node, although its policy wants them here or no connected peer is known to have
     /// them. Includes corrupt blobs.
     pub missing_count: u64,
-    /// The first 100 of them, by hash.
+    /// The first 100 missing blobs, sorted by hash.
     pub missing: Vec<BlobRisk>,
     /// Number of blobs on this node that no other node is known to have.
     pub only_here_count: u64,
-    /// The first 100 of them, by hash.
+    /// The first 100 blobs that only this node is known to have, sorted by hash.
     pub only_here: Vec<BlobRisk>,
 }
 
@@ -161,7 +163,7 @@ pub struct UndeliveredBlobs {
     pub pending: u64,
     /// Blobs that the hub has no space for, or whose transfer keeps failing. The leaf keeps them.
     pub refused: u64,
-    /// Blobs that no document of the hub references. Garbage collection applies to them.
+    /// Blobs that no document on the hub references. They are subject to garbage collection.
     pub unwanted: u64,
 }
 
@@ -173,18 +175,19 @@ pub struct BlobRisk {
     pub hash: BlobHash,
     /// One of the documents that reference it.
     pub doc: DocId,
-    /// The cause, as text for people.
+    /// A human-readable description of the cause.
     pub reason: String,
 }
 
-/// Disk space and fetches of all blobs now, and counters since the start of the node.
+/// The disk space and fetches of a node's blobs, along with counters that run from the node's start.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct BlobCounts {
     /// Blobs on this node, including partial ones.
     pub blobs: u64,
-    /// Size of all blobs, in bytes. The limit counts more, because each blob takes whole blocks of 4 KiB.
+    /// The total size of all blobs, in bytes. More than this counts against the limit, because each blob
+    /// occupies whole blocks of 4 KiB.
     pub bytes: u64,
-    /// Limit for the disk space of all blobs, in bytes; `None` if there is no limit.
+    /// Limit for the disk space of all blobs, in bytes, or `None` if there is no limit.
     pub bytes_max: Option<u64>,
     /// Running and waiting fetches.
     pub fetches: u64,
@@ -206,7 +209,8 @@ pub struct BlobCounts {
 pub struct BlobReader {
     /// The hash and the size of the blob.
     pub blob: Blob,
-    /// Reads a range of bytes, and checks each piece against the hash. Waits for bytes that this node does not have yet.
+    /// Reads a range of bytes, and verifies each chunk against the hash. If the node has not received some
+    /// bytes yet, the stream waits for them.
     pub content: Box<dyn FnOnce(Range<u64>) -> Content + Send>,
 }
 
@@ -221,8 +225,8 @@ impl fmt::Debug for BlobReader {
 pub struct Retention {
     /// Number of documents on this node that reference the blob.
     pub references: u64,
-    /// Whether the blob is kept until a client deletes it, because a document of a pinned collection references it or did so
-    /// before.
+    /// Whether the blob is kept until a client deletes it. That is the case once a document in a pinned
+    /// collection has referenced it.
     pub pinned: bool,
     /// Shortest time until garbage collection deletes the blob, in milliseconds. `None` if the blob is kept, or is not on
     /// this node.
@@ -236,7 +240,7 @@ pub struct BlobPage {
     pub count: u64,
     /// The blobs of this page.
     pub blobs: Vec<Blob>,
-    /// The last hash of this page; `None` if no page follows.
+    /// The last hash of this page, or `None` if no page follows.
     pub next: Option<BlobHash>,
 }
 
@@ -266,7 +270,7 @@ pub enum BlobError {
         /// The last error.
         reason: String,
     },
-    /// The blob cannot be deleted, because a client or a peer reads it during its fetch.
+    /// The blob cannot be deleted, because a client or a peer is reading it while it is being fetched.
     #[error("blob {hash} is being fetched; try again when the fetch has ended")]
     InFetch {
         /// The blob that was to be deleted.
@@ -291,7 +295,7 @@ pub enum BlobError {
         /// Limit for the disk space of all blobs, in bytes.
         max_bytes: u64,
     },
-    /// The blob stays on a leaf, because it does not fit into the share of that leaf at this hub.
+    /// The blob remains on a leaf, because it would exceed that leaf's quota on this hub.
     #[error(
         "the blob waits on its device, because it does not fit into the device's share of this hub; delete other blobs of the \
          device, or raise PEAT_LEAF_BLOB_MAX_BYTES"
@@ -313,10 +317,10 @@ fn on_peers(asked: usize) -> String {
     }
 }
 
-/// The content of a blob, as a stream of pieces of some KiB.
+/// The content of a blob, as a stream of chunks of a few KiB each.
 pub type Content = BoxStream<'static, io::Result<Bytes>>;
 
-/// The blobs of a node.
+/// Stores and reads a node's blobs, which are files named by the hash of their content.
 ///
 /// # Examples
 /// Store a blob, and read a part of it by its hash. A connected peer reads it with the same call.

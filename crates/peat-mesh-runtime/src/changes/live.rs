@@ -22,19 +22,22 @@ use crate::node::lives::{Cursor, Resume};
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum LiveEvent {
-    /// The document matches now. Also used for the documents of the snapshot, which have no cursor.
+    /// The document has started to match. The documents of the initial snapshot also arrive this way, without
+    /// a cursor.
     Enter(LiveDocument, Option<Cursor>),
-    /// The document has changed, and still matches. The reader may not know it yet, if the stream has continued.
+    /// The document has changed, and still matches. If you resumed the stream, you may not have seen this
+    /// document before.
     Update(LiveDocument, Cursor),
-    /// The document does not match any more. It may never have, if it [is erased](Live::is_erased) or the stream has continued.
+    /// The document no longer matches. If it [was erased](Live::is_erased) or you resumed the stream, it may
+    /// never have matched.
     Leave(DocId, Cursor),
-    /// The reader has everything up to this position: the snapshot, or the changes since its position. From here on, each change
-    /// is reported as what it means for the result.
+    /// You are up to date as of this cursor: you have received the snapshot, or all changes since the cursor
+    /// from which you resumed. From here on, each change is reported by its effect on the result.
     Ready(Cursor),
-    /// All changes up to this position are sent. Save it to continue from there.
+    /// All changes up to this cursor have been sent. Save the cursor if you want to resume from there.
     Position(Cursor),
-    /// The stream cannot continue, because the position is unknown, or documents have vanished without a change.
-    /// Discard all documents; a new snapshot follows.
+    /// The stream cannot continue, because the cursor is unknown, or documents have disappeared without a
+    /// change. Discard all documents, because a new snapshot follows.
     Reset,
 }
 
@@ -42,7 +45,7 @@ pub enum LiveEvent {
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct LiveDocument {
-    /// The address.
+    /// The document's collection and id.
     pub doc: DocId,
     /// The version.
     pub version: Version,
@@ -50,12 +53,14 @@ pub struct LiveDocument {
     pub previous: Option<Version>,
     /// The content as JSON text.
     pub json: String,
-    /// When this version expires; `None` if it stays. Another deadline is another version.
+    /// When this version expires, or `None` if it never does. Changing the deadline creates a new version.
     pub expires_at: Option<SystemTime>,
-    /// The sender of the change; `None` in a snapshot.
+    /// The sender of the change, or `None` in a snapshot.
     pub origin: Option<Origin>,
-    /// With a [limit](LiveRequest::limit) or an order: remove the document from your list if you have it, and then insert it at this
-    /// index. Such a query has neither `previous` nor `origin`.
+    /// The document's position in a query with a [limit](LiveRequest::limit) or an order.
+    ///
+    /// Remove the document from your list if it is there, and then insert it at this index. Such a query sets
+    /// neither `previous` nor `origin`.
     pub index: Option<usize>,
 }
 
@@ -63,13 +68,13 @@ impl LiveDocument {
     /// Converts the JSON text to a type, as [`Collection::get`](crate::Collection::get) does.
     ///
     /// # Errors
-    /// When the document does not have the type `T`.
+    /// Fails if the document does not have the type `T`.
     pub fn typed<T: serde::de::DeserializeOwned>(&self) -> Result<T, ReadError> {
         crate::collection::typed::convert(&self.doc, &self.json)
     }
 }
 
-/// Opens a live query when awaited.
+/// A request for a live query. Await it to open the query.
 #[derive(Debug)]
 #[must_use = "the query opens when this is awaited"]
 pub struct LiveRequest {
@@ -103,39 +108,49 @@ impl LiveRequest {
         self
     }
 
-    /// Continues after a saved position, without a snapshot. A document that has changed since then and does not match is
-    /// reported as [`LiveEvent::Leave`], whether the reader has it or not, unless its id or a rule shows that the reader cannot have it.
+    /// Resumes after a saved cursor, without a snapshot.
     ///
-    /// Under a rule with `now()`, the query begins with [`LiveEvent::Reset`] instead. With `now()` in the filter, it does not report
-    /// the documents that have entered or left by time alone: begin without a position to get them.
+    /// Any document that has changed since then and does not match is reported as [`LiveEvent::Leave`], even
+    /// if you never received it. The exception is a document whose id, or a rule, shows that you cannot have
+    /// it.
+    ///
+    /// If the collection's rule uses `now()`, the query begins with [`LiveEvent::Reset`] instead. If the
+    /// filter uses `now()`, the query does not report documents that have entered or left only because time
+    /// has passed. To get those, start without a cursor.
     pub fn since(mut self, cursor: impl Into<Option<Cursor>>) -> Self {
         self.since = cursor.into().map(Resume::Cursor);
         self
     }
 
-    /// Continues after a sequence number of this node's current store, like [`LiveRequest::since`].
+    /// Resumes after a sequence number of this node's current store, and otherwise works like
+    /// [`LiveRequest::since`].
     pub fn since_seq(self, seq: u64) -> Self {
         Self { since: Some(Resume::Seq(seq)), ..self }
     }
 
-    /// Starts with the next change instead of the present documents.
+    /// Skips the documents that match now, and starts with the next change.
     pub fn without_snapshot(mut self) -> Self {
         self.has_snapshot = false;
         self
     }
 
-    /// Keeps only the first documents in an order, such as `-doc.at`, as [`List::order`](crate::List::order) does. See
+    /// Sorts the result, for example by `-doc.at`, and keeps only its first documents.
+    ///
+    /// The syntax is that of [`List::order`](crate::List::order). Set the number of documents with
     /// [`LiveRequest::limit`].
     pub fn order(mut self, fields: impl Into<String>) -> Self {
         self.order = Some(fields.into());
         self
     }
 
-    /// Keeps only this many documents. With an order, the default is 100.
+    /// Limits the result to this many documents. With an order, the default is 100.
     ///
-    /// Documents then also enter and leave because others do. [`LiveDocument::index`] is the place of each, and [`LiveEvent::Ready`]
-    /// follows each group of events. Such a query always begins with its documents: after [`LiveRequest::since`], with
-    /// [`LiveEvent::Reset`] before them.
+    /// A document can then enter or leave the result because another one makes room or displaces it.
+    /// [`LiveDocument::index`] gives each document's position, and [`LiveEvent::Ready`] follows each group of
+    /// events.
+    ///
+    /// Such a query always begins with a snapshot. If you resume it with [`LiveRequest::since`],
+    /// [`LiveEvent::Reset`] precedes the snapshot.
     pub fn limit(mut self, documents: usize) -> Self {
         self.limit = Some(documents);
         self
@@ -184,7 +199,7 @@ impl IntoFuture for LiveRequest {
     }
 }
 
-/// A live query: a stream of the documents that match, and of every change of this result.
+/// A live query, which yields the documents that match a filter, and then every change to that result.
 #[derive(Debug)]
 pub struct Live {
     result: LiveResult,
@@ -194,10 +209,10 @@ pub struct Live {
 }
 
 impl Live {
-    /// Waits for the next event. Returns `None` when the node stops. Cancel safe.
+    /// Waits for the next event, and returns `None` when the node stops. This method is cancel safe.
     ///
     /// # Errors
-    /// When the store cannot be read.
+    /// Fails if the store cannot be read.
     pub async fn next(&mut self) -> Result<Option<LiveEvent>, ReadError> {
         let event = self.next_event().await?;
         if matches!(event, Some(LiveEvent::Reset)) && self.window.is_none() {

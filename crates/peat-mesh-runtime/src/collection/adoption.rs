@@ -30,18 +30,21 @@ const ONE_WAY_WAIT_MS: u64 = 30_000;
 pub struct Adoption {
     /// Number of documents that were written.
     pub adopted: u64,
-    /// Number of documents whose id exists, or was deleted.
+    /// Number of documents that were skipped, because their id exists or was deleted.
     pub skipped: u64,
-    /// Number of documents that need a history, because they have a counter or a text.
+    /// Number of documents that were rejected, because they contain a counter or a mergeable text, which
+    /// needs history.
     pub refused: u64,
 }
 
 impl<T> Collection<T> {
-    /// Writes the documents that are [aside](Self::aside_count) to the collection, unless it has their id. They also stay aside,
-    /// for older nodes.
+    /// Makes the collection's [hidden documents](Self::aside_count) visible, by copying each one whose id the
+    /// collection does not use yet.
+    ///
+    /// The hidden originals are kept for older nodes.
     ///
     /// # Errors
-    /// When the caller is no admin, or the store fails.
+    /// Fails if the caller is not an admin, or the store fails.
     pub async fn adopt(&self) -> Result<Adoption, Error> {
         let mut adoption = Adoption::default();
         let mut next = (self.aside_count().await? > 0).then(String::new);

@@ -15,41 +15,44 @@ use crate::node::Node;
 /// Longest wait of a backup until the leaf has compared its documents with those of its hub.
 const COMPARE_WAIT_MAX: Duration = Duration::from_secs(10);
 
-/// Why the documents by which a leaf is ahead were not saved or dropped.
+/// Why a leaf's extra documents could not be backed up or dropped.
+///
+/// A leaf is *ahead* if it has documents or versions that its hub is missing, and cannot send them.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum AheadError {
-    /// Only a leaf can be ahead.
+    /// This node is not a leaf, and only a leaf can be ahead.
     #[error("this node is not a leaf, so it cannot be ahead; make this backup on the device")]
     NoLeaf,
-    /// The leaf is not in sync with a hub. The text has the cause, for people.
+    /// The leaf is not in sync with a hub. The string describes the cause.
     #[error("this leaf has not compared its documents with a hub: {0}; try again when it is in sync")]
     NotCompared(String),
     /// The hub of the leaf runs version 0.3.
     #[error("the hub of this leaf is too old to show what the leaf is ahead by; upgrade it to version 0.4")]
     OlderHub,
-    /// This node is no hub, or [`Node::fleet`] has no count for the key.
+    /// This node is not a hub, or [`Node::fleet`] does not show a count for this key.
     #[error(
         "this node does not know what {0} is ahead by; see `peat-mesh-node fleet` on a hub of version 0.4"
     )]
     NotReported(EndpointId),
-    /// The leaf has reported this number of documents, and the caller expects another one.
+    /// The leaf has reported this number of documents, which is not the number that the caller expected.
     #[error("the number of documents by which the device is ahead is {0} now; check them, and try again")]
     OtherCount(u64),
-    /// The caller is no admin, or the node has stopped.
+    /// The caller is not an admin, or the node has stopped.
     #[error(transparent)]
     Read(#[from] ReadError),
-    /// The caller is no admin, or the order cannot be written.
+    /// The caller is not an admin, or the instruction for the leaf cannot be written.
     #[error(transparent)]
     Write(#[from] WriteError),
 }
 
 impl Node {
-    /// Returns the documents by which this leaf is ahead, for [`Node::merge_backup`] at a hub.
+    /// Returns the documents that this leaf has and its hub is missing. Pass them to [`Node::merge_backup`]
+    /// on a hub.
     ///
     /// # Errors
-    /// When the caller is no admin, or this node is no leaf that gets in sync with a hub of version 0.4 within 10 seconds
-    /// and a few round trips.
+    /// Fails if the caller is not an admin, or this node is not a leaf. It also fails unless the leaf gets in
+    /// sync with a hub of version 0.4 or later within 10 seconds and a few round trips.
     pub async fn backup_ahead(&self) -> Result<Backup, AheadError> {
         self.check_admin().map_err(ReadError::from)?;
         if !self.shared().members.rights.is_leaf() {
@@ -70,12 +73,15 @@ impl Node {
         Ok(self.backup_of(move |doc| documents.contains(doc))?)
     }
 
-    /// Orders a leaf to drop the `count` documents by which [`Node::fleet`] shows it as ahead. Revocations stay.
+    /// Tells a leaf to drop the `count` documents by which [`Node::fleet`] shows it to be ahead. The leaf
+    /// never drops revocations.
     ///
-    /// The order reaches all hubs, and waits for a leaf that is off. It has no effect if the leaf is ahead by other versions then.
+    /// The instruction replicates to all hubs. A leaf that is offline receives it on its return, and drops
+    /// nothing if it is ahead by other versions by then.
     ///
     /// # Errors
-    /// When the caller is no admin, this node is no hub, the leaf has not reported this count, or the order cannot be written.
+    /// Fails if the caller is not an admin, this node is not a hub, the leaf has not reported this count, or
+    /// the instruction cannot be written.
     pub async fn drop_ahead(&self, leaf: EndpointId, count: u64) -> Result<(), AheadError> {
         self.check_admin().map_err(WriteError::from)?;
         let report = self.shared().fleet.borrow().known.report(leaf).cloned();

@@ -7,21 +7,23 @@ use serde_json::Value;
 use super::{Collection, in_time};
 use crate::error::ReadError;
 
-/// What the rights of a caller and the rule of a collection leave possible.
+/// The writes that the caller's permissions and the collection's rule allow.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct AllowedWrites {
-    /// `false` if every new content would be refused. Otherwise, a rule can still refuse some.
+    /// `false` if every write would be rejected, whatever its content. Even if this is `true`, a rule can
+    /// reject some writes.
     pub write: bool,
     /// Whether the document exists, and the caller can read and delete it.
     pub delete: bool,
 }
 
 impl<T> Collection<T> {
-    /// Returns what the caller can do with a document; without an id, with a new one. A hidden document counts as absent.
+    /// Returns what the caller may do with a document, or with a new document if you pass no id. A document
+    /// that is hidden from the caller counts as absent.
     ///
     /// # Errors
-    /// When the store cannot be read, or the name of the caller is blocked.
+    /// Fails if the store cannot be read, or the caller's name is blocked.
     pub async fn allowed_writes(&self, id: Option<&str>) -> Result<AllowedWrites, ReadError> {
         let guard = match self.node.writable(&self.name) {
             Ok(guard) if !self.name.starts_with('_') => guard,

@@ -25,11 +25,11 @@ const TEXT_BYTES_MAX: usize = 255;
 /// The error after the time limit of a query. It has no count, which would include hidden documents.
 const STOPPED: ReadError = ReadError::Query(QueryError::Stopped { documents_read: None, index: None });
 
-/// A reference of a document to a blob. Name, type and size are what the document states.
+/// A document's reference to a blob. The name, type and size are taken from the document.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Attachment {
-    /// The blob, which this node need not have.
+    /// The hash of the blob. The blob itself may not be on this node.
     pub hash: BlobHash,
     /// The document with the reference.
     pub doc: DocId,
@@ -42,11 +42,13 @@ pub struct Attachment {
 }
 
 impl Node {
-    /// Returns up to `limit` attachments of documents that the caller can read, ordered by hash and document, after those in
-    /// `after`. Their names contain `name`, in any letter case.
+    /// Returns up to `limit` attachments whose name contains `name`, ignoring case.
+    ///
+    /// Only documents that the caller can read are searched. The result is sorted by hash and document, and
+    /// starts after `after`.
     ///
     /// # Errors
-    /// When the store cannot be read, or the search takes longer than a query may.
+    /// Fails if the store cannot be read, or the search exceeds the time limit for queries.
     pub async fn attachments(
         &self,
         name: &str,

@@ -49,17 +49,18 @@ impl Backup {
     /// Returns the next documents; `None` after the last one.
     ///
     /// # Errors
-    /// When the store cannot be read. The backup is incomplete then.
+    /// Fails if the store cannot be read, in which case the backup is incomplete.
     pub async fn next(&mut self) -> Result<Option<Vec<SavedDocument>>, ReadError> {
         Ok(self.pages.recv().await.transpose()?)
     }
 }
 
 impl Node {
-    /// Returns all documents as of now, including deleted ones and the settings of the mesh. Others can still write.
+    /// Returns a snapshot of all documents, including deleted ones and the mesh's settings. Writes can
+    /// continue while you read it.
     ///
     /// # Errors
-    /// When the caller is no admin, or the node has stopped.
+    /// Fails if the caller is not an admin, or the node has stopped.
     pub fn backup(&self) -> Result<Backup, ReadError> {
         self.check_admin()?;
         self.backup_of(|doc| SettingKind::of(doc.collection()).is_none_or(SettingKind::is_in_backups))
@@ -77,15 +78,16 @@ impl Node {
         Ok(Backup { pages })
     }
 
-    /// Merges documents of a backup with those of this node. Later changes of any node stay, and so do later deletes. Returns
-    /// the result of each document.
+    /// Merges documents from a backup into this node, and returns a result for each document. Later changes
+    /// and deletes are kept, whichever node made them.
     ///
-    /// A backup of another formation can have erasures that nobody meant for this one. So this leaves out and logs each purge marker that
-    /// no present or former secret of this formation has signed, and refuses its document if the node has another version. To apply such
-    /// markers, use [`Node::merge_verified_backup`].
+    /// A backup from another formation can contain erasures that were never meant for this one. This method
+    /// therefore skips and logs any purge marker that was not signed by a current or former secret of this
+    /// formation. It also rejects the marker's document if the node has a different version of it. To apply
+    /// such markers, use [`Node::merge_verified_backup`].
     ///
     /// # Errors
-    /// When the caller is no admin, or the node has stopped.
+    /// Fails if the caller is not an admin, or the node has stopped.
     pub async fn merge_backup(
         &self,
         documents: Vec<SavedDocument>,
@@ -117,11 +119,14 @@ impl Node {
         Ok(results)
     }
 
-    /// Works like [`Node::merge_backup`], but applies all purge markers unchecked, also those of a secret that this node never had.
-    /// **They erase on all nodes.** Use it only for a backup of this formation that a node of version 0.4 or later has made.
+    /// Works like [`Node::merge_backup`], but applies all purge markers without checking them, even if they
+    /// were signed by a secret that this node never had.
+    ///
+    /// **The markers erase data on all nodes.** Use this method only for a backup of this formation that was
+    /// made by a node of version 0.4 or later.
     ///
     /// # Errors
-    /// When the caller is no admin, or the node has stopped.
+    /// Fails if the caller is not an admin, or the node has stopped.
     pub async fn merge_verified_backup(
         &self,
         documents: Vec<SavedDocument>,

@@ -6,29 +6,30 @@ use super::Collection;
 use crate::error::ReadError;
 use crate::status::CheckName;
 
-/// Why a node can lack documents of a collection.
+/// Why a node may be missing documents of a collection.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum CollectionGap {
-    /// The invitation of the node does not let it receive the collection. This does not pass.
+    /// The node's invitation does not allow it to receive the collection. Waiting does not help.
     #[error("the invitation of this node does not let it receive the collection")]
     NotReceived,
-    /// The node has not caught up since its start. Has the detail of the check `sync`.
+    /// The node has not caught up since it started. The string is the detail of the `sync` readiness check.
     #[error("this node has not caught up since its start: {0}")]
     Starting(String),
-    /// The node was not in sync with this peer since they connected.
+    /// The node has not been in sync with this peer since they connected.
     #[error("this node has not caught up with {0}")]
     Behind(String),
-    /// The node knows peers that can have the collection, but is not connected to any of them.
+    /// The node knows peers that may have the collection, but is not connected to any of them.
     #[error("this node is not connected to a peer that has the collection, such as {0}")]
     Alone(String),
 }
 
 impl<T> Collection<T> {
-    /// Returns why this node can lack documents that its peers have; `None` if it has caught up with them, or has no peers.
+    /// Returns why this node may be missing documents that its peers have, or `None` if it has caught up with
+    /// them or has no peers.
     ///
     /// # Errors
-    /// When the caller cannot read the collection, or the node does not [take](crate::Node::take) it.
+    /// Fails if the caller cannot read the collection, or the node does not [take](crate::Node::take) it.
     pub fn gap(&self) -> Result<Option<CollectionGap>, ReadError> {
         self.node.readable(&self.name)?;
         let shared = self.node.shared();
@@ -54,11 +55,14 @@ impl<T> Collection<T> {
         Ok(away.map(|view| CollectionGap::Alone(view.display_name())))
     }
 
-    /// Returns a peer that can have documents which this node does not get, even without a [gap](Self::gap): this node tries
-    /// in vain to connect to it, or the connection leaves out the collection. Devices with limited rights do not count.
+    /// Returns a peer whose documents may not be reaching this node, even though there is no
+    /// [gap](Self::gap).
+    ///
+    /// Either this node keeps failing to connect to the peer, or the connection excludes the collection.
+    /// Limited devices are not considered.
     ///
     /// # Errors
-    /// When the caller is no admin.
+    /// Fails if the caller is not an admin.
     pub fn unheard_peer(&self) -> Result<Option<String>, ReadError> {
         self.node.check_admin()?;
         let is_unheard = |view: &&PeerView| match view.state {

@@ -17,7 +17,7 @@ use crate::error::{ReadError, WriteError};
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct FieldConflict {
-    /// The name for [`Collection::resolve`]. It changes with the value.
+    /// The id to pass to [`Collection::resolve`]. It changes when the value changes.
     pub id: String,
     /// What the write has lost against.
     pub kind: ConflictKind,
@@ -25,26 +25,31 @@ pub struct FieldConflict {
     pub field: String,
     /// The value as JSON text; `null` for a delete.
     pub json: String,
-    /// The node that wrote the value; `None` if this node has never heard of it.
+    /// The node that wrote the value, or `None` if this node has never heard of it.
     pub node: Option<NodeName>,
-    /// The name of the [principal](crate::Node::on_behalf_of) that wrote; `None` if there was none, or its node was too old.
+    /// The name of the [principal](crate::Node::on_behalf_of) that wrote, or `None` if there was none, or its
+    /// node was too old.
     pub by: Option<String>,
-    /// The clock of that node, in seconds.
+    /// When the value was written, in seconds, by the clock of the node that wrote it.
     pub at: SystemTime,
     /// The version that the writer had after the write.
     pub version: Version,
-    /// For a conflict of a [moved](Collection::move_to) document, the id that has got the write. `version` belongs to that id.
+    /// If the document has [moved](Collection::move_to), the id that received the write. `version` refers to
+    /// that id.
     pub from: Option<String>,
-    /// For late work, the JSON text of the value that its writer has changed; `None` if the field was missing.
+    /// For late work (an edit to a moved document's old id), the JSON text of the value that the edit
+    /// replaced. It is `None` if the field did not exist.
     pub previous_json: Option<String>,
 }
 
 impl<T> Collection<T> {
-    /// Returns the conflicts of a document; `None` if it never existed. A conflict stays until it is [resolved](Collection::resolve),
-    /// or a write sets its field. Late work for an old id of the document stays until it is resolved.
+    /// Returns the conflicts of a document, or `None` if the document never existed.
+    ///
+    /// A conflict remains until you [resolve](Collection::resolve) it, or a write sets its field. Late work,
+    /// which is an edit to the old id of a moved document, remains until you resolve it.
     ///
     /// # Errors
-    /// When the document cannot be read.
+    /// Fails if the document cannot be read.
     pub async fn conflicts(&self, id: &str) -> Result<Option<Vec<FieldConflict>>, ReadError> {
         if self.has_rows() {
             return Ok(self.get_json(id).await?.map(|_| Vec::new()));
@@ -79,10 +84,10 @@ impl<T> Collection<T> {
         Ok(Some(all.take(limits::CONFLICTS_COUNT_MAX).collect()))
     }
 
-    /// Returns whether [`Collection::conflicts`] lists any, in less time.
+    /// Returns whether a document has any conflicts. This is faster than [`Collection::conflicts`].
     ///
     /// # Errors
-    /// When the document cannot be read.
+    /// Fails if the document cannot be read.
     pub async fn has_conflicts(&self, id: &str) -> Result<bool, ReadError> {
         let is_restricted = self.node.readable(&self.name)?.is_some();
         let doc = DocId::new(&self.name, id)?;
@@ -102,14 +107,17 @@ impl<T> Collection<T> {
         }
     }
 
-    /// Returns the write that resolves the conflicts with these [ids](FieldConflict::id). It brings back the `used` values, and
-    /// drops the `discarded` ones. To use an undone delete deletes the document, and to use a doubled item gives its content to the first copy.
-    /// To use late work applies only its difference, and to use a forked move deletes this copy.
+    /// Prepares a write that resolves the conflicts with these [ids](FieldConflict::id). It restores the
+    /// values of the `used` conflicts, and drops the `discarded` ones.
     ///
-    /// The write fails with [`WriteError::Unexpected`] if one of the conflicts is not listed.
+    /// Some kinds of conflict behave differently when you use them. An undone delete deletes the document,
+    /// and a doubled list item gives its content to the first copy. Late work applies only what it changed,
+    /// and a forked move deletes this copy.
+    ///
+    /// The write fails with [`WriteError::Unexpected`] if the document does not have one of these conflicts.
     ///
     /// # Errors
-    /// When the document cannot be read.
+    /// Fails if the document cannot be read.
     pub async fn resolve(&self, id: &str, used: &[String], discarded: &[String]) -> Result<Write, ReadError> {
         let doc = DocId::new(&self.name, id)?;
         let choices = [used.to_vec(), discarded.to_vec()];

@@ -13,54 +13,60 @@ use crate::error::ReadError;
 use crate::node::{Node, invited_leaves};
 use crate::tasks::spawn_blocking;
 
-/// How far one version of a document has come among the leaves that may read it.
+/// The delivery status of one version of a document, across the leaves that may read it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct DocumentDelivery {
     /// The version, which can be a delete.
     pub version: Version,
-    /// Number of files that it references.
+    /// Number of files that the version references.
     pub files: usize,
     /// Number of leaves that have confirmed the version and all its files.
     pub delivered: usize,
-    /// Number of leaves that lack the version or a file.
+    /// Number of leaves that are missing the version or a file.
     pub pending: usize,
-    /// Number of the other leaves.
+    /// Number of leaves whose state is unknown.
     pub unknown: usize,
-    /// All these leaves, ordered by name. Empty if [`Node::check_fleet`] fails.
+    /// All leaves that may read the document, sorted by name. The list is empty unless the caller passes
+    /// [`Node::check_fleet`].
     pub devices: Vec<DeviceDelivery>,
 }
 
-/// What one leaf has of a document.
+/// The delivery status of a document on one leaf.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct DeviceDelivery {
     /// The name of the device.
     pub name: NodeName,
-    /// The endpoint id of the device. Of several keys with its name, this is the one that has connected last.
+    /// The endpoint id of the device. If several keys have its name, this is the one that connected most
+    /// recently.
     pub key: EndpointId,
     /// The state of the document and its files together.
     pub state: DeliveryState,
-    /// Why the state is pending; `None` in other states.
+    /// Why the state is pending, or `None` in other states.
     pub cause: Option<PendingCause>,
-    /// Whether it has the version; `None` if that is not known.
+    /// Whether the device has the version, or `None` if that is not known.
     pub has_document: Option<bool>,
-    /// Whether it has all files of the version; `None` if that is not known. True if there are none.
+    /// Whether the device has all of the version's files, or `None` if that is not known. It is `true` if the
+    /// version has no files.
     pub has_files: Option<bool>,
-    /// Its last hub; `None` if it has never connected.
+    /// The hub to which the device last connected, or `None` if it has never connected.
     pub hub: Option<NodeName>,
-    /// Whether it is connected to that hub.
+    /// Whether the device is connected to that hub.
     pub is_connected: bool,
-    /// How long ago the hub heard it. Up to a minute for a connected device.
+    /// How long ago the hub last heard from the device. This can be up to a minute even while the device is
+    /// connected.
     pub last_contact: Option<Duration>,
 }
 
 impl<T> Collection<T> {
-    /// Returns which leaves have the current version of a document and its files; `None` if the document has never existed. Asks no
-    /// other node. A node that is no hub knows no leaves.
+    /// Returns which leaves have the current version of a document and its files, or `None` if the document
+    /// never existed.
+    ///
+    /// The node does not ask any other node. Only hubs know about leaves, so call this on a hub.
     ///
     /// # Errors
-    /// When the caller cannot read the collection, or the store cannot be read.
+    /// Fails if the caller cannot read the collection, or the store cannot be read.
     pub async fn delivery(&self, id: &str) -> Result<Option<DocumentDelivery>, ReadError> {
         let doc = self.address(id)?;
         // Before the document, because a later mark can stand for a later version.
@@ -71,11 +77,14 @@ impl<T> Collection<T> {
         spawn_blocking(judge).await.map(Some).map_err(|_| ReadError::Stopped)
     }
 
-    /// Works like [`Collection::delivery`] for one device, and waits for up to `within` until that has the newest version and its files.
-    /// The result has no device if no leaf of this name may read the document.
+    /// Works like [`Collection::delivery`] for one device, and waits up to `within` for the device to receive
+    /// the newest version and its files.
+    ///
+    /// The result lists no device if no leaf with this name may read the document.
     ///
     /// # Errors
-    /// When the caller cannot read the collection or see the fleet, the store cannot be read, or the node stops. A timeout is no error.
+    /// Fails if the caller cannot read the collection or see the fleet, the store cannot be read, or the node
+    /// stops. A timeout is not an error.
     pub async fn delivery_to(
         &self,
         id: &str,

@@ -23,17 +23,19 @@ const PAGE_DOCUMENTS_COUNT_MAX: usize = 256;
 /// Size of the histories after which a commit takes no further document, in bytes.
 const PAGE_BYTES_TARGET: usize = 1024 * 1024;
 
-/// What the first erasure or purge in a collection does while a node before version 0.4 is known.
+/// What the first erasure or purge in a collection does if the formation has a known node older than version
+/// 0.4.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum OlderNodes {
     /// Fails with [`WriteError::OlderNodes`].
     #[default]
     Refuse,
-    /// Goes on. Until their upgrade, these nodes keep their copy of the collection, and get none of its changes.
+    /// Proceeds anyway. Until they are upgraded, the older nodes keep their copy of the collection, and
+    /// receive no more changes to it.
     CutOff,
 }
 
-/// An erasure, which happens when it is awaited. See [`Collection::erase`].
+/// A prepared erasure. Await it to run it. See [`Collection::erase`].
 #[derive(Debug)]
 #[must_use = "nothing is erased until this is awaited"]
 pub struct Erase {
@@ -49,11 +51,15 @@ pub struct Erase {
 }
 
 impl<T> Collection<T> {
-    /// Removes a document with its history and its files from all nodes, also if it is deleted already. This cannot be undone.
-    /// Edits that this node has not received yet are [dropped](Node::dropped_writes). The id can be used again.
+    /// Permanently removes a document, its history and its files from all nodes, even if the document is
+    /// already deleted.
     ///
-    /// Without history, this is a delete, after which this node compacts its store. The caller must be an admin, and the node must
-    /// have the secret. The erasure fails with [`WriteError::NotFound`] if this node has never had the id.
+    /// This cannot be undone. Edits that this node has not received yet are [dropped](Node::dropped_writes).
+    /// You can reuse the id afterwards. In a collection without history, an erasure is a delete, after which
+    /// this node compacts its store.
+    ///
+    /// The caller must be an admin, and the node must have the secret. The erasure fails with
+    /// [`WriteError::NotFound`] if this node has never had a document with this id.
     pub fn erase(&self, id: &str) -> Erase {
         let shown = self.check_eraser().and_then(|()| {
             self.node.writable(&self.name)?;
@@ -71,11 +77,15 @@ impl<T> Collection<T> {
         }
     }
 
-    /// Drops the collection: [erases](Self::erase) all documents that this node has of it, also deleted and hidden ones. Returns
-    /// their number. The rule and the other settings stay, because offline nodes can still bring new documents.
+    /// [Erases](Self::erase) all of the collection's documents that this node has, including deleted and
+    /// hidden ones, and returns their number.
+    ///
+    /// The rule and the other settings are kept, because nodes that are offline can still bring new
+    /// documents.
     ///
     /// # Errors
-    /// As for `erase`. Some documents can be erased then, and another call erases the rest.
+    /// Fails for the same reasons as `erase`. Some documents may already be erased by then, so call this
+    /// again to erase the rest.
     pub async fn erase_all(&self, older: OlderNodes) -> Result<u64, WriteError> {
         self.check_eraser()?;
         self.node.writable(&self.name)?;
@@ -101,29 +111,33 @@ impl<T> Collection<T> {
         refusal.map_or_else(|| Ok(eraser.finish()), Err)
     }
 
-    /// Returns the known nodes before version 0.4 that can have this collection. An erasure reaches them after their upgrade.
+    /// Returns the known nodes older than version 0.4 that may have this collection. An erasure reaches them
+    /// only after they are upgraded.
     ///
     /// # Errors
-    /// When the caller is no admin.
+    /// Fails if the caller is not an admin.
     pub fn older_nodes(&self) -> Result<Vec<NodeName>, ReadError> {
         self.node.check_admin()?;
         Ok(self.node.nodes_without_markers(&self.name))
     }
 
-    /// Returns the known nodes without limited rights that this node does not reach. An erasure drops their edits that it lacks.
+    /// Returns the known nodes with unlimited permissions that this node cannot reach. An erasure drops any
+    /// of their edits that this node has not received.
     ///
     /// # Errors
-    /// When the caller is no admin.
+    /// Fails if the caller is not an admin.
     pub fn absent_hubs(&self) -> Result<Vec<NodeName>, ReadError> {
         self.node.check_admin()?;
         Ok(self.node.absent_hubs())
     }
 
-    /// Returns the devices that have lost the right to read a document, and can still have a copy. An erasure does not reach them.
-    /// Without an id, this is about any document of the collection.
+    /// Returns the devices that have lost permission to read a document, but may still have a copy that an
+    /// erasure does not reach.
+    ///
+    /// If you pass no id, the result covers all documents of the collection.
     ///
     /// # Errors
-    /// When the caller is no admin, or the id is not valid.
+    /// Fails if the caller is not an admin, or the id is not valid.
     pub fn unreached_devices(&self, id: Option<&str>) -> Result<Vec<NodeName>, ReadError> {
         self.node.check_admin()?;
         let doc = id.map(|id| DocId::new(&self.name, id)).transpose()?;
@@ -140,10 +154,11 @@ impl<T> Collection<T> {
 }
 
 impl Erase {
-    /// Removes only the past, and keeps the present content. The document must exist.
+    /// Erases only the document's history, and keeps its current content. The document must exist.
     ///
-    /// The content of this node becomes that of all nodes. So this first waits up to 30 s until it has caught up with the other hubs, and
-    /// then fails with [`WriteError::Behind`]. It does not wait for devices, or for [absent hubs](Collection::absent_hubs).
+    /// The content on this node replaces the content on all other nodes. The node therefore first waits up to
+    /// 30 seconds to catch up with the other hubs, and fails with [`WriteError::Behind`] if it cannot. It
+    /// does not wait for devices or for [absent hubs](Collection::absent_hubs).
     pub fn keep_current(self) -> Self {
         Self { keeps_current: true, ..self }
     }
@@ -153,12 +168,13 @@ impl Erase {
         Self { waits_for_hubs: false, ..self }
     }
 
-    /// Decides about nodes before version 0.4. The default is [`OlderNodes::Refuse`].
+    /// Sets what happens if nodes older than version 0.4 are known. The default is [`OlderNodes::Refuse`].
     pub fn older_nodes(self, older: OlderNodes) -> Self {
         Self { older, ..self }
     }
 
-    /// Erases only if this node has this version of the document. If called again, any of the versions will do.
+    /// Erases the document only if it has this version on this node. Call this several times to accept any of
+    /// several versions.
     pub fn if_version(mut self, version: Version) -> Self {
         match &mut self.condition {
             Some(Condition::Version(versions)) => versions.push(version),
@@ -167,13 +183,13 @@ impl Erase {
         self
     }
 
-    /// Waits until this many nodes, this one included, have the erasure on disk. The default is 1.
+    /// Waits until this many nodes, including this one, have the erasure on disk. The default is 1.
     pub fn replicas(self, nodes: usize) -> Self {
         Self { replicas: nodes, ..self }
     }
 
-    /// Sets how long to wait for other nodes. The default is 2 s. After that, the error is [`WriteError::Unreplicated`], and the
-    /// erasure stays.
+    /// Sets how long to wait for other nodes. The default is 2 seconds. On a timeout, you get
+    /// [`WriteError::Unreplicated`], but the erasure is not rolled back.
     pub fn timeout(self, timeout: Duration) -> Self {
         Self { timeout, ..self }
     }

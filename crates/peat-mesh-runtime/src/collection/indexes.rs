@@ -11,7 +11,7 @@ use serde_json::Value;
 use super::Collection;
 use crate::error::{ReadError, WriteError};
 
-/// An index of a collection, and how far this node has built it.
+/// An index of a collection, and this node's progress in building it.
 #[derive(Debug, Clone, PartialEq)]
 #[non_exhaustive]
 pub struct IndexInfo {
@@ -21,25 +21,30 @@ pub struct IndexInfo {
     pub definition: Value,
     /// Whether this node has indexed all documents. Queries use only complete indexes.
     pub is_complete: bool,
-    /// The share of the documents that this node has indexed, from 0 to 1.
+    /// The fraction of the documents that this node has indexed, from 0 to 1.
     pub progress: f64,
-    /// Why this node does not build the index; `None` if it does.
+    /// Why this node does not build the index, or `None` if it does.
     pub problem: Option<String>,
-    /// Why the index serves fewer queries than its definition suggests, with the remedy. The node examines only some documents.
+    /// Why the index helps fewer queries than its definition suggests, and how to fix that. The warning is
+    /// based on a sample of the documents.
     pub warning: Option<String>,
 }
 
 impl<T> Collection<T> {
-    /// Defines an index, which makes some [filters](crate::Filter) fast. All nodes get the definition, and each one builds its
-    /// own index in the background. Returns whether the definition is new or has changed.
+    /// Defines an index, which makes some [filters](crate::Filter) fast, and returns whether the definition
+    /// is new or has changed.
+    ///
+    /// The definition replicates to all nodes, and each node builds its own index in the background. There
+    /// are three kinds:
     ///
     /// - `{"fields":["doc.country","doc.elevation_ft"]}` is for comparisons. A field can be `timestamp(doc.at)` or `fold(doc.name)`,
-    ///   or lead through a list: `doc.lines.sku` serves `doc.lines.exists(l, l.sku == 'x')`.
+    ///   or a path through a list: `doc.lines.sku` speeds up `doc.lines.exists(l, l.sku == 'x')`.
     /// - `{"geo":"doc.position"}` is for `distance` and `within`.
     /// - `{"text":["doc.name","doc.city"]}` is for `search`.
     ///
     /// # Errors
-    /// When the definition is not valid or cannot be written, or all collections together have 256 other indexes.
+    /// Fails if the definition is not valid or cannot be written, or there are already 256 other indexes
+    /// across all collections.
     pub async fn define_index(&self, name: &str, definition: &Value) -> Result<bool, WriteError> {
         self.node.check_admin()?;
         let definition = Definition::new(&self.name, name, definition)?;
@@ -52,7 +57,7 @@ impl<T> Collection<T> {
     /// Deletes an index on all nodes.
     ///
     /// # Errors
-    /// When there is no such index, or the change cannot be written.
+    /// Fails if there is no such index, or the change cannot be written.
     pub async fn delete_index(&self, name: &str) -> Result<(), WriteError> {
         self.node.check_admin()?;
         let doc = Definition::address(&self.name, name)?;
@@ -63,7 +68,7 @@ impl<T> Collection<T> {
     /// Returns the indexes of this collection.
     ///
     /// # Errors
-    /// When the store cannot be read.
+    /// Fails if the store cannot be read.
     pub async fn indexes(&self) -> Result<Vec<IndexInfo>, ReadError> {
         self.node.check_admin()?;
         let collection = self.name.clone();

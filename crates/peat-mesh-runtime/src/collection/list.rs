@@ -19,7 +19,8 @@ use crate::node::Node;
 /// Documents of a page if the caller sets no limit.
 pub(crate) const PAGE_DOCUMENTS_DEFAULT: usize = 100;
 
-/// A condition for documents in [CEL](https://cel.dev), such as `doc.country == 'DE' && doc.elevation_ft > 1000`.
+/// A condition on documents, written in [CEL](https://cel.dev), such as
+/// `doc.country == 'DE' && doc.elevation_ft > 1000`.
 #[derive(Debug, Clone)]
 pub struct Filter {
     text: String,
@@ -28,12 +29,13 @@ pub struct Filter {
 }
 
 impl Filter {
-    /// Creates a filter. Errors in the text are reported when it is used.
+    /// Creates a filter from an expression. Mistakes in the expression are reported when you use the filter.
     pub fn new(text: impl Into<String>) -> Self {
         Self { text: text.into(), args: Map::new(), prefix: None }
     }
 
-    /// Creates a filter for the ids with a prefix, which is the text before their first colon. Only these documents are read.
+    /// Creates a filter that matches the ids with this prefix. An id's prefix is the part before its first
+    /// colon. The node reads only the matching documents.
     pub fn prefix(prefix: impl Into<String>) -> Self {
         Self::new("true").with_prefix(prefix)
     }
@@ -44,7 +46,8 @@ impl Filter {
         Self { prefix: Some(prefix.into()), ..self }
     }
 
-    /// Binds a value, which the text can use as `args.name`. So can the order, the groups and the functions of the same query.
+    /// Binds a value that the expression can refer to as `args.name`. The order, groups and functions of the
+    /// same query can use it too.
     #[must_use]
     pub fn arg(mut self, name: impl Into<String>, value: impl Into<Value>) -> Self {
         self.args.insert(name.into(), value.into());
@@ -119,7 +122,7 @@ pub(crate) fn hide(is_restricted: bool, error: ReadError) -> ReadError {
     }
 }
 
-/// A list of documents, which is read when it is awaited.
+/// A query for a page of documents. Await it to run it.
 ///
 /// # Examples
 /// A query with a filter and an order, read in pages:
@@ -200,7 +203,8 @@ impl<T> List<T> {
         self
     }
 
-    /// Starts after this position: [`Page::next`] of the page before. Ordered by id, it is an id, which need not exist.
+    /// Starts after this position, which is [`Page::next`] of the previous page. If the list is sorted by id,
+    /// you can pass any id, even one that does not exist.
     pub fn after(mut self, position: impl Into<Option<String>>) -> Self {
         self.after = position.into();
         self
@@ -212,7 +216,8 @@ impl<T> List<T> {
         self
     }
 
-    /// Also counts the matches of all pages, for [`Page::total`]. This reads all of them, unless their ids or an index decide.
+    /// Also counts the matches on all pages, and returns the count in [`Page::total`]. The node has to read
+    /// every match, unless the ids or an index are enough to decide.
     pub fn total(mut self) -> Self {
         self.has_total = true;
         self
@@ -271,27 +276,29 @@ impl<T: Send + 'static> IntoFuture for List<T> {
     }
 }
 
-/// A part of a collection.
+/// One page of a query's result.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Page<T = Value> {
     /// The documents, in the requested order.
     pub documents: Vec<Document<T>>,
-    /// The position after which the next page starts. `None`: this was the last page.
+    /// The position to pass to [`List::after`] for the next page, or `None` if this is the last page.
     pub next: Option<String>,
-    /// Number of documents in the whole collection, also those that do not match a filter. `None` if a rule can hide some of
-    /// them from the caller.
+    /// Number of documents in the whole collection, including those that do not match the filter. It is
+    /// `None` if a rule can hide some of them from the caller.
     pub count: Option<u64>,
-    /// Number of documents on all pages, which match and which the caller can read. `None` without [`List::total`].
+    /// Number of matching documents that the caller can read, on all pages. It is `None` unless you called
+    /// [`List::total`].
     pub total: Option<u64>,
-    /// Which index was used, and how many documents were read. `None` like `count`.
+    /// Which index was used, and how many documents were read. It is `None` if a rule can hide documents from
+    /// the caller.
     pub explanation: Option<Explanation>,
-    /// Likely mistakes in the filter and the order with their remedies, such as a text that is compared with a time.
-    /// They are for people, and their wording can change.
+    /// Hints about likely mistakes in the filter and the order, such as comparing a string with a time. They
+    /// are meant for people, and their wording can change.
     pub notes: Vec<String>,
 }
 
-/// Counts, sums and other values of documents, computed when this is awaited.
+/// A query for counts, sums and other aggregates of documents. Await it to run it.
 #[derive(Debug)]
 #[must_use = "nothing is read until this is awaited"]
 pub struct Aggregate {
@@ -323,22 +330,23 @@ impl Aggregate {
         self
     }
 
-    /// Returns an object for each combination of values of these fields, such as `doc.country,doc.type`.
+    /// Groups the result by these fields, such as `doc.country,doc.type`, and returns one object for each
+    /// combination of values.
     ///
-    /// A part can be any expression, such as `prefix` or `day(doc.at, 'Europe/Berlin')`.
+    /// You can also group by any expression, such as `prefix` or `day(doc.at, 'Europe/Berlin')`.
     pub fn group(mut self, fields: impl Into<String>) -> Self {
         self.groups = Some(fields.into());
         self
     }
 
-    /// Sorts the groups by some of their functions and fields, such as `-count,doc.country`. A minus sign reverses the order. The
-    /// default is by the fields.
+    /// Sorts the groups by their functions or fields, such as `-count,doc.country`. A minus sign reverses the
+    /// order. By default, groups are sorted by their fields.
     pub fn order(mut self, parts: impl Into<String>) -> Self {
         self.order = Some(parts.into());
         self
     }
 
-    /// Returns only the first groups. The default is all.
+    /// Sets the maximum number of groups. By default, all groups are returned.
     pub fn limit(mut self, groups: usize) -> Self {
         self.limit = groups;
         self
@@ -377,7 +385,8 @@ impl IntoFuture for Aggregate {
 #[derive(Debug, Clone, PartialEq)]
 #[non_exhaustive]
 pub struct Aggregated {
-    /// An object for each group, with the fields of the group and the values. Without groups, a single object.
+    /// One object for each group, containing the group's fields and the computed values. An ungrouped query
+    /// returns a single object.
     pub groups: Vec<Value>,
     /// Which index was used, and how many documents were read. `None` if a rule can hide some of them from the caller.
     pub explanation: Option<Explanation>,

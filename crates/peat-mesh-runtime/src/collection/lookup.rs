@@ -23,11 +23,13 @@ const LOOKUP_MS_TARGET: u64 = 500;
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum LookedUp {
-    /// Replace the copy by this JSON text, which includes all changes that the caller has seen.
+    /// Replace your copy with this JSON text, which includes all changes that you have seen.
     Present(Document<String>),
-    /// Remove the copy: the document is deleted, hidden, or does not match. Has the version, if the caller may know it.
+    /// Remove your copy, because the document is deleted, hidden, or does not match. The version is included
+    /// if the caller may know it.
     Absent(Option<Version>),
-    /// Keep the copy: this node lacks changes that the caller has seen, or the id is outside its [prefixes](crate::Node::prefixes).
+    /// Keep your copy, because this node is missing changes that you have seen, or the id is outside the
+    /// node's [prefixes](crate::Node::prefixes).
     Behind,
 }
 
@@ -69,14 +71,17 @@ pub struct DocumentDetails {
 }
 
 impl<T> Collection<T> {
-    /// Reads documents by id, each with the versions that the caller has seen at other nodes. So the caller never goes back in time.
+    /// Reads documents by id, without ever going back to an older version than the caller has seen.
     ///
-    /// After an erasure or a purge, a node cannot tell removed versions from missing ones, and is never behind for that id.
+    /// With each id, pass the versions that the caller has seen on other nodes. After an erasure or a purge,
+    /// a node cannot tell removed versions from missing ones, so it never reports that it is behind for that
+    /// id.
     ///
-    /// Returns the results in the same order. If they are large or take long, it returns only the first ones, and at least one.
+    /// The results are in the order of the request. If they are large or slow to read, you get only the first
+    /// ones, but always at least one.
     ///
     /// # Errors
-    /// When an id or the filter is not valid, or the store cannot be read.
+    /// Fails if an id or the filter is not valid, or the store cannot be read.
     pub async fn lookup(
         &self,
         copies: Vec<(String, Vec<Version>)>,

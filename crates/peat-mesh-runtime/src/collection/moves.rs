@@ -16,7 +16,7 @@ use crate::error::{MoveError, ReadError, WriteError};
 /// Attempts of a move while others change one of its documents.
 const ATTEMPTS_COUNT_MAX: usize = 20;
 
-/// A move, which happens when it is awaited. See [`Collection::move_to`].
+/// A prepared move. Await it to run it. See [`Collection::move_to`].
 #[derive(Debug)]
 #[must_use = "nothing is moved until this is awaited"]
 pub struct Move {
@@ -30,10 +30,12 @@ pub struct Move {
 }
 
 impl<T> Collection<T> {
-    /// Copies a document to the id `to`, and sets `moved_to` in the old one, in one commit. The receipt is that of the new document.
+    /// Moves a document to the id `to`. In one commit, the node copies the document and sets `moved_to` in
+    /// the old one.
     ///
-    /// Edits that arrive for the old id afterwards are [conflicts](Collection::conflicts) of the new one. `to` must not exist, unless
-    /// the document has come from there.
+    /// The receipt describes the new document. Edits that arrive for the old id afterwards become
+    /// [conflicts](Collection::conflicts) of the new document. The id `to` must not exist, unless the
+    /// document was moved from there.
     ///
     /// # Examples
     /// ```
@@ -70,11 +72,13 @@ impl<T> Collection<T> {
         }
     }
 
-    /// Returns the earlier and later ids of a [moved](Collection::move_to) document. Each has a copy of its content, so an
-    /// [erasure](Collection::erase) must cover them, too. Call this first, because an erasure removes the links.
+    /// Returns the earlier and later ids of a [moved](Collection::move_to) document.
+    ///
+    /// Each of them holds a copy of the content, so an [erasure](Collection::erase) has to cover them too.
+    /// Call this before you erase anything, because an erasure removes the links between the ids.
     ///
     /// # Errors
-    /// When one of the documents cannot be read.
+    /// Fails if one of the documents cannot be read.
     pub async fn other_ids(&self, id: &str) -> Result<Vec<String>, ReadError> {
         if !self.may_have_moves(id).await? {
             return Ok(Vec::new());
@@ -115,17 +119,19 @@ impl Move {
         self
     }
 
-    /// Names the move, so that the caller can repeat it at any node, as [`Write::idempotency_key`](crate::Write::idempotency_key) does.
+    /// Sets a key that makes it safe to retry the move on any node. See
+    /// [`Write::idempotency_key`](crate::Write::idempotency_key).
     pub fn idempotency_key(self, key: impl AsRef<[u8]>) -> Self {
         Self { key: Some(key_of(&self.collection.node, key.as_ref())), ..self }
     }
 
-    /// Waits until this many nodes, this one included, have each of the two documents on disk. The default is 1.
+    /// Waits until this many nodes, including this one, have each of the two documents on disk. The default
+    /// is 1.
     pub fn replicas(self, nodes: usize) -> Self {
         Self { replicas: nodes, ..self }
     }
 
-    /// Sets how long to wait for other nodes. The default is 2 s.
+    /// Sets how long to wait for other nodes. The default is 2 seconds.
     pub fn timeout(self, timeout: Duration) -> Self {
         Self { timeout, ..self }
     }

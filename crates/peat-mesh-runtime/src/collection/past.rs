@@ -24,26 +24,30 @@ const HISTORY_PAGES_COUNT_MAX: usize = 10;
 pub struct HistoryEntry {
     /// The version that the writer had after the change.
     pub version: Version,
-    /// The node where the change was made; `None` if this node has never heard of it.
+    /// The node where the change was made, or `None` if this node has never heard of it.
     pub node: Option<NodeName>,
-    /// The name of the [principal](crate::Node::on_behalf_of) that wrote; `None` if there was none, or its node was too old.
+    /// The name of the [principal](crate::Node::on_behalf_of) that wrote, or `None` if there was none, or its
+    /// node was too old.
     pub by: Option<String>,
-    /// The clock of that node, in seconds.
+    /// When the change was made, in seconds, by the clock of the node that made it.
     pub at: SystemTime,
     /// Whether the change deleted the document.
     pub is_deletion: bool,
-    /// The fields that the change has set or removed, at most 32. After a deletion, all fields that came back.
+    /// Up to 32 fields that the change set or removed. For a change that follows a delete, these are all the
+    /// fields that came back.
     pub fields: Vec<String>,
-    /// The version whose content the change has restored; `None` for other writes.
+    /// The version whose content the change has restored, or `None` for other writes.
     pub restored: Option<Version>,
 }
 
 impl<T> Collection<T> {
-    /// Returns up to `limit` changes of a document before a version, the newest first. Without a version, it starts with the
-    /// newest change. Deleted documents have a history, too; `None` if the document never existed.
+    /// Returns up to `limit` changes of a document, newest first, or `None` if the document never existed.
+    ///
+    /// If you pass a version, the list starts before that version. Otherwise, it starts with the newest
+    /// change. Deleted documents also have a history.
     ///
     /// # Errors
-    /// When this node does not have the version, or cannot read the document.
+    /// Fails if this node does not have the version, or cannot read the document.
     pub async fn history(
         &self,
         id: &str,
@@ -79,10 +83,11 @@ impl<T> Collection<T> {
         Ok(changes.map(|changes| changes.into_iter().map(entry).collect()))
     }
 
-    /// Returns the JSON text of an earlier version of a document; `None` if the document did not exist then.
+    /// Returns the JSON text of an earlier version of a document, or `None` if the document did not exist
+    /// then.
     ///
     /// # Errors
-    /// When this node does not have the version, or cannot read the document.
+    /// Fails if this node does not have the version, or cannot read the document.
     pub async fn get_json_at(&self, id: &str, version: Version) -> Result<Option<String>, ReadError> {
         if self.has_rows() {
             return self.row_at(id, version).await;
@@ -95,7 +100,7 @@ impl<T> Collection<T> {
         Ok(json.await?.flatten())
     }
 
-    /// Makes a document equal to one of its earlier versions, also after it was deleted.
+    /// Restores a document to one of its earlier versions, even if the document has been deleted.
     pub fn restore(&self, id: &str, version: Version) -> Write {
         self.write(id, Ok(WriteOp::Restore(version)))
     }

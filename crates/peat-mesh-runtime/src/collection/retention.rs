@@ -12,10 +12,10 @@ use crate::error::{ReadError, WriteError};
 use crate::node::Node;
 
 impl Node {
-    /// Returns the policy of each collection that has one.
+    /// Returns the retention policy of each collection that has one.
     ///
     /// # Errors
-    /// When the caller is no admin, or the store cannot be read.
+    /// Fails if the caller is not an admin, or the store cannot be read.
     pub async fn retention_policies(&self) -> Result<BTreeMap<String, RetentionPolicy>, ReadError> {
         self.check_admin()?;
         let all = self.read(StoredRetention::load_all).await?;
@@ -24,19 +24,23 @@ impl Node {
 }
 
 impl<T> Collection<T> {
-    /// Returns when documents are deleted and purged.
+    /// Returns the collection's retention policy, which says when documents are deleted and purged.
     ///
     /// # Errors
-    /// When the caller is no admin, or the store cannot be read.
+    /// Fails if the caller is not an admin, or the store cannot be read.
     pub async fn retention(&self) -> Result<RetentionPolicy, ReadError> {
         Ok(self.node.retention_policies().await?.remove(&self.name).unwrap_or_default())
     }
 
-    /// Lets all nodes with the secret delete and purge old documents, also those that exist already. An edit that a node has made
-    /// offline brings its document back. The default policy ends the retention. Returns whether anything has changed.
+    /// Sets when old documents are deleted and purged, and returns whether the policy has changed.
+    ///
+    /// Every node that has the secret applies the policy, including to documents that already exist. An edit
+    /// that a node made while it was offline brings its document back. To turn retention off, pass the
+    /// default policy.
     ///
     /// # Errors
-    /// [`WriteError::NoRetention`] without history, and as for [`erase`](Self::erase).
+    /// Fails with [`WriteError::NoRetention`] if the collection has no history, and otherwise for the same
+    /// reasons as [`erase`](Self::erase).
     pub async fn set_retention(
         &self,
         policy: RetentionPolicy,

@@ -9,25 +9,28 @@ use serde_json::Value;
 use super::Collection;
 use crate::error::{ReadError, WriteError, first_names};
 
-/// Whether a principal can read or write a document, and what decided.
+/// Whether a principal may read or write a document, and what decided that.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Verdict {
     /// Admins can do everything.
     Admin,
-    /// The rights for the collection.
+    /// The principal's permissions for the collection decided.
     Rights(bool),
-    /// The rule of the collection.
+    /// The collection's rule decided.
     Rule(bool),
 }
 
 impl<T> Collection<T> {
-    /// Sets conditions under which callers can read and write the documents of this collection, such as
-    /// `{"read":"doc.driver == auth.name || 'dispatch' in auth.roles"}`. All nodes get the rule. Admins, and programs that use
-    /// a [`Node`](crate::Node) without a principal, are not restricted. Returns whether the rule is new or has changed.
+    /// Sets the conditions under which callers may read and write this collection's documents, and returns
+    /// whether the rule is new or has changed.
+    ///
+    /// An example is `{"read":"doc.driver == auth.name || 'dispatch' in auth.roles"}`. The rule replicates to
+    /// all nodes. It does not restrict admins, or programs that use a [`Node`](crate::Node) without a
+    /// principal.
     ///
     /// # Errors
-    /// When the rule is not valid, or cannot be written. [`WriteError::RuleTooNew`] if a known node is too old to
-    /// read it.
+    /// Fails if the rule is not valid or cannot be written. The error is [`WriteError::RuleTooNew`] if a
+    /// known node is too old to understand the rule.
     pub async fn set_rule(&self, rule: &Value) -> Result<bool, WriteError> {
         self.check_rule(rule)?;
         self.set_rule_by_force(rule).await
@@ -50,11 +53,14 @@ impl<T> Collection<T> {
         }
     }
 
-    /// Returns a warning that names the known nodes which may read a rule differently, because they run an older version.
-    /// It is for people, and its wording can change. `None` if there is no such node, or the rule is not valid.
+    /// Returns a warning that names the known nodes that run an older version and may interpret a rule
+    /// differently.
+    ///
+    /// The warning is meant for people, and its wording can change. It is `None` if there are no such nodes,
+    /// or the rule is not valid.
     ///
     /// # Errors
-    /// When the caller is no admin.
+    /// Fails if the caller is not an admin.
     pub fn rule_warning(&self, rule: &Value) -> Result<Option<String>, ReadError> {
         self.node.check_admin()?;
         let usage = Rule::new(rule).map(|rule| rule.usage()).unwrap_or_default();
@@ -73,11 +79,11 @@ impl<T> Collection<T> {
         }))
     }
 
-    /// Works like [`set_rule`](Self::set_rule), even if older nodes cannot read the rule. Until their upgrade, they
-    /// deny everything in this collection to all but admins.
+    /// Works like [`set_rule`](Self::set_rule), even if older nodes cannot understand the rule. Until they
+    /// are upgraded, those nodes allow only admins to access this collection.
     ///
     /// # Errors
-    /// When the rule is not valid, or cannot be written.
+    /// Fails if the rule is not valid, or cannot be written.
     pub async fn set_rule_by_force(&self, rule: &Value) -> Result<bool, WriteError> {
         self.node.check_admin()?;
         let doc = Rule::address(&self.name)?;
@@ -86,10 +92,11 @@ impl<T> Collection<T> {
         Ok(committed.seq.is_some())
     }
 
-    /// Deletes the rule, so that rights alone decide. At a hub, that can be a rule which only leaves still have.
+    /// Deletes the rule, so that permissions alone decide. On a hub, you can also delete a rule that only its
+    /// leaves still have.
     ///
     /// # Errors
-    /// When there is no rule, or the change cannot be written.
+    /// Fails if there is not a rule, or the change cannot be written.
     pub async fn delete_rule(&self) -> Result<(), WriteError> {
         self.node.check_admin()?;
         let doc = Rule::address(&self.name)?;
@@ -101,11 +108,11 @@ impl<T> Collection<T> {
         Ok(())
     }
 
-    /// Tests what a principal could do with a document: read it as it is, and write `new`. If `new` is `None`, the write is a
-    /// delete.
+    /// Tests whether a principal could read a document as it is now, and replace it with `new`. If `new` is
+    /// `None`, it tests a delete instead.
     ///
     /// # Errors
-    /// When the caller is no admin, or the store cannot be read.
+    /// Fails if the caller is not an admin, or the store cannot be read.
     pub fn test_access(
         &self,
         principal: &Principal,
@@ -136,10 +143,11 @@ impl<T> Collection<T> {
         Ok((read, write))
     }
 
-    /// Returns the rule; `None` if there is none. A rule that this version does not understand is `null`, and denies everything.
+    /// Returns the rule, or `None` if there is none. A rule that this version does not understand is `null`,
+    /// and denies everything.
     ///
     /// # Errors
-    /// When the caller is no admin.
+    /// Fails if the caller is not an admin.
     pub fn rule(&self) -> Result<Option<Value>, ReadError> {
         Ok(self.node.rules()?.remove(&self.name))
     }

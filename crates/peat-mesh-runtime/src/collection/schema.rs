@@ -22,7 +22,7 @@ const UNFIT_COUNT_MAX: usize = 100;
 /// A page ends with the document that it checks after this time.
 const PAGE_TIME_MAX: Duration = Duration::from_secs(1);
 
-/// A document that does not fit the schema of its collection.
+/// A document that does not match its collection's schema.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct UnfitDocument {
@@ -36,11 +36,12 @@ pub struct UnfitDocument {
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct UnfitPage {
-    /// The documents that do not fit, sorted by id. Even if there are none, later pages can have some.
+    /// The documents that do not match the schema, sorted by id. Even if this is empty, later pages can
+    /// contain some.
     pub documents: Vec<UnfitDocument>,
     /// Number of documents that were checked for this page.
     pub checked: u64,
-    /// The id after which the next page starts. `None`: this was the last page.
+    /// The id after which the next page starts, or `None` if this is the last page.
     pub next: Option<String>,
 }
 
@@ -56,21 +57,25 @@ pub struct SchemaChoices {
 }
 
 impl<T> Collection<T> {
-    /// Sets a JSON Schema, such as `{"required":["name"]}`, on all nodes. A write that adds a violation then fails with
-    /// [`WriteError::Unfit`]. Stored documents stay, and changes of peers are never refused. Returns whether the schema has changed.
+    /// Sets a JSON Schema, such as `{"required":["name"]}`, on all nodes, and returns whether the schema has
+    /// changed.
+    ///
+    /// From then on, a write that adds a violation fails with [`WriteError::Unfit`]. Existing documents are
+    /// kept, and changes from peers are never rejected.
     ///
     /// # Errors
-    /// When the caller is no admin, or the schema is not valid or cannot be written. [`WriteError::SchemaTooNew`] if a pattern has a
-    /// lookahead or lookbehind while a node before version 0.5 is known, or a loose spelling such as `[\w-.]` while one before 0.6 is.
+    /// Fails if the caller is not an admin, or the schema is not valid or cannot be written. The error is
+    /// [`WriteError::SchemaTooNew`] if a known node is too old for one of the patterns: lookahead and
+    /// lookbehind need version 0.5, and loose syntax such as `[\w-.]` needs 0.6.
     pub async fn set_schema(&self, schema: &Value) -> Result<bool, WriteError> {
         Ok(self.set_schema_with(schema, SchemaChoices::default()).await?.0)
     }
 
-    /// Works like [`set_schema`](Self::set_schema), even if older nodes do not know a pattern of the schema. Until their upgrade, they
-    /// ignore the whole schema.
+    /// Works like [`set_schema`](Self::set_schema), even if older nodes do not support one of the schema's
+    /// patterns. Until they are upgraded, those nodes ignore the whole schema.
     ///
     /// # Errors
-    /// When the caller is no admin, or the schema is not valid or cannot be written.
+    /// Fails if the caller is not an admin, or the schema is not valid or cannot be written.
     pub async fn set_schema_by_force(&self, schema: &Value) -> Result<bool, WriteError> {
         Ok(self
             .set_schema_with(schema, SchemaChoices { is_forced: true, ..SchemaChoices::default() })
@@ -120,16 +125,16 @@ impl<T> Collection<T> {
     /// Deletes the schema.
     ///
     /// # Errors
-    /// When the caller is no admin, there is no schema, or the change cannot be written.
+    /// Fails if the caller is not an admin, there is no schema, or the change cannot be written.
     pub async fn delete_schema(&self) -> Result<(), WriteError> {
         let request = WriteRequest::of_client(self.schema_address()?, WriteOp::Delete);
         self.node.write(request).await.map(drop)
     }
 
-    /// Returns the schema; `None` if there is none.
+    /// Returns the schema, or `None` if there is none.
     ///
     /// # Errors
-    /// When the caller is no admin.
+    /// Fails if the caller is not an admin.
     pub fn schema(&self) -> Result<Option<Value>, ReadError> {
         self.node.check_admin()?;
         Ok(self.node.shared().changes.schemas.get(&self.name).map(|stored| stored.to_json()))
@@ -149,11 +154,13 @@ impl<T> Collection<T> {
         stored.compiled(&self.name).await.map_err(|_| ReadError::Stopped)
     }
 
-    /// Finds the documents of this node that do not fit the schema. `after` is [`UnfitPage::next`] of the page before. Returns `None`
-    /// if there is no schema that this version can use.
+    /// Finds the documents on this node that do not match the schema.
+    ///
+    /// For `after`, pass [`UnfitPage::next`] of the previous page. The result is `None` if the collection has
+    /// no schema that this version can use.
     ///
     /// # Errors
-    /// When the caller is no admin, or the store cannot be read.
+    /// Fails if the caller is not an admin, or the store cannot be read.
     pub async fn check_schema(&self, after: Option<String>) -> Result<Option<UnfitPage>, ReadError> {
         self.node.check_admin()?;
         let Some(stored) = self.node.shared().changes.schemas.get(&self.name) else { return Ok(None) };

@@ -14,14 +14,19 @@ use super::{Adoption, Collection};
 use crate::error::{ReadError, WriteError};
 
 impl<T> Collection<T> {
-    /// Sets how all nodes keep the documents of this collection. Returns whether the collection is without history from now on.
+    /// Sets the collection's history and expiry on all nodes. Returns whether this call switched the
+    /// collection to keeping no history.
     ///
-    /// Choose the history before the first write. The `ttl` can change at any time, and applies to later writes.
-    /// A hub that has lost `latest` while its leaves still have it accepts this setting later, too, and [adopts](Self::adopt) the
-    /// documents that clients have written in the meantime.
+    /// Choose the history before the first write. You can change the `ttl` at any time, and it applies to
+    /// later writes.
+    ///
+    /// If a hub has lost the `latest` setting while its leaves still have it, you can set it again even after
+    /// the first write. The hub then [adopts](Self::adopt) the documents that clients have written in the
+    /// meantime.
     ///
     /// # Errors
-    /// [`WriteError::OtherHistory`] if the collection has, or had, documents of the other kind.
+    /// Fails with [`WriteError::OtherHistory`] if the collection has, or once had, documents with the other
+    /// history setting.
     pub async fn configure(&self, settings: CollectionSettings) -> Result<bool, WriteError> {
         self.node.check_admin()?;
         // A node that does not take the collection cannot know its documents.
@@ -60,30 +65,32 @@ impl<T> Collection<T> {
         Ok(created)
     }
 
-    /// Returns how the collection keeps its documents.
+    /// Returns the collection's history and expiry settings.
     ///
     /// # Errors
-    /// When the caller cannot read the collection.
+    /// Fails if the caller cannot read the collection.
     pub fn settings(&self) -> Result<CollectionSettings, ReadError> {
         self.node.check_read(Some(&self.name))?;
         Ok(self.node.shared().changes.collection(&self.name))
     }
 
-    /// Returns the number of documents of the other kind. A node that did not know the present setting has written them.
-    /// They sync, but clients do not see them.
+    /// Returns the number of hidden documents, which were written by a node that did not know the
+    /// collection's current history setting.
+    ///
+    /// Hidden documents sync, but clients do not see them.
     ///
     /// # Errors
-    /// When the caller is no admin, or the store cannot be read.
+    /// Fails if the caller is not an admin, or the store cannot be read.
     pub async fn aside_count(&self) -> Result<u64, ReadError> {
         self.node.check_admin()?;
         let keyspace = self.aside_keyspace();
         self.node.read(move |store| Ok(store.list(&keyspace, None, 0)?.count)).await
     }
 
-    /// Returns whether this node has any document of the collection, also a hidden one or a tombstone.
+    /// Returns whether this node has any document of the collection, including a hidden one or a tombstone.
     ///
     /// # Errors
-    /// When the caller is no admin, or the store cannot be read.
+    /// Fails if the caller is not an admin, or the store cannot be read.
     pub async fn is_used(&self) -> Result<bool, ReadError> {
         self.node.check_admin()?;
         let name = self.name.clone();

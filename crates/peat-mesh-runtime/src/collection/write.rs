@@ -24,30 +24,31 @@ use crate::node::Node;
 /// How long a write waits for other nodes if the caller sets no timeout, in milliseconds.
 pub(super) const REPLICAS_MS_DEFAULT: u64 = 2_000;
 
-/// Changes of some fields of a document.
+/// A set of changes to some fields of a document.
 #[derive(Debug, Clone)]
 pub struct Patch(pub(super) document::Patch);
 
 impl Patch {
-    /// Parses a JSON Merge Patch (RFC 7386): fields to set, and `null` for fields to remove.
+    /// Parses a JSON Merge Patch (RFC 7386), which is an object with the fields to set. A value of `null`
+    /// removes its field.
     ///
     /// # Errors
-    /// When the text is not a JSON object.
+    /// Fails if the string is not a JSON object.
     pub fn merge(json: &[u8]) -> Result<Self, WriteError> {
         document::Patch::merge(json).map(Self).map_err(WriteError::Patch)
     }
 
-    /// Parses a JSON Patch (RFC 6902), a list of steps. Two more `op`s are possible: `inc` for counters, and `splice` for texts
-    /// and lists.
+    /// Parses a JSON Patch (RFC 6902), which is a list of steps. In addition to the standard operations, you
+    /// can use `inc` for counters, and `splice` for texts and lists.
     ///
     /// # Errors
-    /// When the text is not a list of steps.
+    /// Fails if the string is not a list of steps.
     pub fn steps(json: &[u8]) -> Result<Self, WriteError> {
         document::Patch::steps(json).map(Self).map_err(WriteError::Patch)
     }
 }
 
-/// A write, which happens when it is awaited.
+/// A prepared write. Await it to run it.
 #[derive(Debug)]
 #[must_use = "nothing is written until this is awaited"]
 pub struct Write {
@@ -104,9 +105,11 @@ impl Write {
         }
     }
 
-    /// Writes only if this node has this version of the document. If called again, any of the versions will do.
+    /// Writes only if the document has this version on this node, and otherwise fails with
+    /// [`WriteError::Unexpected`].
     ///
-    /// Otherwise, the error is [`WriteError::Unexpected`]. Another node may have a newer version; its changes are merged later.
+    /// Call this several times to accept any of several versions. The check is local: another node may have a
+    /// newer version, whose changes are merged later.
     pub fn if_version(mut self, version: Version) -> Self {
         match &mut self.condition {
             Some(Condition::Version(versions)) => versions.push(version),
@@ -125,8 +128,8 @@ impl Write {
         Self { condition: Some(Condition::Absent), ..self }
     }
 
-    /// Writes only if the document has never existed on this node. Unlike [`Write::if_absent`], this also refuses a document that
-    /// was deleted.
+    /// Writes only if the document has never existed on this node. Unlike [`Write::if_absent`], this also
+    /// rejects a document that was deleted.
     pub fn if_new(self) -> Self {
         Self { condition: Some(Condition::New), ..self }
     }
@@ -139,8 +142,10 @@ impl Write {
         Self { is_done_if_present: true, ..self.if_new() }
     }
 
-    /// Applies a put or patch to this version, which the caller has read. Later changes of other fields stay. A delete fails with
-    /// [`WriteError::Unexpected`] if the content has changed since.
+    /// Applies a put or patch relative to the version that you read, so that later changes to other fields
+    /// are kept.
+    ///
+    /// A delete fails with [`WriteError::Unexpected`] if the content has changed since that version.
     pub fn based_on(self, version: Version) -> Self {
         Self { base: Some(EditBase::Version(version)), ..self }
     }
@@ -151,8 +156,8 @@ impl Write {
         self.based_on(Heads::none().version())
     }
 
-    /// Works like [`Write::based_on`] at a node that does not have the version. `base` is the JSON text that the caller has read.
-    /// The caller must have the right to read the collection.
+    /// Works like [`Write::based_on`], even on a node that does not have the version. `base` is the JSON text
+    /// that you read. The caller needs permission to read the collection.
     pub fn based_on_json(self, base: impl Into<Bytes>) -> Self {
         Self { base: Some(EditBase::Json(base.into())), ..self }
     }
@@ -170,8 +175,11 @@ impl Write {
         Self { has_rounded_numbers, ..self }
     }
 
-    /// Names the write, so that the caller can repeat it at any node. If the document has the write already, nothing changes, and the
-    /// receipt has the version of that write. Another write of the document with this key fails with [`WriteError::KeyReused`].
+    /// Sets a key that makes it safe to retry the write on any node.
+    ///
+    /// If the document already contains this write, nothing changes, and the receipt contains the version of
+    /// the original write. A different write to the same document with the same key fails with
+    /// [`WriteError::KeyReused`].
     pub fn idempotency_key(self, key: impl AsRef<[u8]>) -> Self {
         Self { key: Some(key_of(&self.node, key.as_ref())), ..self }
     }
@@ -180,12 +188,14 @@ impl Write {
         Self { key, ..self }
     }
 
-    /// Lets the document expire this long after the write, instead of the `ttl` of its collection. Only for [`History::Latest`].
+    /// Makes the document expire this long after the write, overriding the collection's `ttl`. This requires
+    /// [`History::Latest`].
     pub fn ttl(self, ttl: Duration) -> Self {
         Self { expiry: Some(RowExpiry::After(millis(ttl))), ..self }
     }
 
-    /// Lets the document expire at this time, instead of the `ttl` of its collection. Only for [`History::Latest`].
+    /// Makes the document expire at this time, overriding the collection's `ttl`. This requires
+    /// [`History::Latest`].
     pub fn expires_at(self, time: SystemTime) -> Self {
         let since_1970 = time.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
         Self { expiry: Some(RowExpiry::At(millis(since_1970))), ..self }
@@ -196,8 +206,10 @@ impl Write {
         Self { expiry: None, is_lasting: true, ..self }
     }
 
-    /// Writes the document even if it does not fit the schema of its collection, as a restore must. Such a put also undoes a
-    /// [move](crate::Collection::move_to). Only for admins.
+    /// Writes the document even if it does not match the collection's schema, as you need to when restoring
+    /// data. Only admins may do this.
+    ///
+    /// Such a put also undoes a [move](crate::Collection::move_to).
     pub fn ignore_schema(self) -> Self {
         Self { ignores_schema: true, ..self }
     }
@@ -287,17 +299,18 @@ impl Write {
         self
     }
 
-    /// Waits until this many nodes, this one included, have the write on disk. The default is 1.
+    /// Waits until this many nodes, including this one, have the write on disk. The default is 1.
     ///
-    /// With 2 or more, a node counts only if it also has the blobs that the document references. Nodes are asked to fetch them.
-    /// If an erasure drops the write during the wait, the error is [`WriteError::Dropped`].
+    /// If you ask for 2 or more, a node counts only once it also has the blobs that the document references,
+    /// and nodes are asked to fetch them. If an erasure drops the write while you wait, you get
+    /// [`WriteError::Dropped`].
     pub fn replicas(mut self, nodes: usize) -> Self {
         self.replicas = nodes;
         self
     }
 
-    /// Sets how long to wait for other nodes. The default is 2 s. After that, the error is [`WriteError::Unreplicated`], and
-    /// the write stays.
+    /// Sets how long to wait for other nodes. The default is 2 seconds. On a timeout, you get
+    /// [`WriteError::Unreplicated`], but the write is not rolled back.
     pub fn timeout(mut self, timeout: Duration) -> Self {
         self.timeout = timeout;
         self
@@ -466,18 +479,20 @@ impl IntoFuture for Write {
     }
 }
 
-/// What a write did.
+/// The result of a write.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Receipt {
-    /// The version of the document after the write. With an idempotency key, it is that of the write alone if the write is a repeat,
-    /// or has followed a moved list item.
+    /// The version of the document after the write.
+    ///
+    /// With an idempotency key, this is the version of the write alone if the write was a retry, or followed
+    /// a list item that had moved.
     pub version: Version,
     /// Whether the document did not exist before.
     pub created: bool,
-    /// False if the write had no effect, as when the document had this content already.
+    /// `false` if the write had no effect, for example because the document already had this content.
     pub changed: bool,
-    /// When the document expires; `None` if it stays.
+    /// When the document expires, or `None` if it never does.
     pub expires_at: Option<SystemTime>,
     /// The id to which the document has [moved](crate::Collection::move_to), if a put or patch has reached its old id. The write then
     /// counts as late work for the new document. To reuse the old id for another document, delete it first.
@@ -486,6 +501,7 @@ pub struct Receipt {
     pub moved_to: Option<Box<str>>,
     /// The nodes that are known to have the write on disk, this one first. See [`Write::replicas`] for blobs.
     pub replicas: Vec<NodeName>,
-    /// After [`WriteError::Unreplicated`]: blobs that nodes with the document lack, up to 32 for each node.
+    /// With [`WriteError::Unreplicated`], the blobs that are missing on nodes that have the document, up to
+    /// 32 per node.
     pub missing_blobs: Vec<MissingBlob>,
 }

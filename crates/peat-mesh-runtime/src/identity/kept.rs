@@ -38,8 +38,10 @@ pub(crate) fn write(folder: &Path, kept: &KeptMembership) -> io::Result<()> {
 }
 
 impl FormationSecret {
-    /// Returns whether this is an enrollment line. A node then makes its own key at its first start, and keeps it in its data folder.
-    /// Unless the line needs approval, the node also takes its name from that key.
+    /// Returns whether this is an enrollment line.
+    ///
+    /// With an enrollment line, a node generates its own key when it first starts, and stores it in its data
+    /// folder. Unless the line requires approval, the node also derives its name from that key.
     #[must_use]
     pub fn is_enrollment(&self) -> bool {
         self.0.enrollment().is_some()
@@ -60,11 +62,14 @@ impl FormationSecret {
         Some(read(data_dir).ok()??.name().clone())
     }
 
-    /// Returns the invitations and the name with which a leaf in a group runs, if it has this secret file and this data folder. Returns
-    /// `None` if only the secret file counts, or if a device with an enrollment line has not started yet.
+    /// Returns the invitations and the name that a leaf in a group uses, given this secret file and this data
+    /// folder.
+    ///
+    /// The result is `None` if only the secret file applies, or if a device with an enrollment line has not
+    /// started yet.
     ///
     /// # Errors
-    /// When the file `membership` in the folder cannot be read.
+    /// Fails if the file `membership` in the folder cannot be read.
     pub fn kept_in(&self, data_dir: impl AsRef<Path>) -> io::Result<Option<(Self, NodeName)>> {
         let kept = if self.can_sign() { None } else { read(data_dir.as_ref())? };
         let kept = kept.filter(|kept| kept.is_of(&self.0));

@@ -144,7 +144,7 @@ impl Node {
     /// counts as the only node. This affects no other node and revokes nothing, so the peer can connect again at any time.
     ///
     /// # Errors
-    /// When the caller is not an admin, or the peer is unknown, connected, or still listed by discovery.
+    /// Fails if the caller is not an admin, or the peer is unknown, connected, or still listed by discovery.
     pub async fn forget_peer(&self, peer: &str) -> Result<(), ForgetError> {
         self.check_admin()?;
         let key = peer.parse::<EndpointId>().ok();

@@ -10,11 +10,13 @@ use crate::error::{Error, ReadError};
 use crate::status::{CheckName, PeerStatus, ReadinessCheck};
 
 impl Node {
-    /// Returns the referenced blobs that are missing on this node, and those that no other node is known to have. Asks no peer.
-    /// With many blobs, the result can be some seconds old.
+    /// Returns the referenced blobs that are missing on this node, and those that no other node is known to
+    /// have.
+    ///
+    /// The node does not ask its peers. If it has many blobs, the result can be a few seconds old.
     ///
     /// # Errors
-    /// When the caller is no admin, or the store cannot be read.
+    /// Fails if the caller is not an admin, or the store cannot be read.
     pub async fn blob_risks(&self) -> Result<BlobRisks, Error> {
         self.check_admin().map_err(ReadError::from)?;
         let Some(safety) = self.blob_safety() else { return Ok(BlobRisks::default()) };

@@ -32,7 +32,7 @@ const PEERS_WAIT_MAX: Duration = Duration::from_secs(1);
 pub struct EarlierRevocation {
     /// The known nodes that still accept the tokens, until they are upgraded.
     pub older_nodes: Vec<NodeName>,
-    /// Whether the name is also blocked for good, so that no new token can have it.
+    /// Whether the name is also blocked permanently, so that no new token can use it.
     pub is_blocked: bool,
 }
 
@@ -73,11 +73,14 @@ fn block_of(name: &str) -> Result<(DocId, Map<String, Value>), WriteError> {
 }
 
 impl Node {
-    /// Blocks the name of a token for good, or the person who logs in with this name. All connected nodes refuse their requests
-    /// within a second, and end the running ones. A leaf [blocks it only here](Node::revokes_locally).
+    /// Permanently blocks a token name, or the person who logs in with this name.
+    ///
+    /// Within a second, all connected nodes reject the name's requests and end those in progress. On a leaf,
+    /// the block [applies only locally](Node::revokes_locally).
     ///
     /// # Errors
-    /// When the caller is no admin, the name has characters that are not allowed, or the change cannot be written.
+    /// Fails if the caller is not an admin, the name has characters that are not allowed, or the change
+    /// cannot be written.
     pub async fn block(&self, name: &str) -> Result<(), WriteError> {
         self.check_admin()?;
         let (doc, mut content) = block_of(name)?;
@@ -98,11 +101,15 @@ impl Node {
         Ok(())
     }
 
-    /// Revokes the tokens and logins that a name has had until now, with all their renewals. Later ones work. All connected nodes
-    /// refuse the earlier ones within a second and end their requests, except for the older nodes in the result.
+    /// Revokes all tokens and logins issued for a name so far, including their renewals. Tokens issued later
+    /// still work.
+    ///
+    /// Within a second, all connected nodes reject the earlier tokens and end their requests, except for the
+    /// older nodes that the result lists.
     ///
     /// # Errors
-    /// When the caller is no admin, the name has characters that are not allowed, or the change cannot be written.
+    /// Fails if the caller is not an admin, the name has characters that are not allowed, or the change
+    /// cannot be written.
     pub async fn revoke_earlier_tokens(&self, name: &str) -> Result<EarlierRevocation, WriteError> {
         self.check_admin()?;
         block_of(name)?;
@@ -137,11 +144,13 @@ impl Node {
         Ok(persons)
     }
 
-    /// Lets all nodes know the name with which a person has logged in, for [`Node::block`]. Blocks the person if one of their names
-    /// was blocked before its holder was known. Returns `false` if this node must catch up first.
+    /// Tells all nodes the name with which a person logged in, so that [`Node::block`] can find the person.
+    ///
+    /// If one of the person's names was blocked before its holder was known, this blocks the person. It
+    /// returns `false` if this node has to catch up first.
     ///
     /// # Errors
-    /// When the caller is no admin, or the store fails.
+    /// Fails if the caller is not an admin, or the store fails.
     pub async fn record_login(&self, login: &Principal) -> Result<bool, WriteError> {
         self.check_admin()?;
         let Some((name, person)) = login.name().zip(login.person()) else { return Ok(true) };

@@ -29,9 +29,11 @@ impl Turns {
 }
 
 impl Node {
-    /// Returns this node as one of several clients of a program uses it. Clients share the time for queries and live queries:
-    /// one that needs too much waits, and the others do not. [`Node::on_behalf_of`] also does this, with the name of the
-    /// principal.
+    /// Returns a handle to this node for one of your program's clients.
+    ///
+    /// Clients share the time available for queries and live queries, so a client that uses too much has to
+    /// wait without slowing down the others. [`Node::on_behalf_of`] does the same, using the principal's
+    /// name.
     #[must_use]
     pub fn for_client(&self, name: impl Into<Arc<str>>) -> Self {
         let mut node = self.clone();
@@ -39,7 +41,7 @@ impl Node {
         node
     }
 
-    /// Returns the name of the client that uses this; `None` for the program itself.
+    /// Returns the name of the client that uses this handle, or `None` if your program itself uses it.
     #[must_use]
     pub fn client(&self) -> Option<&str> {
         self.client.as_deref()

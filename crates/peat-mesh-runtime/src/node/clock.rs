@@ -101,7 +101,7 @@ impl NodeClock {
     }
 }
 
-/// The time of a node. Stamps, deadlines, expiry and tokens use it instead of the system clock.
+/// A node's time, which it uses instead of the system clock for timestamps, deadlines, expiry and tokens.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct ClockStatus {
@@ -111,8 +111,10 @@ pub struct ClockStatus {
     pub source: TimeSource,
     /// The time of the node minus the system clock, in seconds.
     pub offset_secs: i64,
-    /// How far the time has jumped forward, or how long the node was stopped. Until a peer confirms that, or a day has passed,
-    /// expired documents are hidden, but stay in the store for this much longer.
+    /// How far the time has jumped forward, or how long the node was stopped.
+    ///
+    /// Until a peer confirms the time or a day has passed, the node hides expired documents, but keeps them
+    /// in the store for this much longer.
     pub unconfirmed: Duration,
 }
 
@@ -123,7 +125,8 @@ impl ClockStatus {
         secs.unsigned_abs() > DIFFERENCE_MS_MAX / 1_000
     }
 
-    /// Describes the clocks that differ by over a minute, and what the node does about it; `None` if there are none.
+    /// Describes the clocks that differ by over a minute, and what the node does about it, or `None` if there
+    /// are none.
     #[must_use]
     pub fn warning(&self, peers: &[PeerStatus]) -> Option<String> {
         let differences = peers.iter().filter_map(|peer| Some((peer.display_name(), peer.clock_ahead_secs?)));
@@ -169,7 +172,7 @@ fn gap(ahead_secs: i64) -> String {
 }
 
 impl Node {
-    /// Returns the time of this node. If the system clock is wrong, that is the time of its peers.
+    /// Returns this node's time. If the system clock is wrong, the node uses its peers' time.
     #[must_use]
     pub fn clock(&self) -> ClockStatus {
         self.shared.clock.status()

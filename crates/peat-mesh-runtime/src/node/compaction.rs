@@ -13,11 +13,11 @@ use crate::error::WriteError;
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Compaction {
-    /// The space that the database of the documents took on disk before.
+    /// The size of the document database on disk before the compaction, in bytes.
     pub bytes_before: u64,
-    /// The space that it took at the end.
+    /// The size of the document database on disk after the compaction, in bytes.
     pub bytes_after: u64,
-    /// Number of documents whose history was compressed. It still has all versions.
+    /// Number of documents whose history was compressed. Compression keeps all versions.
     pub folded_documents: u64,
     /// Number of documents that retention has deleted or purged.
     pub retention_documents: u64,
@@ -29,7 +29,8 @@ pub struct Compaction {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum CompactionPhase {
-    /// Applies due retention, and waits until expired documents have left the store.
+    /// Deletes and purges the documents that retention makes due, and waits until expired documents have left
+    /// the store.
     Retention,
     /// Removes the blobs and the replaced content of erased documents.
     Files,
@@ -59,9 +60,9 @@ impl CompactionPhase {
 #[derive(Debug, Clone, Default)]
 #[non_exhaustive]
 pub struct CompactionStatus {
-    /// `None` between two compactions.
+    /// The current phase, or `None` if no compaction is running.
     pub phase: Option<CompactionPhase>,
-    /// How much of the phase is done; `None` if that is unknown.
+    /// How much of the phase is done, or `None` if that is unknown.
     pub percent: Option<u8>,
     /// The result of the last compaction since the node started.
     pub last: Option<Result<Compaction, StoreError>>,
@@ -71,7 +72,7 @@ pub struct CompactionStatus {
 }
 
 impl CompactionStatus {
-    /// Returns whether a compaction runs, or is about to begin on request.
+    /// Returns whether a compaction is running, or has been requested and is about to begin.
     #[must_use]
     pub fn is_running(&self) -> bool {
         self.phase.is_some() || self.is_requested()
@@ -115,13 +116,15 @@ impl fmt::Debug for WriterStep {
 }
 
 impl Node {
-    /// Applies due retention, and makes the store of this node as small as possible. Afterwards, no file of the data folder has
-    /// content that was erased, purged or removed before the call. Reads and writes continue meanwhile.
+    /// Applies the retention policies, and makes this node's store as small as possible.
     ///
-    /// A node also does this by itself. Dropping the future does not stop the work.
+    /// Afterwards, no file in the data folder contains anything that was erased, purged or removed before the
+    /// call. Reads and writes continue during the compaction. A node also compacts automatically. Dropping
+    /// the future does not stop the work.
     ///
     /// # Errors
-    /// When the caller is no admin, the disk has no space for a copy of the documents, or the node stops. No data is lost.
+    /// Fails if the caller is not an admin, the disk has no space for a copy of the documents, or the node
+    /// stops. A failure loses no data.
     pub async fn compact(&self) -> Result<Compaction, WriteError> {
         self.check_admin()?;
         let handle = &self.shared.compaction;
@@ -136,10 +139,10 @@ impl Node {
         last.ok_or(WriteError::Stopped)?.map_err(WriteError::Store)
     }
 
-    /// Works like [`Node::compact`], but does not wait. [`Node::compaction_status`] has the result.
+    /// Works like [`Node::compact`], but does not wait. Use [`Node::compaction_status`] to get the result.
     ///
     /// # Errors
-    /// When the caller is no admin.
+    /// Fails if the caller is not an admin.
     pub fn start_compaction(&self) -> Result<(), Denial> {
         self.check_admin()?;
         self.shared.compaction.request();
@@ -149,13 +152,14 @@ impl Node {
     /// Returns the progress of the running compaction, and the result of the last one.
     ///
     /// # Errors
-    /// When the caller is no admin.
+    /// Fails if the caller is not an admin.
     pub fn compaction_status(&self) -> Result<CompactionStatus, Denial> {
         self.check_admin()?;
         Ok(self.shared.compaction.status.borrow().clone())
     }
 
-    /// Returns whether a file of this node can still have erased content. The next [compaction](Node::compact) removes it.
+    /// Returns whether this node's files may still contain erased content. The next
+    /// [compaction](Node::compact) removes it.
     #[must_use]
     pub fn is_scrub_pending(&self) -> bool {
         *self.shared.compaction.scrub_pending.borrow()

@@ -19,11 +19,14 @@ impl Node {
         self.shared.blob_safety.as_ref()?.undelivered()
     }
 
-    /// Waits like [`Node::wait_in_sync`]. A leaf then waits until none of its [blobs](Node::undelivered_blobs) is pending.
-    /// Unless `timeout` is zero, it first offers the blobs again that its hub has rejected.
+    /// Waits like [`Node::wait_in_sync`], and on a leaf also waits until none of its
+    /// [blobs](Node::undelivered_blobs) is pending.
+    ///
+    /// Unless `timeout` is zero, the leaf first offers its hub the rejected blobs again.
     ///
     /// # Errors
-    /// When that takes longer than `timeout`. The status in the error is that of the documents, which can be in sync.
+    /// Fails if the wait takes longer than `timeout`. The status in the error describes only the documents,
+    /// so it can say that the node is in sync.
     pub async fn wait_delivered(&self, timeout: Duration) -> Result<SyncStatus, SyncError> {
         let begun = Instant::now();
         let _need = (!timeout.is_zero()).then(|| self.shared.sleep.need_hub());

@@ -22,33 +22,39 @@ const SHARE_PAUSE: Duration = Duration::from_millis(50);
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct DeviceStatus {
-    /// Its row in the fleet view.
+    /// The device's entry in the fleet list.
     pub leaf: LeafStatus,
-    /// The rows of the other keys with its name.
+    /// The entries of other keys that have the same name.
     pub other_keys: Vec<LeafStatus>,
-    /// The rights of its group, or else those in its invitation; `None` if the hubs no longer have the secret that has signed it.
+    /// The permissions of the device's group, or else those in its invitation. This is `None` if the hubs no
+    /// longer have the secret that signed the invitation.
     pub rights: Option<MemberRights>,
-    /// Its sync interval: the one that is set on the device, or else that of its group. `None` if it stays connected.
+    /// The sync interval that is set on the device, or else its group's interval. It is `None` if the device
+    /// stays connected.
     pub sync_interval: Option<Duration>,
-    /// How long its process had run at the last contact.
+    /// How long the device's process had been running at the last contact.
     pub uptime: Option<Duration>,
-    /// The file system of its data folder. This field and the next two are `None` until a device and a hub of version 0.5 have met.
+    /// The space used on the file system of the device's data folder. This field and the next two are `None`
+    /// until the device has connected to a hub with both running version 0.5 or later.
     pub disk: Option<SpaceUse>,
-    /// The store of its documents.
+    /// The space used by the device's document store.
     pub store: Option<SpaceUse>,
-    /// Its blobs.
+    /// The space used by the device's blobs.
     pub files: Option<SpaceUse>,
-    /// What its documents use of its share of this hub; `None` while the hub counts them.
+    /// How much of the device's quota on this hub its documents use, or `None` while the hub is counting
+    /// them.
     pub store_share: Option<SpaceUse>,
-    /// What its blobs use of its share of this hub.
+    /// How much of the device's quota on this hub its blobs use.
     pub files_share: Option<SpaceUse>,
     /// What was wrong on the device at the last contact.
     pub problems: Vec<DeviceProblem>,
-    /// The collections and prefixes in which it can still have documents that it may neither read nor write. `*` stands for all.
+    /// The collections and prefixes in which the device may still have documents that it is no longer allowed
+    /// to read or write. `*` stands for all.
     pub withdrawn: Vec<String>,
-    /// Its last connections to any hub, the newest one first.
+    /// The device's most recent connections to any hub, newest first.
     pub connections: Vec<DeviceConnection>,
-    /// How long ago this hub has refused it, and why. `None` if this hub has accepted it since.
+    /// How long ago this hub rejected the device, and why. It is `None` if this hub has accepted the device
+    /// since.
     pub refusal: Option<(Duration, String)>,
 }
 
@@ -62,7 +68,8 @@ pub struct DeviceConnection {
     pub began: Duration,
     /// How long it has lasted.
     pub duration: Duration,
-    /// Why it has ended: the name in the HTTP API, and a text for people. `None` while it works.
+    /// Why the connection ended, as the name used in the HTTP API and a human-readable message. It is `None`
+    /// while the connection is up.
     pub end: Option<(&'static str, String)>,
 }
 
@@ -103,11 +110,11 @@ pub(super) fn sync_interval(
 }
 
 impl Node {
-    /// Returns the leaf with this name or key; `None` if the [fleet](Node::fleet) has none. Of several keys with one name, this is the
-    /// one that has connected last.
+    /// Returns the leaf with this name or key, or `None` if it is not in the [fleet](Node::fleet). If several
+    /// keys have the name, you get the one that connected most recently.
     ///
     /// # Errors
-    /// When the caller cannot see the fleet, or the node stops.
+    /// Fails if the caller cannot see the fleet, or the node stops.
     pub async fn device(&self, name_or_key: &str) -> Result<Option<DeviceStatus>, ReadError> {
         self.check_fleet()?;
         let (node, key, name) = (self.clone(), name_or_key.parse().ok(), name_or_key.to_owned());
@@ -167,15 +174,16 @@ impl Node {
         }
     }
 
-    /// Returns the writes of this leaf that no hub has confirmed, and that its invitation no longer lets it send. They are counted in
-    /// the background after the start.
+    /// Returns this leaf's writes that no hub has confirmed, and that its invitation no longer allows it to
+    /// send. The node counts them in the background after it starts.
     #[must_use]
     pub fn stranded_writes(&self) -> Vec<StrandedWrites> {
         self.shared.health.borrow().as_ref().map(|health| health.stranded.clone()).unwrap_or_default()
     }
 
-    /// Returns the number of documents that this leaf has written, and that have expired before a hub got them. It counts from the
-    /// first start on this data folder, and is 0 at any other node.
+    /// Returns the number of documents that this leaf wrote, and that expired before a hub received them.
+    ///
+    /// The count begins at the first start with this data folder. It is 0 on a node that is not a leaf.
     #[must_use]
     pub fn expired_writes_count(&self) -> u64 {
         self.shared.changes.expired().0.count

@@ -18,13 +18,13 @@ const KNOWN_COUNT_MAX: usize = 1_024;
 /// Most dropped writes in a [`DroppedWrites`].
 const LISTED_COUNT_MAX: usize = 100;
 
-/// The writes that this node has dropped since its start, because they build on an erased history.
+/// The writes that this node has dropped since it started, because they were based on an erased history.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct DroppedWrites {
-    /// Their number.
+    /// The number of dropped writes.
     pub count: u64,
-    /// The last 100, the newest first.
+    /// The 100 most recent dropped writes, newest first.
     pub last: Vec<DroppedWriteInfo>,
 }
 
@@ -34,11 +34,11 @@ pub struct DroppedWrites {
 pub struct DroppedWriteInfo {
     /// The document.
     pub doc: DocId,
-    /// The node where the write was made; `None` if this node has never heard of it.
+    /// The node where the write was made, or `None` if this node has never heard of it.
     pub node: Option<NodeName>,
-    /// The name of the token or login that wrote.
+    /// The name of the token or login that made the write.
     pub by: Option<String>,
-    /// The clock of that node.
+    /// When the write was made, by the clock of the node that made it.
     pub at: SystemTime,
 }
 

@@ -152,7 +152,7 @@ pub(super) fn former_leaves<'a>(
     known.reports().filter(|report| list.invitation(report.key).is_none() && !list.has_name(&report.name))
 }
 
-/// A device of the fleet, as the last hub that had contact with it has reported.
+/// A device in the fleet, as reported by the last hub that was in contact with it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct LeafStatus {
@@ -160,79 +160,97 @@ pub struct LeafStatus {
     pub name: NodeName,
     /// The endpoint id of the device.
     pub key: EndpointId,
-    /// What it calls its machine. Nothing proves that. `None` unless it and its hub run version 0.6.
+    /// The host name that the device reports, which is not verified. It is `None` unless the device and its
+    /// hub run version 0.6 or later.
     pub host: Option<String>,
-    /// From where it has last connected. `None` through a relay, at a hub of version 0.5, and for a caller who is no admin.
+    /// The address from which the device last connected. It is `None` if the device used a relay, the hub
+    /// runs version 0.5, or the caller is not an admin.
     pub address: Option<IpAddr>,
-    /// Its group. For a pending device, that of its enrollment line.
+    /// The device's group. For a pending device, this is the group of its enrollment line.
     pub group: Option<NodeName>,
-    /// Why it waits for an admin; `None` for a member. Only the hubs that it has asked list it.
+    /// Why the device is waiting for approval, or `None` for a member. Only the hubs that a pending device
+    /// has contacted list it.
     pub pending: Option<PendingReason>,
-    /// For how long it has asked this hub, which counts from the start of the hub at most. `None` for a member.
+    /// How long the device has been asking this hub to enroll it, or `None` for a member. The count starts
+    /// over when the hub restarts.
     pub pending_for: Option<Duration>,
-    /// Its hub; `None` if it has never connected.
+    /// The device's hub, or `None` if it has never connected.
     pub hub: Option<NodeName>,
-    /// Whether it is connected to that hub.
+    /// Whether the device is connected to that hub.
     pub is_connected: bool,
     /// How long that connection has lasted. `None` if it is not connected, or its hub runs version 0.4.
     pub connected_for: Option<Duration>,
-    /// Whether it is connected, and each end has all that it may get from the other.
+    /// Whether the device is connected, and the device and its hub each have everything that they may receive
+    /// from the other.
     pub is_in_sync: bool,
-    /// Whether a hub still waits for one of its files. [`LeafStatus::is_in_sync`] only covers documents.
+    /// Whether a hub is still waiting for one of the device's files. [`LeafStatus::is_in_sync`] covers only
+    /// documents.
     pub has_missing_files: bool,
-    /// How long its files have been missing without a break. Of a time without contact, at most an hour counts.
+    /// How long the device's files have been missing continuously. A period without contact counts as an hour
+    /// at most.
     pub files_missing_for: Option<Duration>,
-    /// Whether it has hung up until its next sync, and is not overdue.
+    /// Whether the device has disconnected until its next sync, and is not overdue.
     pub is_asleep: bool,
-    /// When that sync is due, or was. `None` unless it has ended its last connection to sleep.
+    /// When the next sync is or was due. It is `None` unless the device ended its last connection in order to
+    /// sleep.
     pub due_at: Option<SystemTime>,
-    /// How long ago the hub heard it. Up to a minute for a connected device.
+    /// How long ago the hub last heard from the device. This can be up to a minute even while the device is
+    /// connected.
     pub last_contact: Option<Duration>,
-    /// How long its group lets it be silent. `None` if it has no group, or the group has the default of four days.
+    /// How long the device's group allows it to be silent. It is `None` if the device has no group, or the
+    /// group uses the default of four days.
     pub silence_limit: Option<Duration>,
-    /// How long ago it was last in sync.
+    /// How long ago the device was last in sync.
     pub last_in_sync: Option<Duration>,
-    /// Documents on their way, in both directions. For a device that is off: those that this hub has for it.
+    /// Number of documents in transit, in both directions. For a device that is off, this is the number that
+    /// this hub has waiting for it.
     pub documents_waiting: u64,
-    /// Documents of which it has more than its hub, and which it cannot send. `None` until both run version 0.4, and have compared.
+    /// Number of documents that are missing or older on the hub, and that the device cannot send. It is
+    /// `None` until both run version 0.4 or later and have compared their documents.
     pub ahead: Option<u64>,
-    /// Up to 16 settings that it has, and of which the hubs have no trace. Its documents of these collections wait on the device.
+    /// Up to 16 settings that the device has, but the hubs have lost. The device holds back its documents in
+    /// the affected collections.
     pub lost_settings: Vec<RequiredSetting>,
     /// Bytes that the hub has sent over the last connection, in UDP datagrams.
     pub bytes_sent: u64,
     /// Bytes that the hub has received over the last connection, in UDP datagrams.
     pub bytes_received: u64,
-    /// What it has sent and received, by its own count and as of its last report. `None` unless it and its hub run version 0.7.
+    /// The data that the device has sent and received, by its own count as of its last report. It is `None`
+    /// unless the device and its hub run version 0.7 or later.
     pub data_usage: Option<DataUsage>,
     /// The monthly data budget of its group, in bytes.
     pub data_budget: Option<u64>,
-    /// The version of its program.
+    /// The version of the device's software.
     pub version: Option<String>,
-    /// What it says that it can do, in words that follow its version. Empty for older programs.
+    /// The features that the device reports, as words that follow its version number. Older versions report
+    /// none.
     pub features: Vec<String>,
-    /// Its system clock minus that of the hub, in seconds.
+    /// The device's system clock minus the hub's, in seconds.
     pub clock_ahead_secs: Option<i64>,
     /// How long that clock had been wrong at the last contact. `None` if it was right, or if its hub runs version 0.6.
     pub clock_wrong_for: Option<Duration>,
-    /// What needs an operator.
+    /// The conditions that need an operator's attention.
     pub warnings: Vec<LeafWarning>,
-    /// Up to 16 collections in which it has writes that it can no longer deliver.
+    /// Up to 16 collections in which the device has writes that it can no longer deliver.
     pub stranded: Vec<StrandedWrites>,
-    /// The [kinds](crate::DeviceProblem::kind) of the problems that it has last reported.
+    /// The [kinds](crate::DeviceProblem::kind) of problems that the device last reported.
     pub problem_kinds: Vec<String>,
-    /// Those of these kinds that need nobody, such as expired writes that newer writes have replaced.
+    /// The kinds in `problem_kinds` that need no attention, such as expired writes that newer writes have
+    /// replaced.
     pub harmless_problem_kinds: Vec<String>,
-    /// How full its disk or its store was at the last contact, whichever is fuller, from 0 to 100.
+    /// How full the device's disk or store was at the last contact, whichever was fuller, from 0 to 100.
     pub used_percent: Option<u8>,
-    /// How full its disk was without the node's blobs, from 0 to 100.
+    /// How full the device's disk was, not counting the node's blobs, from 0 to 100.
     pub disk_percent_without_files: Option<u8>,
-    /// The resource that it expects to run out of first. `None` unless it and its hub run version 0.7.
+    /// The resource that the device expects to run out of first. It is `None` unless the device and its hub
+    /// run version 0.7 or later.
     pub space_forecast: Option<SpaceForecast>,
-    /// Whether it is connected to no hub, and this hub has refused its last attempt to connect here.
+    /// Whether the device is not connected to any hub, and this hub rejected its last attempt to connect.
     pub is_refused: bool,
-    /// Whether another hub has heard it since that refusal.
+    /// Whether another hub has heard from the device since this hub rejected it.
     pub has_found_other_hub: bool,
-    /// Whether another key of its name has connected later, and so counts in deliveries and metrics. This key can still sync.
+    /// Whether another key with the same name has connected more recently. Deliveries and metrics then use
+    /// that key, but this key can still sync.
     pub is_inactive_key: bool,
 }
 
@@ -240,19 +258,20 @@ pub struct LeafStatus {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum LeafState {
-    /// It is connected and in sync.
+    /// The device is connected and in sync.
     InSync,
-    /// It is connected, and documents are on their way.
+    /// The device is connected, and documents are in transit.
     Syncing,
-    /// It is connected, and a collection waits for a setting that the hubs have lost.
+    /// The device is connected, but a collection does not sync because the hubs have lost one of its
+    /// settings.
     Paused,
-    /// It is not connected, and does not sleep or is overdue.
+    /// The device is not connected, and is either not asleep or overdue for its sync.
     Off,
-    /// It has never connected.
+    /// The device has never connected.
     Invited,
-    /// It has asked to enroll, and waits for an admin.
+    /// The device has asked to enroll, and is waiting for an admin's approval.
     Pending,
-    /// It has hung up until its next sync, and is not overdue.
+    /// The device has disconnected until its next sync, and is not overdue.
     Asleep,
 }
 
@@ -261,7 +280,7 @@ impl LeafState {
     pub const ALL: &[Self] =
         &[Self::InSync, Self::Syncing, Self::Paused, Self::Off, Self::Invited, Self::Pending, Self::Asleep];
 
-    /// Returns the name in the HTTP API and in metrics.
+    /// Returns the name used in the HTTP API and in metrics.
     #[must_use]
     pub fn as_str(self) -> &'static str {
         match self {
@@ -299,7 +318,7 @@ impl LeafStatus {
 }
 
 impl Node {
-    /// Returns the leaves that are connected to this node. [`Node::peers`] leaves them out.
+    /// Returns the leaves that are connected to this node. [`Node::peers`] does not include them.
     #[must_use]
     pub fn leaves(&self) -> Vec<PeerStatus> {
         let connected = self.shared.fleet.borrow().connected.clone();
@@ -325,7 +344,7 @@ impl Node {
     /// Checks whether the caller can see the names and states of devices.
     ///
     /// # Errors
-    /// When the caller is no admin and lacks the right `read=_fleet`, or the name is blocked.
+    /// Fails if the caller is neither an admin nor has the permission `read=_fleet`, or its name is blocked.
     pub fn check_fleet(&self) -> Result<(), Denial> {
         match self.check_admin() {
             Err(Denial::Admin) if self.principal().is_none_or(|it| !it.rights().can_see_fleet()) => {
@@ -337,10 +356,11 @@ impl Node {
         }
     }
 
-    /// Returns all leaves that are not revoked, and the pending devices, ordered by name. Each hub has the same leaves, and other nodes
-    /// an empty list.
+    /// Returns all leaves that are not revoked, and the pending devices, sorted by name. All hubs list the
+    /// same leaves, and other nodes return an empty list.
     ///
-    /// If a device is off, this reads what waits for it from the store. If that can be much, call it on a thread that may block.
+    /// For each device that is off, this reads the store to count the documents that are waiting for it. If
+    /// there may be many, call this on a thread that is allowed to block.
     #[must_use]
     pub fn fleet(&self) -> Vec<LeafStatus> {
         let mut fleet = self.reported_fleet();

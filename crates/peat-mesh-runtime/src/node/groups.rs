@@ -30,21 +30,22 @@ use crate::tasks::spawn_blocking;
 /// Most records in one input of the engine, which checks each signature while its peers wait.
 const RECORDS_PER_INPUT_COUNT_MAX: usize = 256;
 
-/// The rights and the hubs of a group. Each list of rights has `collection` and `collection/prefix`, or only `*`.
+/// A group's permissions and hubs. Each list of permissions contains entries of the form `collection` or
+/// `collection/prefix`, or just `*`.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct GroupSettings {
     /// The collections in which each leaf reads and writes the ids with its own name as their prefix.
     pub own: Vec<String>,
-    /// What else the leaves receive.
+    /// What the leaves receive in addition to `own`.
     pub read: Vec<String>,
-    /// What else they may write.
+    /// What the leaves may write in addition to `own`.
     pub write: Vec<String>,
-    /// What `own` had before. Leaves accept no new writes there, and still hand in earlier ones.
+    /// Earlier entries of `own`. Leaves accept no new writes there, but still upload their earlier ones.
     pub former_own: Vec<String>,
-    /// The same for `write`.
+    /// Earlier entries of `write`, which are treated like `former_own`.
     pub former_write: Vec<String>,
-    /// The former rights under which hubs take nothing.
+    /// The former permissions under which the hubs no longer accept any writes.
     pub refused: Vec<String>,
     /// The hubs that the leaves dial first: `name@host:port` or `name@relay`.
     pub peers: Vec<String>,
@@ -84,11 +85,11 @@ fn printed(hub: &HubAddress) -> String {
 pub struct GroupInfo {
     /// The name of the group.
     pub name: NodeName,
-    /// Its rights and hubs.
+    /// The group's permissions and hubs.
     pub settings: GroupSettings,
-    /// Its leaves that are not revoked, ordered by name.
+    /// The group's leaves that are not revoked, sorted by name.
     pub devices: Vec<GroupDevice>,
-    /// The lines that were printed for it, also the revoked ones.
+    /// The enrollment lines that were created for the group, including revoked ones.
     pub enrollments: Vec<EnrollmentInfo>,
 }
 
@@ -100,11 +101,13 @@ pub struct GroupDevice {
     pub name: NodeName,
     /// The endpoint id of the leaf.
     pub key: EndpointId,
-    /// The enrollment key with which it came, and when. `None` if it came with an invitation.
+    /// The enrollment key with which the leaf joined, and when it did. It is `None` if the leaf joined with
+    /// an invitation.
     pub enrolled: Option<(EndpointId, SystemTime)>,
-    /// Whether it has not connected with the present settings of its group yet, or no address of the group has worked for it.
+    /// Whether the leaf has not yet connected with its group's current settings, or could not reach any of
+    /// the group's addresses.
     pub is_outdated: bool,
-    /// The peers of the group that it has tried in vain.
+    /// The group's peers that the leaf has tried and failed to reach.
     pub unreached: Vec<String>,
 }
 
@@ -134,9 +137,9 @@ impl GroupDevice {
 pub struct EnrollmentInfo {
     /// The public part of the key in the line.
     pub key: EndpointId,
-    /// Most devices that join without approval.
+    /// The maximum number of devices that can join without approval.
     pub devices_count_max: u32,
-    /// The devices that have joined, with those that were moved or revoked later.
+    /// Number of devices that have joined, including those that were later moved or revoked.
     pub devices_count: usize,
     /// Whether each device chooses its name, and waits for an admin.
     pub needs_approval: bool,
@@ -154,10 +157,10 @@ fn known_group<'a>(list: &'a MemberList, name: &str) -> Result<&'a Group, GroupE
 }
 
 impl Node {
-    /// Returns the groups, ordered by name.
+    /// Returns the groups, sorted by name.
     ///
     /// # Errors
-    /// When the caller is no admin.
+    /// Fails if the caller is not an admin.
     pub fn groups(&self) -> Result<Vec<GroupInfo>, MemberError> {
         self.check_admin()?;
         let list = self.member_list();

@@ -26,9 +26,9 @@ const ORIGIN_SEQ_MAX: u64 = 1 << 52;
 /// Most numbers that a life skips if it cannot begin at the time.
 const SKIPPED_COUNT_MAX: u64 = 1 << 34;
 
-/// A position in the changes of one node. Save it as text to continue after a restart.
+/// A position in one node's stream of changes. Save it as a string to resume after a restart.
 ///
-/// Another node does not know it, and neither does a copy of the store from before this position.
+/// A cursor is not valid on another node, or on a copy of the store that was made before this position.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Cursor {
     /// The number of the life, XOR [`ReadPosition::began_seq`] during a first copy. With another life, that gives an unused number.
@@ -50,7 +50,7 @@ impl fmt::Display for Cursor {
     }
 }
 
-/// The error for text that is not a cursor.
+/// The error returned when a string is not a valid cursor.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("not a cursor; a cursor looks like 00f1e2d3c4b5a697-42")]
 pub struct CursorError;

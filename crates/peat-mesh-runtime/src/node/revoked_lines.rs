@@ -16,11 +16,14 @@ const CAUGHT_UP_CHECK_EVERY: Duration = Duration::from_millis(500);
 const RETRY_AFTER: Duration = Duration::from_secs(60);
 
 impl Node {
-    /// Applies the revocations of devices and tokens in a newer text of the secret, as a start with it would. Everything else in it
-    /// needs a restart. A node with the secret signs the revocations of other secrets again; other nodes ignore them.
+    /// Applies the device and token revocations in an updated secret file, as a restart would. Any other
+    /// change in the file still needs a restart.
+    ///
+    /// A node that has the secret re-signs revocations that were signed by other secrets. Other nodes ignore
+    /// those.
     ///
     /// # Errors
-    /// When the caller is no admin, or the member list cannot be stored.
+    /// Fails if the caller is not an admin, or the member list cannot be stored.
     pub async fn apply_revocations(&self, secret: &FormationSecret) -> Result<(), MemberError> {
         self.check_admin()?;
         self.shared.changes.revoke(secret.revoked_names());

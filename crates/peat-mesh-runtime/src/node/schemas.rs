@@ -124,7 +124,7 @@ impl Node {
     /// Returns the JSON Schemas by collection.
     ///
     /// # Errors
-    /// When the caller is no admin.
+    /// Fails if the caller is not an admin.
     pub fn schemas(&self) -> Result<BTreeMap<String, Value>, Denial> {
         self.check_admin()?;
         let all = self.shared().changes.schemas.0.borrow().clone();

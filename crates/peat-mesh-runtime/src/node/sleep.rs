@@ -8,28 +8,30 @@ use peat_mesh_core::sync::is_ttl_short;
 use super::Node;
 use crate::Lag;
 
-/// When a leaf with a [sync interval](crate::NodeBuilder::sync_interval) syncs.
+/// The schedule of a leaf that has a [sync interval](crate::NodeBuilder::sync_interval).
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct SleepStatus {
     /// The mean time between two syncs.
     pub interval: Duration,
-    /// Whether the group of the leaf has set the interval, and not the device.
+    /// Whether the interval comes from the leaf's group, rather than from the device's own settings.
     pub is_from_group: bool,
-    /// Whether the leaf has hung up, and waits for its next sync.
+    /// Whether the leaf has disconnected until its next sync.
     pub is_asleep: bool,
-    /// How long ago its last sync has ended; `None` before the first one since its start.
+    /// How long ago the last sync ended, or `None` if the leaf has not synced since it started.
     pub last_sync: Option<Duration>,
-    /// The time until its next sync; `None` while it is connected or dials.
+    /// The time until the next sync, or `None` while the leaf is connected or dialing.
     pub next_sync: Option<Duration>,
-    /// Whether it sleeps, or its sync is not overdue yet. False before the first one, and while its network is switched off.
+    /// Whether the leaf is asleep, or its sync is not overdue yet. It is `false` before the first sync, and
+    /// while the network is switched off.
     pub is_on_time: bool,
-    /// Why its last sync has left documents behind, for people. `None` unless the cause lasts.
+    /// A human-readable reason why the last sync did not transfer all documents. It is `None` unless the
+    /// cause persists.
     pub unfinished: Option<String>,
 }
 
 impl Node {
-    /// Returns the schedule of this node; `None` unless it is a leaf with a sync interval.
+    /// Returns the schedule of this node, or `None` unless it is a leaf with a sync interval.
     #[must_use]
     pub fn sleep_status(&self) -> Option<SleepStatus> {
         let (view, now_ms) = (self.shared.sleep.view()?, self.uptime().as_millis() as u64);

@@ -47,18 +47,20 @@ pub struct ResourceSpace {
     pub resource: SpaceResource,
     /// What the node uses.
     pub bytes: u64,
-    /// The most that it can use.
+    /// The most that the node can use.
     pub bytes_max: u64,
     /// The part of `bytes` that causes no warning, because this leaf drops these files when it needs their space.
     pub droppable_bytes: u64,
-    /// About when the rest is used up if the data keeps growing. `None` if the data does not grow, if expiry will stop its growth in
-    /// time, and for 20 minutes after the start.
+    /// Roughly how long until the resource runs out, if the data keeps growing.
+    ///
+    /// It is `None` if the data is not growing, if expiry will stop the growth in time, and for the first 20
+    /// minutes after the node starts.
     pub full_in: Option<Duration>,
-    /// Why an operator should act now, and the remedy.
+    /// Why an operator should act now, and what to do.
     pub warning: Option<String>,
 }
 
-/// What one collection takes in the store.
+/// The space that one collection uses in the store.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct CollectionSpace {
@@ -66,7 +68,8 @@ pub struct CollectionSpace {
     pub name: String,
     /// The number of its documents, without deleted ones.
     pub documents: u64,
-    /// All its documents with their histories, also deleted ones. Indexes, blobs and free pages of the store do not count.
+    /// The size of all its documents, including their histories and deleted documents. Indexes, blobs and the
+    /// store's free pages are not counted.
     pub bytes: u64,
 }
 
@@ -104,11 +107,11 @@ impl SpaceStatus {
 }
 
 impl Node {
-    /// Returns how close this node is to each of its limits, when it will reach them, and the size of each collection. This reads
-    /// no document.
+    /// Returns how close this node is to each of its limits, when it will reach them, and the size of each
+    /// collection. This does not read any documents.
     ///
     /// # Errors
-    /// When the caller is no admin, the store fails, or the node stops.
+    /// Fails if the caller is not an admin, the store fails, or the node stops.
     pub async fn space(&self) -> Result<SpaceStatus, ReadError> {
         self.check_admin()?;
         let reading = self.read_space(false).await?;

@@ -6,8 +6,10 @@ use super::Node;
 use crate::identity::kept::configured::NEW_IDENTITY;
 
 impl Node {
-    /// Returns why this device does not follow its name or its enrollment line, and the remedy. The cause is the identity in its data
-    /// folder. Returns `None` if there is no such conflict.
+    /// Returns why this device is not using its configured name or enrollment line, and how to fix that.
+    ///
+    /// This happens when they conflict with the identity stored in the data folder. The result is `None` if
+    /// there is no such conflict.
     #[must_use]
     pub fn identity_problem(&self) -> Option<String> {
         let peers = self.shared.peers.borrow().clone();

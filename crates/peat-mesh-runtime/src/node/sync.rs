@@ -142,10 +142,10 @@ impl Node {
         stream::unfold((Vec::new(), 0), next).flatten().boxed()
     }
 
-    /// Waits until a peer is connected. A leaf that sleeps connects for this.
+    /// Waits until a peer is connected. A sleeping leaf connects to its hub for this call.
     ///
     /// # Errors
-    /// When the node stops.
+    /// Fails if the node stops.
     pub async fn wait_for_peer(&self) -> Result<(), SyncError> {
         let _need = self.shared.sleep.need_hub();
         let is_connected = |view: &PeerView| view.state == PeerState::Connected;
@@ -156,16 +156,20 @@ impl Node {
         }
     }
 
-    /// Waits until this node is in sync with every connected peer, by a reconciliation that started after this call.
+    /// Waits until a reconciliation that started after this call has found this node in sync with every
+    /// connected peer.
     ///
-    /// Sync needs no call: the node sends each change at once, and regularly compares its documents with those of each peer.
+    /// You do not have to call this to make nodes sync. A node sends each change immediately, and regularly
+    /// compares its documents with each peer's.
     ///
-    /// A node that knows of peers, or still looks for them, needs at least one connected peer. That includes the
-    /// [absent peers](Node::absent_peers) from before a restart, until you [forget](Node::forget_peer) them. Pods that Kubernetes
-    /// has removed do not count. A leaf that sleeps connects for this, unless `timeout` is zero.
+    /// If the node knows of any peers, or is still looking for them, at least one has to be connected.
+    /// [Absent peers](Node::absent_peers) from before a restart count as known until you
+    /// [forget](Node::forget_peer) them, but pods that Kubernetes has removed do not. A sleeping leaf
+    /// connects to its hub for this call, unless `timeout` is zero.
     ///
     /// # Errors
-    /// When that takes longer than `timeout`. The error has the status of each peer, with the reason.
+    /// Fails if the wait takes longer than `timeout`. The error contains each peer's status, including why it
+    /// is not in sync.
     #[doc(alias("AutomergeSyncCoordinator", "SyncChannelManager", "polling task"))]
     pub async fn wait_in_sync(&self, timeout: Duration) -> Result<SyncStatus, SyncError> {
         let _need = (!timeout.is_zero()).then(|| self.shared.sleep.need_hub());

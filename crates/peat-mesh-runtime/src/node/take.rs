@@ -8,17 +8,18 @@ use tokio::sync::oneshot;
 use super::{Node, WriterCommand};
 use crate::error::WriteError;
 
-/// The collections that a node takes, and the other ones that it still has.
+/// The collections that a node is set to store, and any others that it has not evicted yet.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct TakeStatus {
-    /// The collections that the node takes.
+    /// The collections that the node is set to store.
     pub take: Take,
-    /// The collections that are not evicted yet, ordered by name.
+    /// The collections that are not evicted yet, sorted by name.
     pub evicting: Vec<Eviction>,
     /// The collections with documents that clients no longer see, and that [`Node::take_by_force`] does not remove.
     pub staying: Vec<Eviction>,
-    /// The collections of which the invitation of the node allows only a part, each with its [prefixes](Node::prefixes).
+    /// The collections of which the node's invitation allows only a part, each with its
+    /// [prefixes](Node::prefixes).
     pub parts: std::collections::BTreeMap<String, Vec<String>>,
 }
 
@@ -33,28 +34,34 @@ pub(crate) enum TakeCommand {
 pub(crate) type TakeReply = oneshot::Sender<Result<(), StoreError>>;
 
 impl Node {
-    /// Keeps only these collections on this node, also after a restart. The node refuses other ones at once, and removes each when
-    /// peers have confirmed all its documents and blobs. This does not wait for that, see [`Node::take_status`].
+    /// Makes this node store only these collections. The setting survives a restart.
+    ///
+    /// The node immediately rejects other collections, and evicts each of them once peers have confirmed all
+    /// its documents and blobs. This method does not wait for the eviction, which you can follow with
+    /// [`Node::take_status`].
     ///
     /// # Errors
-    /// When the caller is no admin, or the store fails.
+    /// Fails if the caller is not an admin, or the store fails.
     pub async fn take(&self, take: Take) -> Result<TakeStatus, WriteError> {
         self.change_take(take, false).await
     }
 
-    /// Works like [`Node::take`], but asks no peer. Writes that only this node has are lost. This also removes the documents
-    /// that the [invitation](Node::prefixes) of this node hides, with their files, except those in [`TakeStatus::staying`].
+    /// Works like [`Node::take`], but evicts without asking any peer. Writes that only this node has are
+    /// lost.
+    ///
+    /// This also removes the documents that the node's [invitation](Node::prefixes) hides, and their files,
+    /// except for those in [`TakeStatus::staying`].
     ///
     /// # Errors
-    /// When the caller is no admin, or the store fails.
+    /// Fails if the caller is not an admin, or the store fails.
     pub async fn take_by_force(&self, take: Take) -> Result<TakeStatus, WriteError> {
         self.change_take(take, true).await
     }
 
-    /// Returns the collections that this node takes, and why other ones are not evicted yet.
+    /// Returns the collections that this node is set to store, and why any others have not been evicted yet.
     ///
     /// # Errors
-    /// When the caller is no admin.
+    /// Fails if the caller is not an admin.
     pub fn take_status(&self) -> Result<TakeStatus, Denial> {
         self.check_admin()?;
         let [evicting, staying] = self.shared.diagnostics.evictions();

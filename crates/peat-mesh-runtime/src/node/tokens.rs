@@ -18,7 +18,7 @@ const MEMBER: &str = "token";
 /// Longest lifetime of a token that is not recorded when it is used, in seconds. A program can sign one for each request.
 const UNLISTED_SECS_MAX: u64 = 600;
 
-/// A token in a list. Its text is not stored, so it cannot be read later.
+/// An entry in the list of tokens. The token string is not stored, so you cannot retrieve it later.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct TokenRecord {
@@ -26,7 +26,7 @@ pub struct TokenRecord {
     pub token: Token,
     /// Whether the name is blocked, so that no node accepts the token.
     pub is_blocked: bool,
-    /// Whether the name is blocked, or this token was revoked with the earlier ones of its name.
+    /// Whether the name is blocked, or this token was revoked along with the name's other earlier tokens.
     pub is_revoked: bool,
 }
 
@@ -57,11 +57,13 @@ pub(super) fn put_request(doc: DocId, content: Map<String, Value>) -> WriteReque
 }
 
 impl Node {
-    /// Creates a token, and lets all nodes know its description. Returns the text of the token. If the system clock is wrong, the
-    /// times in the token are [shifted](Token::shifted) to the time of this node.
+    /// Creates a token, replicates its description to all nodes, and returns the token string.
+    ///
+    /// If the system clock is wrong, the times in the token are [shifted](Token::shifted) to this node's
+    /// time.
     ///
     /// # Errors
-    /// When the caller is no admin, the name is blocked, or the description cannot be written.
+    /// Fails if the caller is not an admin, the name is blocked, or the description cannot be written.
     pub async fn create_token(&self, token: &Token) -> Result<String, WriteError> {
         let token = token.clone().shifted(self.clock().offset_secs);
         let issued_ms =
@@ -88,11 +90,11 @@ impl Node {
         Ok(self.shared().token_key.sign(token))
     }
 
-    /// Lets all nodes know the description of a token that was signed without a node, unless it is valid for at most ten minutes.
-    /// Returns `false` if this node must catch up first.
+    /// Replicates the description of a token that was signed without a node, unless the token is valid for
+    /// ten minutes or less. Returns `false` if this node has to catch up first.
     ///
     /// # Errors
-    /// When the caller is no admin, or the store fails.
+    /// Fails if the caller is not an admin, or the store fails.
     pub async fn record_token(&self, token: &Token) -> Result<bool, WriteError> {
         self.check_admin()?;
         let is_brief = |expires: u64| expires.saturating_sub(token.created_secs) <= UNLISTED_SECS_MAX;
@@ -129,7 +131,7 @@ impl Node {
         Ok(())
     }
 
-    /// Returns whether the revocations of this node apply only here, because it is a leaf.
+    /// Returns whether revocations made on this node apply only locally, which is the case on a leaf.
     #[must_use]
     pub fn revokes_locally(&self) -> bool {
         self.shared().members.rights.is_leaf()
@@ -158,11 +160,13 @@ impl Node {
         Ok(read.map_err(peat_mesh_core::write::WriteError::Store)?)
     }
 
-    /// Returns the tokens that were created or recorded on any node, ordered by name and age. A token that has expired and
-    /// cannot have been renewed is left out if a newer one has its name.
+    /// Returns the tokens that were created or recorded on any node, sorted by name and age.
+    ///
+    /// The list omits a token if it has expired, cannot have been renewed, and a newer token has the same
+    /// name.
     ///
     /// # Errors
-    /// When the caller is no admin, or the store cannot be read.
+    /// Fails if the caller is not an admin, or the store cannot be read.
     pub async fn tokens(&self) -> Result<Vec<TokenRecord>, ReadError> {
         self.check_admin()?;
         let (settings, now) = (self.shared().changes.current_settings(), self.now_secs());
@@ -184,10 +188,11 @@ impl Node {
         .await
     }
 
-    /// Returns the holder of a token.
+    /// Verifies a token, and returns its holder.
     ///
     /// # Errors
-    /// When the token is not valid. Revoked ones are refused later, with each access.
+    /// Fails if the token is not valid. A revoked token passes this check, and is rejected later, on each
+    /// access.
     pub fn authenticate(&self, token: &str) -> Result<Token, TokenError> {
         self.check_token(token).map(|(token, _)| token)
     }
@@ -206,20 +211,23 @@ impl Node {
     /// Works like [`Node::authenticate`] for a token that this node can renew.
     ///
     /// # Errors
-    /// When the token is not valid, does not [renew](Token::renews_for), or has another key than this node signs with. Otherwise, a
-    /// renewal would carry a token from an old secret to the new one, or confine it to one invited device. A hub with groups does carry
-    /// it over, as it does the devices at which people log in.
+    /// Fails if the token is not valid, does not [renew](Token::renews_for), or was signed with a different
+    /// key than this node uses. Without the last check, a renewal would carry a token over from an old secret
+    /// to the new one, or confine it to one invited device. A hub with groups does carry tokens over, just as
+    /// it carries over the devices on which people log in.
     pub fn renewable(&self, token: &str) -> Result<Token, TokenError> {
         let (token, is_own) = self.check_token(token)?;
         token.renewed_at(token.created_secs).ok_or(TokenError::NotRenewable)?;
         if is_own || self.changes_secret_of_groups() { Ok(token) } else { Err(TokenError::OtherSigner) }
     }
 
-    /// Returns a token that expires later, up to the limit of the given one, and its text. Each revocation of the given token also
-    /// ends the new one, even if this node does not know it yet.
+    /// Renews a token, up to the token's renewal limit, and returns the new token and its string.
+    ///
+    /// Any revocation of the original token also applies to the new one, even if this node has not received
+    /// that revocation yet.
     ///
     /// # Errors
-    /// When the token is not [renewable](Node::renewable).
+    /// Fails if the token is not [renewable](Node::renewable).
     pub fn renew_token(&self, token: &str) -> Result<(Token, String), TokenError> {
         let old = self.renewable(token)?;
         // The clock of this node can be behind that of the last one.

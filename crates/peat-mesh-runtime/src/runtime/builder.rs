@@ -72,7 +72,7 @@ pub enum Setting {
 pub struct InvalidSetting {
     /// The setting.
     pub setting: Setting,
-    /// The cause, as text for people.
+    /// A human-readable description of the cause.
     pub reason: String,
 }
 
@@ -82,7 +82,7 @@ const COMPACTION_INTERVALS: RangeInclusive<Duration> =
 /// Longest handover of blobs.
 const HANDOVER_MAX: Duration = Duration::from_secs(24 * 60 * 60);
 
-/// Prepares a node. Mistakes are reported by [`NodeBuilder::start`], all at once.
+/// Configures and starts a node. Invalid settings are reported together, when you call [`NodeBuilder::start`].
 #[derive(Debug, Clone)]
 #[must_use = "the node starts with `start`"]
 pub struct NodeBuilder {
@@ -95,8 +95,10 @@ pub struct NodeBuilder {
 }
 
 impl Node {
-    /// Prepares a node. All nodes with the same secret are one formation, in which each node needs a name of its own.
-    /// `secret` can also be an invitation for this name.
+    /// Returns a builder for a node.
+    ///
+    /// All nodes with the same secret make up one formation, in which each node needs a unique name. `secret` can also be an
+    /// invitation that was made for this name.
     pub fn builder(name: &str, secret: FormationSecret) -> NodeBuilder {
         NodeBuilder::new(name, secret)
     }
@@ -159,22 +161,23 @@ impl NodeBuilder {
         self.errors.push(InvalidSetting { setting, reason: reason.to_string() });
     }
 
-    /// Sets the folder for all data. It is created if necessary. Default: `peat-data` in the current folder.
+    /// Sets the folder in which the node stores all its data, and which it creates if necessary. The default is `peat-data` in the
+    /// current folder.
     ///
-    /// The documents are in a redb database in its folder `automerge`. Read and write them with [`Node::collection`].
+    /// Documents are stored in a redb database in the subfolder `automerge`. Read and write them with [`Node::collection`].
     #[doc(alias = "AutomergeStore")]
     pub fn data_dir(mut self, path: impl Into<PathBuf>) -> Self {
         self.config.data_folder = DataFolder { path: path.into(), fallback: None };
         self
     }
 
-    /// Sets the folder to use if the one of [`NodeBuilder::data_dir`] cannot be created or written.
+    /// Sets the folder to use if [`NodeBuilder::data_dir`] cannot be created or written.
     pub fn fallback_data_dir(mut self, path: impl Into<PathBuf>) -> Self {
         self.config.data_folder.fallback = Some(path.into());
         self
     }
 
-    /// Sets the UDP port for peers. Default: any free port.
+    /// Sets the UDP port for peers. The default is any free port.
     ///
     /// Documents and blobs share one iroh endpoint on this port, which dials peers and accepts their connections.
     #[doc(alias("MeshSyncTransport", "SyncProtocolHandler"))]
@@ -183,14 +186,15 @@ impl NodeBuilder {
         self
     }
 
-    /// Adds an IP address on which to listen for peers. Default: all addresses of the machine.
+    /// Adds an IP address on which to listen for peers. The default is all addresses of the machine.
     pub fn bind(mut self, ip: IpAddr) -> Self {
         self.config.bind.push(ip);
         self
     }
 
-    /// Adds peers at known addresses, separated by commas: `base@base.example:11204`. Instead of the name, an entry can have
-    /// the endpoint id, and instead of the address `relay`.
+    /// Adds a comma-separated list of peers with known addresses, such as `base@base.example:11204`.
+    ///
+    /// An entry can have an endpoint id in place of the name, and `relay` in place of the address.
     #[doc(alias = "StaticDiscovery")]
     pub fn peers(mut self, peers: &str) -> Self {
         match StaticPeer::parse_list(peers) {
@@ -200,8 +204,9 @@ impl NodeBuilder {
         self
     }
 
-    /// Sets the names of the nodes that connect to the peers of [`NodeBuilder::peers`]. So all nodes of a cluster can have
-    /// the same settings, and only its gateways connect to other clusters. Default: all nodes.
+    /// Sets the names of the nodes that connect to the peers in [`NodeBuilder::peers`]. By default, all nodes do.
+    ///
+    /// This lets all nodes of a cluster share the same settings, while only the gateways connect to other clusters.
     pub fn gateways<S: Into<String>>(mut self, names: impl IntoIterator<Item = S>) -> Self {
         let names: Vec<String> = names.into_iter().map(Into::into).collect();
         for name in &names {
@@ -213,7 +218,7 @@ impl NodeBuilder {
         self
     }
 
-    /// Sets how the node finds peers, in addition to [`NodeBuilder::peers`]. Default: mDNS.
+    /// Sets how the node finds peers, in addition to [`NodeBuilder::peers`]. The default is mDNS.
     ///
     /// All sources run at the same time, and the node merges their peers into one list.
     #[doc(alias = "HybridDiscovery")]
@@ -228,14 +233,14 @@ impl NodeBuilder {
         self
     }
 
-    /// Sets the network interfaces for mDNS, by name or address. Default: all.
+    /// Sets the network interfaces for mDNS, by name or address. By default, the node uses all of them.
     pub fn mdns_interfaces<S: Into<String>>(mut self, interfaces: impl IntoIterator<Item = S>) -> Self {
         self.config.mdns_interfaces = Some(interfaces.into_iter().map(Into::into).collect());
         self
     }
 
-    /// Adds a relay of the formation, over which nodes reach each other if they have no direct path:
-    /// `https://relay.example:3340`.
+    /// Adds one of the formation's relays, such as `https://relay.example:3340`. Nodes use a relay to reach each other when they have
+    /// no direct path.
     pub fn relay(mut self, url: impl Into<String>) -> Self {
         let url = url.into();
         if let Err(error) = check_relay(&url) {
@@ -254,15 +259,16 @@ impl NodeBuilder {
         self
     }
 
-    /// Adds an address at which this node can be reached from outside, in addition to those that it finds:
-    /// `192.0.2.7:31204`. With a name before it, `vehicle-7@192.0.2.7:31204`, the address is for that node only.
+    /// Adds an address at which this node can be reached from outside, such as `192.0.2.7:31204`, in addition to those it detects.
+    ///
+    /// If you put a name before the address, as in `vehicle-7@192.0.2.7:31204`, it applies only to the node with that name.
     pub fn external_address(mut self, address: &str) -> Self {
         self.external_addresses.push(address.to_owned());
         self
     }
 
-    /// Sets which collections this node sends to each peer and receives from it: `bravo/*: send=tracks receive=orders; …`.
-    /// Default: all.
+    /// Sets which collections this node sends to each peer and receives from it, as in `bravo/*: send=tracks receive=orders; …`. By
+    /// default, all collections sync.
     pub fn sync_scopes(mut self, scopes: &str) -> Self {
         match LinkScopes::parse(scopes) {
             Ok(scopes) => self.config.link_scopes = scopes,
@@ -271,15 +277,17 @@ impl NodeBuilder {
         self
     }
 
-    /// Names the site of this node. Peers with the same site are near, and all others are far. Default: peers in the same
+    /// Sets the name of this node's site. Peers at the same site count as near, and all others as far. By default, peers in the same
     /// network or cluster are near.
     pub fn site(mut self, name: impl Into<String>) -> Self {
         self.config.site = Some(name.into()).filter(|name| !name.is_empty());
         self
     }
 
-    /// Limits documents and blobs together for each of these peers, in bytes per second in each direction. Such a peer is far.
-    /// `peers` is a name, `<cluster>/*` or `*`; the first call that matches applies. Default: no limit.
+    /// Limits the bandwidth for each of these peers, in bytes per second in each direction. By default, there is no limit.
+    ///
+    /// The limit covers documents and blobs together, and a limited peer counts as far. `peers` is a name, `<cluster>/*` or `*`. If
+    /// you call this several times, the first call that matches a peer applies.
     pub fn peer_bandwidth(mut self, peers: &str, bytes_per_second: u64) -> Self {
         match PeerPattern::parse(peers) {
             Ok(peers) => self.config.peer_bandwidths.push((peers, bytes_per_second)),
@@ -292,8 +300,8 @@ impl NodeBuilder {
         self
     }
 
-    /// Sets whether a node without documents becomes ready even if it cannot reach its peers. For the first start of a
-    /// site that is offline. Default: false.
+    /// Sets whether a node without documents becomes ready even if it cannot reach its peers. Use this for the first start at a site
+    /// that is offline. The default is `false`.
     pub fn start_alone(mut self, start_alone: bool) -> Self {
         self.config.start_alone = start_alone;
         self
@@ -313,31 +321,34 @@ impl NodeBuilder {
         self.gateways.as_ref().is_none_or(|all| all.iter().any(|gateway| self.is_own_name(gateway)))
     }
 
-    /// Sets the largest formation in which each node connects to all others, in nodes. In a larger one, each connects to
-    /// about five. Default: 16.
+    /// Sets the number of nodes up to which every node connects to all the others. In a larger formation, each node connects to about
+    /// five. The default is 16.
     pub fn max_peers(mut self, nodes: usize) -> Self {
         self.config.max_peers = nodes;
         self
     }
 
-    /// Sets how many leaves can be connected to this node. Further ones use another hub. Default: 10,000.
+    /// Sets how many leaves can be connected to this node at a time. Additional leaves use another hub. The default is 10,000.
     pub fn max_leaves(mut self, leaves: usize) -> Self {
         self.config.max_leaves = leaves;
         self
     }
 
-    /// Sets what a leaf tells its hubs about its machine, so that people can tell it from others. Hubs show the first 64 characters as
-    /// the device's own claim. Other nodes ignore it. Default: none.
+    /// Sets the host name that a leaf reports to its hubs, to help people tell devices apart. By default, it reports none.
+    ///
+    /// Hubs show the first 64 characters, as an unverified claim. Nodes that are not leaves ignore this setting.
     pub fn host_name(mut self, name: &str) -> Self {
         self.config.host_name = HostName::new(name);
         self
     }
 
-    /// Makes a leaf connect, sync and hang up about this often, from 10 seconds to 12 hours. In between, it sends nothing. It connects
-    /// at once for a call that waits for a hub, and before an unsent write expires. Changes of its group, revocations and erasures
-    /// reach it at its next sync.
+    /// Makes a leaf connect, sync and disconnect at roughly this interval, from 10 seconds to 12 hours.
     ///
-    /// This wins against the interval of its group. Other nodes ignore it. Default: that of the group, or else none.
+    /// Between syncs, the leaf sends nothing. It connects early if a call waits for a hub, or if an unsent write is about to expire.
+    /// Changes to its group, revocations and erasures reach it at its next sync.
+    ///
+    /// This setting overrides the group's interval, which is the default. Without either, the leaf stays connected. Nodes that are
+    /// not leaves ignore this setting.
     pub fn sync_interval(mut self, interval: Duration) -> Self {
         if let Err(reason) = check_interval(interval) {
             self.wrong(Setting::SyncInterval, reason);
@@ -346,40 +357,45 @@ impl NodeBuilder {
         self
     }
 
-    /// Keeps a leaf connected although its group has a [sync interval](Self::sync_interval).
+    /// Keeps a leaf connected even if its group has a [sync interval](Self::sync_interval).
     pub fn stay_connected(mut self) -> Self {
         self.config.sync_interval = Some(None);
         self
     }
 
-    /// Limits the documents that one leaf has written to this hub, in bytes. Further writes wait on the leaf. By default, the leaves
-    /// that may write divide three quarters of [`store_bytes_max`](Self::store_bytes_max), or else of the disk, and each gets at least one.
+    /// Sets each leaf's quota for documents on this hub, in bytes. Writes beyond the quota wait on the leaf.
+    ///
+    /// By default, the leaves that may write share three quarters of [`store_bytes_max`](Self::store_bytes_max), or of the disk if
+    /// that is not set, but each leaf gets at least one quarter.
     pub fn leaf_store_bytes_max(mut self, bytes: u64) -> Self {
         self.config.leaf_store_bytes_max = Some(bytes);
         self
     }
 
-    /// Limits the blobs that one leaf has brought to this hub, in bytes. Further ones wait on the leaf. By default, the leaves that
-    /// may write divide three quarters of [`blob_bytes_max`](Self::blob_bytes_max), or else of the disk, and each gets at least one.
+    /// Sets each leaf's quota for blobs on this hub, in bytes. Blobs beyond the quota wait on the leaf.
+    ///
+    /// By default, the leaves that may write share three quarters of [`blob_bytes_max`](Self::blob_bytes_max), or of the disk if that
+    /// is not set, but each leaf gets at least one quarter.
     pub fn leaf_blob_bytes_max(mut self, bytes: u64) -> Self {
         self.config.leaf_blob_bytes_max = Some(bytes);
         self
     }
 
-    /// Sets the memory for recently changed documents, in bytes (estimated). Default: 32 MiB.
+    /// Sets roughly how much memory the node uses to cache recently changed documents, in bytes. The default is 32 MiB.
     pub fn cache_bytes(mut self, bytes: usize) -> Self {
         self.config.cache_bytes = bytes;
         self
     }
 
-    /// Keeps only these collections on this node. Default: all. A list of [`Node::take`] replaces this one, until the node starts
-    /// with another one here.
+    /// Makes the node store only these collections. By default, it stores all of them.
+    ///
+    /// A list that you set with [`Node::take`] overrides this one, until you start the node with a different list here.
     pub fn take(mut self, take: Take) -> Self {
         self.config.take = take;
         self
     }
 
-    /// Limits the space that documents take on disk, in bytes. At the limit, writes that need more space fail. Default: no limit.
+    /// Limits the space that documents take on disk, in bytes. Writes that would exceed the limit fail. By default, there is none.
     pub fn store_bytes_max(mut self, bytes: u64) -> Self {
         if bytes < STORE_BYTES_MIN {
             self.wrong(Setting::StoreBytesMax, format!("{bytes} is less than {STORE_BYTES_MIN} bytes"));
@@ -388,16 +404,18 @@ impl NodeBuilder {
         self
     }
 
-    /// Limits the whole data folder during a compaction, which copies the documents, in bytes. A compaction that needs more fails as on
-    /// a full disk. For a limit that the file system does not report, such as that of an `emptyDir`. [`Node::space`] warns before the
-    /// folder reaches it. Default: no limit.
+    /// Limits the size of the whole data folder during a compaction, in bytes. By default, there is no limit.
+    ///
+    /// A compaction copies the documents. If it needs more space than this, it fails as it would on a full disk. Use this for a limit
+    /// that the file system does not report, such as the size of an `emptyDir`. [`Node::space`] warns before the folder reaches it.
     pub fn compaction_bytes_max(mut self, bytes: u64) -> Self {
         self.config.compaction_bytes_max = Some(bytes);
         self
     }
 
-    /// Sets how long expired, purged and evicted content can stay in free pages, until a compaction rewrites the whole store. A longer
-    /// time spares flash memory. Erasures do not wait for it. From 1 to 365 days; default: 1 day.
+    /// Sets how long expired, purged and evicted content may remain in the store's free pages before a compaction rewrites the store.
+    ///
+    /// The range is 1 to 365 days, and the default is 1 day. A longer interval reduces wear on flash memory. Erasures never wait for it.
     pub fn compaction_interval(mut self, time: Duration) -> Self {
         if !COMPACTION_INTERVALS.contains(&time) {
             self.wrong(Setting::CompactionInterval, "the interval must be from 1 to 365 days".to_owned());
@@ -406,14 +424,16 @@ impl NodeBuilder {
         self
     }
 
-    /// Lets the start report to `progress` how far it is.
+    /// Makes the node report its startup progress to `progress`.
     pub fn progress(mut self, progress: StartupProgress) -> Self {
         self.progress = Some(progress);
         self
     }
 
-    /// Sets when the blobs that documents reference are fetched, by collection: `maps=eager,archive=pinned,*=lazy`. `small`
-    /// is `eager` for blobs of up to 16 MiB, and `lazy` for larger ones. Default: lazy.
+    /// Sets when the node fetches the blobs that documents reference, by collection, such as `maps=eager,archive=pinned,*=lazy`. The
+    /// default is `lazy`.
+    ///
+    /// The policy `small` acts like `eager` for blobs of up to 16 MiB, and like `lazy` for larger ones.
     pub fn blob_policies(mut self, policies: &str) -> Self {
         match Policies::parse(policies) {
             Ok(policies) => self.config.attachments.policies = policies,
@@ -422,7 +442,7 @@ impl NodeBuilder {
         self
     }
 
-    /// Sets how long a blob stays that no document references. Zero: forever. Default: 7 days.
+    /// Sets how long the node keeps a blob that no document references. Zero means forever. The default is 7 days.
     pub fn blob_grace_period(mut self, time: Duration) -> Self {
         // Rounded up, since 0 is forever.
         self.config.attachments.grace_secs =
@@ -430,28 +450,31 @@ impl NodeBuilder {
         self
     }
 
-    /// Sets whether the data folder is lost when the node is replaced, as in a pod without a volume. Such a node is ready only
-    /// when it has the blobs that its policy wants and its replicas have. Replicas are the peers whose names differ from that of
-    /// this node only in the number at the end. Default: false.
+    /// Sets whether the data folder is lost when the node is replaced, as in a pod without a volume. The default is `false`.
+    ///
+    /// Such a node becomes ready only once it has fetched from its replicas the blobs that its policy calls for. Its replicas are the
+    /// peers whose names differ from its own only in the number at the end.
     pub fn ephemeral(mut self, is_ephemeral: bool) -> Self {
         self.config.is_ephemeral = is_ephemeral;
         self
     }
 
-    /// Sets how long the node gives its [replicas](NodeBuilder::ephemeral) the blobs that only it has, from the beginning of its
-    /// shutdown, up to a day. Default: 20 s for an ephemeral node and with Kubernetes discovery, else zero.
+    /// Sets how long a node that is shutting down may spend giving its [replicas](NodeBuilder::ephemeral) the blobs that only it has.
+    ///
+    /// The time counts from the beginning of the shutdown, and can be up to a day. The default is 20 seconds for an ephemeral node or
+    /// with Kubernetes discovery, and zero otherwise.
     pub fn handover(mut self, time: Duration) -> Self {
         self.config.handover = Some(time.min(HANDOVER_MAX));
         self
     }
 
-    /// Limits the disk space of all blobs, in bytes. Each blob counts with whole blocks of 4 KiB. Default: none.
+    /// Limits the disk space of all blobs, in bytes. Each blob is rounded up to whole blocks of 4 KiB. By default, there is no limit.
     pub fn blob_bytes_max(mut self, bytes: u64) -> Self {
         self.config.blob_limits.bytes_max = Some(bytes);
         self
     }
 
-    /// Limits the bandwidth of blobs in each direction, in bytes per second. Default: none.
+    /// Limits the bandwidth for blobs in each direction, in bytes per second. By default, there is no limit.
     pub fn blob_bandwidth(mut self, bytes_per_second: u64) -> Self {
         self.config.blob_limits.bytes_per_second_max = Some(bytes_per_second);
         self
@@ -533,10 +556,10 @@ impl NodeBuilder {
         crate::config::is_listed_as(self.name.as_ref().map_or("", |name| name.as_str()), listed)
     }
 
-    /// Starts the node. Must be called in a Tokio runtime with more than one thread.
+    /// Starts the node. You must call this in a Tokio runtime that has more than one thread.
     ///
     /// # Errors
-    /// When a setting is not valid, or the folder, the store or the port cannot be used.
+    /// Fails if a setting is not valid, or the folder, the store or the port cannot be used.
     pub fn start(self) -> BoxFuture<'static, Result<Node, StartError>> {
         // Boxed here, so that a program that uses this crate does not compile the whole node once more.
         Box::pin(async {

@@ -27,36 +27,38 @@ pub enum Lag {
     },
     /// The peer is connected, but no packet arrives from it.
     Silent {
-        /// How long.
+        /// How long the peer has been silent.
         time: Duration,
     },
-    /// The store of this node refuses writes, so the changes of the peer cannot be applied.
+    /// This node's store rejects writes, so the peer's changes cannot be applied.
     StoreFailed {
         /// The cause, for example a full disk.
         reason: String,
     },
-    /// A collection does not sync between a hub and a leaf, because the hub has no trace of a setting that the leaf has.
+    /// A collection does not sync between a hub and a leaf, because the hub has lost a setting that the leaf
+    /// still has.
     LostSetting {
         /// The first such setting.
         setting: RequiredSetting,
     },
-    /// The peer runs a version before 0.4, and so gets nothing of the collections in which documents were erased or purged.
+    /// The peer is older than version 0.4, so it receives nothing from collections in which documents were
+    /// erased or purged.
     NeedsUpgrade {
-        /// These collections, ordered by name.
+        /// These collections, sorted by name.
         collections: Vec<String>,
     },
     /// Changes are on their way.
     Transfer {
         /// Documents that this node still has to send.
         documents_to_send: u64,
-        /// Bytes that are sent and that the peer has not taken yet.
+        /// Bytes that were sent, and that the peer has not accepted yet.
         bytes_to_send: u64,
         /// Documents that the peer still has to send.
         documents_to_receive: u64,
         /// Changes of the peer that are not on this node's disk yet.
         documents_to_apply: u64,
     },
-    /// Changes wait for the link to a far peer.
+    /// Changes are queued for the link to a far peer.
     Backlog {
         /// Bytes that still have to reach the peer (estimated).
         bytes: u64,
@@ -65,13 +67,13 @@ pub enum Lag {
         /// Time until the peer has these bytes (estimated). `None` until the speed is measured.
         time: Option<Duration>,
     },
-    /// Writes wait on a leaf, because they do not fit into its share of the hub.
+    /// Writes are waiting on a leaf, because they would exceed its quota on the hub.
     OverShare,
     /// Another connection carries the documents between the sites of both nodes.
     Standby,
     /// Documents of the peer, which runs an older version, wait until this node has their access rules.
     Rules {
-        /// How many.
+        /// The number of waiting documents.
         documents: u64,
     },
     /// The peer was asked whether it has the same documents, and does not answer.
@@ -83,7 +85,7 @@ pub enum Lag {
     Reconciling {
         /// How long it has been running.
         time: Duration,
-        /// Answers from the peer so far.
+        /// Number of responses from the peer so far.
         answers: u32,
     },
     /// Documents have changed since both were in sync. The next reconciliation starts soon.
@@ -96,7 +98,7 @@ pub enum Lag {
         /// How long the peer has been connected.
         time: Duration,
     },
-    /// This node is a leaf that has hung up until its next sync.
+    /// This node is a leaf that has disconnected until its next sync.
     Asleep {
         /// The time until then.
         next: Duration,
@@ -106,13 +108,14 @@ pub enum Lag {
 /// When this node dials a peer that is not connected.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum NextDial {
-    /// It is dialing now.
+    /// The node is dialing now.
     Now,
-    /// After this time.
+    /// The node dials after this time.
     In(Duration),
-    /// Not needed: in a large formation, changes reach the peer through other nodes.
+    /// The node does not need to dial, because in a large formation, changes reach the peer through other
+    /// nodes.
     Idle,
-    /// Never, unless discovery finds the peer again.
+    /// The node does not dial again unless discovery finds the peer again.
     Unlisted,
 }
 

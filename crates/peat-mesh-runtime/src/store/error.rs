@@ -98,7 +98,8 @@ pub enum OpenError {
         /// The cause.
         source: io::Error,
     },
-    /// The store has an older format, and the disk is too full for the copy in the current one.
+    /// The store has an older format, and the disk has no space for the copy that converts it to the current
+    /// format.
     #[error(
         "no space to copy {} to the current format: {source}. The copy needs up to {bytes} bytes. The file was not \
          changed; free some space and start again",

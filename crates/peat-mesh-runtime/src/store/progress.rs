@@ -10,10 +10,11 @@ const LOG_EVERY: Duration = Duration::from_secs(10);
 /// A start that reads nothing for this long needs a restart. A writer gets the same time.
 const STUCK_AFTER: Duration = Duration::from_secs(600);
 
-/// How far the start of a node is. After a crash, a node checks its whole store, which can take many minutes.
+/// The progress of a node's startup. After a crash, a node checks its whole store, which can take many
+/// minutes.
 ///
-/// Give a clone to [`NodeBuilder::progress`](crate::NodeBuilder::progress), and read this one from another thread or task. It
-/// displays as a sentence for people.
+/// Pass a clone to [`NodeBuilder::progress`](crate::NodeBuilder::progress), and read the original from
+/// another thread or task. Its `Display` output is a human-readable sentence.
 #[derive(Debug, Clone, Default)]
 pub struct StartupProgress(Arc<SharedProgress>);
 
@@ -54,19 +55,19 @@ impl StartupProgress {
         self.0.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Returns the name of the node; empty until the start has found it out.
+    /// Returns the node's name, which is empty until the starting node has determined it.
     #[must_use]
     pub fn node_name(&self) -> String {
         self.state().node.clone()
     }
 
-    /// Returns how many bytes of the store the start has read.
+    /// Returns how many bytes of the store the starting node has read.
     #[must_use]
     pub fn read_bytes(&self) -> u64 {
         self.state().read_bytes
     }
 
-    /// Returns whether the start has read nothing for 10 minutes.
+    /// Returns whether the starting node has read nothing for 10 minutes.
     #[must_use]
     pub fn is_stuck(&self) -> bool {
         !self.0.has_ended.load(Ordering::Relaxed) && self.state().read_at.elapsed() >= STUCK_AFTER

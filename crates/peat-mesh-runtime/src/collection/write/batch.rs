@@ -12,7 +12,7 @@ use super::{PreparedRules, REPLICAS_MS_DEFAULT, Receipt, Write, joined, receipt}
 use crate::error::WriteError;
 use crate::node::Node;
 
-/// Several writes in one commit, which happen when this is awaited. See [`Node::batch`].
+/// Several writes that are committed together when you await the batch. See [`Node::batch`].
 #[derive(Debug)]
 #[must_use = "nothing is written until this is awaited"]
 pub struct Batch {
@@ -29,19 +29,19 @@ impl Batch {
         Self { node, writes, is_atomic: true, replicas: 1, timeout }
     }
 
-    /// Writes what is possible, even if some of the writes fail.
+    /// Commits the writes that succeed, even if others fail.
     pub fn independent(mut self) -> Self {
         self.is_atomic = false;
         self
     }
 
-    /// Waits until this many nodes, this one included, have all writes on disk. The default is 1.
+    /// Waits until this many nodes, including this one, have all writes on disk. The default is 1.
     pub fn replicas(mut self, nodes: usize) -> Self {
         self.replicas = nodes;
         self
     }
 
-    /// Sets how long to wait for other nodes. The default is 2 s.
+    /// Sets how long to wait for other nodes. The default is 2 seconds.
     pub fn timeout(mut self, timeout: Duration) -> Self {
         self.timeout = timeout;
         self

@@ -12,7 +12,8 @@ use crate::node::older_nodes::is_before;
 use crate::node::sleep::ttl_warning;
 use crate::node::{MemberError, Node};
 
-/// A change of a group. What it does not name stays as it is. Each list has commas between its entries, and can be empty.
+/// A change to a group. Anything that you do not set remains as it is. Lists are comma-separated, and can be
+/// empty.
 #[derive(Debug, Clone, Default)]
 #[must_use]
 pub struct GroupChange {
@@ -41,7 +42,8 @@ impl GroupChange {
         self
     }
 
-    /// Ends former write rights at the hubs; `*` ends all. Writes that a leaf has not handed in yet then stay on that leaf.
+    /// Makes the hubs reject writes under these former permissions, or under all of them with `*`. Writes
+    /// that a leaf has not uploaded yet then remain on that leaf.
     pub fn refuse(mut self, collections: impl Into<String>) -> Self {
         self.edit.refuse = Some(collections.into());
         self
@@ -53,8 +55,10 @@ impl GroupChange {
         self
     }
 
-    /// Sets how often the leaves [sync](crate::NodeBuilder::sync_interval), unless a device has its own setting. With `None`, they
-    /// stay connected. So do leaves before version 0.6, and those at a hub before that version.
+    /// Sets how often the leaves [sync](crate::NodeBuilder::sync_interval), unless a device has its own
+    /// setting. With `None`, they stay connected.
+    ///
+    /// A leaf also stays connected if it or its hub is older than version 0.6.
     pub fn sync_interval(mut self, interval: Option<Duration>) -> Self {
         self.edit.sync_interval = Some(interval);
         self
@@ -73,19 +77,23 @@ impl GroupChange {
         self
     }
 
-    /// Sets whether the leaves remove what they may no longer read, with its files, as far as a hub proves to have it. That also covers
-    /// rights that earlier changes have taken away, and needs [a confirmation](Self::confirm). Leaves before version 0.6 remove nothing.
+    /// Sets whether the leaves remove the documents and files that they may no longer read, provided that a
+    /// hub proves that it has them.
+    ///
+    /// This also applies to permissions that earlier changes took away, and requires
+    /// [confirmation](Self::confirm). Leaves older than version 0.6 remove nothing.
     pub fn remove_data(mut self, removes_data: bool) -> Self {
         self.edit.removes_data = removes_data;
         self
     }
 
-    /// Sets whether the change may give devices [wider rights](GroupPreview::wider), or remove their data.
+    /// Sets whether the change may give devices [wider permissions](GroupPreview::wider), or remove their
+    /// data.
     pub fn confirm(self, is_confirmed: bool) -> Self {
         Self { is_confirmed, ..self }
     }
 
-    /// Sets whether the change goes on in spite of [`MemberError::NeedsForce`].
+    /// Sets whether to apply a change that would otherwise fail with [`MemberError::NeedsForce`].
     pub fn force(self, is_forced: bool) -> Self {
         Self { is_forced, ..self }
     }
@@ -107,16 +115,17 @@ impl GroupChange {
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct GroupPreview {
-    /// `None` for a new group.
+    /// The group before the change, or `None` for a new group.
     pub before: Option<GroupSettings>,
-    /// The group with the change.
+    /// The group after the change.
     pub after: GroupSettings,
     /// The number of its leaves.
     pub devices_count: usize,
-    /// The rights that its leaves gain, such as `read depots`. They need [a confirmation](GroupChange::confirm). Empty while the group
-    /// has neither a leaf nor an enrollment line.
+    /// The permissions that the leaves gain, such as `read depots`, which require
+    /// [confirmation](GroupChange::confirm). The list is empty if the group has no leaves or enrollment
+    /// lines.
     pub wider: Vec<String>,
-    /// What the admin should know about the change, for people.
+    /// Human-readable warnings about the change.
     pub warnings: Vec<String>,
 }
 
@@ -181,10 +190,10 @@ fn asked_of<'a>(settings: &'a GroupSettings, hub: &str) -> BTreeSet<&'a str> {
 }
 
 impl Node {
-    /// Checks a change as [`Node::set_group`] does, apart from its confirmation, and changes nothing.
+    /// Checks a change like [`Node::set_group`], but does not apply it or require confirmation.
     ///
     /// # Errors
-    /// As [`Node::set_group`].
+    /// Fails for the same reasons as [`Node::set_group`].
     pub async fn preview_group(&self, name: &str, change: GroupChange) -> Result<GroupPreview, MemberError> {
         let name = name.to_owned();
         self.with_list(move |node, list| node.checked_change(list, &name, &change)).await
@@ -193,7 +202,8 @@ impl Node {
     /// Creates or changes a group. Each of its leaves gets the change when it next connects, and keeps its key.
     ///
     /// # Errors
-    /// When the caller is no admin, this node has no secret, the change is not valid, or it needs a confirmation or force.
+    /// Fails if the caller is not an admin, this node has no secret, the change is not valid, or it needs a
+    /// confirmation or force.
     ///
     /// # Examples
     /// ```
@@ -238,10 +248,11 @@ impl Node {
         Ok(preview)
     }
 
-    /// Removes a group whose devices and enrollment lines are all moved or revoked. A leaf of it that turns up later has no rights.
+    /// Removes a group, once all its devices and enrollment lines have been moved or revoked. If one of its
+    /// leaves turns up later, that leaf has no permissions.
     ///
     /// # Errors
-    /// When the caller is no admin, this node has no secret, or the group is unknown or in use.
+    /// Fails if the caller is not an admin, this node has no secret, or the group is unknown or in use.
     pub async fn remove_group(&self, name: &str) -> Result<(), MemberError> {
         let name = name.to_owned();
         let records = self

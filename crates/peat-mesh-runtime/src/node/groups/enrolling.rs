@@ -18,9 +18,9 @@ const NO_LINE: EndpointId = EndpointId([0; 32]);
 /// A line that lets many devices join a group, each under a key of its own.
 #[non_exhaustive]
 pub struct NewEnrollment {
-    /// The public part of the key in the line, by which it is listed and revoked.
+    /// The public part of the line's key, which you use to list and revoke the line.
     pub key: EndpointId,
-    /// What a device gets instead of the formation secret. It cannot be read again.
+    /// The line to give to devices in place of the formation secret. You cannot retrieve it again later.
     pub line: Zeroizing<String>,
 }
 
@@ -34,34 +34,39 @@ impl fmt::Debug for NewEnrollment {
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct PendingLeaf {
-    /// The name that it claims. Anyone who has the line can claim any name.
+    /// The name that the device claims. Anyone who has the enrollment line can claim any name.
     pub name: NodeName,
-    /// What it calls its machine, which is a claim, too. `None` for a device of version 0.5.
+    /// The host name that the device reports, which is not verified either. It is `None` for a device of
+    /// version 0.5.
     pub host: Option<String>,
-    /// From where its last question came; `None` through a relay.
+    /// The address from which the device's last request came, or `None` if it came through a relay.
     pub address: Option<IpAddr>,
-    /// For how long it has asked this hub, which counts from the start of the hub at most.
+    /// How long the device has been asking this hub to enroll it. The count starts over when the hub
+    /// restarts.
     pub pending_for: Duration,
-    /// How long ago it has last asked.
+    /// How long ago the device last asked.
     pub last_asked: Duration,
     /// The endpoint id of the device.
     pub key: EndpointId,
-    /// The group of its line, or the one that it claims.
+    /// The group of the device's enrollment line, or the group that the device claims.
     pub group: NodeName,
-    /// The enrollment key of its line. All zeros for a device that shows the invitation of a retired secret.
+    /// The key of the device's enrollment line. It is all zeros if the device presents an invitation from a
+    /// retired secret.
     pub enrollment: EndpointId,
-    /// Why it waits.
+    /// Why the device has to wait for approval.
     pub reason: PendingReason,
-    /// Why it is approved only by its key, and not by its name.
+    /// Why you can approve the device only by its key, and not by its name.
     pub objection: Option<&'static str>,
 }
 
 impl Node {
-    /// Creates an enrollment line for a group. The first `devices_count_max` devices join by themselves, under names that come from their
-    /// keys. With `None`, each device chooses its name, and waits for [`Node::approve`].
+    /// Creates an enrollment line for a group.
+    ///
+    /// The first `devices_count_max` devices join without approval, under names derived from their keys. With
+    /// `None`, each device chooses its own name, and waits until you call [`Node::approve`].
     ///
     /// # Errors
-    /// When the caller is no admin, this node has no secret, or the group is unknown.
+    /// Fails if the caller is not an admin, this node has no secret, or the group is unknown.
     pub async fn enroll(
         &self,
         group: &str,
@@ -83,10 +88,11 @@ impl Node {
         waiting.map(|(device, visits)| (device.clone(), visits)).collect()
     }
 
-    /// Returns the devices that wait at this hub, ordered by name. After a restart of the hub, each is listed when it asks again.
+    /// Returns the devices that are waiting for approval on this hub, sorted by name. After the hub restarts,
+    /// each device reappears when it asks again.
     ///
     /// # Errors
-    /// When the caller is no admin.
+    /// Fails if the caller is not an admin.
     pub async fn pending_leaves(&self) -> Result<Vec<PendingLeaf>, MemberError> {
         self.with_list(|node, list| Ok(node.judged_devices(list))).await
     }
@@ -119,11 +125,14 @@ impl Node {
         devices
     }
 
-    /// Lets pending devices into a group. A name chooses no device with an [objection](PendingLeaf::objection), or with the line of
-    /// another group.
+    /// Approves pending devices, and adds them to a group.
+    ///
+    /// Selecting by name skips any device that has an [objection](PendingLeaf::objection), or another group's
+    /// enrollment line.
     ///
     /// # Errors
-    /// When the caller is no admin, this node has no secret, the group is unknown, or a name or key matches no pending device.
+    /// Fails if the caller is not an admin, this node has no secret, the group is unknown, or a name or key
+    /// matches no pending device.
     pub async fn approve(&self, group: &str, choice: DeviceChoice) -> Result<Placement, MemberError> {
         let (group, is_dry_run) = (group.to_owned(), choice.is_dry_run);
         let sign = move |node: &Self, list: &MemberList| {

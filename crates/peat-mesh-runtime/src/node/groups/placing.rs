@@ -9,7 +9,7 @@ use super::{GroupSettings, known_group};
 use crate::node::members::KEY_DIGITS_MIN;
 use crate::node::{MemberError, Node, invited_leaves};
 
-/// The devices that an order is for: all that match one of the names or one of the keys.
+/// A selection of devices, which includes every device that matches one of the names or one of the keys.
 #[derive(Debug, Clone, Default)]
 #[must_use]
 pub struct DeviceChoice {
@@ -21,29 +21,29 @@ pub struct DeviceChoice {
 }
 
 impl DeviceChoice {
-    /// Adds names, in which `*` stands for any text.
+    /// Adds names to the selection. `*` matches any characters.
     pub fn names(mut self, patterns: impl IntoIterator<Item = impl Into<String>>) -> Self {
         self.names.extend(patterns.into_iter().map(Into::into));
         self
     }
 
-    /// Adds keys, each by at least 10 hex digits.
+    /// Adds keys to the selection. Give at least 10 hex digits of each key.
     pub fn keys(mut self, keys: impl IntoIterator<Item = impl Into<String>>) -> Self {
         self.keys.extend(keys.into_iter().map(|digits| digits.into().to_ascii_lowercase()));
         self
     }
 
-    /// Makes [`Node::add_to_group`] take the leaves of this group, instead of those without one.
+    /// Makes [`Node::add_to_group`] select leaves from this group, instead of leaves that have no group.
     pub fn from_group(self, group: Option<String>) -> Self {
         Self { from: group, ..self }
     }
 
-    /// Sets whether the order only returns what it would do.
+    /// Sets whether the operation only reports what it would do.
     pub fn dry_run(self, is_dry_run: bool) -> Self {
         Self { is_dry_run, ..self }
     }
 
-    /// Sets whether the order goes on in spite of [`MemberError::NeedsForce`].
+    /// Sets whether to run an operation that would otherwise fail with [`MemberError::NeedsForce`].
     pub fn force(self, is_forced: bool) -> Self {
         Self { is_forced, ..self }
     }
@@ -91,7 +91,7 @@ fn matches(pattern: &str, name: &str) -> bool {
         .is_some()
 }
 
-/// A device that an order concerns.
+/// A device that an operation affects.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct ChosenDevice {
@@ -99,7 +99,7 @@ pub struct ChosenDevice {
     pub name: NodeName,
     /// The endpoint id of the device.
     pub key: EndpointId,
-    /// What the admin should know about it, for people.
+    /// A human-readable note about the device.
     pub note: Option<String>,
 }
 
@@ -109,15 +109,15 @@ impl ChosenDevice {
     }
 }
 
-/// The result of adding or approving devices. Each list is ordered by name.
+/// The result of adding or approving devices. Each list is sorted by name.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Placement {
     /// The devices that are new in the group.
     pub added: Vec<ChosenDevice>,
-    /// Those that were in it already.
+    /// The devices that were already in the group.
     pub unchanged: Vec<ChosenDevice>,
-    /// Those that match, but stay where they are. Each has the reason as its note.
+    /// The devices that matched, but were not added. Each one's note gives the reason.
     pub skipped: Vec<ChosenDevice>,
 }
 
@@ -142,10 +142,10 @@ impl Placement {
 }
 
 impl Node {
-    /// Invites a leaf with the rights and the hubs of a group, and puts it into that group.
+    /// Invites a leaf with the permissions and the hubs of a group, and puts it into that group.
     ///
     /// # Errors
-    /// When the caller is no admin, this node has no secret, or the group is unknown.
+    /// Fails if the caller is not an admin, this node has no secret, or the group is unknown.
     pub async fn invite_into(&self, name: &NodeName, group: &str) -> Result<Invitation, MemberError> {
         self.check_admin()?;
         let list = self.member_list();
@@ -159,11 +159,15 @@ impl Node {
         Ok(invitation)
     }
 
-    /// Puts invited leaves into a group. Each gets the rights and the hubs of the group when it next connects. A leaf of a secret that
-    /// the hubs no longer have is chosen only by its key. If this node has never heard of it, give its name and all digits of its key.
+    /// Adds invited leaves to a group. Each leaf receives the group's permissions and hubs when it next
+    /// connects.
+    ///
+    /// If the hubs no longer have the secret that invited a leaf, you can select that leaf only by its key.
+    /// If this node has never heard of the leaf, give its name and its complete key.
     ///
     /// # Errors
-    /// When the caller is no admin, this node has no secret, a group is unknown, or a name or key matches no leaf.
+    /// Fails if the caller is not an admin, this node has no secret, a group is unknown, or a name or key
+    /// matches no leaf.
     pub async fn add_to_group(&self, group: &str, choice: DeviceChoice) -> Result<Placement, MemberError> {
         let (group, is_dry_run) = (group.to_owned(), choice.is_dry_run);
         let (placement, records) =

@@ -10,7 +10,8 @@ use crate::node::{MemberError, Node};
 pub struct RestoredMembers {
     /// The number of records that this node did not have.
     pub added_count: usize,
-    /// The groups that stay unknown here, because neither a secret of this node nor a retired one has signed them.
+    /// Number of groups that were not restored, because they were not signed by one of this node's secrets or
+    /// by a retired secret.
     pub lost_groups_count: usize,
 }
 
@@ -26,10 +27,11 @@ fn rank(record: &ListRecord) -> u8 {
 }
 
 impl Node {
-    /// Returns the records of the member list as lines, in the order for [`Node::restore_member_lines`]. They have no private key.
+    /// Returns the member list as lines, in the order that [`Node::restore_member_lines`] expects. The lines
+    /// contain no private keys.
     ///
     /// # Errors
-    /// When the caller is no admin.
+    /// Fails if the caller is not an admin.
     pub async fn member_lines(&self) -> Result<Vec<String>, MemberError> {
         self.with_list(|_, list| {
             let members = list.records().cloned().map(ListRecord::Member);
@@ -43,10 +45,11 @@ impl Node {
         .await
     }
 
-    /// Returns the further lines of the member list that only version 0.6 and later restore, such as the addresses that work for each leaf.
+    /// Returns the additional lines of the member list that only version 0.6 and later can restore, such as
+    /// the addresses that work for each leaf.
     ///
     /// # Errors
-    /// When the caller is no admin.
+    /// Fails if the caller is not an admin.
     pub async fn member_notes(&self) -> Result<Vec<String>, MemberError> {
         self.lines_that_need(Capabilities::GROUP_NOTES).await
     }
@@ -54,7 +57,7 @@ impl Node {
     /// Returns the lines of the member list with the data budgets and silence limits of groups, which only version 0.7 and later restore.
     ///
     /// # Errors
-    /// When the caller is no admin.
+    /// Fails if the caller is not an admin.
     pub async fn member_budgets(&self) -> Result<Vec<String>, MemberError> {
         self.lines_that_need(Capabilities::BUDGETS).await
     }
@@ -66,11 +69,13 @@ impl Node {
         .await
     }
 
-    /// Merges lines of a backup into the member list. Later changes and revocations stay. What a retired secret has signed about groups
-    /// is signed again, and so is each revocation: restore only a backup that you trust.
+    /// Merges lines from a backup into the member list. Later changes and revocations are kept.
+    ///
+    /// Restore only a backup that you trust, because the node re-signs every revocation, and every group
+    /// record that a retired secret signed.
     ///
     /// # Errors
-    /// When the caller is no admin, a line is no record, or the list cannot be stored.
+    /// Fails if the caller is not an admin, a line is not a record, or the list cannot be stored.
     pub async fn restore_member_lines(&self, lines: Vec<String>) -> Result<RestoredMembers, MemberError> {
         let parse = move |_: &Self, _: &MemberList| {
             lines.iter().map(|line| ListRecord::parse(line).ok_or(MemberError::Damaged)).collect()

@@ -9,7 +9,7 @@ use crate::node::fleet::former_leaves;
 use crate::node::older_nodes::is_before;
 use crate::node::{MemberError, Node};
 
-/// What the end of a secret means for the members. Each list is ordered by name.
+/// How retiring a secret affects the members. Each list is sorted by name.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct SecretRetirement {
@@ -19,17 +19,19 @@ pub struct SecretRetirement {
     pub renewed: Vec<ChosenDevice>,
     /// The leaves in groups that get a newer secret whenever they return.
     pub carried_over: Vec<ChosenDevice>,
-    /// The members that lose their access, or can lose it. Each has the remedy as its note.
+    /// The members that will or may lose their access. Each one's note says what to do.
     pub cut_off: Vec<ChosenDevice>,
-    /// The lines `retired:…` for the secret file, also those of earlier changes. They have only public data. Empty without groups.
+    /// The `retired:…` lines for the secret file, including those from earlier rotations. They contain only
+    /// public data. The list is empty if there are no groups.
     pub lines: Vec<String>,
 }
 
 impl Node {
-    /// Returns what happens when the hubs no longer have the secret with this [id](crate::FormationSecret::ids). Changes nothing.
+    /// Returns what would happen if the hubs no longer had the secret with this
+    /// [id](crate::FormationSecret::ids). This changes nothing.
     ///
     /// # Errors
-    /// When the caller is no admin, or this node has no secret that succeeds the given one.
+    /// Fails if the caller is not an admin, or this node has no secret that succeeds the given one.
     pub async fn retirement(&self, secret_id: &str) -> Result<SecretRetirement, MemberError> {
         let id = secret_id.to_ascii_lowercase();
         self.with_list(move |node, list| node.judge_retirement(list, &id)).await

@@ -15,7 +15,8 @@ use crate::node::{MemberError, MemberSelection, Node, Revocation};
 /// Most devices that a revocation lists for one enrollment key.
 const LATEST_COUNT_MAX: usize = 10;
 
-/// What becomes of the enrollment keys of revoked devices. By default, they are revoked, and their other devices stay.
+/// What happens to the enrollment keys of revoked devices. By default, the keys are revoked too, but the
+/// other devices that joined with them remain members.
 #[derive(Debug, Clone, Copy, Default)]
 #[must_use]
 pub struct RevokeOptions {
@@ -35,13 +36,14 @@ impl RevokeOptions {
         Self { enrolled_since, ..self }
     }
 
-    /// Sets whether the records are only returned. They are valid all the same.
+    /// Sets whether to return the revocations without applying them. The returned records are nevertheless
+    /// valid.
     pub fn dry_run(self, is_dry_run: bool) -> Self {
         Self { is_dry_run, ..self }
     }
 }
 
-/// An enrollment key that a revoked device has had, or that was revoked itself.
+/// An enrollment key that a revoked device joined with, or that was itself revoked.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct AffectedEnrollment {
@@ -49,7 +51,8 @@ pub struct AffectedEnrollment {
     pub key: EndpointId,
     /// Whether it is revoked now.
     pub is_revoked: bool,
-    /// Up to 10 devices that have joined with it and are still members, the latest one first. A thief can have enrolled them.
+    /// Up to 10 devices that joined with this key and are still members, most recent first. A thief may have
+    /// enrolled them.
     pub latest: Vec<GroupDevice>,
 }
 
@@ -65,7 +68,7 @@ impl Node {
     /// Works like [`Node::revoke`], with options for enrolled devices. A key can also select an enrollment key, or a pending device.
     ///
     /// # Errors
-    /// As [`Node::revoke`].
+    /// Fails for the same reasons as [`Node::revoke`].
     pub async fn revoke_with(
         &self,
         selection: MemberSelection<'_>,

@@ -6,9 +6,10 @@ use hyper_util::client::proxy::matcher::Matcher;
 use iroh::RelayUrl;
 use url::Url;
 
-/// An HTTP proxy through which a node can reach its relays. Direct paths to peers never use it.
+/// An HTTP proxy through which a node can reach its relays. Direct connections to peers never use it.
 ///
-/// The node decides at its start: it uses the proxy if that reaches a relay, and a direct dial does not.
+/// The node decides when it starts whether to use the proxy. It does so if it can reach a relay through the
+/// proxy, but not directly.
 #[derive(Clone)]
 pub struct RelayProxy {
     /// `None` if the text is no URL of an HTTP proxy.
@@ -18,8 +19,10 @@ pub struct RelayProxy {
 }
 
 impl RelayProxy {
-    /// Takes a URL as in `HTTPS_PROXY`: `http://user:password@proxy.example:3128`. A node ignores an invalid one with a
-    /// warning, unless the proxy is [always](Self::always) used.
+    /// Creates a proxy from a URL in the format of `HTTPS_PROXY`, such as
+    /// `http://user:password@proxy.example:3128`.
+    ///
+    /// A node ignores an invalid URL and logs a warning, unless the proxy is [always](Self::always) used.
     #[must_use]
     pub fn new(url: &str) -> Self {
         let scheme = if url.contains("://") { "" } else { "http://" };
