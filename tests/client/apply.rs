@@ -64,7 +64,7 @@ fn file_is_applied_once_and_a_dry_run_changes_nothing() {
     assert!(shell.run("index list").well().contains("positions/where"));
     assert_eq!(
         messages(&shell.run("apply mesh.json --prune")),
-        ["nothing changed: the node has everything that the file names"]
+        ["nothing changed: the node already has everything that the file describes"]
     );
     assert_eq!(shell.run("apply mesh.json --dry-run").well(), "");
 
@@ -256,7 +256,7 @@ fn new_node_waits_for_the_documents_of_its_peer() {
 fn history_stays_at_a_node_that_cannot_see_the_documents_of_a_peer() {
     let wanted = json!({"notes": {"history": "latest"}});
     for (variable, value, cause) in [
-        ("PEAT_TAKE", "orders", "cannot change at this node"),
+        ("PEAT_TAKE", "orders", "cannot change on this node"),
         ("PEAT_SYNC_SCOPES", "alice: receive=orders", "alice is not connected, or does not send it"),
     ] {
         let pair = Pair::new();

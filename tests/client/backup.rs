@@ -71,8 +71,8 @@ fn everything_can_be_deleted_and_restored() {
 
     let whole = fs::read(folder.path().join("all.tar")).unwrap();
     fs::write(folder.path().join("part.tar"), &whole[..whole.len() / 2]).unwrap();
-    assert!(run(&first, &["restore", "part.tar"]).failed(1).contains("no complete backup"));
-    assert!(run(&first, &["restore", "lines"]).failed(1).contains("no complete backup"));
+    assert!(run(&first, &["restore", "part.tar"]).failed(1).contains("not a complete backup"));
+    assert!(run(&first, &["restore", "lines"]).failed(1).contains("not a complete backup"));
 }
 
 #[test]

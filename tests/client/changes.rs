@@ -88,9 +88,9 @@ fn invitations_and_revocations_report_their_effect() {
             ("revoke truck", "nothing changed: truck (key "),
             (
                 "token create --name app --read notes",
-                "changed: created a token named \"app\" with the rights read=notes\n",
+                "changed: created a token named \"app\" with the permissions read=notes\n",
             ),
-            ("token revoke app", "changed: revoked all tokens named \"app\" for good\n"),
+            ("token revoke app", "changed: revoked all tokens named \"app\" permanently\n"),
             ("token revoke app", "nothing changed: the name \"app\" was revoked already\n"),
         ],
     );

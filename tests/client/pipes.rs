@@ -102,7 +102,7 @@ fn restore_reads_standard_input_and_takes_the_option_node() {
     let (folder, new) = node();
     let restore = format!("restore - --node http://{}", new.broker());
     let cut = with_input(&mut shell.command(&restore), &backup[..backup.len() / 2]);
-    assert!(cut.failed(1).contains("standard input: this is no complete backup"), "{}", cut.err);
+    assert!(cut.failed(1).contains("standard input: this is not a complete backup"), "{}", cut.err);
     assert_eq!(new.document("notes/a"), None);
     let done = with_input(&mut shell.command(&restore), &backup);
     assert_eq!(done.well(), "1 documents restored, 0 failed\n");

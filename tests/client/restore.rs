@@ -482,7 +482,7 @@ fn backup_of_another_formation_erases_only_with_the_option() {
     production.put("patients/1", &json!({"note": "allergy"}));
     run(&production, &folder, "backup production.tar").well();
     let staging = Setup::node("staging", &folder.path().join("staging")).set(SECRET, &secret_text(2)).serve();
-    warns(&run(&staging, &folder, "restore production.tar --with-history"), "count here from now on");
+    warns(&run(&staging, &folder, "restore production.tar --with-history"), "now obeys erasures");
     run(&staging, &folder, "collection drop patients --yes").well();
     staging.put("forms/1", &json!({}));
     run(&staging, &folder, "backup staging.tar").well();

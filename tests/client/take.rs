@@ -185,5 +185,5 @@ fn forced_eviction_says_that_files_stay() {
     take(&node, &["maps", "--force"]).well();
     std::fs::write(folder.path().join("map"), "a map").unwrap();
     Done::new(program(node.broker(), folder.path(), &["blob", "put", "map"]).output().unwrap()).well();
-    assert!(take(&node, &["--none", "--force"]).err.contains("stay until their grace period ends"));
+    assert!(take(&node, &["--none", "--force"]).err.contains("kept until their grace period ends"));
 }

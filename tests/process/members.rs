@@ -129,7 +129,7 @@ fn laptop_revokes_through_a_node_without_the_secret() {
     for words in ["revoke site/b", "invite other"] {
         fail(&command(Some(&a), words).set(SECRET, lines[0]), "an invitation cannot invite or revoke");
     }
-    fail(&command(None, "relay-keys").set(SECRET, lines[0]), "it has an invitation");
+    fail(&command(None, "relay-keys").set(SECRET, lines[0]), "it contains an invitation");
     fail(&command(Some(&a), "revoke *"), "give the name of a node");
     fail(&command(Some(&a), "revoke spare"), "knows no invitation of spare");
     fail(&command(Some(&a), "revoke site/b").set(SECRET, &secret_text(2)), "no secret that this node trusts");

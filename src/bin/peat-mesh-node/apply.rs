@@ -93,7 +93,7 @@ pub(crate) async fn run(
             }
         }
         if plan.steps.is_empty() {
-            unchanged!("the node has everything that the file names");
+            unchanged!("the node already has everything that the file describes");
         } else if dry_run {
             unchanged!("this is a dry run");
         }

@@ -156,7 +156,7 @@ pub(crate) async fn run(
                     print(summary.as_bytes())?;
                 }
                 let lacks = format!(
-                    "the backup lacks {missing_blobs} blobs; everything else can be restored from it"
+                    "the backup is missing {missing_blobs} blobs; everything else can be restored from it"
                 );
                 if missing_blobs == 0 { Ok(()) } else { Err(ClientError::file(&file, lacks)) }
             }

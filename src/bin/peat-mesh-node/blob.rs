@@ -23,7 +23,8 @@ use peat_mesh::BlobHash;
 
 pub(crate) use self::list::{ListedBlob, all};
 
-const EXAMPLES: &str = "  peat-mesh-node blob put map.mbtiles             prints the hash and the name, like b3sum
+const EXAMPLES: &str =
+    "  peat-mesh-node blob put map.mbtiles             prints the hash and the name, like b3sum
   peat-mesh-node blob get <hash> -o map.mbtiles   works on any connected node, and resumes a download";
 
 /// The arguments of `blob`.

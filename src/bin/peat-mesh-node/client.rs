@@ -137,7 +137,10 @@ fn conclude(done: Result<(), ClientError>, has_credential: bool) -> ExitCode {
         !has_credential && matches!(done, Err(ClientError::Refused { status: StatusCode::UNAUTHORIZED, .. }));
     let status = exit_status(done);
     if lacks_token {
-        say!("put the token into PEAT_TOKEN; on the machine of the node, PEAT_FORMATION_SECRET is enough");
+        say!(
+            "put the token into PEAT_TOKEN; on the node's own machine, you can set PEAT_FORMATION_SECRET \
+             instead"
+        );
     }
     status
 }

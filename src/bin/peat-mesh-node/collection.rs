@@ -117,7 +117,9 @@ async fn settings(
         }
         CollectionSettingsCommand::Set { name, history, ttl, retention } => {
             if history.as_deref() == Some("latest") && retention.has_age() {
-                return Err(ClientError::Stopped("a retention needs --history full; use --ttl".to_owned()));
+                return Err(ClientError::Stopped(
+                    "a retention needs --history full; without history, use --ttl instead".to_owned(),
+                ));
             }
             let ttl = ttl.filter(|ttl| ttl != retention::NEVER);
             let (path, body) = (format!("/collections/{name}"), json!({ "history": history, "ttl": ttl }));

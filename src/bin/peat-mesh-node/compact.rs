@@ -48,7 +48,7 @@ pub(crate) async fn run(
             .await?;
         let ended = follow(client).await?;
         let restarted =
-            || "the node has restarted, or another one has answered; run the command again".to_owned();
+            || "the node has restarted, or a different node has responded; run the command again".to_owned();
         let result =
             ended.last.ok_or_else(|| ClientError::Stopped(ended.last_error.unwrap_or_else(restarted)))?;
         print(output.text(&result, || describe(&result)).as_bytes())

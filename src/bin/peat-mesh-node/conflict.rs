@@ -96,7 +96,7 @@ async fn resolve(
     };
     let mut chosen = list::of_document(client, &document).await?;
     if let Some(id) = ids.iter().find(|id| chosen.iter().all(|conflict| conflict.id != **id)) {
-        return refuse(format!("{document} has no conflict {id:?}, or no longer"));
+        return refuse(format!("{document} has no conflict {id:?}, or it is already resolved"));
     }
     chosen.retain(|conflict| all || ids.contains(&conflict.id));
     if chosen.is_empty() {
@@ -110,7 +110,7 @@ async fn resolve(
         return refuse(format!("conflict {} deletes {document}, which --all never does", conflict.id));
     }
     if let Some(field) = contested_field(&chosen).filter(|_| is_used) {
-        return refuse(format!("{field:?} has several lost values, and can get only one"));
+        return refuse(format!("{field:?} has several lost values, and you can use only one of them"));
     }
     let (member, verb) = if is_used { ("use", "used") } else { ("discard", "discarded") };
     let route =

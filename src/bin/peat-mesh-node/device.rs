@@ -137,7 +137,7 @@ fn page(device: &Value) -> String {
     let withdrawn = device["withdrawn"]
         .as_object()
         .map(|it| vec![Vec::from_iter(list(&it["collections"]).map(text)).join(","), text(&it["remedy"])]);
-    section("Can still have data that it may no longer read", withdrawn.unwrap_or_default());
+    section("May still hold data that it may no longer read", withdrawn.unwrap_or_default());
     let refusal = device["refusal"]
         .as_object()
         .map(|it| format!("{}: {}", ago(secs(&it["ago_secs"])), text(&it["reason"])));

@@ -35,8 +35,10 @@ pub(crate) async fn run(
 async fn order(client: &Client, name: &str, is_confirmed: bool) -> Result<(), ClientError> {
     let device = find(client, name).await?;
     let Some(ahead) = device["ahead"].as_u64() else {
-        let remedy = "it must connect once, with version 0.4 on it and on the hubs";
-        return Err(ClientError::Stopped(format!("{name} has not reported what it is ahead by; {remedy}")));
+        let remedy = "it must connect once, with version 0.4 or newer on both the device and the hubs";
+        return Err(ClientError::Stopped(format!(
+            "{name} has not reported which documents it has that the hubs are missing; {remedy}"
+        )));
     };
     if ahead == 0 {
         unchanged!("{name} is not ahead");
@@ -44,14 +46,14 @@ async fn order(client: &Client, name: &str, is_confirmed: bool) -> Result<(), Cl
     }
     let documents = counted(ahead, "document");
     if !is_confirmed {
-        let remedy = "add --yes to drop that, or save it with `backup --ahead` on the device";
+        let remedy = "add --yes to drop that data, or save it with `backup --ahead` on the device";
         unchanged!("{name} is ahead by {documents}, and may have the last copy; {remedy}");
         return Err(ClientError::Told);
     }
     let body = json!({ "key": device["key"], "ahead": ahead });
     client.send_json(Method::POST, "/fleet/drop-ahead", &body).await?;
     let when = if device["connected"] == true { "" } else { " when it connects" };
-    changed!("ordered {name} to drop {documents}{when}; revocations stay");
+    changed!("ordered {name} to drop {documents}{when}; it keeps any revocations");
     Ok(())
 }
 
@@ -63,7 +65,7 @@ async fn find(client: &Client, name: &str) -> Result<Value, ClientError> {
     let problem = match (named.next(), named.next()) {
         (Some(device), None) => return Ok(device.clone()),
         (Some(_), _) => format!("several devices have the name {name:?}; use a key from `fleet -o json`"),
-        (None, _) => format!("this node knows no leaf {name:?}; `fleet` lists them at a hub"),
+        (None, _) => format!("this node knows no leaf {name:?}; run `fleet` on a hub to list the leaves"),
     };
     Err(ClientError::Stopped(problem))
 }

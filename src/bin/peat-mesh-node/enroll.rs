@@ -92,12 +92,13 @@ async fn enroll(client: &Client, group: &str, max: Option<u32>) -> Result<(), Cl
     let Created { key, line } = client.send_json(Method::POST, &path, &body).await?.json().await?;
     let effect = match max {
         Some(max) => format!("Up to {} can join with it", counted(max.into(), "device")),
-        None => "Each device with it waits for `peat-mesh-node approve`".to_owned(),
+        None => "Each device that uses it waits for `peat-mesh-node approve`".to_owned(),
     };
     changed!("created an enrollment line for {group} (key {key:.10}). {effect}.");
     print(format!("{line}\n").as_bytes())?;
     note!(
-        "Put it into the image instead of the formation secret, with an empty data folder. It is shown only once."
+        "Put the line into the disk image instead of the formation secret, and leave the image's data \
+         folder empty. The line is shown only once."
     );
     if groups.iter().any(|it| it["name"] == group && it["peers"] == json!([])) {
         note!(
@@ -134,7 +135,10 @@ async fn approve(client: &Client, group: &str, choice: Value, yes: bool) -> Resu
     let planned = send(choice, true).await?;
     planned.skipped.iter().for_each(|device| say!("skipped {device}"));
     if !planned.skipped.is_empty() {
-        note!("Compare such a key with `peat-mesh-node identity` on your device, and give it as --key.");
+        note!(
+            "To approve a skipped device, check that `peat-mesh-node identity` prints the same key on your \
+             device, and pass that key with --key."
+        );
     }
     if planned.added.is_empty() {
         unchanged!("no device is left to approve");

@@ -196,12 +196,12 @@ impl EnvReader<'_> {
                 "mdns" => sources.push(Discovery::Mdns),
                 "static" if static_peers.is_none() && !has_peers => self.wrong(
                     "PEAT_STATIC_PEERS",
-                    "not set, but PEAT_DISCOVERY has static",
+                    "not set, but PEAT_DISCOVERY has static, which needs a list of peers",
                     "PEAT_STATIC_PEERS=vehicle-7@10.0.0.7:11204, or PEAT_DISCOVERY=none for a node that only listens",
                 ),
                 "none" if names.len() > 1 => self.wrong(VARIABLE, "none cannot be combined with other sources", EXAMPLE),
                 "none" if static_peers.is_some() => {
-                    self.wrong(VARIABLE, "none dials no peer, but PEAT_STATIC_PEERS is set", "PEAT_DISCOVERY=static");
+                    self.wrong(VARIABLE, "with none, the node dials no peer, but PEAT_STATIC_PEERS is set", "PEAT_DISCOVERY=static");
                 }
                 "static" | "none" => {}
                 other => {

@@ -110,7 +110,7 @@ fn tell_other_ids(doc: &DocId, answer: &Value, erased: &[DocId]) {
     let mut others = Vec::from_iter(ids.map(|id| format!("{}/{id}", doc.collection())));
     others.retain(|other| erased.iter().all(|doc| doc.as_str() != other));
     if !others.is_empty() {
-        say!("warning: {doc} was moved, so these documents have its content, too: {}", others.join(" "));
+        say!("warning: {doc} was moved, so these documents have its content too: {}", others.join(" "));
     }
 }
 
@@ -122,7 +122,7 @@ async fn warn_of_absent_hubs(client: &Client, collection: &str) -> Result<(), Cl
         Vec::from_iter(sync["absent_hubs"].as_array().into_iter().flatten().filter_map(Value::as_str));
     if !absent.is_empty() {
         say!(
-            "warning: these nodes are away, and edits that only they have will be dropped: {}",
+            "warning: these nodes are offline, and edits that only they have will be dropped: {}",
             absent.join(", ")
         );
     }
@@ -138,7 +138,9 @@ pub(crate) async fn drop_collection(
     check_version(client).await?;
     let read = async |path: String| client.get(&path).await?.good().await?.json::<Value>().await;
     if let Some(reason) = read(format!("/collections/{name}/sync")).await?["reason"].as_str() {
-        say!("warning: {reason}; documents that it lacks stay, until you run this command again");
+        say!(
+            "warning: {reason}; documents that it is missing are not erased until you run this command again"
+        );
     }
     let count = read(format!("/documents/{name}?limit=1")).await?["count"].as_u64().unwrap_or_default();
     consent.ask(&format!("{} of {name} and all deleted ones", counted(count, "document"))).await?;
@@ -155,7 +157,7 @@ pub(crate) async fn drop_collection(
     match answer["erased"].as_u64().unwrap_or_default() {
         0 => unchanged!("{name} has nothing left to erase"),
         count => {
-            changed!("erased {} of {name}; its rule and other settings stay", counted(count, "document"))
+            changed!("erased {} of {name}; its rule and other settings are kept", counted(count, "document"))
         }
     }
     tell_limits(name, &answer);
@@ -180,8 +182,9 @@ pub(crate) fn tell_limits(collection: &str, answer: &Value) {
         Vec::from_iter(answer["older_nodes"].as_array().into_iter().flatten().filter_map(Value::as_str));
     if answer["history"] == "latest" {
         say!(
-            "{collection} keeps no history, so this is only a delete with compaction: an edit at an offline node, or a restore, \
-             can bring the content back, and other nodes have it in their files for a day, or until you run `compact` there"
+            "{collection} keeps no history, so this is only a delete with compaction. An edit on an offline \
+             node, or a restore, can bring the content back. Other nodes keep the content in their files \
+             for a day, or until you run `compact` on them"
         );
     }
     if let Some(devices) = answer["unreached"]["devices"].as_array() {
@@ -189,7 +192,8 @@ pub(crate) fn tell_limits(collection: &str, answer: &Value) {
             Vec::from_iter(devices.iter().filter_map(Value::as_str).take(NAMED_DEVICES_COUNT_MAX));
         names.extend((devices.len() > names.len()).then_some("…"));
         say!(
-            "warning: the erasure does not reach {} that lost the right to read this, and can still have a copy: {}; {}",
+            "warning: the erasure does not reach {} that lost the permission to read this, and may still \
+             have a copy: {}; {}",
             counted(devices.len() as u64, "device"),
             names.join(", "),
             answer["unreached"]["remedy"].as_str().unwrap_or_default()

@@ -195,7 +195,11 @@ async fn list(
         }
     }
     if ahead > 0 {
-        note!("Documents ahead: {ahead}. Save them with `backup --ahead` on the device, or run `drop-ahead`");
+        note!(
+            "Documents ahead: {ahead}. The hubs are missing these documents, and the devices may not send \
+             them. Save them with `backup --ahead` on the device and restore that archive on a hub, or run \
+             `drop-ahead`"
+        );
     }
     Ok(())
 }

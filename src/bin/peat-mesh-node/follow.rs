@@ -149,7 +149,7 @@ impl Forwarder {
     async fn forward_stream(&mut self, client: &Client) -> Result<(), ClientError> {
         let mut events = ServerEvents::new(client.get(&self.bookmark.events_path()).await?.good().await?);
         if self.failure.take().is_some() {
-            say!("the node answers again");
+            say!("the node is responding again");
         }
         if self.bookmark.needs_reset() && !self.reset(client).await? {
             return Ok(());
@@ -214,13 +214,13 @@ impl Forwarder {
         if let Some(gap) = &self.gap {
             if self.gap != before {
                 say!(
-                    "waiting before `reset`, because {gap}. Use another node, or --allow-incomplete if this \
-                     one has all that is left"
+                    "waiting before `reset`, because {gap}. Use another node, or pass --allow-incomplete if \
+                     this node has all the data that is left"
                 );
             }
             return Ok(false);
         }
-        say!("the node cannot continue at the position; sending `reset` and all documents");
+        say!("the node cannot continue at the saved position; sending `reset` and all documents");
         // From now on, the old position would skip documents, even at a node that knows it.
         self.bookmark.set(Delivered::Unknown);
         self.bookmark.begin_series()?;

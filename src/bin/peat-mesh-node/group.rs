@@ -191,7 +191,7 @@ impl GroupDifference {
             }
         };
         match Vec::from_iter(SETTINGS.into_iter().filter_map(change)).join("; ") {
-            changes if changes.is_empty() => format!("group {group}, without rights"),
+            changes if changes.is_empty() => format!("group {group}, without permissions"),
             changes => format!("group {group}: {changes}"),
         }
     }
@@ -199,8 +199,11 @@ impl GroupDifference {
     /// Returns what needs a confirmation.
     pub(crate) fn widening(&self, group: &str) -> Option<String> {
         let (devices, rights) = (counted(self.count, "device"), self.wider.join(", "));
-        (!rights.is_empty())
-            .then(|| format!("this gives {devices} of {group}, and all that join it, wider rights: {rights}"))
+        (!rights.is_empty()).then(|| {
+            format!(
+                "this gives {devices} of {group}, and all that join it later, wider permissions: {rights}"
+            )
+        })
     }
 }
 
@@ -326,7 +329,10 @@ async fn set(client: &Client, arguments: GroupSetArguments) -> Result<(), Client
     }
     let devices = counted(planned.count, "device");
     let removal = remove_data.then(|| {
-        format!("this removes from {devices} of {group} all that they may no longer read, with its files")
+        format!(
+            "this removes from {devices} of {group} all documents that they may no longer read, and their \
+             files"
+        )
     });
     let effects = Vec::from_iter(planned.widening(&group).into_iter().chain(removal));
     let would = planned.changed.then(|| format!("would {verb} {}", planned.describe(&group)));
@@ -349,7 +355,7 @@ async fn set(client: &Client, arguments: GroupSetArguments) -> Result<(), Client
         changed!("ordered the group {group} to remove what it may no longer read");
     }
     if done.count > 0 {
-        note!("It has {}. Each gets the change when it next connects.", counted(done.count, "device"));
+        note!("The group has {}. Each gets the change when it next connects.", counted(done.count, "device"));
     }
     Ok(())
 }

@@ -94,7 +94,7 @@ pub(crate) async fn run(
             .iter()
             .any(|extension| has_extension(&file, extension))
     {
-        return client::misused("a table needs --collection NAME, or --preview");
+        return client::misused("a table needs --collection NAME to import it, or --preview to inspect it");
     }
     let route = table.route();
     let name = if file == Path::new("-") { "standard input".to_owned() } else { file.display().to_string() };
@@ -205,7 +205,7 @@ fn repeatable(error: ClientError) -> ClientError {
         | ClientError::Silent { .. }
         | ClientError::Stopped(_) => {
             let remedy =
-                "some documents may be imported; run the same command again to import all".to_owned();
+                "some documents may have been imported; run the same command again to import all".to_owned();
             ClientError::Incomplete { cause: Box::new(error), remedy }
         }
         error => error,

@@ -140,7 +140,10 @@ async fn set(client: &Client, index: &DocId, definition: Value) -> Result<(), Cl
     if let Some(error) = after["error"].as_str() {
         say!("warning: this node does not build the index: {error}");
     } else if after["complete"] == false {
-        say!("the node is building it; `peat-mesh-node index list {}` shows how far", index.collection());
+        say!(
+            "the node is building it; `peat-mesh-node index list {}` shows the progress",
+            index.collection()
+        );
     }
     Ok(())
 }

@@ -425,8 +425,9 @@ fn invitation() -> ExitCode {
     } else if FormationSecret::parse(&lines).is_err() {
         // Until a hub has answered, only the enrollment key has signed the record.
         failed(
-            "this device has no invitation that fits into a secret file. If it is pending, approve it, and let it connect. \
-             Otherwise it has too many addresses: invite it again",
+            "this device has no invitation that fits into a secret file. If it is pending, approve it, and \
+             let it connect. Otherwise, its group has too many addresses: remove some of them, and let the \
+             device connect",
         )
     } else {
         lines.push('\n');

@@ -202,7 +202,7 @@ fn print_invitation(
     rights: &MemberRights,
     line: &str,
 ) -> Result<(), ClientError> {
-    changed!("invited {name} (key {key:.10}). Any holder of its invitation is {name}.");
+    changed!("invited {name} (key {key:.10}). Anyone who has this invitation can act as {name}.");
     print(format!("{line}\n").as_bytes())?;
     if rights.are_limited() {
         let [read, write] = [rights.read(), rights.write()]
@@ -211,10 +211,14 @@ fn print_invitation(
     }
     if rights.is_leaf() {
         note!(
-            "It is a leaf: it connects to one node with the secret at a time. Upgrade these first if they have 0.2 or older."
+            "It is a leaf: it connects to one hub (a node with the secret) at a time. If your hubs run 0.2 \
+             or older, upgrade them first."
         );
     } else if rights.has_prefixes() {
-        note!("Nodes of 0.2 or older refuse it, because its rights have a prefix. Upgrade its peers first.");
+        note!(
+            "Nodes of 0.2 or older reject it, because its permissions include a prefix. Upgrade its peers \
+             first."
+        );
     }
     Ok(())
 }
@@ -258,7 +262,7 @@ async fn invite_here(
         print_invitation(name, &invitation.record().key().to_string(), rights, &invitation.to_text())?;
         for (_, key) in known.iter().filter(|(known, _)| known == name) {
             note!(
-                "Its earlier invitation stays valid until: peat-mesh-node revoke --key {:.10}",
+                "Its earlier invitation stays valid until you run: peat-mesh-node revoke --key {:.10}",
                 key.to_string()
             );
         }
@@ -275,7 +279,10 @@ async fn invite_here(
         if !matches!(error, ClientError::NoNode { .. }) {
             error.tell();
         }
-        note!("No node was told; nodes learn of an invitation at its first use. To revoke it before that:");
+        note!(
+            "No node was told about this, so the nodes learn of the invitation when it is first used. To \
+             revoke it before that, run:"
+        );
         records
             .iter()
             .for_each(|record| note!("  peat-mesh-node revoke {} --key {}", record.name(), record.key()));
@@ -293,7 +300,8 @@ struct InvitedRow {
 fn tell_left_group<'a>(rows: impl Iterator<Item = &'a MemberRow>, name: &NodeName) {
     if let Some(group) = rows.filter(|row| row.name == name.as_str()).find_map(|row| row.group.as_ref()) {
         note!(
-            "With this invitation, {name} is not in its group, and gets no changes of it. To keep it there, use --group {group}."
+            "With this invitation, {name} is not in its group, and doesn't receive changes to the group. To \
+             keep it there, use --group {group}."
         );
     }
 }
@@ -305,12 +313,17 @@ async fn invite_into(client: &Client, group: &str, names: &[NodeName]) -> Result
     for name in names {
         let body = json!({"name": name.as_str(), "group": group});
         let InvitedRow { key, invitation } = post(client, "/members/invite", body).await?.json().await?;
-        changed!("invited {name} (key {key:.10}) into {group}. Any holder of its invitation is {name}.");
+        changed!(
+            "invited {name} (key {key:.10}) into {group}. Anyone who has this invitation can act as {name}."
+        );
         print(format!("{invitation}\n").as_bytes())?;
         for row in
             before.iter().filter(|row| row.name == name.as_str() && row.kind() == Some(MemberKind::Invited))
         {
-            note!("Its earlier invitation stays valid until: peat-mesh-node revoke --key {:.10}", row.key);
+            note!(
+                "Its earlier invitation stays valid until you run: peat-mesh-node revoke --key {:.10}",
+                row.key
+            );
         }
     }
     let settings = groups.iter().filter(|it| it["name"] == group);
@@ -336,7 +349,7 @@ async fn invite_there(
         let InvitedRow { key, invitation } = match post(client, "/members/invite", body).await {
             Err(cause @ ClientError::NoNode { .. }) => {
                 let remedy =
-                    "without a node, PEAT_FORMATION_SECRET must have the formation secret".to_owned();
+                    "without a node, PEAT_FORMATION_SECRET must contain the formation secret".to_owned();
                 return Err(ClientError::Incomplete { cause: Box::new(cause), remedy });
             }
             answer => answer?.json().await?,
@@ -411,11 +424,14 @@ async fn revoke(
     let sent = format!("Sent to {reachable} reachable {}.", if reachable == 1 { "node" } else { "nodes" });
     text.push(match some_of(unreachable) {
         names if names.is_empty() => sent,
-        names => format!("{sent} Not reachable: {names}. They learn it from the first node that they meet."),
+        names => format!(
+            "{sent} Not reachable: {names}. They learn of the revocation from the first node that they meet."
+        ),
     });
     if !not_sent.is_empty() {
         text.push(format!(
-            "Not sent to {}: older versions do not pass it on. Upgrade those, or run this command behind them, too.",
+            "Not sent to {}: older versions do not pass on revocations. Upgrade the older nodes, or also \
+             run this command on a node behind them.",
             some_of(not_sent)
         ));
     }
@@ -429,7 +445,11 @@ async fn revoke(
     if !names.is_empty() {
         text.push(format!("For a replacement: peat-mesh-node invite {}", names.join(" ")));
     }
-    text.push("If no node has a disk, add this to the secret file, or to `revoked` of the chart:".to_owned());
+    text.push(
+        "Add this to your safe copy of the secret file. If no node has a disk, also add it to the nodes' \
+         secret file, or to `revoked` in the Helm chart:"
+            .to_owned(),
+    );
     let printed = print(format!("{}\n{}\n", text.join("\n"), lines.join("\n")).as_bytes());
     remaining.iter().for_each(|reason| say!("not locked out: {reason}"));
     if remaining.is_empty() { printed } else { Err(ClientError::Told) }
@@ -458,7 +478,9 @@ fn tell_revoked(name: &str, key: &str, before: &[MemberRow], is_replaced: bool) 
             (false, true) => " --mesh",
             _ => "",
         };
-        say!("to give a replacement the same limited rights: peat-mesh-node invite {name}{options}{kind}");
+        say!(
+            "to give a replacement the same limited permissions: peat-mesh-node invite {name}{options}{kind}"
+        );
     }
 }
 

@@ -178,7 +178,7 @@ fn blobs(risks: &Value, output: Format) -> Result<(), ClientError> {
         if count == 0 {
             continue;
         }
-        let rest = if count > BLOBS_COUNT_MAX as u64 { "; --output json names more" } else { "" };
+        let rest = if count > BLOBS_COUNT_MAX as u64 { "; --output json lists more" } else { "" };
         print(format!("\n{count} {} {title}{rest}\n", if count == 1 { "blob" } else { "blobs" }).as_bytes())?;
         let mut table = PrintedTable::new(["hash", "document", "reason"], output);
         for blob in list(risks, name).take(BLOBS_COUNT_MAX) {

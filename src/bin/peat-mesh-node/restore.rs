@@ -111,7 +111,8 @@ pub(crate) async fn run(
             | ClientError::Stopped(_)
             | ClientError::OutputClosed => {
                 let remedy =
-                    "a part of the backup is restored; run the same command again to restore all".to_owned();
+                    "only a part of the backup is restored; run the same command again to restore all"
+                        .to_owned();
                 ClientError::Incomplete { cause: Box::new(error), remedy }
             }
             error => error,

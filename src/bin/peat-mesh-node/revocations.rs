@@ -33,7 +33,8 @@ pub(crate) async fn follow(node: &Node, file: Option<PathBuf>) -> Infallible {
             match (applied, last.replace(stamp)) {
                 (Ok(()), None) => {}
                 (Ok(()), Some(_)) => info!(
-                    "The secret file has changed: its revocations apply now, other lines after a restart"
+                    "The secret file has changed: its revocations apply now, and its other lines apply \
+                     after a restart"
                 ),
                 (Err(cause), _) => warn!("Cannot apply the revocations in the secret file: {cause}"),
             }

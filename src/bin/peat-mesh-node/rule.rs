@@ -102,7 +102,7 @@ pub(crate) async fn run(
             set(client, &collection, [read, write], force).await
         }
         RuleCommand::Rm { collection } => {
-            let subject = format!("the rule of {collection}; the rights of a token alone decide now");
+            let subject = format!("the rule of {collection}; only a token's permissions decide now");
             client.delete([(format!("/rules/{collection}"), subject)]).await
         }
         RuleCommand::Test(question) => test(client, question, output).await,
@@ -173,7 +173,9 @@ async fn set(
         let old = stored["rule"][name].as_str();
         let new = given.as_deref().or(old).filter(|text| !text.trim().is_empty());
         is_same &= new == old;
-        described.push(new.map_or(format!("{name} by rights alone"), |text| format!("{name} if {text}")));
+        described.push(new.map_or(format!("{name} if the token's permissions allow it"), |text| {
+            format!("{name} if {text}")
+        }));
         rule.extend(new.map(|text| (name.to_owned(), json!(text))));
     }
     if rule.is_empty() {

@@ -128,7 +128,7 @@ async fn remove(client: &Client, ids: &[String], all: bool) -> Result<(), Client
         unchanged!("no former secret was left to remove");
     }
     for key in &former {
-        changed!("removed the former secret {} for good", secret_id(key));
+        changed!("removed the former secret {} permanently", secret_id(key));
     }
     Ok(())
 }

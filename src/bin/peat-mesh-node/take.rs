@@ -55,7 +55,8 @@ pub(crate) async fn run(
             tell_change(&old, &status, force);
             if force && !all && may_have_files(client).await {
                 say!(
-                    "the files of evicted documents that the node may read stay until their grace period ends, and pinned ones stay for good"
+                    "the files of evicted documents that the node may read are kept until their grace \
+                     period ends, and pinned files are kept permanently"
                 );
             }
         }
@@ -83,7 +84,8 @@ fn tell_change(old: &Value, new: &Value, is_forced: bool) {
         changed!("the node takes {} (before: {})", taken(new), taken(old));
     } else if is_forced && was_evicting && names(new).is_none() {
         changed!(
-            "the node removes the documents outside its invitation, and the files that no other document names"
+            "the node removes the documents outside its invitation, and the files that no other document \
+             references"
         );
     } else if is_forced && was_evicting {
         changed!("the node evicts all other collections without asking peers");
@@ -103,7 +105,7 @@ fn describe(status: &Value) -> String {
         let prefixes =
             Vec::from_iter(part["prefixes"].as_array().into_iter().flatten().filter_map(Value::as_str));
         let collection = part["collection"].as_str().unwrap_or_default();
-        text += &format!("has of {collection} only the prefixes {}\n", prefixes.join(", "));
+        text += &format!("has only these prefixes of {collection}: {}\n", prefixes.join(", "));
     }
     for eviction in status["evicting"].as_array().into_iter().flatten() {
         let [name, reason] =

@@ -89,7 +89,8 @@ impl New {
             [names("read", &self.read), names("write", &self.write), admin].into_iter().flatten().collect();
         if words.is_empty() {
             return Err(
-                "the token has no rights; add --read COLLECTIONS, --write COLLECTIONS or --admin".to_owned()
+                "the token has no permissions; add --read COLLECTIONS, --write COLLECTIONS or --admin"
+                    .to_owned(),
             );
         }
         let rights: Rights = words.join(" ").parse().map_err(|error| format!("{error}"))?;
@@ -127,12 +128,12 @@ pub(crate) async fn run(
             client::run(node, strings, async |client| {
                 let (text, remark) = match (or_stopped(create(client, &token, &new), stop).await, alone) {
                     (Err(error), Some(text)) if !error.is_refusal() => {
-                        (text, "; signed without a node, so `token list` lacks it until its first use")
+                        (text, "; signed without a node, so `token list` shows it only after its first use")
                     }
                     (created, _) => (created?, ""),
                 };
                 changed!(
-                    "created a token named {:?} with the rights {}{remark}",
+                    "created a token named {:?} with the permissions {}{remark}",
                     token.name(),
                     token.rights()
                 );

@@ -188,7 +188,7 @@ fn hub_takes_no_leaf_before_it_has_the_settings() {
     site.write(&with_rule(OWN));
     truck.until_ready();
     assert_eq!(rule(&truck), OWN);
-    truck.line_with("a device with limited rights cannot change settings");
+    truck.line_with("a device with limited permissions cannot change settings");
 }
 
 #[test]

@@ -75,7 +75,7 @@ fn group_set_changes_only_what_is_given_and_asks_before_wider_rights() {
     refused(
         &hub,
         "group set trucks --read depots",
-        "1 device of trucks, and all that join it, wider rights: read depots",
+        "1 device of trucks, and all that join it later, wider permissions: read depots",
     );
     let unconfirmed = hub.http().request("PUT", "/api/v1/groups/trucks", Some(&json!({"read": ["depots"]})));
     assert_eq!(unconfirmed.unwrap().0, 409);
@@ -205,7 +205,7 @@ fn apply_sets_groups_and_neither_prune_nor_a_restart_undoes_an_edit() {
     assert_eq!(group(&hub, "trucks")["own"], json!(["orders", "sensors"]));
 
     fs::write(&other, "groups:\n  trucks:\n    read: [depots]\n").unwrap();
-    refused(&hub, &format!("apply {other}"), "wider rights: read depots; add --yes");
+    refused(&hub, &format!("apply {other}"), "wider permissions: read depots; add --yes");
     command(&hub, &format!("apply {other} --prune --yes"));
     assert_eq!(command(&hub, &format!("apply {other} --dry-run")), "");
     assert_eq!(hub.get("/api/v1/rules/orders").0, 200);

@@ -107,7 +107,7 @@ pub(super) fn warnings(group: &str, blank_lists: &[&str], difference: &GroupDiff
         .map(|list| (list, joined(&difference.after[list])))
         .filter(|(_, kept)| !kept.is_empty());
     let kept = kept.map(|(list, kept)| {
-        format!("`{list}:` has no items, so {kept} stays; to clear the list, write `{list}: []`")
+        format!("`{list}:` has no items, so {kept} stays unchanged; to clear the list, write `{list}: []`")
     });
     kept.chain(difference.warnings.iter().cloned())
         .map(|warning| format!("group {group}: {warning}"))

@@ -343,13 +343,14 @@ impl ApplyPlanner {
                 history.as_str()
             ))),
             Leeway::Unsure(reason) => self.plan.doubts.push(format!(
-                "peers can have documents or settings of {name} that this node lacks: {reason}; try later or at \
-                 another node. If you are sure, run `peat-mesh-node collection set {name} --history {}{}`",
+                "peers may have documents or settings of {name} that this node is missing: {reason}; try \
+                 again later, or on another node. If you are sure, run `peat-mesh-node collection set \
+                 {name} --history {}{}`",
                 history.as_str(),
                 ttl.map(|ttl| format!(" --ttl {ttl}")).unwrap_or_default()
             )),
             Leeway::Unknown(reason) => {
-                let text = format!("the settings of {name} cannot change at this node: {reason}");
+                let text = format!("the settings of {name} cannot change on this node: {reason}");
                 self.plan.refusals.push((setting.clone(), text));
             }
         }
@@ -378,7 +379,8 @@ impl ApplyPlanner {
         if let Some(last) = plan.steps.iter().rfind(is_new_index).filter(|_| total > INDEXES_COUNT_MAX) {
             plan.blocked.extend(plan.steps.iter().filter(is_new_index).map(|step| step.setting.clone()));
             let text = format!(
-                "all collections together can have {INDEXES_COUNT_MAX} indexes, and with this file they would have {total}"
+                "all collections together can have at most {INDEXES_COUNT_MAX} indexes, and with this file \
+                 they would have {total}"
             );
             plan.refusals.push((last.setting.clone(), text));
         }

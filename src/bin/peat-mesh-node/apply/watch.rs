@@ -123,8 +123,10 @@ impl FileApplier<'_> {
                 self.held = if is_first { plan.undecided } else { &self.held & &plan.undecided };
                 self.node.report_apply(NOT_APPLIED, &self.held);
                 let effect = match self.held.is_empty() {
-                    true => "has only the rest of it",
-                    false => "takes no leaves, and no writes to a collection whose history is in doubt",
+                    true => "has applied only the rest of it",
+                    false => {
+                        "accepts no leaves, and no writes to a collection whose history setting is uncertain"
+                    }
                 };
                 self.tell(effect, causes);
             }
@@ -161,7 +163,7 @@ impl FileApplier<'_> {
         }
         if self.settings.is_limited {
             return Err(
-                "a device with limited rights cannot change settings; give the file to the hubs".into()
+                "a device with limited permissions cannot change settings; give the file to the hubs".into(),
             );
         }
         let file = self.settings.path.display();
@@ -196,7 +198,7 @@ impl FileApplier<'_> {
             }
             info!(
                 differences = plan.steps.len(),
-                "The formation has applied {file} before, so later changes stay"
+                "The formation has applied {file} before, so later changes to its settings are kept"
             );
         } else if is_first && plan.needs_new_nodes() && !knows_peer_versions(node) && !self.has_waited() {
             return Ok(ApplyAttempt::Starting);

@@ -90,13 +90,15 @@ fn check_marks(text: &str) -> Result<(), String> {
             marks_count += usize::from(is_item || "[{,:".contains(mark));
             if brackets_count > BRACKETS_COUNT_MAX {
                 return Err(format!(
-                    "line {line}: more than {BRACKETS_COUNT_MAX} brackets are open; close them, or put a text in quotes"
+                    "line {line}: more than {BRACKETS_COUNT_MAX} brackets are open; close them, or put the \
+                     string in quotes"
                 ));
             }
             // A value can need a bracket and a comma.
             if marks_count > 2 * VALUES_COUNT_MAX {
                 return Err(format!(
-                    "line {line}: the file has more than {VALUES_COUNT_MAX} values; divide it"
+                    "line {line}: the file has more than {VALUES_COUNT_MAX} values; split it into several \
+                     files"
                 ));
             }
             previous = mark;
@@ -151,9 +153,13 @@ impl YamlReader {
         self.values_count += 1;
         self.text_bytes += text_bytes;
         let exceeded = match () {
-            () if self.values_count > VALUES_COUNT_MAX => format!("{VALUES_COUNT_MAX} values; divide it"),
-            () if self.text_bytes > TEXT_BYTES_MAX => format!("{TEXT_BYTES_MAX} bytes of text; divide it"),
-            () if self.level > DEPTH_LEVELS_MAX => format!("{DEPTH_LEVELS_MAX} levels; nest less"),
+            () if self.values_count > VALUES_COUNT_MAX => {
+                format!("{VALUES_COUNT_MAX} values; split it into several files")
+            }
+            () if self.text_bytes > TEXT_BYTES_MAX => {
+                format!("{TEXT_BYTES_MAX} bytes of text; split it into several files")
+            }
+            () if self.level > DEPTH_LEVELS_MAX => format!("{DEPTH_LEVELS_MAX} levels; reduce the nesting"),
             () => return Ok(()),
         };
         Err(E::custom(format!("with its aliases expanded, the file has more than {exceeded}")))

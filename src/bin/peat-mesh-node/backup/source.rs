@@ -235,7 +235,7 @@ async fn wait_for_peers(client: &Client) -> Result<Vec<String>, ClientError> {
     let reason = obstacle.or(sync.is_behind(client, &members).await?.then_some(sync.summary));
     let mut lags = Vec::from_iter(reason.map(|reason| format!("it has not caught up: {reason}")));
     if let count @ 1.. = sync.quarantined.len() {
-        lags.push(format!("it refuses {count} documents of its peers, which `GET /sync` lists"));
+        lags.push(format!("it rejects {count} documents from its peers, which `GET /sync` lists"));
     }
     Ok(lags)
 }

@@ -73,10 +73,10 @@ impl FromStr for NodeUrl {
         };
         let prefix = uri.path().trim_end_matches('/');
         if prefix.ends_with("/api/v1") || uri.query().is_some() {
-            return Err(wrong("the address of a node has neither /api/v1 nor a query"));
+            return Err(wrong("the address of a node must contain neither /api/v1 nor a query"));
         }
         let authority = uri.authority().filter(|authority| !authority.as_str().contains('@'));
-        let authority = authority.ok_or_else(|| wrong("the host is missing or has a user name"))?;
+        let authority = authority.ok_or_else(|| wrong("the host is missing, or contains a user name"))?;
         let host = authority.host().trim_start_matches('[').trim_end_matches(']');
         let rest = &authority.as_str()[authority.host().len()..];
         let port = match rest.strip_prefix(':') {

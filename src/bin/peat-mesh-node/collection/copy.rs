@@ -283,7 +283,7 @@ impl CollectionCopy<'_> {
         } else if knows_deadlines(self.client).await? {
             return Ok(true);
         } else {
-            "this node needs an upgrade for that".to_owned()
+            "this node is too old to copy them, so upgrade it".to_owned()
         };
         say!("warning: the deadlines in {from} are not copied: {reason}");
         Ok(false)
@@ -298,8 +298,8 @@ impl CollectionCopy<'_> {
         if !std::mem::replace(&mut self.is_expiry_known, true) {
             let CopyArguments { from, to, .. } = &self.arguments;
             say!(
-                "warning: the copies in {to} expire, like the documents in {from}; for an archive that stays, copy to a new \
-                 collection with --history full; if they should expire, add --keep-deadlines"
+                "warning: the copies in {to} expire, like the documents in {from}; for a permanent archive, \
+                 copy to a new collection with --history full; if they should expire, add --keep-deadlines"
             );
         }
     }

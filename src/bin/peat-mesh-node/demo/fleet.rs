@@ -76,13 +76,13 @@ pub(super) async fn show(members: &[DemoNode], exit: bool) -> Result<(), DemoErr
 
     let address = members[0].http.address();
     let map = format!("http://{address}/#/documents/positions");
-    show!("\nThe console of the hub has the fleet, and the positions on a map: {map}")?;
+    show!("\nThe hub's console shows the fleet, and the positions on a map: {map}")?;
     show!("  peat-mesh-node fleet --node http://{address}")?;
-    show!("The console of {name} has only what is its own: http://{}", members[1].http.address())?;
+    show!("The console of {name} shows only its own documents: http://{}", members[1].http.address())?;
     if exit {
         return Ok(());
     }
-    show!("\nOne vehicle after the other loses its link. Press Ctrl-C to end the demo and delete its data.")?;
+    show!("\nThe vehicles now lose their links in turn. Press Ctrl-C to end the demo and delete its data.")?;
     open_browser(&map);
     let mut steps = interval(Duration::from_secs(STEP_SECS));
     for step in 2..u32::MAX {

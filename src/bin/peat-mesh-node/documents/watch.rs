@@ -42,7 +42,7 @@ async fn print_all(
 ) -> Result<(), ClientError> {
     while let Some(next) = events.next().await? {
         if next.name.as_deref() == Some("reset") {
-            say!("the stream cannot continue; all documents follow");
+            say!("the stream cannot continue where it left off, so all documents follow");
         }
         if let Some(data) = &next.data {
             print(event(data, output).as_bytes())?;

@@ -31,7 +31,8 @@ impl EnvReader<'_> {
             None | Some("token") => HttpAccess::with_tokens(anonymous).logins(issuers, roles),
             Some("open") if !gives_rights => HttpAccess::open(),
             Some("open") => {
-                let reason = "every client is an admin with open, so PEAT_HTTP_ANONYMOUS and PEAT_JWT_ISSUERS have no effect";
+                let reason = "with open, every client is an admin, so PEAT_HTTP_ANONYMOUS and PEAT_JWT_ISSUERS have \
+                     no effect";
                 self.wrong(ACCESS, reason, "PEAT_HTTP_ACCESS=token");
                 HttpAccess::open()
             }

@@ -17,7 +17,7 @@ impl EnvReader<'_> {
             ("auto", Some(proxy)) => return node.relay_proxy(proxy),
             ("always", Some(proxy)) => return node.relay_proxy(proxy.always()),
             ("auto" | "never", _) => return node,
-            ("always", None) => "it is always, but HTTPS_PROXY is not set",
+            ("always", None) => "it is set to always, but HTTPS_PROXY is not set",
             // The value is not quoted, because it can be the URL of a proxy with its password.
             _ => "it is not auto, always or never",
         };

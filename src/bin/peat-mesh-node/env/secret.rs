@@ -64,7 +64,8 @@ impl EnvReader<'_> {
         if !secret.can_sign() {
             self.wrong(
                 SECRET,
-                "it has an invitation, but the keys of a relay come from the secret",
+                "it contains an invitation, but the keys of a relay can only be derived from the formation \
+                 secret",
                 SECRET_EXAMPLE,
             );
         }
@@ -99,12 +100,13 @@ fn parse(text: &str) -> Result<FormationSecret, String> {
     FormationSecret::parse(text).map_err(|error| {
         // On its own, a valid line of this kind is only an empty secret.
         let has_wrong_name = |line: &str| {
-            line.contains("revoked:token:") && FormationSecret::parse(line).err() == Some(SecretError::Revocation)
+            line.contains("revoked:token:")
+                && FormationSecret::parse(line).err() == Some(SecretError::Revocation)
         };
         match text.lines().position(has_wrong_name).filter(|_| error == SecretError::Revocation) {
             Some(index) => format!(
-                "line {} revokes no token: after revoked:token: write one name, that of a token (letters a-z A-Z, digits \
-                 and - _ .) or that of a login (ISSUER:NAME)",
+                "line {} revokes no token: revoked:token: must be followed by one name, either a token's \
+                 (letters a-z A-Z, digits and - _ .) or a login's (ISSUER:NAME)",
                 index + 1
             ),
             None => error.to_string(),

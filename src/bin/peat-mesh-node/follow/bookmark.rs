@@ -61,7 +61,9 @@ impl Bookmark {
         let content = content
             .filter(|content| content.selection == selection || content.delivered != Delivered::Nothing);
         if content.as_ref().is_some_and(|content| content.selection != selection) {
-            return Err(failed(io::Error::other("this is the position of another collection or filter")));
+            return Err(failed(io::Error::other(
+                "this file holds the position of another collection or filter",
+            )));
         }
         let content =
             content.unwrap_or(BookmarkContent { selection, delivered: Delivered::Nothing, series: None });
@@ -137,5 +139,5 @@ fn read(path: &Path) -> io::Result<(File, Option<BookmarkContent>)> {
     })?;
     let text = if path.try_exists()? { fs::read(path)? } else { Vec::new() };
     let content = (!text.is_empty()).then(|| serde_json::from_slice(&text)).transpose();
-    Ok((lock, content.map_err(|_| io::Error::other("this is not a position of `follow`"))?))
+    Ok((lock, content.map_err(|_| io::Error::other("this is not a position file of `follow`"))?))
 }

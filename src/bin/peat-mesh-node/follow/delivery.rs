@@ -122,7 +122,8 @@ impl WebhookDelivery {
         while let Err(WebhookFailure { status, retry_after, reason }) = self.webhook.post(&id, &body).await {
             let failure = format!("cannot send {subject} to {}: {reason}", self.webhook);
             if status == Some(StatusCode::GONE) {
-                let remedy = "the server wants no more changes. A new start continues with this one";
+                let remedy = "the server wants no more changes. If you start the command again, it continues with \
+                     this change";
                 return Err(ClientError::Stopped(format!("{failure}; {remedy}")));
             }
             // The wait can be long.

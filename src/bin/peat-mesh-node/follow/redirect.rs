@@ -14,7 +14,7 @@ pub(super) fn target(from: &Url, status: StatusCode, location: Option<&str>) -> 
         return Err("only 307 and 308 keep the method POST");
     }
     let to = location.and_then(|location| from.join(location).ok()).filter(is_http);
-    let to = to.ok_or("its Location is no HTTP URL")?;
+    let to = to.ok_or("its Location is not an HTTP URL")?;
     if from.scheme() == "https" && to.scheme() != "https" {
         return Err("it would send the documents without TLS");
     }

@@ -51,8 +51,11 @@ impl EnrollmentOptions {
                 let Planned { revoked } =
                     post(client, "/members/revoke?dry_run=true", body.clone()).await?.json().await?;
                 revoked.iter().for_each(|device| note!("  {device}"));
-                confirm(&format!("this revokes {} for good", counted(revoked.len() as u64, "device")), false)
-                    .await?;
+                confirm(
+                    &format!("this revokes {} permanently", counted(revoked.len() as u64, "device")),
+                    false,
+                )
+                .await?;
             }
         }
         Ok(body)
@@ -105,10 +108,15 @@ impl LineRow {
         }
         changed!("revoked the enrollment line with key {key:.10}");
         let mut text = vec![format!(
-            "Revoked the enrollment line (key {key:.10}). Its devices stay, and further ones wait for `approve`."
+            "Revoked the enrollment line (key {key:.10}). Devices that have already joined with it keep \
+             working, and new ones wait for `approve`."
         )];
         if !latest.is_empty() {
-            text.push("Its latest devices follow. If a thief has enrolled some, repeat this with --enrolled-since TIME:".to_owned());
+            text.push(
+                "These devices were the last to join with the line. If a thief has enrolled some of them, \
+                 repeat this command with --enrolled-since TIME:"
+                    .to_owned(),
+            );
         }
         text.extend(
             latest.iter().map(|it| format!("  {}  {}", it.enrolled_at.as_deref().unwrap_or("-"), it.name)),

@@ -40,7 +40,7 @@ pub(super) fn print_all(space: &Value) -> Result<(), ClientError> {
     }
     let mut screen = String::new();
     if count > COLLECTIONS_COUNT_MAX {
-        screen += &format!("These are the largest of {count} collections; --output json names all\n");
+        screen += &format!("These are the largest of {count} collections; --output json lists them all\n");
     }
     for (place, one) in list(space, "resources").enumerate() {
         let gap = if place == 0 { "\n" } else { "" };

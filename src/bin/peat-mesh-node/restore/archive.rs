@@ -94,7 +94,8 @@ impl BackupFile {
         let mut archive = tar::Archive::new(&file);
         let (mut summary, mut documents, mut blobs) = (None, Vec::new(), Vec::new());
         for entry in archive.entries_with_seek().map_err(|error| failed(&error))? {
-            let mut entry = entry.map_err(|error| failed(&format!("this is no complete backup: {error}")))?;
+            let mut entry =
+                entry.map_err(|error| failed(&format!("this is not a complete backup: {error}")))?;
             let name = String::from_utf8_lossy(&entry.path_bytes()).into_owned();
             if name == SUMMARY {
                 let read = serde_json::from_reader(&mut entry);
@@ -108,7 +109,7 @@ impl BackupFile {
                 blobs.push(entry);
             }
         }
-        let summary = summary.ok_or_else(|| failed(&"this is no complete backup"))?;
+        let summary = summary.ok_or_else(|| failed(&"this is not a complete backup"))?;
         Ok(Self { file, path: path.to_owned(), summary, documents, blobs })
     }
 

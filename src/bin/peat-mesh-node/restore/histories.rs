@@ -70,8 +70,9 @@ impl HistoryMerger {
             let remedy = match self.saved {
                 // A plain restore refuses documents with deadlines here.
                 Some(_) if history == "full" => format!(
-                    "if the setting was lost, remove the counters and texts from its present documents, and restore again; \
-                     or restore with `--collection {name}` and without --with-history"
+                    "if the setting was lost, remove the counters and collaborative text from the \
+                     collection's current documents, and restore again; or restore with `--collection \
+                     {name}` and without --with-history"
                 ),
                 Some(_) => format!(
                     "to write them as new edits, restore with `--collection {name}` and without --with-history"

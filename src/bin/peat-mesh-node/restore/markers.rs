@@ -51,8 +51,8 @@ impl MarkerTrust {
                 client.send_json(Method::POST, "/former-keys/adopt", &keys).await?.json().await?;
             for id in answer.adopted.iter().map(|key| secret_id(key)) {
                 progress.tell(&format!(
-                    "changed: the erasures of the backup's secret {id} count here from now on; if that secret was stolen, or is \
-                     not yours, run `peat-mesh-node secret remove {id}`"
+                    "changed: this node now obeys erasures that were signed with the backup's secret {id}; \
+                     if that secret was stolen, or is not yours, run `peat-mesh-node secret remove {id}`"
                 ));
             }
             is_trusted |= answer.empty;
@@ -71,8 +71,8 @@ pub(super) fn tell(&ImportReport { erased, unverified, .. }: &ImportReport) {
     }
     if unverified > 0 {
         say!(
-            "warning: skipped the erasures of {}, because no secret of this formation has signed them; if the backup is of this \
-             formation, repeat the restore with --trust-markers",
+            "warning: skipped the erasures of {}, because no secret of this formation has signed them; if \
+             the backup is from this formation, repeat the restore with --trust-markers",
             counted(unverified, "document")
         );
     }

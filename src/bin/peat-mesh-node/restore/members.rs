@@ -50,8 +50,9 @@ pub(super) async fn restore(
     added += restore_budgets(client, &backup.member_budgets).await?;
     if lost_groups > 0 {
         say!(
-            "warning: the groups in the backup are of a secret that this node does not know. After a planned change of the \
-             secret, add the line `retired:` to its secret file, restart it, and repeat the restore"
+            "warning: the groups in the backup belong to a secret that this node does not know. After a \
+             planned change of the secret, add the line `retired:` to the node's secret file, restart the \
+             node, and repeat the restore"
         );
     }
     if added > 0 {

@@ -67,7 +67,7 @@ pub(super) async fn restore(
             && has_histories(&line.id)
             && !(with_history && may_adopt(client, &line.id).await?)
         {
-            let reason = "the setting of the backup would hide its documents";
+            let reason = "the backup's setting would hide its documents";
             sender.progress.tell(&format!("collection {:?} keeps its history, because {reason}", line.id));
             continue;
         }
@@ -80,7 +80,8 @@ pub(super) async fn restore(
         for line in chosen.iter().filter(|line| sets_latest(line)) {
             adopt(sender, &line.id).await.map_err(|cause| {
                 let remedy =
-                    "`collection list` shows where documents are aside; run `adopt` there, and restore again";
+                    "`collection list` shows which collections have hidden documents (ASIDE); run `adopt` \
+                     for them, and restore again";
                 ClientError::Incomplete { cause: Box::new(cause), remedy: remedy.to_owned() }
             })?;
         }
@@ -151,7 +152,9 @@ async fn adopt(sender: &mut DocumentSender<'_>, name: &str) -> Result<(), Client
         let documents = counted(count, "document");
         sender.progress.tell(&format!("changed: adopted {documents} that clients had written to {name}"));
     }
-    for (field, cause) in [("skipped", "whose id is taken"), ("refused", "with a counter or a text")] {
+    for (field, cause) in
+        [("skipped", "whose id is taken"), ("refused", "with a counter or collaborative text")]
+    {
         if let Some(count @ 1..) = report[field].as_u64() {
             sender
                 .progress

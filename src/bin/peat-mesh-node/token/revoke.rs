@@ -44,9 +44,9 @@ pub(super) async fn run(client: &Client, name: &str, only_earlier: bool) -> Resu
             || !is_local && blocks_before.is_some() && blocks_before == look_up(blocks_count(client)).await;
         match owner {
             _ if was_blocked => unchanged!("the name {name:?} was revoked already"),
-            Some(NameOwner::Login) => changed!("blocked the login {name:?} for good"),
-            Some(_) => changed!("revoked all tokens named {name:?} for good"),
-            None => changed!("blocked the name {name:?} for good"),
+            Some(NameOwner::Login) => changed!("blocked the login {name:?} permanently"),
+            Some(_) => changed!("revoked all tokens named {name:?} permanently"),
+            None => changed!("blocked the name {name:?} permanently"),
         }
     }
     match (&known, owner) {
@@ -89,13 +89,14 @@ async fn revoke_earlier(client: &Client, path: &str, name: &str) -> Result<(), C
     note_if_local(&answer);
     let Revoked { older_nodes, blocked } = answer.json().await?;
     if blocked {
-        unchanged!("the name {name:?} was revoked for good already");
+        unchanged!("the name {name:?} was already revoked permanently");
         return Ok(());
     }
     changed!("revoked the earlier tokens and logins of {name:?}; new ones work");
     if !older_nodes.is_empty() {
         say!(
-            "warning: these older nodes still accept them: {}. Upgrade them, or revoke the name for good",
+            "warning: these older nodes still accept them: {}. Upgrade those nodes, or revoke the name \
+             permanently",
             older_nodes.join(", ")
         );
     }
@@ -107,7 +108,8 @@ fn note_if_local(answer: &NodeResponse) -> bool {
     let is_local = answer.header(HeaderName::from_static("peat-revoked-on")).is_some();
     if is_local {
         say!(
-            "this applies only on this device; if a hub has signed a token with this name, revoke it at a hub, too"
+            "this applies only on this device; if a hub has signed a token with this name, revoke it on a \
+             hub too"
         );
     }
     is_local
