@@ -36,7 +36,7 @@ macro_rules! excuses {
     };
 }
 
-const WRONG_CLOCKS: &str = "reference/lifecycle.md#what-needs-a-right-clock";
+const WRONG_CLOCKS: &str = "reference/lifecycle.md#limits-of-clock-correction";
 const RESTORED_HUBS: &str = "guides/backup.md#after-a-hub-is-restored";
 
 excuses! {
@@ -66,7 +66,7 @@ excuses! {
     /// from the ones that the node has lost.
     RestoredWriter: "internals/adr/0017-documents-without-history.md#rules" => Durability | Order | Lifetime,
     /// A deadline is off by less than the difference of about a minute that nodes don't correct.
-    SmallClockError: "reference/lifecycle.md#what-holds" => Durability | Order | Lifetime,
+    SmallClockError: "reference/lifecycle.md#guarantees-despite-a-wrong-clock" => Durability | Order | Lifetime,
     /// A clock has been ahead for more than a day.
     ClockAheadForADay: WRONG_CLOCKS => Durability | Order | Lifetime | Expiry,
     /// Several clocks are ahead at the same time.

@@ -1,6 +1,6 @@
 //! Judges the expiry of rows by the right time, which no node knows.
 //!
-//! A write may end early only in the cases that `docs/reference/lifecycle.md` lists under "What needs a right clock". This file
+//! A write may end early only in the cases that `docs/reference/lifecycle.md` lists under "Limits of clock correction". This file
 //! notes which of them have occurred. That follows from the clocks of the machines, not from what a node has concluded.
 
 use peat_mesh_core::DocId;
