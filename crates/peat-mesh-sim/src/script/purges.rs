@@ -3,6 +3,8 @@
 //!
 //! The ledger checks each commit. Also, traffic ends, and an older node gets no marker, syncs other collections, and converges after its upgrade.
 
+use std::collections::BTreeSet;
+
 use peat_mesh_core::document::MarkerKind;
 use peat_mesh_core::membership::{Capabilities, Keyring};
 use rand::RngExt;
@@ -154,12 +156,15 @@ fn check_other_collections(world: &mut World, newer: Site, older: Site) -> Resul
         }
     }
     // In a large formation, the older node finds no neighbor, and tries one node after the other. Each gets its purged changes once.
-    let links_count = |world: &World| world.peers(older).iter().filter(|view| view.sync.in_sync).count();
+    let synced = |world: &World| {
+        Vec::from_iter(world.peers(older).iter().filter(|it| it.sync.in_sync).map(|it| it.peer))
+    };
+    let mut met = BTreeSet::from_iter(synced(world));
     loop {
-        let before = links_count(world);
-        let idle = world.check_idle();
+        let (met_count, idle) = (met.len(), world.check_idle());
         world.run_for(FIRST_SYNC_MS);
-        if links_count(world) <= before {
+        met.extend(synced(world));
+        if met.len() == met_count {
             return idle;
         }
     }
