@@ -3,8 +3,9 @@
 use std::net::UdpSocket;
 use std::time::Duration;
 
-use peat_mesh::{FormationSecret, MemberRights, NodeName};
+use peat_mesh::{Denial, FormationSecret, GroupChange, MemberRights, NodeName, WriteError};
 use peat_mesh_testing::{PATIENCE, reserve_port};
+use serde_json::json;
 use tokio::time::timeout;
 
 use crate::rig::{TestNode, builder, secret};
@@ -43,4 +44,26 @@ async fn shutdown_of_a_leaf_frees_the_port_during_an_unanswered_dial() {
     timeout(PATIENCE, dialed).await.unwrap();
     timeout(SHUTDOWN_MAX, van.shutdown()).await.unwrap();
     UdpSocket::bind(("127.0.0.1", port)).unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn renewed_leaf_rejects_a_refused_write_before_its_restart() {
+    let (hub, folder) = (TestNode::start(secret(1), "hub", &[]).await, tempfile::tempdir().unwrap());
+    let group = GroupChange::default().own("orders,sensors,notes").peers(hub.entry());
+    hub.node.set_group("vans", group).await.unwrap();
+    let invitation = hub.node.invite_into(&NodeName::new("van").unwrap(), "vans").await.unwrap().to_text();
+    let van = builder(FormationSecret::parse(&invitation).unwrap(), "van", folder.path(), &[]);
+    let van = van.start().await.unwrap();
+    let narrower = GroupChange::default().own("orders").refuse("sensors").force(true).confirm(true);
+    hub.node.set_group("vans", narrower).await.unwrap();
+    timeout(PATIENCE, van.renewed()).await.unwrap();
+
+    let put = async |name| van.collection(name).unwrap().put("van:1", &json!({})).await;
+    let refused = put("sensors").await;
+    assert!(matches!(refused, Err(WriteError::Denied(Denial::Invitation { .. }))), "{refused:?}");
+    // The hubs still accept these.
+    put("orders").await.unwrap();
+    put("notes").await.unwrap();
+    van.shutdown().await;
+    hub.stop().await;
 }

@@ -7,7 +7,6 @@ use std::sync::Arc;
 use peat_mesh_core::membership::{
     Capabilities, KeptMembership, Keyring, ListRecord, MemberList, MemberRights, NodeKeys, RestartNeed,
 };
-use peat_mesh_core::scope::Collections;
 use peat_mesh_core::{DocId, NodeName};
 use rand::RngExt;
 use rand::rngs::StdRng;
@@ -45,30 +44,17 @@ pub(crate) struct LeafKeeper {
     pub(crate) running: KeptMembership,
     pub(crate) kept: KeptMembership,
     pub(crate) need: RestartNeed,
-    /// Until its restart, the node still accepts writes that its new invitation doesn't allow.
-    pub(crate) renewal: Option<Renewal>,
-}
-
-/// The write permissions of a renewed leaf, and why it can have lost some.
-#[derive(Debug)]
-pub(crate) struct Renewal {
-    pub(crate) rights: MemberRights,
-    pub(crate) refused: Collections,
-    /// The cause for all other documents.
-    pub(crate) cause: Option<Excuse>,
-}
-
-impl Renewal {
-    /// Returns why the leaf cannot upload a document, if the manual allows that.
-    pub(crate) fn obstacle(&self, doc: &DocId) -> Option<Excuse> {
-        let cause = self.refused.has(doc).then_some(Excuse::RefusedCollection).or(self.cause);
-        cause.filter(|_| !self.rights.may_write_document(doc))
-    }
 }
 
 impl Machine {
     pub(crate) fn knows_groups(&self) -> bool {
         self.capabilities().has(Capabilities::GROUPS)
+    }
+
+    /// Returns whether the node accepts a client's write. A renewed leaf applies its new invitation even before it restarts.
+    pub(crate) fn accepts_write(&self, doc: &DocId) -> bool {
+        self.client_rights.may_write_document(doc)
+            && self.keeper().is_none_or(|keeper| keeper.kept.invited_rights().may_write_document(doc))
     }
 
     /// Returns the membership of a running leaf.
@@ -100,7 +86,7 @@ impl Machine {
         }
         self.secret = Some((keyring, keys));
         let need = RestartNeed::Never;
-        kept.map(|kept| Box::new(LeafKeeper { running: kept.clone(), kept, need, renewal: None }))
+        kept.map(|kept| Box::new(LeafKeeper { running: kept.clone(), kept, need }))
     }
 
     /// Returns the member list of this start. The records that do not count now stay on the disk.

@@ -171,7 +171,9 @@ impl KeptMembership {
         self.best(GROUP)?.group()
     }
 
-    fn invited_rights(&self) -> &MemberRights {
+    /// Returns the permissions of the invitation, which the hubs enforce. They include former write permissions that the group still accepts.
+    #[must_use]
+    pub fn invited_rights(&self) -> &MemberRights {
         self.grants[0].record.rights()
     }
 

@@ -64,6 +64,8 @@ pub(crate) struct LeafNews {
     /// Also accepts the tokens of all secrets that the hubs trust. `None` unless this node is a leaf.
     pub(crate) token_key: Option<TokenKey>,
     pub(crate) must_restart: bool,
+    /// The permissions of an invitation that has arrived since the start. No hub accepts a write outside them.
+    pub(crate) renewed_rights: Option<MemberRights>,
     /// Whether the secret file has an enrollment line, so that the key is only in the data folder.
     pub(crate) is_enrolled: bool,
     /// Whether the last answer says that the key is revoked.
@@ -79,7 +81,7 @@ pub(crate) struct StoredMembers {
     pub(crate) failure: Option<String>,
 }
 
-/// A key that belongs to the formation, or did so.
+/// A key that belongs, or once belonged, to the formation.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct MemberInfo {
@@ -87,10 +89,13 @@ pub struct MemberInfo {
     pub name: NodeName,
     /// The endpoint id of the node.
     pub key: EndpointId,
-    /// Whether the node has the secret or an invitation, or is revoked. `None` if this node cannot tell: a node with an older
-    /// version or with another secret is between the two.
+    /// Whether the node has the secret, has an invitation, or is revoked.
+    ///
+    /// It is `None` if this node cannot tell, because a node with an older version or a different secret lies
+    /// between the two.
     pub kind: Option<MemberKind>,
-    /// The collections that the node receives and may write; for a leaf in a group, those of the group. Empty if the kind is not known.
+    /// The collections that the node receives and may write. A leaf in a group has the group's permissions.
+    /// They are empty if the kind is not known.
     pub rights: MemberRights,
     /// The group of a leaf.
     pub group: Option<NodeName>,
@@ -98,21 +103,26 @@ pub struct MemberInfo {
     pub enrollment: Option<EndpointId>,
     /// Whether a chain of links leads to the node.
     pub is_reachable: bool,
-    /// Whether such a chain has no node with an older version. Only then the node gets the member list of this node.
+    /// Whether the node receives this node's member list, which requires a chain of links that includes no
+    /// node with an older version.
     pub gets_records: bool,
-    /// The [ids](FormationSecret::ids) of the secrets that the node has, as far as this node knows them. For an invited key, the
-    /// id of the secret that has signed the invitation; for a leaf in a group, of the one with which it has last connected.
+    /// The [ids](FormationSecret::ids) of the node's secrets, as far as this node knows them.
+    ///
+    /// For an invited key, this is the secret that signed the invitation. For a leaf in a group, it is the
+    /// secret with which the leaf last connected.
     pub secrets: Vec<String>,
     /// The signed revocations of the key, one for each secret. Empty unless the key is revoked.
     pub revocations: Vec<MemberRecord>,
 }
 
-/// The keys to revoke: all of a name or of `<cluster>/*`, the one that begins with some digits, or the one that matches both.
+/// Selects the keys to revoke: all keys of a name or of `<cluster>/*`, the key that begins with the given
+/// digits, or the key that matches both.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct MemberSelection<'a> {
     /// A name, or `<cluster>/*`.
     pub name: Option<&'a str>,
-    /// At least 10 hex digits of a key. With all 64 and a name, the key need not be in the member list.
+    /// At least 10 hex digits of a key. If you give all 64 digits and a name, the key does not have to be in
+    /// the member list.
     pub key: Option<&'a str>,
 }
 
@@ -122,9 +132,10 @@ pub struct MemberSelection<'a> {
 pub struct Revocation {
     /// The signed revocations.
     pub records: Vec<MemberRecord>,
-    /// Why keys of the selected names are still members. **These nodes are locked out only if this is empty.**
+    /// Why some keys with the selected names are still members. **The selected nodes are locked out only if
+    /// this is empty.**
     pub remaining: Vec<MemberError>,
-    /// The enrollment keys of the revoked devices. `records` also has their revocations.
+    /// The enrollment keys of the revoked devices. Their revocations are included in `records`.
     pub enrollments: Vec<AffectedEnrollment>,
 }
 
@@ -132,33 +143,34 @@ pub struct Revocation {
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum MemberError {
-    /// The caller is no admin.
+    /// The caller is not an admin.
     #[error(transparent)]
     Denied(#[from] Denial),
     /// The record cannot be signed.
     #[error(transparent)]
     Sign(#[from] SignError),
-    /// A group, a place in one, or an enrollment cannot be signed.
+    /// A group, a group membership or an enrollment cannot be signed.
     #[error(transparent)]
     Group(#[from] GroupError),
-    /// A change of a group gives its devices more rights, and [is not confirmed](crate::GroupChange::confirm).
+    /// The change gives a group's devices more permissions, and [was not
+    /// confirmed](crate::GroupChange::confirm).
     #[error("this gives wider rights to the devices of the group ({devices_count} now), so confirm it: {}", .wider.join(", "))]
     Unconfirmed {
-        /// The rights that they gain.
+        /// The permissions that they gain.
         wider: Vec<String>,
         /// The number of devices.
         devices_count: usize,
     },
-    /// The order is likely a slip, for this reason. With force, it is carried out.
+    /// The operation looks like a mistake, for the given reason. Use force to run it anyway.
     #[error("{0}. To go on anyway, use force")]
     NeedsForce(String),
-    /// The order cannot be carried out, for this reason.
+    /// The operation is not possible, for the given reason.
     #[error("{0}")]
     Refused(String),
-    /// A name, key or id in the order matches nothing.
+    /// One of the given names, keys or ids matches nothing.
     #[error("{0}")]
     NoMatch(String),
-    /// A line is no record.
+    /// A line is not a record.
     #[error("a record is incomplete or was changed")]
     Damaged,
     /// The selection is not valid.
@@ -185,7 +197,7 @@ pub enum MemberError {
     /// A record belongs to another formation.
     #[error("no secret that this node trusts has signed the record of {0}")]
     Untrusted(NodeName),
-    /// The change applies, but a restart of this node can lose it.
+    /// The change is in effect, but may be lost if this node restarts.
     #[error("the change applies and was sent to the peers, but this node cannot store it: {0}")]
     NotStored(String),
     /// Someone has deleted or replaced the data folder of this running node, so nothing was changed.
@@ -197,10 +209,11 @@ pub enum MemberError {
 }
 
 impl MemberSelection<'_> {
-    /// Signs the revocations of the selected members. Each member comes with its [kind](MemberInfo::kind).
+    /// Signs revocations for the selected members. Pass each member together with its
+    /// [kind](MemberInfo::kind).
     ///
     /// # Errors
-    /// When no selected member has an invitation, or `secret` cannot sign.
+    /// Fails if no selected member has an invitation, or `secret` cannot sign.
     pub fn revoke(
         self,
         secret: &FormationSecret,
@@ -290,7 +303,7 @@ impl Node {
         self.shared.members.secret.ids()
     }
 
-    /// Returns all invited and revoked keys, and those of the other known nodes, ordered by name.
+    /// Returns all invited and revoked keys, and those of the other known nodes, sorted by name.
     #[must_use]
     pub fn members(&self) -> Vec<MemberInfo> {
         let (list, topology, mut members) = (self.member_list(), self.topology(), BTreeMap::new());
@@ -361,7 +374,7 @@ impl Node {
     /// Invites a node as [`FormationSecret::invite`] does, and adds it to the member list.
     ///
     /// # Errors
-    /// When the caller is no admin, this node has no secret, or the peers are not valid.
+    /// Fails if the caller is not an admin, this node has no secret, or the peers are not valid.
     ///
     /// # Examples
     /// A truck joins without the formation secret. It can read orders, and write positions.
@@ -412,11 +425,13 @@ impl Node {
         Ok(invitation)
     }
 
-    /// Revokes invitations for good. All connected nodes disconnect these keys within a second. Check [`Revocation::remaining`].
-    /// If a device has enrolled, the key of its line is revoked, too: see [`Node::revoke_with`].
+    /// Revokes invitations permanently. Within a second, all connected nodes disconnect the revoked keys.
+    ///
+    /// Check [`Revocation::remaining`] in the result. If a device joined with an enrollment line, that line's
+    /// key is revoked too. To change that, use [`Node::revoke_with`].
     ///
     /// # Errors
-    /// When the caller is no admin, this node has no secret, or no invitation is selected.
+    /// Fails if the caller is not an admin, this node has no secret, or no invitation is selected.
     pub async fn revoke(&self, selection: MemberSelection<'_>) -> Result<Revocation, MemberError> {
         self.revoke_with(selection, RevokeOptions::default()).await
     }
@@ -424,7 +439,7 @@ impl Node {
     /// Adds records that were signed elsewhere, and waits until they are on disk.
     ///
     /// # Errors
-    /// When the caller is no admin, or a key has no record of a trusted secret.
+    /// Fails if the caller is not an admin, or a key has no record signed by a trusted secret.
     pub async fn add_members(&self, records: Vec<MemberRecord>) -> Result<(), MemberError> {
         self.check_admin()?;
         let secret = self.shared.members.secret.clone();
@@ -458,11 +473,11 @@ impl Node {
             .map_or(Ok(()), Err)
     }
 
-    /// Makes all nodes take this node's history of a document where theirs contradicts it. They lose the contradicting changes,
-    /// and all changes that build on these.
+    /// Makes all nodes adopt this node's history of a document wherever theirs contradicts it. They lose the
+    /// contradicting changes, and all changes based on them.
     ///
     /// # Errors
-    /// When the caller is no admin, or this node does not have the document.
+    /// Fails if the caller is not an admin, or this node does not have the document.
     pub async fn repair(&self, doc: &DocId) -> Result<(), WriteError> {
         self.check_admin()?;
         let wanted = doc.clone();
@@ -471,9 +486,14 @@ impl Node {
         self.write(choose_history(doc, self.name(), &heads)?).await.map(drop)
     }
 
-    /// Waits until a hub has given this leaf other rights, secrets or addresses, which are on disk but need a new start. Then call
-    /// [`Node::shutdown`], and start a node with the same settings. Until then, this node goes on with its earlier invitation, and a
-    /// device that has just enrolled does not sync. Never returns on other nodes.
+    /// Waits until a hub has given this leaf new permissions, secrets or addresses, which are on disk but
+    /// take effect only after a restart.
+    ///
+    /// When this returns, call [`Node::shutdown`], and start a new node with the same settings. Until then,
+    /// the node keeps using its earlier invitation, except that it rejects writes that the hubs no longer
+    /// accept. A device that has just enrolled does not sync until it restarts.
+    ///
+    /// On a node that is not a leaf, this never returns.
     pub async fn renewed(&self) {
         if self.shared.members.news.clone().wait_for(|news| news.must_restart).await.is_err() {
             std::future::pending().await

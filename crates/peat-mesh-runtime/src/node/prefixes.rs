@@ -12,8 +12,10 @@ fn owned(prefixes: Vec<&str>) -> Vec<String> {
 }
 
 impl Node {
-    /// Returns the prefixes of the ids that this node has in a collection; `None` unless its invitation limits it to some.
-    /// Empty if this node is a leaf that may neither read nor write the collection.
+    /// Returns the id prefixes that this node stores in a collection, or `None` if its invitation does not
+    /// limit it to certain prefixes.
+    ///
+    /// The list is empty if this node is a leaf that may neither read nor write the collection.
     #[must_use]
     pub fn prefixes(&self, collection: &str) -> Option<Vec<String>> {
         match self.shared.members.rights.held(collection) {
@@ -23,7 +25,8 @@ impl Node {
         }
     }
 
-    /// Returns the prefixes of the ids that the invitation of this node lets it write in a collection; `None` for all ids.
+    /// Returns the id prefixes that this node's invitation allows it to write in a collection, or `None` if
+    /// it may write all ids.
     #[must_use]
     pub fn writable_prefixes(&self, collection: &str) -> Option<Vec<String>> {
         let rights = &self.shared.members.rights;
@@ -65,11 +68,13 @@ impl Node {
 
     /// Checks that peers take changes of a document from this node.
     pub(crate) fn check_writable_id(&self, doc: &DocId) -> Result<(), Denial> {
-        let (rights, collection) = (&self.shared.members.rights, doc.collection());
-        if rights.may_write_document(doc) {
-            return Ok(());
+        let (members, collection) = (&self.shared.members, doc.collection());
+        let news = members.news.borrow();
+        let mut all = [&members.rights].into_iter().chain(&news.renewed_rights);
+        let Some(rights) = all.find(|rights| !rights.may_write_document(doc)) else { return Ok(()) };
+        if !rights.may_write(collection) {
+            return Err(Denial::Invitation { collection: collection.to_owned() });
         }
-        self.check_invitation(collection)?;
         let prefixes = owned(rights.writable_prefixes(collection));
         Err(Denial::OtherPrefix { collection: collection.to_owned(), prefixes })
     }

@@ -251,7 +251,10 @@ impl MembershipKeeper {
                 let rights = self.kept.present_rights();
                 info!(group = %place.group, read = rights.read(), write = rights.write(), "A hub has renewed this device");
             }
-            self.news.send_modify(|news| news.token_key = Some(self.secret.token_key_with(&self.kept)));
+            self.news.send_modify(|news| {
+                news.token_key = Some(self.secret.token_key_with(&self.kept));
+                news.renewed_rights = Some(self.kept.invited_rights().clone());
+            });
         }
         Ok(self.kept.standing())
     }

@@ -253,8 +253,7 @@ impl FleetScenario {
             | Step::Purge(site, doc, _) => {
                 let doc = parse(doc);
                 // The node of a real client checks this.
-                let rights = self.fleet.world.client_rights(Site(*site));
-                if !rights.may_write_document(&doc) {
+                if !self.fleet.world.machine(Site(*site)).accepts_write(&doc) {
                     return;
                 }
                 // The world checks when a row ends.

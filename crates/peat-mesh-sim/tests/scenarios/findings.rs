@@ -167,7 +167,7 @@ fn reader_that_is_no_leaf_saves_the_last_copy_of_an_old_row_before_it_gives_it_u
 }
 
 #[test]
-fn write_between_a_renewal_and_the_restart_stays_on_a_leaf_whose_group_refuses_it() {
+fn leaf_accepts_no_refused_write_between_its_renewal_and_its_restart() {
     // Node 2 is a leaf whose group refuses all its former permissions.
     let steps = [
         (73, Wait(300)),

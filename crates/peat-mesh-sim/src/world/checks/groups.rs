@@ -8,7 +8,6 @@ use peat_mesh_core::wire::Frame;
 use peat_mesh_core::write::Source;
 use peat_mesh_core::{DocId, EndpointId};
 
-use crate::membership::Renewal;
 use crate::site::Site;
 use crate::verdict::{Excuse, Promise};
 use crate::world::World;
@@ -72,17 +71,11 @@ impl World {
                 .verdict
                 .report([Promise::Membership.broken(format!("a version falls on {}", self.name(leaf)))]);
         }
-        let (invitation, _) = keyring.invitations().next().expect("a leaf has an invitation");
-        let cause =
+        let other_cause =
             (!has_secret).then_some(Excuse::RetiredSecret).or(is_foreign.then_some(Excuse::ForeignLine));
-        let renewal =
-            Renewal { rights: invitation.record().rights().clone(), refused: group.refused.clone(), cause };
-        let machine = &mut self.machines[leaf.0];
-        for (doc, cause) in &mut machine.disk.past.written {
-            *cause = cause.or(renewal.obstacle(doc));
-        }
-        if let Some(keeper) = machine.process.as_mut().and_then(|process| process.keeper.as_mut()) {
-            keeper.renewal = Some(renewal);
+        let written = self.machines[leaf.0].disk.past.written.iter_mut();
+        for (doc, cause) in written.filter(|(doc, _)| !new.invited_rights().may_write_document(doc)) {
+            *cause = cause.or(group.refused.has(doc).then_some(Excuse::RefusedCollection)).or(other_cause);
         }
     }
 
@@ -93,9 +86,8 @@ impl World {
             && machine.rights.is_leaf()
         {
             let own = outcomes.iter().filter(|it| it.source == Source::Client && it.is_stored());
-            let own = own.map(|it| &it.doc).filter(|doc| machine.client_rights.may_write_document(doc));
-            let renewal = machine.process.as_ref().and_then(|it| it.keeper.as_ref()?.renewal.as_ref());
-            let written = own.map(|doc| (doc.clone(), renewal.and_then(|it| it.obstacle(doc))));
+            let own = own.map(|it| &it.doc).filter(|doc| machine.accepts_write(doc));
+            let written = Vec::from_iter(own.map(|doc| (doc.clone(), None)));
             machine.disk.past.written.extend(written);
         }
     }
