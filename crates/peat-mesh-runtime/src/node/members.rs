@@ -154,7 +154,7 @@ pub enum MemberError {
     Group(#[from] GroupError),
     /// The change gives a group's devices more permissions, and [was not
     /// confirmed](crate::GroupChange::confirm).
-    #[error("this gives wider rights to the devices of the group ({devices_count} now), so confirm it: {}", .wider.join(", "))]
+    #[error("this gives the devices of the group ({devices_count} now) more permissions, so confirm it: {}", .wider.join(", "))]
     Unconfirmed {
         /// The permissions that they gain.
         wider: Vec<String>,
