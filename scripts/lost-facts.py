@@ -15,7 +15,9 @@ from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[1]
 BLOCK = re.compile(r"^```([^\n]*)\n(.*?)^```\n(?=(\n```(?:json|text)\n)?)", re.DOTALL | re.MULTILINE)
-UNITS = r"%|[kKMGT]i?B\b|[kM]bit|bytes?\b|ms\b|µs\b|s\b|seconds?\b|minutes?\b|hours?\b|days?\b|weeks?\b|months?\b|years?\b"
+UNITS = (
+    r"%|[kKMGT]i?B\b|[kM]bit|bytes?\b|ms\b|µs\b|s\b|seconds?\b|minutes?\b|hours?\b|days?\b|weeks?\b|months?\b|years?\b"
+)
 NUMBER_WORDS = ["two", "three", "four", "five", "six", "seven", "eight", "nine", "ten"]
 
 
@@ -24,7 +26,9 @@ def git(*arguments: str) -> str:
 
 
 def is_for_users(path: str) -> bool:
-    return path.endswith(".md") and not path.startswith(("docs/internals/", "docs/ARCHITECTURE", "CONTRIBUTING", "scripts/", "tests/"))
+    return path.endswith(".md") and not path.startswith(
+        ("docs/internals/", "docs/ARCHITECTURE", "CONTRIBUTING", "scripts/", "tests/")
+    )
 
 
 def normalized(text: str) -> str:
@@ -41,7 +45,11 @@ def facts(page: str) -> set[str]:
     prose = normalized(re.sub(r"\]\([^)]*\)", "]", BLOCK.sub("", page)))
     words = {word for span in re.findall(r"`([^`]+)`", prose) for word in re.findall(r"[A-Za-z_][\w-]{2,}", span)}
     numbers = re.findall(rf"(?<![\w.,])\d[\d,.]*(?: ?(?:{UNITS})|,\d{{3}})", prose)
-    return words | {*numbers, *re.findall(r"\b[1-5]\d\d\b(?![,.]\d)", prose), *re.findall(r"--[a-z][a-z-]+|\bPEAT_\w+", page)}
+    return words | {
+        *numbers,
+        *re.findall(r"\b[1-5]\d\d\b(?![,.]\d)", prose),
+        *re.findall(r"--[a-z][a-z-]+|\bPEAT_\w+", page),
+    }
 
 
 def examples(pages: list[str]) -> Counter[str]:
@@ -56,20 +64,34 @@ def examples(pages: list[str]) -> Counter[str]:
 def main(commit: str, *wanted: str) -> int:
     paths = [path for path in git("ls-tree", "-r", "--name-only", commit).splitlines() if is_for_users(path)]
     old = {path: git("show", f"{commit}:{path}") for path in wanted or paths}
-    present = [path for path in git("ls-files", "--cached", "--others", "--exclude-standard").splitlines() if (ROOT / path).is_file()]
-    texts = {path: (ROOT / path).read_text(errors="replace") for path in present if path.endswith((".md", ".rs", ".ts", ".py", ".yaml"))}
+    present = [
+        path
+        for path in git("ls-files", "--cached", "--others", "--exclude-standard").splitlines()
+        if (ROOT / path).is_file()
+    ]
+    texts = {
+        path: (ROOT / path).read_text(errors="replace")
+        for path in present
+        if path.endswith((".md", ".rs", ".ts", ".py", ".yaml"))
+    }
     # The changelog describes the past, so it cannot be the only home of a present fact.
     manual = normalized(" ".join(text for path, text in texts.items() if is_for_users(path) and path != "CHANGELOG.md"))
     changelog = normalized(texts["CHANGELOG.md"])
-    internals = normalized(" ".join(text for path, text in texts.items() if path.endswith(".md") and not is_for_users(path)))
+    internals = normalized(
+        " ".join(text for path, text in texts.items() if path.endswith(".md") and not is_for_users(path))
+    )
     code = " ".join(text for path, text in texts.items() if not path.endswith(".md"))
 
     missing_count = 0
     for path in old:
         is_change = path == "CHANGELOG.md"
-        missing = sorted(fact for fact in facts(old[path]) if fact not in manual and not (is_change and fact in changelog))
+        missing = sorted(
+            fact for fact in facts(old[path]) if fact not in manual and not (is_change and fact in changelog)
+        )
         for fact in missing:
-            print(f"{path}: {fact}: {'only in internals' if fact in internals else 'only in code' if fact in code else 'lost'}")
+            print(
+                f"{path}: {fact}: {'only in internals' if fact in internals else 'only in code' if fact in code else 'lost'}"
+            )
         missing_count += len(missing)
     before = examples([git("show", f"{commit}:{path}") for path in paths])
     now = examples([text for path, text in texts.items() if is_for_users(path)])

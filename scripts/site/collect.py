@@ -65,7 +65,7 @@ class Book:
     def place(self, path: Path) -> Path:
         """Returns the path of a file in the book."""
         if path == CONTENTS:
-            return Path(path.name)
+            return Path("contents.md")
         # Web servers often hide folders such as .github.
         place = Path(*(part.lstrip(".") for part in path.relative_to(ROOT).parts))
         if path.name == "README.md":
@@ -97,17 +97,20 @@ class Book:
         for target in targets:
             self.copy(target)
 
-    def list_sources(self) -> None:
-        """Adds the linked files to the table of contents, because mdBook renders no other pages."""
+    def write_summary(self) -> None:
+        """Writes mdBook's list of chapters. It includes the table of contents and the linked files, because no other page is rendered."""
         sources = sorted(path for path in self.copied if self.place(path).is_relative_to("source"))
         links = [f"- [{path.relative_to(ROOT)}]({self.place(path)})\n" for path in sources]
         page = "# Source files\n\nThe files of the repository that this manual links to.\n\n" + "".join(links)
         (self.folder / "source.md").write_text(page, encoding="utf-8")
-        with (self.folder / self.place(CONTENTS)).open("a", encoding="utf-8") as contents:
-            contents.write("  ".join(["- [Source files](source.md)\n", *links]))
+        contents = self.folder / self.place(CONTENTS)
+        chapters = contents.read_text(encoding="utf-8")
+        others = f"- [All pages]({contents.name})\n" + "  ".join(["- [Source files](source.md)\n", *links])
+        (self.folder / "SUMMARY.md").write_text(chapters + others, encoding="utf-8")
+        contents.write_text(chapters.replace("\n# ", "\n## "), encoding="utf-8")
 
 
 if __name__ == "__main__":
     book = Book(Path(sys.argv[1]))
     book.copy(CONTENTS)
-    book.list_sources()
+    book.write_summary()
