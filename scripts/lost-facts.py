@@ -3,8 +3,8 @@
 
 Usage: scripts/lost-facts.py COMMIT [PAGE...]
 
-A fact is a word in a code span, a number with its unit, a flag, a variable or a status code. The script also counts the examples that
-tests/tour runs. It cannot find a lost reason or warning, so read the old page as well.
+A fact is a word in a code span, a number with its unit, a flag, a variable or a status code. The script also
+counts the examples that tests/tour runs. It cannot find a lost reason or warning, so read the old page as well.
 """
 
 import re
@@ -89,9 +89,8 @@ def main(commit: str, *wanted: str) -> int:
             fact for fact in facts(old[path]) if fact not in manual and not (is_change and fact in changelog)
         )
         for fact in missing:
-            print(
-                f"{path}: {fact}: {'only in internals' if fact in internals else 'only in code' if fact in code else 'lost'}"
-            )
+            fate = "only in internals" if fact in internals else "only in code" if fact in code else "lost"
+            print(f"{path}: {fact}: {fate}")
         missing_count += len(missing)
     before = examples([git("show", f"{commit}:{path}") for path in paths])
     now = examples([text for path, text in texts.items() if is_for_users(path)])

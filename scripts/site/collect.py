@@ -98,7 +98,7 @@ class Book:
             self.copy(target)
 
     def write_summary(self) -> None:
-        """Writes mdBook's list of chapters. It includes the table of contents and the linked files, because no other page is rendered."""
+        """Writes mdBook's list of chapters, with the contents and the linked files. It renders no other pages."""
         sources = sorted(path for path in self.copied if self.place(path).is_relative_to("source"))
         links = [f"- [{path.relative_to(ROOT)}]({self.place(path)})\n" for path in sources]
         page = "# Source files\n\nThe files of the repository that this manual links to.\n\n" + "".join(links)
