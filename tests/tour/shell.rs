@@ -25,6 +25,8 @@ pub struct Shell {
     statuses: (Lines, usize),
     ports: [String; PORTS.len()],
     folder: TempDir,
+    /// Taken at the start, because a run cannot begin during a panic.
+    run: TestRun,
 }
 
 impl Shell {
@@ -50,7 +52,7 @@ impl Shell {
             .unwrap();
         let stream = (Lines::follow(bash.stdout.take().unwrap()), 0);
         let statuses = (Lines::follow(bash.stderr.take().unwrap()), 0);
-        let mut shell = Self { bash, stream, statuses, ports, folder };
+        let mut shell = Self { bash, stream, statuses, ports, folder, run: TestRun::current() };
         for file in COPIED {
             let text = fs::read_to_string(crate::root().join(file)).unwrap();
             fs::create_dir_all(home.join(file).parent().unwrap()).unwrap();
@@ -130,7 +132,7 @@ impl Drop for Shell {
         let _ = kill_process_group(Pid::from_child(&self.bash), Signal::KILL);
         let _ = self.bash.wait();
         if std::thread::panicking() {
-            keep_logs(&self.folder.path().join("home"), &TestRun::current());
+            keep_logs(&self.folder.path().join("home"), &self.run);
         }
     }
 }
