@@ -95,7 +95,7 @@ fn incomplete_backups_and_empty_restores_fail() {
 
     let map = json!({"file": {"$blob": hash.to_uppercase()}});
     node.put("maps/a", &map);
-    fails(&["backup", "all.tar"], "lacks 1 blobs");
+    fails(&["backup", "all.tar"], "is missing 1 blobs");
     fails(&["backup", "-"], &hash);
     node.put("maps/a", &json!({}));
     fails(&["restore", "all.tar"], &hash);

@@ -76,7 +76,7 @@ test('console explains a canceled login, and refuses the answer to another one',
   await shows('access_denied');
   await button.click();
   await page.locator('[name=login]').waitFor();
-  for (const cause of ['another state', 'did not begin in this tab']) {
+  for (const cause of ['different state', 'did not begin in this tab']) {
     await page.goto(`${office.url}/console/?code=a&state=b`);
     await shows(cause);
   }

@@ -73,7 +73,7 @@ fn schema_beyond_a_limit_is_refused_with_the_cause() {
     for (schema, cause) in [
         (json!({"type": "text"}), "/type"),
         (json!({"schema": {}}), "the schema itself"),
-        (json!({"$ref": "other.json"}), "nothing is fetched"),
+        (json!({"$ref": "other.json"}), "does not fetch"),
         (json!({"$ref": "#"}), "cycle"),
         (json!({"$dynamicRef": "#a"}), "not supported"),
         (json!({"items": {"$id": "urn:inner", "$ref": "#"}}), "only the root"),

@@ -185,16 +185,16 @@ async fn answer_to_another_login_is_refused() {
     let (attempt, answer) = provider.visit(&node, false).await;
     let id_token = |claims: Value| json!({ "id_token": provider.sign(claims) });
     for (url, fault, cause) in [
-        (format!("{earlier}&code=a%2Bb"), Value::Null, "another state"),
-        (format!("{answer}&code=a%2Bb&iss=https://other.example"), Value::Null, "another issuer"),
+        (format!("{earlier}&code=a%2Bb"), Value::Null, "different state"),
+        (format!("{answer}&code=a%2Bb&iss=https://other.example"), Value::Null, "different issuer"),
         (
             format!("{answer}&error=access_denied&error_description=no"),
             Value::Null,
             r#""access_denied" ("no")"#,
         ),
         (format!("{answer}&code=wrong"), Value::Null, "invalid_grant"),
-        (format!("{answer}&code=a%2Bb"), id_token(json!({"aud": "app", "nonce": "x"})), "another nonce"),
-        (format!("{answer}&code=a%2Bb"), id_token(json!({"aud": "mail"})), "another client"),
+        (format!("{answer}&code=a%2Bb"), id_token(json!({"aud": "app", "nonce": "x"})), "different nonce"),
+        (format!("{answer}&code=a%2Bb"), id_token(json!({"aud": "mail"})), "different client"),
         (format!("{answer}&code=a%2Bb"), json!({"id_token": null}), "no ID token"),
     ] {
         provider.account.lock().unwrap().fault = fault;
