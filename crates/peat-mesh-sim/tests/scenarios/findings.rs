@@ -357,6 +357,28 @@ fn corrected_blind_put_rises_above_an_earlier_one_from_the_future() {
     Run::new(Kind::Fleet, Profile::Hostile, 1_332_364_876).with_steps(steps).assert_passes();
 }
 
+#[test]
+fn mirror_of_a_hub_on_standby_gets_no_document_that_the_hub_sends() {
+    let steps = [
+        (74, Edit(4, "d/truck-8:5".into(), Field)),
+        (88, Edit(3, "d/truck-70:15".into(), Field)),
+        (168, FailAfterCommit(0)),
+        (180, Set(2, "p~/truck-70:56".into(), 0, None)),
+        (181, Edit(1, "d/truck-70:46".into(), Field)),
+        (182, Wait(8000)),
+        (187, Fleet(Reinvite(2))),
+        (200, Restore(0)),
+        (201, Restore(1)),
+        (235, Wait(70_000)),
+        (236, Fleet(Reinvite(2))),
+        (237, Edit(1, "d/truck-7:shared".into(), Field)),
+        (250, Wait(300)),
+        (260, Fleet(Overrule(0, 2, false))),
+        (261, Fleet(Interval(2, Some(10_000)))),
+    ];
+    Run::new(Kind::Fleet, Profile::Ordinary, 2_920_087_620).with_steps(steps).assert_passes();
+}
+
 // The following runs still break a promise. Each test fails once its run is repaired, and should then move up.
 
 /// The node raises the stamp of its write after a volume snapshot, which it cannot notice. Once it is restored, its delete only names

@@ -214,10 +214,12 @@ impl Session {
 
         let mut differing: Vec<DocId> = reply.asks.extract_if(.., |doc| self.is_mirrored(doc)).collect();
         if self.one_way.has_mirror {
+            // On standby, the comparison also leaves out stored documents that don't belong in the mirror.
             let stored = fingerprints.of(self.scope.compared());
+            let mirrored = |at| stored.at(at).map(|entry| entry.doc()).filter(|doc| self.is_mirrored(doc));
             for frame in &mut reply.frames {
                 if let Frame::Fetch(positions) = frame {
-                    positions.retain(|at| stored.at(*at).map(|entry| differing.push(entry.doc())).is_none());
+                    positions.retain(|at| mirrored(*at).map(|doc| differing.push(doc)).is_none());
                 }
             }
             reply.frames.retain(|frame| !matches!(frame, Frame::Fetch(positions) if positions.is_empty()));
