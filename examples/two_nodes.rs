@@ -18,9 +18,11 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
     let bob = Node::builder("bob", secret).data_dir(folder.join("bob")).bind(loopback).discovery([]);
     let bob = bob.peers(&format!("alice@{}", alice.addresses()[0])).start().await?;
 
-    // Both create the same document, each with another field. No edit is lost.
+    // While Bob is offline, both create the same document with different fields. No edit is lost.
+    bob.set_online(false);
     alice.collection("trucks")?.put("7", &json!({ "driver": "Ann" })).await?;
     bob.collection("trucks")?.put("7", &json!({ "cargo": "water" })).await?;
+    bob.set_online(true);
 
     // Without a connected peer, a node counts as in sync.
     bob.wait_for_peer().await?;
