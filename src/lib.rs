@@ -24,8 +24,8 @@
 //!
 //! If you keep several such nodes running on one LAN, they find each other, and each one receives all positions.
 //!
-//! The repository's `examples/` folder contains five complete programs: two nodes in one process, a sensor that writes while
-//! it is offline, a live view of a collection, a web service that embeds a node, and a pod that finds its peers in Kubernetes.
+//! The repository's `examples/` folder contains complete programs: two nodes in one process, a sensor that writes while it is
+//! offline, a live view of a collection, a live query, a web service that embeds a node, and a pod that finds its peers in Kubernetes.
 //!
 //! # Where to start
 //!
