@@ -39,11 +39,14 @@ async fn run() -> Result<(), Box<dyn std::error::Error>> {
         };
         match event {
             Some(LiveEvent::Enter(found, _) | LiveEvent::Update(found, _)) => {
-                let measurement: Measurement = found.typed()?;
-                println!("{}: {:.2} °C", found.doc.key(), measurement.celsius);
+                match found.typed::<Measurement>() {
+                    Ok(measurement) => println!("{}: {:.2} °C", found.doc.key(), measurement.celsius),
+                    // Without a schema, a node can write a document of any shape.
+                    Err(error) => eprintln!("{error}"),
+                }
             }
             Some(LiveEvent::Leave(doc, _)) => println!("{} no longer matches", doc.key()),
-            Some(LiveEvent::Ready(_)) => println!("these are all matches so far"),
+            Some(LiveEvent::Ready(_)) => println!("these are all matches on this node so far"),
             Some(LiveEvent::Reset) => println!("the whole result follows again:"),
             Some(_) => {}
             None => break,
