@@ -541,3 +541,20 @@ fn blind_delete_covers_a_write_whose_clock_is_a_moment_behind() {
     ];
     Run::new(Kind::Fleet, Profile::Hostile, 1_332_366_134).with_steps(steps).assert_passes();
 }
+
+/// The leaf cannot raise a stamp from before its restart, because its disk may have been restored.
+#[test]
+#[should_panic(expected = "write 1 is lost")]
+fn blind_put_covers_a_write_that_a_leaf_without_a_clock_made_before_its_restart() {
+    let steps = [
+        (9, Put(5, "p~/truck-8:lasting".into(), 0, None)),
+        (10, Wait(300)),
+        (52, Admin(Place(1, "vans".into(), 2))),
+        (63, Admin(NamePort(0, "vans".into(), 2, Some(40_000)))),
+        (64, Wait(70_000)),
+        (106, Admin(OpenPorts("23".into()))),
+        (148, Restore(4)),
+        (175, Set(4, "p~/truck-8:lasting".into(), 1, None)),
+    ];
+    Run::new(Kind::Fleet, Profile::Ordinary, 2_920_088_934).with_steps(steps).assert_passes();
+}
