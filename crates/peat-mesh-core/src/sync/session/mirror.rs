@@ -99,6 +99,13 @@ impl Session {
         Some(&mut mirror.documents)
     }
 
+    /// Records the peer's version of a document, if it belongs in the mirror. A comparison would count any other document twice.
+    fn note_held(&self, fingerprints: &mut Fingerprints, doc: &DocId, state: HeadsHash) {
+        if let Some(mirror) = self.mirror(fingerprints).filter(|_| self.is_mirrored(doc)) {
+            mirror.set_state(doc, state);
+        }
+    }
+
     /// Makes a mirror with the documents of this node, unless there is one. Returns whether the peer must be told.
     fn copy_to_mirror(&mut self, fingerprints: &mut Fingerprints) -> bool {
         if std::mem::replace(&mut self.one_way.has_mirror, true) {
@@ -143,10 +150,7 @@ impl Session {
                 if !is_equal(self.in_ranges(fingerprints)) && is_equal(stored) {
                     stored.for_each(range, &mut |entry| proved.push((entry.doc(), entry.state())));
                 }
-                proved.retain(|(doc, _)| self.is_mirrored(doc));
-                if let Some(mirror) = self.mirror(fingerprints) {
-                    proved.iter().for_each(|(doc, state)| mirror.set_state(doc, *state));
-                }
+                proved.iter().for_each(|(doc, state)| self.note_held(fingerprints, doc, *state));
             }
         }
         compare_groups(self.in_ranges(fingerprints), groups, is_filling)
@@ -188,9 +192,7 @@ impl Session {
             }
             self.one_way.merged.insert(IdHash::of(doc), (theirs.clone(), state));
         }
-        if let Some(mirror) = self.mirror(fingerprints) {
-            mirror.set_state(doc, state);
-        }
+        self.note_held(fingerprints, doc, state);
     }
 
     /// Removes everything from the reply to `ranges` that the scope excludes, or that only the mirror lacks.
@@ -232,9 +234,7 @@ impl Session {
             // With a mirror, this node usually has the peer's history already.
             let may_ask = doc.is_row() || !self.one_way.has_mirror;
             if state.digest(at) == digest {
-                if let Some(mirror) = self.mirror(fingerprints) {
-                    mirror.set_state(&doc, state);
-                }
+                self.note_held(fingerprints, &doc, state);
             } else if may_ask
                 && self.scope.is_worth_asking(now_ms, at, Some((digest, doc.is_row().then_some(state))))
             {
@@ -262,14 +262,12 @@ impl Session {
             if mine != Some(theirs) && self.copy_to_mirror(fingerprints) {
                 reply.frames.insert(0, Frame::Mirror);
             }
-            if let Some(mirror) = self.mirror(fingerprints) {
-                mirror.set_state(&doc, theirs);
-            }
+            self.note_held(fingerprints, &doc, theirs);
         } else if self.scope.is_worth_asking(
             now_ms,
             at,
             Some((theirs.digest(at), mine.filter(|_| doc.is_row()))),
-        ) || self.scope.is_worth_asking_again(at)
+        ) || self.scope.is_unanswered(at)
         {
             reply.asks.push(doc);
         }

@@ -5,7 +5,8 @@
 //! go in at least one direction.
 //!
 //! If a collection only goes in one direction, the receiver can have more than the sender, see `mirror`. The receiver requests
-//! each version of such a document at most once a minute, unless its store has failed or the sender offers it again.
+//! each version of such a document at most once a minute, unless its store has failed, or the sender offers it again without having
+//! answered.
 
 #[cfg(test)]
 mod tests;
@@ -53,8 +54,8 @@ pub(crate) struct Bounds {
     refused_last: Option<DocId>,
     /// The last requested version of each document that this node only receives. For a row, also the version here then.
     asked: HashMap<IdHash, (Digest, Option<HeadsHash>)>,
-    /// Those of them that were requested a second time.
-    asked_again: HashSet<IdHash>,
+    /// Those of them for which nothing has arrived since the request.
+    unanswered: HashSet<IdHash>,
     asked_since_ms: u64,
 }
 
@@ -95,7 +96,7 @@ impl Bounds {
             refused: 0,
             refused_last: None,
             asked: HashMap::new(),
-            asked_again: HashSet::new(),
+            unanswered: HashSet::new(),
             asked_since_ms: now_ms,
         }
     }
@@ -249,6 +250,8 @@ impl AgreedScope {
             if !is_allowed {
                 bounds.refused += 1;
                 bounds.refused_last = Some(doc.clone());
+            } else if !bounds.unanswered.is_empty() {
+                bounds.unanswered.remove(&IdHash::of(doc));
             }
             is_allowed
         });
@@ -291,6 +294,7 @@ impl AgreedScope {
     pub(crate) fn forget_asked(&mut self) {
         if let Self::Bound(bounds) = self {
             bounds.asked.clear();
+            bounds.unanswered.clear();
         }
     }
 
@@ -298,6 +302,7 @@ impl AgreedScope {
     pub(crate) fn forget_request(&mut self, doc: &DocId) {
         if let Self::Bound(bounds) = self {
             bounds.asked.remove(&IdHash::of(doc));
+            bounds.unanswered.remove(&IdHash::of(doc));
         }
     }
 
@@ -306,11 +311,9 @@ impl AgreedScope {
         matches!(self, Self::Bound(bounds) if bounds.asked.contains_key(&IdHash::of(doc)))
     }
 
-    /// Returns whether this node repeats a recent request, and notes that. It does so once, because a leaf holds its answers back until
-    /// it knows that its hub has space again.
-    pub(crate) fn is_worth_asking_again(&mut self, at: IdHash) -> bool {
-        let Self::Bound(bounds) = self else { return true };
-        bounds.asked_again.insert(at)
+    /// Returns whether a recent request has no answer. A leaf holds its answers back until it knows that its hub has space again.
+    pub(crate) fn is_unanswered(&self, at: IdHash) -> bool {
+        matches!(self, Self::Bound(bounds) if bounds.unanswered.contains(&at))
     }
 
     /// Returns whether this node requests a version of a document that it cannot send back, and notes that.
@@ -325,9 +328,13 @@ impl AgreedScope {
             || bounds.asked.len() >= limits::SCOPE_ASKED_COUNT_MAX
         {
             bounds.asked.clear();
-            bounds.asked_again.clear();
+            bounds.unanswered.clear();
             bounds.asked_since_ms = now_ms;
         }
-        bounds.asked.insert(at, versions) != Some(versions)
+        let is_new = bounds.asked.insert(at, versions) != Some(versions);
+        if is_new {
+            bounds.unanswered.insert(at);
+        }
+        is_new
     }
 }
