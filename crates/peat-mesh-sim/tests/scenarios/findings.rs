@@ -379,6 +379,83 @@ fn mirror_of_a_hub_on_standby_gets_no_document_that_the_hub_sends() {
     Run::new(Kind::Fleet, Profile::Ordinary, 2_920_087_620).with_steps(steps).assert_passes();
 }
 
+#[test]
+fn sleeping_leaf_delivers_a_write_that_it_has_held_back_twice() {
+    let steps = [
+        (0, Fleet(PoorLinks)),
+        (1, Fleet(Interval(1, Some(0)))),
+        (2, Fleet(Interval(2, Some(40_000)))),
+        (3, Fleet(Interval(3, Some(0)))),
+        (4, Downgrade(3, 6)),
+        (6, Set(0, "p~/truck-70:lasting".into(), 1, None)),
+        (7, Wait(2000)),
+        (10, Edit(1, "d/truck-7:shared".into(), Field)),
+        (12, Wait(300)),
+        (13, FailDisk(0, true)),
+        (15, Wait(300)),
+        (16, Edit(3, "d/truck-8:shared".into(), Field)),
+        (17, Edit(1, "d/truck-7:shared".into(), Field)),
+        (19, Wait(70_000)),
+        (20, Crash(3)),
+        (27, Edit(2, "d/truck-7:8".into(), Field)),
+        (30, CutPower(1, 2)),
+        (35, Edit(1, "d/truck-7:8".into(), Field)),
+        (40, Wait(40)),
+        (41, Put(1, "p~/truck-7:12".into(), 2, None)),
+        (45, Wait(2000)),
+        (46, Edit(1, "d/truck-7:14".into(), Field)),
+        (47, Wait(40)),
+        (48, Edit(0, "d/truck-70:shared".into(), Field)),
+        (50, Wait(70_000)),
+        (55, Wait(70_000)),
+        (56, RestartAll),
+        (58, Fleet(RemoveHidden(3))),
+        (59, Wait(8000)),
+        (60, Edit(2, "d/truck-70:20".into(), Field)),
+        (61, Retain(0, 2, 3)),
+        (64, Break(0, 3)),
+        (66, Wait(300)),
+        (68, Edit(2, "d/truck-70:shared".into(), Field)),
+        (69, Wait(8000)),
+        (74, Set(2, "p~/truck-70:lasting".into(), 1, None)),
+        (80, Wait(70_000)),
+        (83, Set(2, "p~/truck-70:27".into(), 0, None)),
+        (89, Wait(70_000)),
+        (90, Edit(2, "d/truck-7:29".into(), Field)),
+        (91, Edit(1, "d/truck-7:8".into(), Field)),
+        (93, Wait(70_000)),
+        (102, Set(0, "p~/depot:passing".into(), 0, None)),
+        (113, Fleet(NeedHub(2, true))),
+        (114, Wait(2000)),
+        (119, Wait(2000)),
+        (120, Edit(0, "_repairs/truck-70:38".into(), Field)),
+        (123, Set(3, "p~/truck-8:passing".into(), 0, None)),
+        (124, Wait(2000)),
+        (126, Wait(300)),
+        (127, Fleet(EndFaults)),
+    ];
+    Run::new(Kind::Fleet, Profile::Ordinary, 2_920_089_951).with_steps(steps).assert_passes();
+}
+
+#[test]
+fn hub_completes_a_late_note_that_lacks_what_its_leaf_has_named() {
+    let steps = [
+        (1, Downgrade(0, 5)),
+        (4, Set(0, "p~/depot:passing".into(), 2, None)),
+        (6, Wait(70_000)),
+        (19, Admin(Revoke(1, 2))),
+        (27, Edit(2, "d/truck-7:shared".into(), Field)),
+        (54, Wait(8000)),
+        (56, Admin(Place(1, "vans".into(), 3))),
+        (57, Wait(70_000)),
+        (65, Backup(0)),
+        (89, Restore(0)),
+        (90, Wait(2000)),
+        (96, Wait(2000)),
+    ];
+    Run::new(Kind::Fleet, Profile::Ordinary, 2_920_090_551).with_steps(steps).assert_passes();
+}
+
 // The following runs still break a promise. Each test fails once its run is repaired, and should then move up.
 
 /// The node raises the stamp of its write after a volume snapshot, which it cannot notice. Once it is restored, its delete only names

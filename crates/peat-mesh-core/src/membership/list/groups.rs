@@ -88,7 +88,7 @@ impl MemberList {
         true
     }
 
-    /// Returns the leaves whose rights, interval or trial a record can change, or that it can order to remove data.
+    /// Returns the leaves whose rights, interval, trial or copies a record can change, or that it can order to remove data.
     pub(crate) fn leaves_of(&self, record: &GroupRecord) -> Vec<EndpointId> {
         match record.fact() {
             GroupFact::Group(Group { name, .. })
@@ -98,7 +98,7 @@ impl MemberList {
             })) => self.places().filter(|place| place.group == *name).map(|place| place.key).collect(),
             GroupFact::Place(LeafPlace { key, .. })
             | GroupFact::Holding(LeafHolding { key, .. })
-            | GroupFact::Note(GroupNote::Trial(key, _)) => vec![*key],
+            | GroupFact::Note(GroupNote::Trial(key, _) | GroupNote::Copies(key, _)) => vec![*key],
             GroupFact::Enrollment(_) | GroupFact::Succession(_) | GroupFact::Note(_) => Vec::new(),
         }
     }

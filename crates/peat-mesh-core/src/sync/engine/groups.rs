@@ -168,6 +168,7 @@ impl Engine {
             if has_differed {
                 self.renew_copies(now_ms, conn);
             }
+            self.complete_copies(now_ms, conn, key);
         } else if told.replace(own) != Some(own) {
             let within_ms = self.groups.next_turn_ms(now_ms);
             self.leaves.wake_key(key, &mut self.sessions);

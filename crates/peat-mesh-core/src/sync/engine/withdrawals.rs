@@ -157,20 +157,19 @@ impl Engine {
 impl Engine {
     /// Lets all hubs know what a leaf can have on its disk.
     fn note_copies(&mut self, now_ms: u64, conn: ConnId) {
-        self.sign_copies(now_ms, conn, false);
+        self.sign_copies(now_ms, conn, self.leaf_withdrawals.heard.get(&conn).cloned(), false);
     }
 
     /// Notes the copies of a leaf whose rights may have changed, even if this hub has the same note. Another hub can have made a later
     /// one for the earlier rights, which would win when the two meet.
     pub(super) fn repeat_copies(&mut self, now_ms: u64, conn: ConnId) {
-        self.sign_copies(now_ms, conn, true);
+        self.sign_copies(now_ms, conn, self.leaf_withdrawals.heard.get(&conn).cloned(), true);
     }
 
-    fn sign_copies(&mut self, now_ms: u64, conn: ConnId, may_repeat: bool) {
+    fn sign_copies(&mut self, now_ms: u64, conn: ConnId, withdrawn: Option<Collections>, may_repeat: bool) {
         let Some(roster) = &self.roster else { return };
         let Some(shown) = roster.admitted.get(&conn).map(|admission| &admission.record) else { return };
-        let withdrawn = self.leaf_withdrawals.heard.get(&conn);
-        let note = roster.list.note_copies(shown, withdrawn, may_repeat, self.clocks.now_ms());
+        let note = roster.list.note_copies(shown, withdrawn.as_ref(), may_repeat, self.clocks.now_ms());
         self.learn(now_ms, None, Vec::from_iter(note.map(Into::into)));
     }
 
@@ -178,6 +177,17 @@ impl Engine {
     pub(super) fn renew_copies(&mut self, now_ms: u64, conn: ConnId) {
         if self.leaf_withdrawals.heard.contains_key(&conn) {
             self.note_copies(now_ms, conn);
+        }
+    }
+
+    /// Adds what a connected leaf has named to a note that lacks it. Such a note comes late from a hub that knew less.
+    /// Nothing is taken out of the note, so two hubs cannot keep correcting each other.
+    pub(super) fn complete_copies(&mut self, now_ms: u64, conn: ConnId, leaf: EndpointId) {
+        let Some((list, named)) = self.members().zip(self.leaf_withdrawals.heard.get(&conn)) else { return };
+        let noted = list.copies(leaf);
+        let complete = noted.or(named);
+        if complete != noted {
+            self.sign_copies(now_ms, conn, Some(complete), false);
         }
     }
 
