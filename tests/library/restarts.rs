@@ -61,6 +61,7 @@ async fn renewed_leaf_rejects_a_refused_write_before_its_restart() {
     let put = async |name| van.collection(name).unwrap().put("van:1", &json!({})).await;
     let refused = put("sensors").await;
     assert!(matches!(refused, Err(WriteError::Denied(Denial::Invitation { .. }))), "{refused:?}");
+    assert_eq!(van.writable_prefixes("sensors"), Some(Vec::new()));
     // The hubs still accept these.
     put("orders").await.unwrap();
     put("notes").await.unwrap();

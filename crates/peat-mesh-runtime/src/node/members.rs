@@ -500,14 +500,6 @@ impl Node {
         }
     }
 
-    /// Checks that peers take changes of a collection from this node.
-    pub(crate) fn check_invitation(&self, collection: &str) -> Result<(), Denial> {
-        match self.shared.members.rights.may_write(collection) {
-            true => Ok(()),
-            false => Err(Denial::Invitation { collection: collection.to_owned() }),
-        }
-    }
-
     /// Returns whether a peer has an invitation that excludes anything.
     pub(crate) fn is_limited(&self, peer: EndpointId) -> bool {
         self.member_list().invitation(peer).is_some_and(|record| record.rights().are_limited())

@@ -2,6 +2,7 @@
 
 use peat_mesh_core::DocId;
 use peat_mesh_core::access::Denial;
+use peat_mesh_core::membership::MemberRights;
 use peat_mesh_core::query::Filter;
 use peat_mesh_core::scope::Coverage;
 
@@ -29,9 +30,22 @@ impl Node {
     /// it may write all ids.
     #[must_use]
     pub fn writable_prefixes(&self, collection: &str) -> Option<Vec<String>> {
-        let rights = &self.shared.members.rights;
-        Some(owned(rights.writable_prefixes(collection)))
-            .filter(|all| !all.is_empty() || !rights.may_write(collection))
+        self.with_write_rights(|all| {
+            let limits = all.iter().filter_map(|rights| {
+                Some(owned(rights.writable_prefixes(collection)))
+                    .filter(|prefixes| !prefixes.is_empty() || !rights.may_write(collection))
+            });
+            limits.reduce(|first, second| first.into_iter().filter(|it| second.contains(it)).collect())
+        })
+    }
+
+    /// Passes on the permissions that must all allow a write: those from the start, and those of an invitation that has arrived since.
+    fn with_write_rights<T>(&self, judge: impl FnOnce(&[&MemberRights]) -> T) -> T {
+        let members = &self.shared.members;
+        match &members.news.borrow().renewed_rights {
+            Some(renewed) => judge(&[&members.rights, renewed]),
+            None => judge(&[&members.rights]),
+        }
     }
 
     /// Returns the collections that have [`Node::prefixes`], with these.
@@ -66,16 +80,22 @@ impl Node {
         }
     }
 
+    /// Checks that peers take changes of a collection from this node.
+    pub(crate) fn check_invitation(&self, collection: &str) -> Result<(), Denial> {
+        match self.with_write_rights(|all| all.iter().all(|rights| rights.may_write(collection))) {
+            true => Ok(()),
+            false => Err(Denial::Invitation { collection: collection.to_owned() }),
+        }
+    }
+
     /// Checks that peers take changes of a document from this node.
     pub(crate) fn check_writable_id(&self, doc: &DocId) -> Result<(), Denial> {
-        let (members, collection) = (&self.shared.members, doc.collection());
-        let news = members.news.borrow();
-        let mut all = [&members.rights].into_iter().chain(&news.renewed_rights);
-        let Some(rights) = all.find(|rights| !rights.may_write_document(doc)) else { return Ok(()) };
-        if !rights.may_write(collection) {
-            return Err(Denial::Invitation { collection: collection.to_owned() });
+        if self.with_write_rights(|all| all.iter().all(|rights| rights.may_write_document(doc))) {
+            return Ok(());
         }
-        let prefixes = owned(rights.writable_prefixes(collection));
+        let collection = doc.collection();
+        self.check_invitation(collection)?;
+        let prefixes = self.writable_prefixes(collection).unwrap_or_default();
         Err(Denial::OtherPrefix { collection: collection.to_owned(), prefixes })
     }
 }
