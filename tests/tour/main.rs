@@ -43,7 +43,7 @@ const LEFT_OUT: [(&str, &str); 2] = [
 const NEEDS: [&str; 8] = ["cargo", "npm", "docker", "kubernetes", "root", "machines", "postgresql", "nats"];
 
 /// The pages of released versions whose examples must still work. The pages of one line run in one session.
-const RELEASED: [(&str, &[&str]); 23] = [
+const RELEASED: [(&str, &[&str]); 27] = [
     ("7436514", &["http.md", "events.md"]),
     ("7436514", &["queries.md"]),
     ("d925518", &["http.md", "events.md"]),
@@ -70,9 +70,16 @@ const RELEASED: [(&str, &[&str]); 23] = [
     ),
     ("94a8ccb", &["guides/access.md", "guides/devices.md", "guides/backup.md"]),
     ("94a8ccb", &["guides/fleet.md", "guides/run-a-fleet.md"]),
+    ("94a8ccb", &["guides/fleet.md", "guides/python.md", "reference/fleet.md"]),
+    (
+        "94a8ccb",
+        &["guides/monitoring.md", "guides/networks.md", "reference/apply.md", "reference/deleting.md"],
+    ),
+    ("94a8ccb", &["reference/follow.md", "reference/schemas.md", "reference/sizing.md"]),
+    ("94a8ccb", &["guides/two-nodes.md", "reference/troubleshooting.md"]),
 ];
 
-/// A released page with fewer examples is probably not understood.
+/// A released page without fenced blocks that has fewer examples is probably not understood.
 const EXAMPLES_COUNT_MIN: usize = 4;
 
 fn root() -> &'static Path {
@@ -207,9 +214,13 @@ fn examples_of_released_versions_still_work() {
             let Some(shown) = shown.ok().filter(|shown| shown.status.success()) else {
                 return skip(&format!("this clone lacks the history with {page}"));
             };
-            let items = released::items(release, &String::from_utf8(shown.stdout).unwrap());
-            assert!(items.len() >= EXAMPLES_COUNT_MIN, "{page} has only {} examples", items.len());
-            check(&mut session, &page, &items);
+            let text = String::from_utf8(shown.stdout).unwrap();
+            let items = released::items(release, &text);
+            let blocks_count = text.matches("\n```sh\n").count();
+            let expected_count = if blocks_count > 0 { blocks_count } else { EXAMPLES_COUNT_MIN };
+            assert!(items.len() >= expected_count, "{page} has only {} examples", items.len());
+            // The session has already started the nodes of the tutorial.
+            check(&mut session, &page, &items[usize::from(page.ends_with(TUTORIAL))..]);
         }
     }
 }
