@@ -243,6 +243,11 @@ impl Source {
             Source::Peer { name, .. } => Origin::Peer(name.clone()),
         }
     }
+
+    /// Returns whether a peer has sent the changes as they were written or have arrived, instead of reading them from its store.
+    pub(crate) fn is_pushed(&self) -> bool {
+        matches!(self, Source::Peer { repair, audience, .. } if !repair || !audience.is_empty())
+    }
 }
 
 /// One write to one document.

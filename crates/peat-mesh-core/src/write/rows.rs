@@ -287,6 +287,11 @@ impl CommitDraft<'_> {
                 fate = replacing();
                 theirs
             } else if is_replaced {
+                // A peer passes a write on as it has arrived, so only the peer's own row can show that the old one was deleted.
+                let is_writer = self.rights.may_write_document(&request.doc) && !is_outline;
+                if is_writer && request.source.is_pushed() && loses_writes() {
+                    return Ok(Committed { missing: true, ..before.unchanged() });
+                }
                 // Unless the peer had this row, a node that may only read can have the last copy of a write.
                 let had = |met: &SharedRows| met.peer_had(&request.doc, before.seq);
                 if matches!(&request.source, Source::Peer { met, .. } if !had(met)) && loses_writes() {

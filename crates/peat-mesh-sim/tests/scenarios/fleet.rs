@@ -269,6 +269,30 @@ fn write_only_leaf_keeps_an_old_row_that_the_hub_edits() {
     );
 }
 
+/// A hub passes on the write as it has arrived, so that write says nothing about the row of that hub.
+#[test]
+fn write_that_a_hub_passes_on_does_not_replace_an_old_row() {
+    let mut fleet = hubs(1, 2);
+    let (hubs, leaf) = (fleet.hubs.clone(), fleet.add([("t".to_owned(), rights("", "p/t"))])[0]);
+    fleet.world.set_fields(hubs[0], "p~/t", json!({ "old": 1 }), None);
+    settle(&mut fleet);
+    fleet.world.skip_ms(2 * HORIZON_MS);
+    // When the hubs meet again, each learns that the other has had the row.
+    fleet.world.crash(hubs[1]);
+    fleet.world.restart(hubs[1]);
+    settle(&mut fleet);
+    fleet.world.set_fields(leaf, "p~/t", json!({ "new": 2 }), None);
+    for _ in 0..3_000 {
+        fleet.world.run_for(1);
+        for hub in &hubs {
+            assert_eq!(fleet.world.get(*hub, "p~/t").unwrap()["old"], 1);
+        }
+    }
+    for hub in hubs {
+        assert_eq!(fleet.world.get(hub, "p~/t"), Some(json!({ "old": 1, "new": 2 })));
+    }
+}
+
 #[test]
 fn revoked_leaf_is_out_at_all_hubs() {
     let mut fleet = hubs(1, 2);
