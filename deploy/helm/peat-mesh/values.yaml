@@ -57,7 +57,7 @@ site: ""
 peerBandwidth: []
 # If `true`, an empty node becomes ready even if it can't reach its peers. Use this only for the first install of a site
 # whose peers are offline. If you leave it on, a rolling restart while the network is blocked can delete every document.
-# It also allows upgrades that stop all pods at the same moment, which deletes every document.
+# It also turns off the check against upgrades that stop all pods at once. Without volumes, those delete every document.
 startAlone: false
 # When a pod fetches the files of each collection's documents, as in `maps=lazy,archive=pinned`. Unless you add an entry
 # for `*`, all other collections are `eager`, so that every pod has their files. With `lazy` or `small`, a rollout
