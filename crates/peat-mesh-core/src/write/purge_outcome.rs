@@ -21,6 +21,8 @@ pub struct PurgeOutcome {
     pub obsolete: Vec<ChangeHash>,
     /// The stored and received changes whose effect a marker has removed without knowing them.
     pub lost: Vec<ChangeHash>,
+    /// After a new marker, the changes that were stored before and still are.
+    pub remaining: Vec<ChangeHash>,
     /// If `obsolete` is a cut that this node declines: the other markers on which that builds.
     pub under_declined: Vec<ChangeHash>,
     /// The received chunks, unless all were stored. They can be one piece of a history that stays as a whole.
@@ -51,6 +53,7 @@ impl CommitDraft<'_> {
                 has_given_up: false,
                 obsolete,
                 lost: std::mem::take(&mut purged.lost),
+                remaining: std::mem::take(&mut purged.remaining),
                 under_declined: std::mem::take(&mut purged.under_declined),
                 left_out,
             })

@@ -86,8 +86,11 @@ impl World {
                     && !wait.holders.contains(&peer)
                     && ledger.is_dropped(&wait.doc, wait.number, known(peer))
                 {
-                    ledger.verdict.report([Promise::Acks
-                        .broken(format!("{name} counts for a write to {} that its marker drops", wait.doc))]);
+                    let (writer, AckWait { id, doc, .. }) = (&machine.name, &wait);
+                    let text = format!(
+                        "{name} counts for wait {id} of {writer}, whose write to {doc} its marker drops"
+                    );
+                    ledger.verdict.report([Promise::Acks.broken(text)]);
                 }
             }
             if process.engine.is_dropped(wait.id) && !ledger.can_be_dropped(&wait.doc, wait.number) {

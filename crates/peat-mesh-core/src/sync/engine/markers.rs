@@ -75,7 +75,7 @@ impl Engine {
         let Some(purge) = &written.purge else { return };
         if purge.has_new_marker {
             self.markers.add(doc.collection());
-            self.acks.marker_added(doc, &written.heads, &purge.lost, &self.sessions);
+            self.acks.marker_added(doc, &written.heads, purge, &self.sessions);
             self.ask_for_offers(now_ms, doc, &written.heads);
         }
         self.markers.add_obsolete(doc, &purge.obsolete, &purge.lost);

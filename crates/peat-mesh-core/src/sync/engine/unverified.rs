@@ -87,7 +87,7 @@ impl Engine {
         }
         if purge.has_given_up {
             self.markers.forget_obsolete();
-            self.acks.marker_added(doc, &written.heads, &[], &self.sessions);
+            self.acks.marker_added(doc, &written.heads, purge, &self.sessions);
             self.compare_soon(now_ms);
         }
     }

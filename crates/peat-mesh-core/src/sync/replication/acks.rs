@@ -17,6 +17,7 @@ use crate::sync::session::outbox::Encoded;
 use crate::sync::session::{Session, without_leaves};
 use crate::sync::view::PeerView;
 use crate::wire::Frame;
+use crate::write::PurgeOutcome;
 
 /// Whether a peer has a version of a document on disk.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -133,17 +134,17 @@ impl Acks {
         }
     }
 
-    /// Lets the waits for a document ask for its version with a new purge marker. No peer may ever get the earlier ones.
-    /// `lost` has the changes that the marker has dropped.
+    /// Lets the waits whose versions a new purge marker has removed ask for the version with that marker, because no peer may ever get
+    /// the earlier ones. The other waits keep their versions: a peer that drops a write still confirms a later delete.
     pub(crate) fn marker_added(
         &mut self,
         marked: &DocId,
         new: &Heads,
-        lost: &[ChangeHash],
+        purge: &PurgeOutcome,
         sessions: &BTreeMap<ConnId, Session>,
     ) {
         self.note_change();
-        let lost: HashSet<&ChangeHash> = lost.iter().collect();
+        let lost: HashSet<&ChangeHash> = purge.lost.iter().collect();
         for (id, wait) in &mut self.open {
             if let Wait::Document { doc, heads, is_traced, write, .. } = wait
                 && doc == marked
@@ -151,7 +152,7 @@ impl Acks {
                 if *write == AwaitedWrite::Unmarked {
                     *write = AwaitedWrite::Marked(heads.clone());
                 }
-                if *is_traced {
+                if *is_traced && !heads.as_slice().iter().all(|head| purge.remaining.contains(head)) {
                     *heads = new.clone();
                 }
                 if matches!(write, AwaitedWrite::Marked(own) if own.as_slice().iter().any(|it| lost.contains(it)))

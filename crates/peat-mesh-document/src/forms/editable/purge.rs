@@ -30,6 +30,8 @@ pub struct Purged {
     pub dropped: Vec<DroppedWrite>,
     /// The changes of those writes, and of the deletes that a cut has undone. No node may confirm them.
     pub lost: Vec<ChangeHash>,
+    /// After a new marker, the changes that were stored before and still are.
+    pub remaining: Vec<ChangeHash>,
     /// After a new marker, the values of `$blob` in the stored changes that are gone.
     pub files: BTreeSet<String>,
     /// If the received changes are a cut that this node declines: the other markers on which they build.
@@ -143,6 +145,10 @@ impl EditableDocument {
             }
         }
         let lost = history.lost();
+        let remaining = marker.map_or_else(Vec::new, |_| {
+            let judged = union.hashes();
+            (0..stored_count).filter(|at| stays[*at]).map(|at| judged[at]).collect()
+        });
         let added = union.staying(stored_count..stays.len(), &stays);
         let is_rebuilt = marker.is_some() || loses_changes;
         let kept = is_rebuilt.then(|| union.staying(0..stored_count, &stays));
@@ -157,7 +163,7 @@ impl EditableDocument {
             None if added.is_empty() => Merged::default(),
             None => self.merge_all(host, &added)?,
         };
-        let purged = Purged { marker, has_removed, dropped, lost, files, ..Purged::default() };
+        let purged = Purged { marker, has_removed, dropped, lost, remaining, files, ..Purged::default() };
         Ok(Merged { missing, purged, ..merged })
     }
 
