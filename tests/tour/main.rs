@@ -79,8 +79,10 @@ const RELEASED: [(&str, &[&str]); 27] = [
     ("94a8ccb", &["guides/two-nodes.md", "reference/troubleshooting.md"]),
 ];
 
-/// A released page without fenced blocks that has fewer examples is probably not understood.
+/// A released page with fewer examples is probably not understood.
 const EXAMPLES_COUNT_MIN: usize = 4;
+/// The release of which all pages run, including those with a single example.
+const WITH_SHORT_PAGES: &str = "94a8ccb";
 
 fn root() -> &'static Path {
     Path::new(env!("CARGO_MANIFEST_DIR"))
@@ -217,7 +219,8 @@ fn examples_of_released_versions_still_work() {
             let text = String::from_utf8(shown.stdout).unwrap();
             let items = released::items(release, &text);
             let blocks_count = text.matches("\n```sh\n").count();
-            let expected_count = if blocks_count > 0 { blocks_count } else { EXAMPLES_COUNT_MIN };
+            let count_min = if release == WITH_SHORT_PAGES { 1 } else { EXAMPLES_COUNT_MIN };
+            let expected_count = blocks_count.max(count_min);
             assert!(items.len() >= expected_count, "{page} has only {} examples", items.len());
             // The session has already started the nodes of the tutorial.
             check(&mut session, &page, &items[usize::from(page.ends_with(TUTORIAL))..]);
