@@ -244,7 +244,8 @@ impl Source {
         }
     }
 
-    /// Returns whether a peer has sent the changes as they were written or have arrived, instead of reading them from its store.
+    /// Returns whether a peer has sent the changes as they were written or have arrived, instead of reading them from its store. A
+    /// repair with an audience has crossed a far connection, and was not requested.
     pub(crate) fn is_pushed(&self) -> bool {
         matches!(self, Source::Peer { repair, audience, .. } if !repair || !audience.is_empty())
     }

@@ -232,6 +232,7 @@ impl CommitDraft<'_> {
             }
         };
         assert!(is_held || committed.seq.is_none(), "a merge that changes a row keeps the merged writes");
+        let is_held = is_held && !committed.missing;
         let fate = if is_held { WriteFate::RowHeld(heads.version()) } else { WriteFate::RowIgnored };
         Ok(Committed { fate, ..committed })
     }
@@ -272,6 +273,12 @@ impl CommitDraft<'_> {
             let replacing =
                 || if other.confirms(&before.row) { WriteFate::Applied } else { WriteFate::RowReplaced };
             let loses_writes = || !other.known.covers(&before.row.known) || merged.fields != other.fields;
+            // A peer passes a write on as it has arrived. So only the peer's own row can show that the stored one was deleted, or
+            // change writes that the stored one has seen. Otherwise, two late copies could undo each other on node after node.
+            let is_inconclusive = || match is_replaced {
+                true => loses_writes(),
+                false => before.row.has_seen(&other) && merged.fields != before.row.fields,
+            };
             if let Source::Peer { repair, .. } = request.source
                 && self.rights.is_leaf()
                 && !self.rights.may_write_document(&request.doc)
@@ -286,12 +293,13 @@ impl CommitDraft<'_> {
                 }
                 fate = replacing();
                 theirs
+            } else if request.source.is_pushed()
+                && self.rights.may_write_document(&request.doc)
+                && !is_outline
+                && is_inconclusive()
+            {
+                return Ok(Committed { missing: true, ..before.unchanged() });
             } else if is_replaced {
-                // A peer passes a write on as it has arrived, so only the peer's own row can show that the old one was deleted.
-                let is_writer = self.rights.may_write_document(&request.doc) && !is_outline;
-                if is_writer && request.source.is_pushed() && loses_writes() {
-                    return Ok(Committed { missing: true, ..before.unchanged() });
-                }
                 // Unless the peer had this row, a node that may only read can have the last copy of a write.
                 let had = |met: &SharedRows| met.peer_had(&request.doc, before.seq);
                 if matches!(&request.source, Source::Peer { met, .. } if !had(met)) && loses_writes() {

@@ -6,6 +6,7 @@ use serde_json::{Value, json};
 use super::test_disk::TestDisk;
 use super::*;
 use crate::id::{ConnId, NodeName};
+use crate::latest::REMOVED_FIELDS_COUNT_MAX;
 use crate::store::MemoryStore;
 
 fn doc(text: &str) -> DocId {
@@ -72,6 +73,26 @@ fn a_write_reports_whether_the_document_is_new() {
     let second = rig.one(put("c/x", json!({"n": 2}))).unwrap();
     assert!(!second.created && second.seq == Some(2) && second.heads != first.heads);
     assert_eq!(rig.json("c/x"), Some(json!({"n": 2})));
+}
+
+/// A merged row forgets its oldest removed fields. If late copies set and removed them again, nodes would pass those on without end.
+#[test]
+fn a_late_copy_of_a_write_does_not_change_a_row_that_has_seen_it() {
+    let set_and_remove = |actor: u8| {
+        let names = (0..REMOVED_FIELDS_COUNT_MAX).map(|number| format!("{actor}-{number}"));
+        let mut rig = Rig::new(actor);
+        [names.map(|name| (name, 0)).collect(), json!({})].map(|it| rig.one(put("p~/x", it)).unwrap().new)
+    };
+    let (first, second) = (set_and_remove(1), set_and_remove(2));
+    let mut rig = Rig::new(3);
+    for row in first.iter().chain(&second) {
+        rig.one(merge("p~/x", row.clone())).unwrap();
+    }
+    assert_eq!(rig.json("p~/x"), Some(json!({})));
+    let late = rig.one(merge("p~/x", first[0].clone())).unwrap();
+    assert_eq!((late.seq, rig.json("p~/x")), (None, Some(json!({}))));
+    assert!(late.missing, "the row that the peer stores decides");
+    assert_eq!(late.fate, WriteFate::RowIgnored);
 }
 
 #[test]

@@ -250,9 +250,8 @@ impl Engine {
                 }
                 self.tell_unverified(now_ms, *conn, &doc, &result);
                 self.merged(now_ms, *conn, name, *repair, (&doc, &result));
-                // A repair with an audience has crossed a far connection, and is pushed rather than requested.
-                if let (true, Ok(written @ Committed { seq: Some(_), .. })) =
-                    (*repair && audience.is_empty(), &result)
+                if let Ok(written @ Committed { seq: Some(_), .. }) = &result
+                    && !source.is_pushed()
                 {
                     self.repair_stored(now_ms, *conn, written.new.len());
                 }
