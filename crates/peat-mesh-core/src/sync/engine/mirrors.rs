@@ -13,6 +13,7 @@ impl Engine {
         for mirror in mirrors.filter(|mirror| mirror.state(doc).is_some()) {
             mirror.set(doc, heads);
         }
+        self.sessions.values_mut().for_each(|session| session.one_way.forget_merge(doc));
     }
 
     /// Processes the offers in a frame. Returns what is left of the frame.

@@ -56,6 +56,13 @@ pub(crate) struct MirrorOffer {
 }
 
 impl OneWay {
+    /// Lets the next reconciliation request a row again.
+    pub(crate) fn forget_merge(&mut self, doc: &DocId) {
+        if !self.merged.is_empty() {
+            self.merged.remove(&IdHash::of(doc));
+        }
+    }
+
     /// Returns the documents that a session compares. On standby, a mirror falls behind, so its collections are left out.
     pub(crate) fn documents<'a>(
         &self,
@@ -233,6 +240,8 @@ impl Session {
             let Some((state, digest)) = state.zip(theirs.get(&at).copied()) else { continue };
             // With a mirror, this node usually has the peer's history already.
             let may_ask = doc.is_row() || !self.one_way.has_mirror;
+            // A row that was just merged differs from the peer's for good, and only an offer ends that.
+            let may_ask = may_ask && self.one_way.merged.get(&at).is_none_or(|(_, mine)| *mine != state);
             if state.digest(at) == digest {
                 self.note_held(fingerprints, &doc, state);
             } else if may_ask

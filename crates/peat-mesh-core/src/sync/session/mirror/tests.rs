@@ -1,6 +1,7 @@
 use std::collections::BTreeSet;
 
 use super::*;
+use crate::heads::ChangeHash;
 use crate::id::{Distance, NodeName};
 use crate::scope::{Collections, Scope};
 use crate::sync::session::role::SessionRole;
@@ -32,4 +33,38 @@ fn wrong_guesses_end_the_filling_also_for_a_new_mirror() {
         stored.mirrors[&VAN].documents.summary().count
     });
     assert_eq!(mirrored, [1, 0]);
+}
+
+/// After a long outage, reconciliations are so rare that each of them could request the row again.
+#[test]
+fn merged_row_is_offered_instead_of_requested_again_however_late() {
+    let doc: DocId = "p~/van".parse().unwrap();
+    let [mine, theirs] = [1, 2].map(|byte| Heads::new(vec![ChangeHash([byte; 32])]));
+    let mut stored = Fingerprints::default();
+    stored.set(&doc, &mine);
+    let mut session = connect(&mut stored, Capabilities::ALL);
+    let written = Committed {
+        heads: mine,
+        seq: None,
+        action: Action::Put,
+        created: false,
+        new: bytes::Bytes::new(),
+        missing: false,
+        fate: WriteFate::RowHeld(theirs.version()),
+        deadline_ms: None,
+        half_life_ms: None,
+        may_have_moved: false,
+        purge: None,
+    };
+    session.note_merged(&mut stored, &doc, &written, true);
+    let at = IdHash::of(&doc);
+    let ranges = [RangeItems { prefix: Prefix::ALL, items: vec![(at, HeadsHash::of(&theirs).digest(at))] }];
+    let mut is_requested = |session: &mut Session| {
+        let mut reply = ReconcileReply { asks: vec![doc.clone()], ..ReconcileReply::default() };
+        session.filter_reply(3_600_000, &mut stored, &ranges, &mut reply);
+        !reply.asks.is_empty()
+    };
+    assert!(!is_requested(&mut session));
+    session.one_way.forget_merge(&doc);
+    assert!(is_requested(&mut session), "only a request tells the device that the row has expired");
 }
