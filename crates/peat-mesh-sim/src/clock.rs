@@ -9,21 +9,33 @@ use std::collections::BTreeMap;
 pub(crate) struct Agenda<E> {
     now_ms: u64,
     given_out: u64,
+    events_count_max: u64,
     events: BTreeMap<(u64, u64), E>,
 }
 
 impl<E> Agenda<E> {
     pub(crate) fn new() -> Self {
-        Self { now_ms: 0, given_out: 0, events: BTreeMap::new() }
+        Self { now_ms: 0, given_out: 0, events_count_max: u64::MAX, events: BTreeMap::new() }
     }
 
     pub(crate) fn now_ms(&self) -> u64 {
         self.now_ms
     }
 
+    pub(crate) fn limit(&mut self, events_count_max: u64) {
+        self.events_count_max = events_count_max;
+    }
+
     /// Schedules an event. A time in the past means now.
+    ///
+    /// # Panics
+    /// Panics beyond the limit, which ends a run even if its virtual time hardly advances.
     pub(crate) fn at(&mut self, at_ms: u64, event: E) {
         self.given_out += 1;
+        assert!(
+            self.given_out <= self.events_count_max,
+            "the nodes are still busy after the last allowed event"
+        );
         self.events.insert((at_ms.max(self.now_ms), self.given_out), event);
     }
 
@@ -64,5 +76,16 @@ mod tests {
         agenda.advance(15);
         agenda.at(0, "late");
         assert_eq!((agenda.next(15), agenda.now_ms()), (Some("late"), 15));
+    }
+
+    #[test]
+    #[should_panic(expected = "still busy")]
+    fn events_that_cause_each_other_end_at_the_limit() {
+        let mut agenda = Agenda::new();
+        agenda.limit(10);
+        agenda.at(0, ());
+        while agenda.next(0).is_some() {
+            agenda.at(0, ());
+        }
     }
 }

@@ -32,6 +32,9 @@ use crate::random::stream;
 use crate::verdict::{Excuse, Promise, Violation};
 use crate::world::{OmittedRule, World};
 
+/// A run fails after this many events, so that nodes which never come to rest cannot hold up a draw.
+const EVENTS_COUNT_MAX: u64 = 50_000_000;
+
 /// Everything that a test printed by [`Run::as_test`] names.
 pub mod steps {
     pub use peat_mesh_core::document::MarkerKind::*;
@@ -194,6 +197,7 @@ impl Run {
 
     fn begin(&self) -> Box<dyn Scenario> {
         let mut world = World::varied(self.seed);
+        world.limit_events(EVENTS_COUNT_MAX);
         self.omitted.into_iter().for_each(|rule| world.omit(rule));
         if self.prints {
             world.print_trace();

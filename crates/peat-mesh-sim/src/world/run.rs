@@ -56,6 +56,11 @@ impl World {
         self.run_until(self.agenda.now_ms() + ms);
     }
 
+    /// Makes the run panic after this many events.
+    pub(crate) fn limit_events(&mut self, count: u64) {
+        self.agenda.limit(count);
+    }
+
     fn run_until(&mut self, until_ms: u64) {
         while let Some(event) = self.agenda.next(until_ms) {
             self.happen(event);
