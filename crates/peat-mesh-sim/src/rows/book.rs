@@ -50,6 +50,8 @@ pub(crate) struct RowBook {
     copies: HashMap<Heads, Knowledge>,
     /// The rows that clients have made.
     pub(crate) rows: Vec<Bytes>,
+    /// The numbers of those rows whose node has raised their stamps since. A backup would have prevented that, so no archive has them.
+    restamped: BTreeSet<usize>,
     /// Writes that a client has deleted.
     deleted: BTreeSet<usize>,
     /// The stamp up to which a device that may not read has deleted all writes.
@@ -139,6 +141,12 @@ impl RowBook {
         }
         let row = unpack(bytes);
         self.copies.insert(heads_of(bytes), here.clone());
+        let node = row.newest.node;
+        let last = self.writes.iter().filter(|write| write.node == node).map(|write| write.stamp).max();
+        if last.is_some_and(|last| row.known.has(node, Stamp(last.0 + 1))) {
+            let is_own = |number: &usize| unpack(&self.rows[*number]).newest.node == node;
+            self.restamped.extend((0..self.rows.len()).filter(is_own));
+        }
         for number in &here.heard {
             let write = &mut self.writes[*number];
             if write.node != row.newest.node {
@@ -150,6 +158,11 @@ impl RowBook {
                 write.redated.1 = write.redated.1.max(Some(new_ms));
             }
         }
+    }
+
+    /// Returns the row that a client has made, unless no archive can have it.
+    pub(crate) fn archived(&self, number: usize) -> Option<&Bytes> {
+        self.rows.get(number).filter(|_| !self.restamped.contains(&number))
     }
 
     /// Returns whether a row has had or has deleted all these writes. A write that has lost against another one leaves no trace in it.

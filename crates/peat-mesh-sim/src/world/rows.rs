@@ -78,7 +78,7 @@ impl World {
 
     /// Merges the row that an earlier write has made, like the restore of a backup.
     pub fn merge_old_copy(&mut self, site: Site, doc: &str, number: usize) {
-        if let Some(row) = self.books.get(&parse(doc)).and_then(|book| book.rows.get(number)) {
+        if let Some(row) = self.books.get(&parse(doc)).and_then(|book| book.archived(number)) {
             self.ask_row(site, doc, WriteOp::Merge(row.clone()), WriteOptions::default());
             // Any node can have made the archive.
             self.machines.iter_mut().flat_map(|it| &mut it.process).for_each(|it| it.queue.note_backup());

@@ -66,7 +66,7 @@ impl World {
             if world.now_ms() >= since_ms + SETTLED_MS_MAX && world.has_rejected() {
                 limit_ms = SETTLED_MS_MAX + BACKOFF_MS_MAX;
             }
-            let (unrest, is_late) = (world.unrest(sites), world.now_ms() >= since_ms + limit_ms);
+            let (unrest, is_late) = (world.unrest(sites, since_ms), world.now_ms() >= since_ms + limit_ms);
             if unrest.is_some() && !is_late {
                 continue;
             }
@@ -105,8 +105,8 @@ impl World {
         self.machines.iter().flat_map(|it| &it.process).any(|it| it.has_rejected)
     }
 
-    /// Returns a node that is not quiet, and why.
-    fn unrest(&self, sites: &[Site]) -> Option<(Site, &'static str)> {
+    /// Returns a node that is not quiet, and why. The faults have ended by `since_ms`.
+    fn unrest(&self, sites: &[Site], since_ms: u64) -> Option<(Site, &'static str)> {
         let is_pending = |event: &Event| is_work(event) && !matches!(event, Event::DialFails { .. });
         if self.now_ms() < self.changed_ms + LOOK_MS || self.agenda.any(is_pending) {
             return Some((sites[0], "or another node still has commits, reads or handshakes"));
@@ -114,10 +114,10 @@ impl World {
         sites
             .iter()
             .filter(|site| self.is_up(**site))
-            .find_map(|site| Some((*site, self.unrest_of(*site, sites)?)))
+            .find_map(|site| Some((*site, self.unrest_of(*site, sites, since_ms)?)))
     }
 
-    fn unrest_of(&self, site: Site, sites: &[Site]) -> Option<&'static str> {
+    fn unrest_of(&self, site: Site, sites: &[Site], since_ms: u64) -> Option<&'static str> {
         if self.net.ends_of(site).into_iter().any(|conn| !self.net.is_through(conn)) {
             return Some("has not noticed that a connection is broken");
         }
@@ -126,9 +126,9 @@ impl World {
         let mut views = self.peers(site);
         if self.machine(site).rights.is_leaf() {
             let has_hub = views.iter().any(|view| view.conn.is_some());
-            // A document that did not fit on a disk stays behind until its pause ends.
+            // A document that did not fit on a disk stays behind until its pause ends. No pause begins after the faults.
             let has_left_some = self.has_rejected()
-                && self.now_ms() < self.changed_ms + BACKOFF_MS_MAX
+                && self.now_ms() < self.changed_ms.min(since_ms) + BACKOFF_MS_MAX
                 && views.iter().all(|view| view.last_in_step_ms < Some(self.changed_ms));
             let has_slept = !self.machine(site).needs_hub
                 && !has_left_some

@@ -525,3 +525,21 @@ fn peer_that_drops_a_write_does_not_count_for_it_because_of_a_later_delete() {
     ];
     Run::new(Kind::Purges, Profile::Ordinary, 2_920_094_134).with_steps(steps).assert_passes();
 }
+
+#[test]
+fn archive_has_no_stamp_that_its_writer_has_raised_later() {
+    let steps = [
+        (6, SetClock(5, 3000)),
+        (28, Set(4, "d~/1".into(), 5, Some(90_000))),
+        (29, Wait(1960)),
+        (50, Rows(RestoreCopy(1, "d~/1".into(), 0))),
+        (51, Wait(198)),
+        (81, Delete(2, "d~/1".into())),
+    ];
+    Run::new(Kind::Rows, Profile::Ordinary, 2_920_096_118).with_steps(steps).assert_passes();
+}
+
+#[test]
+fn document_that_arrives_after_its_pause_does_not_restart_the_wait_for_pauses() {
+    Run::new(Kind::Fleet, Profile::Ordinary, 1_753_315_316).assert_passes();
+}
