@@ -243,13 +243,7 @@ impl<C, G> WriteQueue<C, G> {
                 TurnStep::SecondCommit(batch) => {
                     // That its deletes succeed does not show that the disk has space again.
                     let problem = self.health.problem.clone();
-                    let mut report = self.commit_batch(cx, batch);
-                    if let (Some(report), Some(problem)) = (&mut report, &problem) {
-                        report
-                            .answers
-                            .iter_mut()
-                            .for_each(|(_, outcome)| essential::blame_disk(outcome, problem));
-                    }
+                    let report = self.commit_batch(cx, batch);
                     self.health.problem = self.health.problem.take().or(problem);
                     report
                 }

@@ -543,3 +543,41 @@ fn archive_has_no_stamp_that_its_writer_has_raised_later() {
 fn document_that_arrives_after_its_pause_does_not_restart_the_wait_for_pauses() {
     Run::new(Kind::Fleet, Profile::Ordinary, 1_753_315_316).assert_passes();
 }
+
+#[test]
+fn deferred_delete_that_peers_have_is_not_reported_as_without_effect() {
+    let steps = [
+        (0, Edit(3, "d/1".into(), Line)),
+        (1, Wait(1866)),
+        (2, Edit(2, "d/1".into(), Nested)),
+        (5, Rule(0, 2)),
+        (6, Edit(0, "d/1".into(), Field)),
+        (8, Delete(1, "d/1".into())),
+        (10, Edit(2, "d/0".into(), Hit)),
+        (26, Edit(3, "d/1".into(), Field)),
+        (37, Edit(2, "d/0".into(), Note)),
+        (38, Wait(1100)),
+        (49, Crash(1)),
+        (65, Crash(0)),
+        (79, Restart(1)),
+        (84, Wait(1195)),
+        (93, Edit(1, "d/0".into(), Hit)),
+        (94, Wait(49)),
+        (95, Restore(3)),
+        (101, Edit(3, "d/1".into(), Note)),
+        (104, Wait(1634)),
+        (105, Delete(2, "d/1".into())),
+        (107, Delete(3, "d/0".into())),
+        (108, Wait(17)),
+        (109, Delete(3, "d/0".into())),
+        (116, FillDisk(2, 400)),
+        (117, Edit(2, "d/1".into(), Field)),
+        (118, Delete(2, "d/1".into())),
+        (119, Wait(39)),
+        (120, Edit(2, "d/1".into(), Line)),
+        (121, Wait(14)),
+        (124, Break(2, 3)),
+        (125, Wait(100)),
+    ];
+    Run::new(Kind::History, Profile::Ordinary, 1_753_315_755).with_steps(steps).assert_passes();
+}

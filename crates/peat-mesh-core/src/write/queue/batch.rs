@@ -9,7 +9,7 @@ use super::slow::SlowCaller;
 use super::{QueueRule, StepContext, TurnStep, WriteQueue, essential};
 use crate::id::DocId;
 use crate::limits::EARLY_BYTES_MAX;
-use crate::write::{CommitReport, Source, WriteOutcome, WriteRequest};
+use crate::write::{CommitReport, Source, WriteError, WriteOutcome, WriteRequest};
 
 /// The writes for one commit. Those of clients come first.
 #[derive(Debug)]
@@ -18,11 +18,13 @@ pub(super) struct WriteBatch<C> {
     /// The callers that wait, each with the place of its request, in rising order.
     pub(super) callers: Vec<(usize, C)>,
     pub(super) permits: Vec<FramePermit>,
+    /// In a second commit, why the first one has failed.
+    pub(super) first_error: Option<WriteError>,
 }
 
 impl<C> Default for WriteBatch<C> {
     fn default() -> Self {
-        Self { requests: Vec::new(), callers: Vec::new(), permits: Vec::new() }
+        Self { requests: Vec::new(), callers: Vec::new(), permits: Vec::new(), first_error: None }
     }
 }
 
@@ -72,13 +74,16 @@ impl<C, G> WriteQueue<C, G> {
             let Some((request, caller)) = writes.next() else { return true };
             if outcome.is_deferred() {
                 let permits = permits.get_or_insert_with(|| Arc::new(std::mem::take(&mut batch.permits)));
-                self.slow.push(vec![request], false, SlowCaller::One(caller), Some(Arc::clone(permits)));
+                let caller = SlowCaller::One { caller, first_error: batch.first_error.clone() };
+                self.slow.push(vec![request], false, caller, Some(Arc::clone(permits)));
                 false
             } else if is_repeated && essential::is_due(&request, outcome) {
                 repeated.push(request, caller);
+                repeated.first_error = outcome.result.clone().err();
                 false
             } else {
-                answers.extend(caller.map(|caller| (caller, outcome.clone())));
+                let answer = |caller| (caller, essential::answer(outcome, batch.first_error.as_ref()));
+                answers.extend(caller.map(answer));
                 true
             }
         });

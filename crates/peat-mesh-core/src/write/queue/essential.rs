@@ -16,12 +16,11 @@ pub(super) fn is_due(request: &WriteRequest, outcome: &WriteOutcome) -> bool {
     is_refused(outcome) && request.is_essential()
 }
 
-/// Reports a write that has failed in the second commit with the error of the first one. The write may have depended on one that is
-/// gone now, but peers may already have both, so its client must not be told that it had no effect.
-pub(super) fn blame_disk(outcome: &mut WriteOutcome, first: &StoreError) {
-    if outcome.result.is_err() {
-        outcome.result = Err(WriteError::Store(first.clone()));
-    }
+/// Returns the answer for a client. If its write has failed a second time, that has the error of the `first` commit. The write may
+/// have depended on one that is gone now, but peers may already have both, so its client must not be told that it had no effect.
+pub(super) fn answer(outcome: &WriteOutcome, first: Option<&WriteError>) -> WriteOutcome {
+    let result = outcome.result.clone().map_err(|error| first.cloned().unwrap_or(error));
+    WriteOutcome { doc: outcome.doc.clone(), source: outcome.source.clone(), result }
 }
 
 fn is_refused(outcome: &WriteOutcome) -> bool {

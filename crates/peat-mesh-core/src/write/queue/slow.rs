@@ -7,9 +7,9 @@ use std::sync::Arc;
 
 use super::frames::FramePermit;
 use super::groups::WriteGroup;
-use super::{StepContext, WriteQueue};
+use super::{StepContext, WriteQueue, essential};
 use crate::id::DocId;
-use crate::write::{CommitReport, DeferredWrites, PreparedWrites, WriteOutcome, WriteRequest};
+use crate::write::{CommitReport, DeferredWrites, PreparedWrites, WriteError, WriteOutcome, WriteRequest};
 
 /// Most requests for one document that are prepared together.
 const TOGETHER_COUNT_MAX: usize = 1024;
@@ -30,8 +30,12 @@ pub struct SlowJob {
 /// The caller that waits for a slow write.
 #[derive(Debug)]
 pub(super) enum SlowCaller<C, G> {
-    /// `None` for the change of a peer.
-    One(Option<C>),
+    One {
+        /// `None` for the change of a peer.
+        caller: Option<C>,
+        /// Why an earlier commit of the write has failed.
+        first_error: Option<WriteError>,
+    },
     Group(WriteGroup<G>),
 }
 
@@ -176,7 +180,10 @@ impl<C, G> WriteQueue<C, G> {
             let own;
             (own, rest) = rest.split_at(waiter.docs.len());
             match waiter.caller {
-                SlowCaller::One(caller) => answers.extend(caller.zip(own.first().cloned())),
+                SlowCaller::One { caller, first_error } => {
+                    let answer = own.first().map(|outcome| essential::answer(outcome, first_error.as_ref()));
+                    answers.extend(caller.zip(answer));
+                }
                 SlowCaller::Group(group) => group_answers.extend(self.end_part(group, own)),
             }
         }
