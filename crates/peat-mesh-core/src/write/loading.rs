@@ -28,7 +28,7 @@ impl DocumentHost for RequestHost<'_> {
     }
 
     fn may_take_long(&self) -> bool {
-        self.draft.held.is_none()
+        self.draft.defer(&self.request.doc).is_ok()
     }
 
     fn count_automerge_us(&self, us: u64) {
