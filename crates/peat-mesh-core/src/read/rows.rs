@@ -1,8 +1,8 @@
 //! Reads rows for backups and peers. A request lists the writes that its sender knows, so that only the newer of two rows crosses.
 
 use super::{AnswerError, FRAME_CHUNKS_BYTES_MAX, ReadReply, ReadRequest};
-use crate::id::DocId;
-use crate::latest::{History, KnownWrites, Lifetime, Row, is_row};
+use crate::id::{DocId, NodeTag};
+use crate::latest::{History, KnownWrites, Lifetime, Row, Stamp, is_row};
 use crate::store::{SavedDocument, Store, StoredRow};
 use crate::wire::{Want, WantStage, pack_write, unpack_write};
 
@@ -35,9 +35,13 @@ pub(super) fn answer(
     }
     match request {
         ReadRequest::Ask(_) => {
+            // The floor is listed as the write of no node, which only a row with that floor has. Without it, the tombstone of a
+            // device that may not read would seem to know nothing, and the peer would not ask for it.
+            let KnownWrites { writers, floor } = known(&stored);
+            let floor = (floor > Stamp::default()).then_some((NodeTag::default(), floor));
             reply
                 .wants
-                .push(want(WantStage::Heads, known(&stored).writers.into_iter().map(pack_write).collect()));
+                .push(want(WantStage::Heads, writers.into_iter().chain(floor).map(pack_write).collect()));
             return Ok(());
         }
         ReadRequest::Want(theirs) if theirs.heads == stored.heads => return Ok(()),

@@ -1,5 +1,6 @@
 //! Faults that random runs have found, as `sim --shrink` has printed them.
 
+mod lasting_differences;
 mod unsolved;
 
 use peat_mesh_sim::steps::*;

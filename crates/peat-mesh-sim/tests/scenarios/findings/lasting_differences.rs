@@ -1,0 +1,75 @@
+//! Runs in which reconciliations kept finding a difference, and never repaired it.
+
+use super::*;
+
+/// The restored node gets the rule again with each repair, and merging it takes long.
+#[test]
+fn rule_with_concurrent_edits_does_not_hold_back_its_documents() {
+    let steps = [
+        (6, Rule(3, 5)),
+        (7, Edit(3, "d/1".into(), Field)),
+        (9, Rule(0, 1)),
+        (11, Rule(2, 0)),
+        (13, Rule(3, 3)),
+        (25, Rule(3, 7)),
+        (27, Wait(12_207)),
+        (32, Rule(0, 4)),
+        (37, Wait(123)),
+        (102, Restore(0)),
+        (108, FailAfterCommit(0)),
+    ];
+    Run::new(Kind::History, Profile::Ordinary, 1_753_317_143).with_steps(steps).assert_passes();
+}
+
+/// Node 3 deletes without reading, so its tombstone names no writer.
+#[test]
+fn hub_gets_a_blind_delete_from_a_device_that_requests_the_row() {
+    let steps = [
+        (19, Set(1, "p~/truck-8:10".into(), 1, None)),
+        (94, ReplaceDisk(0)),
+        (95, Wait(2000)),
+        (106, Set(1, "p~/truck-8:passing".into(), 1, None)),
+        (112, Backup(0)),
+        (176, Fleet(Reinvite(3))),
+        (177, Wait(300)),
+        (213, Delete(3, "p~/truck-8:10".into())),
+        (217, Set(0, "p~/truck-8:lasting".into(), 0, None)),
+        (232, Wait(300)),
+        (233, Fleet(Reinvite(3))),
+        (247, Restore(0)),
+    ];
+    Run::new(Kind::Fleet, Profile::Ordinary, 1_753_317_985).with_steps(steps).assert_passes();
+}
+
+/// Node 3 deletes without reading, so its tombstone names no writer.
+#[test]
+fn leaf_gets_a_blind_delete_from_a_hub_that_requests_the_row() {
+    let steps = [
+        (10, Wait(2000)),
+        (11, Restore(0)),
+        (13, Wait(70_000)),
+        (49, Backup(0)),
+        (57, Edit(4, "d/truck-8:23".into(), Field)),
+        (58, Wait(8000)),
+        (59, Edit(3, "d/depot:24".into(), Field)),
+        (67, Set(1, "p~/truck-7:27".into(), 0, None)),
+        (93, Restore(0)),
+        (100, ReplaceDisk(4)),
+        (103, Fleet(EndFaults)),
+        (119, Edit(2, "d/truck-8:49".into(), Field)),
+        (137, Restore(0)),
+        (163, Set(4, "p~/ml746tc2ziaaz77a:lasting".into(), 0, None)),
+        (196, Admin(SetRead(0, "vans".into(), "p,d/depot".into(), false, None))),
+        (202, Edit(4, "d/ml746tc2ziaaz77a:shared".into(), Field)),
+        (205, Fleet(EndFaults)),
+        (216, Edit(3, "d/truck-8:88".into(), Field)),
+        (217, Admin(SetWrite(0, "vans".into(), "p".into(), true, None))),
+        (240, Admin(SetRead(0, "vans".into(), "p/depot,d".into(), true, None))),
+        (241, Wait(70_000)),
+        (248, ReplaceDisk(0)),
+        (294, Set(4, "p~/truck-70:119".into(), 0, Some(259_200_000_000))),
+        (301, Delete(3, "p~/ml746tc2ziaaz77a:lasting".into())),
+        (308, Fleet(EndFaults)),
+    ];
+    Run::new(Kind::Fleet, Profile::Ordinary, 1_753_318_020).with_steps(steps).assert_passes();
+}
