@@ -59,6 +59,7 @@ impl Engine {
                     }
                     if matches!(written.fate, WriteFate::RowHeld(_) | WriteFate::RowReplaced) {
                         self.sessions.values_mut().for_each(|it| it.row_merged(&self.fingerprints, doc));
+                        self.rows.anchors.note_received(doc);
                     }
                     self.acks.row_changed(doc, &written.heads);
                 }

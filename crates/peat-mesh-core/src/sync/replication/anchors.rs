@@ -3,7 +3,7 @@
 //! The leaf keeps recent anchors densely and old ones sparsely. So hubs that were restored still reach one from about the time of
 //! their backup.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use crate::id::DocId;
 use crate::index::fingerprints::Fingerprints;
@@ -17,9 +17,14 @@ const ANCHORS_COUNT_MAX: usize = 24;
 /// With more rows that are ahead in a keyspace, a new anchor is only for the prefixes that the leaf may write.
 const EXCEPT_COUNT_MAX: usize = 64;
 
-/// By keyspace, the oldest first.
 #[derive(Debug, Default)]
-pub(crate) struct Anchors(BTreeMap<String, Vec<Anchor>>);
+pub(crate) struct Anchors {
+    /// By keyspace, the oldest first.
+    all: BTreeMap<String, Vec<Anchor>>,
+    /// The keyspaces that have received no row since their last anchor. In the others, a row can have left and come back. The
+    /// fingerprint is then the same, but the anchor doesn't cover that row.
+    current: BTreeSet<String>,
+}
 
 /// Returns an anchor for the present rows of a keyspace, without its point. `clock_ms` is in milliseconds since 1970.
 pub(crate) fn draft(
@@ -47,16 +52,21 @@ pub(crate) fn draft(
 impl Anchors {
     /// Adds a result of [`Anchors::learn`].
     pub(crate) fn load(&mut self, keyspace: &str, json: &[u8]) {
-        self.0.insert(keyspace.to_owned(), serde_json::from_slice(json).unwrap_or_default());
+        self.all.insert(keyspace.to_owned(), serde_json::from_slice(json).unwrap_or_default());
     }
 
     pub(crate) fn of(&self, keyspace: &str) -> Vec<Anchor> {
-        self.0.get(keyspace).cloned().unwrap_or_default()
+        self.all.get(keyspace).cloned().unwrap_or_default()
+    }
+
+    /// Records that a peer or a backup has brought a row.
+    pub(crate) fn note_received(&mut self, doc: &DocId) {
+        self.current.remove(doc.keyspace());
     }
 
     /// Returns the last point of each run, for the keyspaces that a session compares.
     pub(crate) fn points(&self, session: &Session) -> BTreeMap<String, Lineage> {
-        let compared = self.0.iter().filter(|(keyspace, _)| session.scope.compared().has_part(keyspace));
+        let compared = self.all.iter().filter(|(keyspace, _)| session.scope.compared().has_part(keyspace));
         let points = |anchors: &[Anchor]| anchors.iter().map(Anchor::point).collect();
         compared
             .take(KEYSPACE_PRINTS_COUNT_MAX)
@@ -79,11 +89,16 @@ impl Anchors {
         let mut drafts = [&present].into_iter().chain(session.lineage.drafts.get(keyspace));
         let equal = drafts.find(|draft| draft.rows.as_ref().is_some_and(|rows| rows.fingerprint == theirs.0));
         let anchor = Anchor { run, run_ms, ..equal.cloned().unwrap_or(Anchor { rows: None, ..present }) };
-        let anchors = self.0.entry(keyspace.to_owned()).or_default();
-        if anchors
+        let anchors = self.all.entry(keyspace.to_owned()).or_default();
+        let is_current = self.current.contains(keyspace);
+        let is_repeated = |last: &Anchor| last.rows == anchor.rows && (is_current || last.seq >= anchor.seq);
+        let is_new = !anchors
             .last()
-            .is_some_and(|last| last.run == run && (anchor.rows.is_none() || last.rows == anchor.rows))
-        {
+            .is_some_and(|last| last.run == run && (anchor.rows.is_none() || is_repeated(last)));
+        if !is_current && anchor.rows.is_some() && anchor.seq == now.0 {
+            self.current.insert(keyspace.to_owned());
+        }
+        if !is_new {
             return None;
         }
         add(anchors, anchor);

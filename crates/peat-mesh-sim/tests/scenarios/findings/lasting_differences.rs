@@ -73,3 +73,27 @@ fn leaf_gets_a_blind_delete_from_a_hub_that_requests_the_row() {
     ];
     Run::new(Kind::Fleet, Profile::Ordinary, 1_753_318_020).with_steps(steps).assert_passes();
 }
+
+/// The rows are the same as at the last anchor, but that does not cover the new copy.
+#[test]
+fn row_that_a_leaf_has_removed_and_received_again_gets_a_new_anchor() {
+    let steps = [
+        (79, Admin(ChangeSecret)),
+        (116, Set(3, "p~/truck-8:lasting".into(), 1, None)),
+        (198, Admin(Revoke(0, 4))),
+        (199, Wait(8000)),
+        (200, Set(2, "p~/truck-70:lasting".into(), 2, None)),
+        (208, Admin(ChangeSecret)),
+        (211, Admin(SetOwn(0, "vans".into(), "d".into(), false, None))),
+        (219, Fleet(Park(1))),
+        (227, Admin(Refuse(0, "vans".into(), "d".into(), None))),
+        (228, Wait(300)),
+        (233, Admin(SetOwn(0, "vans".into(), "p,d".into(), false, None))),
+        (234, Wait(8000)),
+        (236, Admin(ChangeSecret)),
+        (268, Delete(0, "p~/truck-8:lasting".into())),
+        (305, Wait(2)),
+        (306, Skip(34_560_000_000)),
+    ];
+    Run::new(Kind::Fleet, Profile::Ordinary, 1_753_321_655).with_steps(steps).assert_passes();
+}
