@@ -179,3 +179,20 @@ fn blind_put_covers_a_write_that_a_leaf_without_a_clock_made_before_its_restart(
     ];
     Run::new(Kind::Fleet, Profile::Ordinary, 2_920_088_934).with_steps(steps).assert_passes();
 }
+
+/// Node 0 removes a field while node 4 changes it. The removal wins, but its name is forgotten, and a late copy has the first value.
+#[test]
+#[should_panic(expected = "write 1 loses against a write that it knew")]
+fn forgotten_removal_brings_back_a_value_that_a_concurrent_write_had_replaced() {
+    let steps = [
+        (7, Wait(11_694)),
+        (10, Set(7, "d~/0".into(), 1, None)),
+        (11, Wait(1409)),
+        (14, Set(4, "d~/0".into(), 1, None)),
+        (16, Set(2, "d~/0".into(), 3, None)),
+        (18, Rows(Churn(7, "d~/0".into(), None))),
+        (22, Rows(Churn(7, "d~/0".into(), None))),
+        (27, Remove(0, "d~/0".into(), 1)),
+    ];
+    Run::new(Kind::Rows, Profile::Ordinary, 1_753_319_799).with_steps(steps).assert_passes();
+}
