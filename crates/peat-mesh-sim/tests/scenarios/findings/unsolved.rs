@@ -196,3 +196,33 @@ fn forgotten_removal_brings_back_a_value_that_a_concurrent_write_had_replaced() 
     ];
     Run::new(Kind::Rows, Profile::Ordinary, 1_753_319_799).with_steps(steps).assert_passes();
 }
+
+/// Node 3 removes a row and receives it again. Its share holds back another row, so it gets no anchor before the hub deletes the first.
+#[test]
+#[should_panic(expected = "and None on the first hub")]
+fn leaf_keeps_a_row_that_it_has_received_again_while_it_differed_from_its_hub() {
+    let steps = [
+        (79, Admin(ChangeSecret)),
+        (87, Set(4, "p~/van-1:passing".into(), 1, None)),
+        (108, Fleet(EndFaults)),
+        (113, Edit(3, "d/truck-8:43".into(), Field)),
+        (116, Set(3, "p~/truck-8:lasting".into(), 1, None)),
+        (146, Restore(0)),
+        (198, Admin(Revoke(0, 4))),
+        (199, Wait(8000)),
+        (208, Admin(ChangeSecret)),
+        (211, Admin(SetOwn(0, "vans".into(), "d".into(), false, None))),
+        (219, Fleet(Park(1))),
+        (220, Fleet(Share(0, 1500))),
+        (227, Admin(Refuse(0, "vans".into(), "d".into(), None))),
+        (228, Wait(300)),
+        (229, Set(3, "p~/depot:_rules-3-217".into(), 0, None)),
+        (233, Admin(SetOwn(0, "vans".into(), "p,d".into(), false, None))),
+        (234, Wait(8000)),
+        (236, Admin(ChangeSecret)),
+        (268, Delete(0, "p~/truck-8:lasting".into())),
+        (305, Wait(2)),
+        (306, Skip(34_560_000_000)),
+    ];
+    Run::new(Kind::Fleet, Profile::Ordinary, 1_753_321_655).with_steps(steps).assert_passes();
+}
