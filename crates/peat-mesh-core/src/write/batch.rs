@@ -251,13 +251,15 @@ impl<'a> CommitDraft<'a> {
         result
     }
 
-    /// Refuses a write that takes long, unless this batch makes such writes. A rule stays however long it takes, because its documents
-    /// would overtake it, and be open to clients that it keeps out.
+    /// Returns whether this batch makes writes that take long. A rule stays however long it takes, because its documents would overtake
+    /// it, and be open to clients that it keeps out.
+    pub(super) fn may_take_long(&self, doc: &DocId) -> bool {
+        self.held.is_none() || doc.collection() == RULES
+    }
+
+    /// Refuses a write that takes long, unless this batch makes such writes.
     pub(super) fn defer(&self, doc: &DocId) -> Result<(), WriteError> {
-        match self.held {
-            Some(_) if doc.collection() != RULES => Err(WriteError::Deferred { doc: doc.clone() }),
-            _ => Ok(()),
-        }
+        if self.may_take_long(doc) { Ok(()) } else { Err(WriteError::Deferred { doc: doc.clone() }) }
     }
 
     /// Returns what a request makes of a document that is not stored here, if no CRDT is needed to find out.

@@ -28,7 +28,7 @@ impl DocumentHost for RequestHost<'_> {
     }
 
     fn may_take_long(&self) -> bool {
-        self.draft.defer(&self.request.doc).is_ok()
+        self.draft.may_take_long(&self.request.doc)
     }
 
     fn count_automerge_us(&self, us: u64) {
