@@ -144,8 +144,14 @@ impl RowBook {
         let node = row.newest.node;
         let last = self.writes.iter().filter(|write| write.node == node).map(|write| write.stamp).max();
         if last.is_some_and(|last| row.known.has(node, Stamp(last.0 + 1))) {
-            let is_own = |number: &usize| unpack(&self.rows[*number]).newest.node == node;
-            self.restamped.extend((0..self.rows.len()).filter(is_own));
+            // A node only raises its writes after the last one of another node.
+            let theirs = row.known.writers.iter().filter(|(writer, _)| *writer != node);
+            let theirs = theirs.map(|(_, stamp)| *stamp).max().unwrap_or_default();
+            let is_raised = |number: &usize| {
+                let made = unpack(&self.rows[*number]).newest;
+                made.node == node && made.stamp > theirs
+            };
+            self.restamped.extend((0..self.rows.len()).filter(is_raised));
         }
         for number in &here.heard {
             let write = &mut self.writes[*number];
