@@ -189,6 +189,8 @@ impl Session {
         let is_excused = self.may_not_compare(now_ms);
         let period_ms = self.patience_ms(STALL_MS);
         let (since_ms, before) = self.parting.period.get_or_insert((now_ms, counts));
+        // The wait of an old row begins again with each connection, so the leaf must stay until it has ended.
+        *since_ms = self.rows.held_until_ms.max(*since_ms);
         if now_ms >= *since_ms + period_ms {
             // A hub without space allows a single reconciliation, which must not be cut short on a slow link.
             let is_comparing = self.share.is_limited()

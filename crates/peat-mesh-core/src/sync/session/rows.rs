@@ -30,6 +30,8 @@ pub(crate) struct PeerRows {
     pub(crate) sent: SentRows,
     /// When the peer first requested a row that it can have deleted and created again, on the engine's clock.
     dormant_ms: Option<u64>,
+    /// When such a row that was held back can be sent, on the engine's clock.
+    pub(super) held_until_ms: u64,
     /// The last offer of this node to remember rows, and its last change then.
     pub(crate) offer: (KeyspacePrints, u64),
     /// The offer of the peer, which is answered together with its probe.
@@ -99,7 +101,13 @@ impl Session {
             }
             // The peer can also have an older version.
             let since_ms = self.repairs.repaired_ms.max(*self.rows.dormant_ms.get_or_insert(now_ms));
-            now_ms >= since_ms + self.patience_ms(DORMANT_MS)
+            let until_ms = since_ms + self.patience_ms(DORMANT_MS);
+            if now_ms < until_ms {
+                // Only a later reconciliation sends the row.
+                self.rows.held_until_ms = until_ms;
+                self.reconciler.wake();
+            }
+            now_ms >= until_ms
         });
     }
 }

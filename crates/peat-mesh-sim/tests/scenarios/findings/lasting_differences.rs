@@ -97,3 +97,28 @@ fn row_that_a_leaf_has_removed_and_received_again_gets_a_new_anchor() {
     ];
     Run::new(Kind::Fleet, Profile::Ordinary, 1_753_321_655).with_steps(steps).assert_passes();
 }
+
+/// The leaf holds the row back for as long as it takes to give up a sync without progress.
+#[test]
+fn sleeping_leaf_stays_until_it_has_sent_an_old_row_to_a_restored_hub() {
+    let steps = [
+        (2, Fleet(Interval(4, Some(10_000)))),
+        (102, Set(1, "p~/truck-8:lasting".into(), 2, None)),
+        (126, Fleet(Overrule(0, 4, false))),
+        (179, Wait(2000)),
+        (190, Wait(8000)),
+        (202, Wait(2000)),
+        (212, Backup(1)),
+        (231, Wait(70_000)),
+        (235, Set(4, "p~/truck-8:lasting".into(), 2, None)),
+        (249, Wait(300)),
+        (269, Disconnect(0, 4)),
+        (270, Disconnect(1, 4)),
+        (271, Wait(8000)),
+        (279, Delete(1, "p~/truck-8:lasting".into())),
+        (280, Wait(300)),
+        (284, Skip(34_560_000_000)),
+        (320, Restore(1)),
+    ];
+    Run::new(Kind::Fleet, Profile::Ordinary, 3_097_541_400).with_steps(steps).assert_passes();
+}
