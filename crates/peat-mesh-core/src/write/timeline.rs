@@ -68,6 +68,10 @@ impl ClockTimeline {
         let time = state.at(reading);
         let (now_ms, base) = (time.now_ms, reading.base_of(time.now_ms));
         let is_guess = time.source == TimeSource::Stored;
+        // A guess stays in doubt among peers that don't know the time either, but those get its writes.
+        if self.clock.present.is_guess && self.state.is_some_and(|before| !before.is_apart) {
+            self.note_copies(seq);
+        }
         (self.state, self.reading) = (Some(*state), reading);
         let present = self.clock.present;
         if let Some(stored) = self.stored.take() {
@@ -229,8 +233,9 @@ impl ClockTimeline {
         self.clock.past = past.into();
     }
 
-    /// Keeps the stamps of all rows up to the change `seq` from now on, because a backup has them. Their deadlines can still move.
-    pub(super) fn note_backup(&mut self, seq: u64) {
+    /// Keeps the stamps of all rows up to the change `seq` from now on, because a backup or a peer can have them. Their deadlines can
+    /// still move.
+    pub(super) fn note_copies(&mut self, seq: u64) {
         let copied =
             |span: &ClockSpan| ClockSpan { uncopied_ms: span.uncopied_ms.max(span.to_ms + 1), ..*span };
         let RowClock { present, past, misdated, copied_seq, .. } = &mut self.clock;

@@ -1,6 +1,7 @@
 //! Faults that random runs have found, as `sim --shrink` has printed them.
 
 mod lasting_differences;
+mod raised_stamps;
 mod unsolved;
 
 use peat_mesh_sim::steps::*;

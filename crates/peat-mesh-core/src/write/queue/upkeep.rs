@@ -208,7 +208,7 @@ impl<C, G> WriteQueue<C, G> {
     /// Must be called once a backup has taken its snapshot, and before anyone gets it. The rows that it has keep their stamps, even if
     /// the clock turns out to be wrong.
     pub fn note_backup(&mut self) {
-        self.writer.timeline.note_backup(self.writer.last_seq());
+        self.writer.timeline.note_copies(self.writer.last_seq());
     }
 
     /// Carries out an [`Effect::Rows`](crate::sync::io::Effect::Rows).
