@@ -134,6 +134,13 @@ impl<'a> Row<'a> {
         self.is_deleted() && self.gone.floor >= self.deadline_stamp
     }
 
+    /// Returns whether the floor comes from a write in this row, and not from an outline. A PUT or a DELETE gets its stamp right there.
+    pub(crate) fn has_own_floor(&self) -> bool {
+        let floor = self.gone.floor;
+        let mut stamps = self.fields.iter().map(|field| field.stamp).chain([self.deadline_stamp]);
+        stamps.any(|stamp| floor <= stamp && stamp.ms() <= floor.ms() + 1)
+    }
+
     /// Returns whether a node can have made the delete or the deadline of this row.
     pub(crate) fn is_ended_by(&self, node: NodeTag) -> bool {
         self.newest.node == node || self.known.writers.contains(&(node, self.deadline_stamp))

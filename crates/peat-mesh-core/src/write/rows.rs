@@ -334,7 +334,10 @@ impl CommitDraft<'_> {
         let lead_ms = outline.newest.stamp.ms().saturating_sub(since_ms) as i64;
         // An own stamp from the future is from before the time went back. The write of the hub can be the answer to it.
         let made_since = since_ms.saturating_add(1)..=self.now_ms + STEP_MS_MIN;
-        let is_later = |stamp: Stamp| made_since.contains(&stamp.ms()) && stamp < outline.newest.stamp;
+        // The floor of another device must stay. It would delete all that is written until the time has caught up with it.
+        let theirs = if before.row.has_own_floor() { Stamp(0) } else { before.row.gone.floor };
+        let is_later =
+            |stamp: Stamp| made_since.contains(&stamp.ms()) && theirs < stamp && stamp < outline.newest.stamp;
         before.row.restamped(&Redating {
             node: self.node(),
             former: &[],
