@@ -226,3 +226,43 @@ fn leaf_keeps_a_row_that_it_has_received_again_while_it_differed_from_its_hub() 
     ];
     Run::new(Kind::Fleet, Profile::Ordinary, 1_753_321_655).with_steps(steps).assert_passes();
 }
+
+/// The hub sends that order once for each connection. Only the hostile network loses a frame without its connection.
+#[test]
+#[should_panic(expected = "has another place or group")]
+fn leaf_keeps_its_place_if_a_connection_outlives_the_loss_of_the_order_to_renew() {
+    let steps = [
+        (47, Admin(ChangeSecret)),
+        (51, Admin(ChangeSecret)),
+        (135, Fleet(Interval(5, Some(0)))),
+        (257, Wait(2000)),
+        (266, Disconnect(0, 5)),
+        (275, Admin(Place(0, "trucks".into(), 5))),
+    ];
+    Run::new(Kind::Fleet, Profile::Hostile, 893_982_551).with_steps(steps).assert_passes();
+}
+
+/// The same happens to a change of the group.
+#[test]
+#[should_panic(expected = "has another place or group")]
+fn leaf_keeps_its_group_if_a_connection_outlives_the_loss_of_the_order_to_renew() {
+    let steps = [
+        (98, Admin(ChangeSecret)),
+        (100, Fleet(EndFaults)),
+        (108, Admin(ChangeSecret)),
+        (120, Admin(ChangeSecret)),
+        (142, Admin(ChangeSecret)),
+        (180, Admin(ChangeSecret)),
+        (209, Admin(ChangeSecret)),
+        (229, Admin(ChangeSecret)),
+        (235, Admin(MakeLine(0, "trucks".into()))),
+        (265, Admin(ChangeSecret)),
+        (292, Admin(SetRead(0, "vans".into(), "p/depot".into(), false, None))),
+        (295, Admin(ChangeSecret)),
+        (323, Wait(70_000)),
+        (324, Disconnect(0, 3)),
+        (325, Admin(SetRead(1, "vans".into(), "p".into(), false, None))),
+        (326, Wait(40)),
+    ];
+    Run::new(Kind::Fleet, Profile::Hostile, 893_982_762).with_steps(steps).assert_passes();
+}
