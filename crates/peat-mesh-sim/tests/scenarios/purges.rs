@@ -50,7 +50,7 @@ fn each_omitted_rule_breaks_its_property() {
         (OmittedRule::Purge(PurgeRule::NewActor), "used sequence number"),
         (OmittedRule::Purge(PurgeRule::DeletesAreNoWrites), "keeps a purged change"),
         (OmittedRule::OlderNodes, "gets a marker"),
-        (OmittedRule::DroppedAcks, "that its marker drops"),
+        (OmittedRule::DroppedAcks, "its marker drops"),
         (OmittedRule::ObsoleteHeads, "the traffic does not end"),
     ] {
         assert_noticed(Kind::Purges, 100, rule, violation);
