@@ -28,6 +28,9 @@ const BASE_VALID: Duration = Duration::from_secs(15);
 const DRAIN_EVERY: Duration = Duration::from_secs(12);
 /// The pacing rate until the round trip is measured, in bytes per second. An estimate for far peers would delay the handshake.
 const HANDSHAKE_BYTES_PER_SECOND: u64 = 1_000_000;
+/// The pacing rate of the first packet, in bytes per second. The pacer keeps credit for at most 10 ms at the current rate, so none is
+/// left after that packet. With credit, a failed [`Attempt`] could still send.
+const FIRST_PACKET_BYTES_PER_SECOND: u64 = 100_000;
 /// The pacing rate after a failed TLS handshake, in bytes per second. The connection ends before it has earned a packet.
 const FAILED_BYTES_PER_SECOND: u64 = 1;
 /// How far each connection can be ahead of the limit of its peer.
@@ -228,7 +231,8 @@ impl Attempt {
 impl ControllerFactory for Attempt {
     fn build(self: Arc<Self>, now: Instant, mtu: u16) -> Box<dyn Controller> {
         let cubic = Arc::new(CubicConfig::default()).build(now, mtu);
-        Box::new(ShapedCubic { cubic, attempt: self, queue: QueueWindow::new(now), has_rtt: false })
+        let queue = QueueWindow::new(now);
+        Box::new(ShapedCubic { cubic, attempt: self, queue, has_sent: false, has_rtt: false })
     }
 }
 
@@ -237,11 +241,13 @@ struct ShapedCubic {
     cubic: Box<dyn Controller>,
     attempt: Arc<Attempt>,
     queue: QueueWindow,
+    has_sent: bool,
     has_rtt: bool,
 }
 
 impl Controller for ShapedCubic {
     fn on_sent(&mut self, now: Instant, bytes: u64, largest: u64) {
+        self.has_sent = true;
         if let Some((link, _)) = self.attempt.shaper.0.get() {
             link.sent(now, bytes);
         }
@@ -300,6 +306,8 @@ impl Controller for ShapedCubic {
         let mut metrics = self.cubic.metrics();
         if self.attempt.has_failed.load(Ordering::Relaxed) {
             metrics.pacing_rate = Some(FAILED_BYTES_PER_SECOND);
+        } else if !self.has_sent {
+            metrics.pacing_rate = Some(FIRST_PACKET_BYTES_PER_SECOND);
         } else if let Some((link, _)) = self.attempt.shaper.0.get() {
             metrics.congestion_window = self.window();
             metrics.pacing_rate = link.pacing_rate(Instant::now());

@@ -99,15 +99,17 @@ async fn cheap_dials_of_a_silent_address_send_few_bytes() {
     let bytes = async |name, effort| {
         let silent = UdpSocket::bind((Ipv4Addr::LOCALHOST, 0)).await.unwrap();
         let id = secret.endpoint_of(&NodeName::new(name).unwrap());
-        let dialed =
-            dial::with_effort(&alice.shared, id, None, vec![silent.local_addr().unwrap()], effort).await;
-        assert_eq!(dialed.unwrap_err(), DialError::NoAnswer);
+        // A packet that closes the first dial would arrive during the second one.
+        for effort in [effort, absence::Effort::Knock] {
+            let dialed =
+                dial::with_effort(&alice.shared, id, None, vec![silent.local_addr().unwrap()], effort).await;
+            assert_eq!(dialed.unwrap_err(), DialError::NoAnswer);
+        }
         std::iter::from_fn(|| silent.try_recv(&mut [0; 2_000]).ok()).sum::<usize>()
     };
     let (knock, brief) =
         tokio::join!(bytes("bob", absence::Effort::Knock), bytes("carol", absence::Effort::Brief));
-    assert_eq!(knock, 15);
-    assert!((1_200..=2_400).contains(&brief), "{brief}");
+    assert_eq!((knock, brief), (15 + 15, 1_200 + 15));
 }
 
 #[tokio::test]
