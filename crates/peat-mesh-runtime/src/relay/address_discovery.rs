@@ -1,7 +1,7 @@
 //! Serves the UDP port of a relay, which tells each client its public address.
 //!
-//! The protocol has no token, so a client must not be able to send anything that the relay stores. The server of iroh-relay 1.4
-//! keeps over 1 MB of datagrams for each connection, and has no setting for that.
+//! The protocol has no token, so a client must not be able to send anything that the relay stores. The server of iroh-relay
+//! has no setting for the bytes that may wait for a connection before it is accepted.
 
 use std::error::Error;
 use std::net::SocketAddr;

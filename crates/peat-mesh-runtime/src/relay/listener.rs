@@ -1,10 +1,8 @@
 //! The TCP port of the relay: limits each client until it has logged in.
 //!
-//! In: connections. Out: their requests, to the service of iroh-relay. Between the WebSocket upgrade and the login,
-//! iroh-relay 1.4 has no deadline, queues a pong for each ping, and logs each text frame. So it gets the WebSocket only of a
-//! client whose request has the token. Any other client is sent the reason, and its frames are never read.
-//!
-//! iroh-relay 1.6 has none of these faults. Once it is required, delete this module, and let its `Server` bind the port.
+//! In: connections. Out: their requests, to the service of iroh-relay. That service checks the token only at the login, after it
+//! has read WebSocket frames. So it gets the WebSocket only of a client whose request has the token. Any other client is sent the
+//! reason, and its frames are never read.
 
 use std::io;
 use std::net::{Shutdown, SocketAddr};

@@ -204,7 +204,7 @@ impl ControllerFactory for Shaper {
 /// Creates the controllers of one attempt to connect, and silences them if it fails.
 ///
 /// A dialer that refuses the key of its peer closes with two datagrams: a padded Initial packet, then a Handshake packet. noq-proto
-/// 1.6 starts again with the first one until both fit into one burst of its pacer. From a round trip of 50 ms on, they never do, and
+/// 1.7 starts again with the first one until both fit into one burst of its pacer. From a round trip of 50 ms on, they never do, and
 /// it sends about 100 kB until the connection has drained. The first datagram is enough, and has left when the dialer learns of the failure.
 #[derive(Debug)]
 pub(super) struct Attempt {
@@ -218,7 +218,7 @@ impl Attempt {
         Arc::new(Self { shaper, has_failed: AtomicBool::new(false), is_answered: AtomicBool::new(false) })
     }
 
-    /// Returns whether the peer has acknowledged a packet, so that QUIC knows the round-trip time.
+    /// Returns whether the peer has acknowledged a packet, or has asked for a Retry.
     pub(super) fn is_answered(&self) -> bool {
         self.is_answered.load(Ordering::Relaxed)
     }
@@ -263,7 +263,6 @@ impl Controller for ShapedCubic {
         is_idle: bool,
         rtt: &RttEstimator,
     ) {
-        self.has_rtt = true;
         self.attempt.is_answered.store(true, Ordering::Relaxed);
         // Neither window grows far beyond the other one, because the link has not carried that much.
         let is_cubic_smaller = self.window() == self.cubic.window();
@@ -273,6 +272,12 @@ impl Controller for ShapedCubic {
             self.queue.acked(now, bytes, sample, can_grow);
         }
         self.cubic.on_ack(now, sent, bytes, number, is_idle || !is_cubic_smaller, rtt);
+    }
+
+    fn on_end_acks(&mut self, now: Instant, in_flight: u64, is_idle: bool, largest: Option<u64>) {
+        // Not in `on_ack`, which QUIC also calls for a Retry, without measuring the round trip.
+        self.has_rtt = true;
+        self.cubic.on_end_acks(now, in_flight, is_idle, largest);
     }
 
     fn on_congestion_event(
@@ -329,6 +334,9 @@ impl Controller for ShapedCubic {
         self
     }
 }
+
+#[cfg(test)]
+mod first_packets;
 
 #[cfg(test)]
 mod tests {
