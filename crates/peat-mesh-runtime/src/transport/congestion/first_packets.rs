@@ -46,8 +46,8 @@ fn retry_for(first_packet: &[u8], now: Instant) -> Vec<u8> {
     let (mut hub, mut retry) = (Endpoint::new(Arc::default(), Some(Arc::new(config)), false), Vec::new());
     let event = hub.handle(now, FourTuple::new(LEAF, None), None, first_packet.into(), &mut retry);
     let Some(DatagramEvent::NewConnection(incoming)) = event else { panic!("the hub sees no dial") };
-    hub.retry(incoming, &mut retry).unwrap();
-    retry
+    let size = hub.retry(incoming, &mut retry).unwrap().size;
+    retry[..size].to_vec()
 }
 
 #[test]
