@@ -3,7 +3,7 @@
 #
 #   install    `cargo install --git` into target/from-git, and runs a program that has the library as a git dependency. Both share
 #              a build with the profile `demo`. ZIG_TARGET builds for this target like scripts/package.sh, and RUNNER is the
-#              command that starts the programs then. Further arguments go to Cargo.
+#              command that starts the programs then.
 #   features   checks that this program compiles without features, and with each one and the types that it adds
 #   crates     checks that it compiles with the files that `cargo package` puts into the packages
 set -euo pipefail
@@ -49,11 +49,11 @@ case ${1:-} in
 install)
     cargo=(cargo)
     if [ -n "${ZIG_TARGET:-}" ]; then cargo=("$root/scripts/zig-cargo.sh" "$ZIG_TARGET"); fi
-    "${cargo[@]}" install --git "$url" peat-mesh --locked --profile demo --force --root "$CARGO_TARGET_DIR/from-git" "${@:2}"
+    "${cargo[@]}" install --git "$url" peat-mesh --locked --profile demo --force --root "$CARGO_TARGET_DIR/from-git"
     # Only the whole node has a relay.
     "${runner[@]}" "$CARGO_TARGET_DIR/from-git/bin/peat-mesh-node" relay --help
     write_program "git = \"$url\""
-    "${cargo[@]}" build --manifest-path outside/Cargo.toml --profile demo "${@:2}"
+    "${cargo[@]}" build --manifest-path outside/Cargo.toml --profile demo
     "${runner[@]}" "$CARGO_TARGET_DIR/${ZIG_TARGET:-}/demo/outside" |
         diff - <(printf '%s: {"cargo":"water","driver":"Ann"}\n' alice bob)
     echo "PASS: the node installs from git, and a program outside merges two edits"
