@@ -333,7 +333,8 @@ fn lose_a_key(history: &mut History) -> Option<String> {
 fn a_key_removed_from_a_simulated_history_is_missed() {
     const SEEDS: u64 = 12;
     let is_rough = |run: &Run| run.profile == Profile::Hostile && run.mesh_size() == 5;
-    let found = crate::random::runs(Kind::History, 100).filter(is_rough).take(SEEDS as usize).filter(|run| {
+    let rough = crate::random::first_runs(Kind::History, 100).filter(is_rough);
+    let found = rough.take(SEEDS as usize).filter(|run| {
         let mut history = run.assert_passes().history.unwrap();
         let Some(key) = lose_a_key(&mut history) else { return false };
         // In some histories, a write with unknown effects may have removed the key.

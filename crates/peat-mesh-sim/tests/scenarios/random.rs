@@ -8,14 +8,24 @@ use peat_mesh_sim::{Kind, OmittedRule, Profile, Run};
 /// A mesh with more nodes takes too long for a test. The program `sim` plays those.
 const NODES_MAX: usize = 8;
 
-/// Returns the runs of a kind for the first seeds, in both profiles.
-pub(crate) fn runs(kind: Kind, seeds_count: u64) -> impl Iterator<Item = Run> {
-    let seed = std::env::var("SEED").ok().map(|text| text.parse::<u64>().expect("SEED is a number"));
-    let seeds = seed.map_or(0..seeds_count, |seed| seed..seed + 1);
-    let runs = seeds.flat_map(move |seed| Profile::ALL.map(|profile| Run::new(kind, profile, seed)));
+/// Returns the runs of a kind for the first seeds, in both profiles. It ignores `SEED`, so a test can search them for a certain event.
+pub(crate) fn first_runs(kind: Kind, seeds_count: u64) -> impl Iterator<Item = Run> {
     let has_mesh = matches!(kind, Kind::History | Kind::Rows | Kind::Purges);
-    runs.filter(move |run| seed.is_some() || !has_mesh || run.mesh_size() <= NODES_MAX)
-        .map(move |run| if seed.is_some() { run.printing() } else { run })
+    let runs = (0..seeds_count).flat_map(move |seed| in_both_profiles(kind, seed));
+    runs.filter(move |run| !has_mesh || run.mesh_size() <= NODES_MAX)
+}
+
+/// Returns the runs of `SEED`, or else the [first ones](first_runs). Use it for what every run must satisfy.
+pub(crate) fn runs(kind: Kind, seeds_count: u64) -> impl Iterator<Item = Run> {
+    let runs = match std::env::var("SEED") {
+        Ok(seed) => in_both_profiles(kind, seed.parse().expect("SEED is a number")).map(Run::printing).into(),
+        Err(_) => Vec::from_iter(first_runs(kind, seeds_count)),
+    };
+    runs.into_iter()
+}
+
+fn in_both_profiles(kind: Kind, seed: u64) -> [Run; 2] {
+    Profile::ALL.map(|profile| Run::new(kind, profile, seed))
 }
 
 pub(crate) fn assert_all_pass(kind: Kind, seeds_count: u64) {
@@ -26,7 +36,7 @@ pub(crate) fn assert_all_pass(kind: Kind, seeds_count: u64) {
 #[track_caller]
 pub(crate) fn assert_noticed(kind: Kind, seeds_count: u64, rule: OmittedRule, text: &str) {
     let fails = |run: &Run| run.clone().omitting(rule).play().result.is_err_and(|it| it.text.contains(text));
-    let run = runs(kind, seeds_count).find(fails);
+    let run = first_runs(kind, seeds_count).find(fails);
     println!("{rule:?}: {:?}", run.as_ref().map(|run| (run.profile, run.seed)));
     assert!(run.is_some(), "{rule:?}: {text}");
 }
@@ -46,7 +56,8 @@ fn recorded_steps_replay_the_same_run() {
 
 #[test]
 fn failure_shrinks_to_a_few_steps_that_are_all_needed() {
-    let mut failing = runs(Kind::Unsent, 100).map(|run| run.omitting(OmittedRule::Clock(ClockRule::Floor)));
+    let mut failing =
+        first_runs(Kind::Unsent, 100).map(|run| run.omitting(OmittedRule::Clock(ClockRule::Floor)));
     let run = failing.find(|run| run.play().result.is_err()).unwrap();
     let (violation, shrunk) = (run.play().result.unwrap_err(), run.shrink().unwrap());
     let outcome = shrunk.play();

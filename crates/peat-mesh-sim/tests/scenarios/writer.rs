@@ -9,7 +9,7 @@ use peat_mesh_core::write::QueueRule;
 use peat_mesh_sim::{Edit, Kind, OmittedRule, Reply, Site, World, large_document};
 use serde_json::json;
 
-use crate::random::{assert_noticed, runs};
+use crate::random::{assert_noticed, first_runs};
 
 const HOUR: Duration = Duration::from_secs(3_600);
 const DOCUMENTS_COUNT: usize = 12;
@@ -77,7 +77,7 @@ fn no_document_overtakes_a_rule_with_a_large_history() {
 
 #[test]
 fn tiny_thresholds_make_slow_writes() {
-    let mut reports = runs(Kind::History, 12).map(|run| run.assert_passes().report.unwrap());
+    let mut reports = first_runs(Kind::History, 12).map(|run| run.assert_passes().report.unwrap());
     assert!(reports.any(|report| report.thresholds == Thresholds::TINY && report.slow_writes > 0));
 }
 
