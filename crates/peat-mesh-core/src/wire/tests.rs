@@ -470,15 +470,23 @@ proptest! {
             prop_assert_eq!(decode(&frame.encode()), Ok(Some(frame)));
         }
     }
+}
 
-    #[test]
-    fn a_flipped_bit_is_refused_or_gives_another_frame(which in 0..examples().len(), at in 0usize..400) {
-        let (frame, _) = examples().swap_remove(which);
-        let mut encoded = frame.encode().to_vec();
-        let at = at % (encoded.len() * 8);
-        encoded[at / 8] ^= 1 << (at % 8);
-        prop_assert_ne!(decode(&encoded), Ok(Some(frame)));
+#[test]
+fn a_flipped_bit_is_refused_or_gives_another_frame() {
+    let mut unnoticed = Vec::new();
+    for (frame, _) in examples() {
+        let encoded = frame.encode();
+        for at in 0..encoded.len() * 8 {
+            let mut flipped = encoded.to_vec();
+            flipped[at / 8] ^= 1 << (at % 8);
+            if decode(&flipped).is_ok_and(|decoded| decoded.as_ref() == Some(&frame)) {
+                unnoticed.push((frame.clone(), at));
+            }
+        }
     }
+    // The kinds 26 and 27 differ only in the layout of their reports, and a request has none.
+    assert_eq!(unnoticed, [(Frame::FleetWant, 0)]);
 }
 
 #[test]
