@@ -481,14 +481,14 @@ fn a_flipped_bit_is_refused_or_gives_another_frame() {
             let mut flipped = encoded.to_vec();
             flipped[at / 8] ^= 1 << (at % 8);
             if decode(&flipped).is_ok_and(|decoded| decoded.as_ref() == Some(&frame)) {
-                unnoticed.push((encoded[0], at / 8));
+                unnoticed.push((encoded[0], at));
             }
         }
     }
-    unnoticed.dedup();
     // In a report of the kind 27, an open session has no duration, and all unknown causes of an end are alike.
+    let in_report = (504..=510).chain(579..=583).map(|at| (27, at));
     // The kinds 26 and 27 differ only in the layout of their reports, and a request has none.
-    assert_eq!(unnoticed, [(27, 63), (27, 72), (26, 0)]);
+    assert_eq!(unnoticed, Vec::from_iter(in_report.chain([(26, 0)])));
 }
 
 #[test]
