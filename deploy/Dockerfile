@@ -31,18 +31,23 @@ RUN groupadd --gid 65532 peat \
         libsemanage-common libsemanage2 libsepol2 libsmartcols1 libss2 libstdc++6 libsystemd0 libudev1 libxxhash0 login \
         logsave mount openssl passwd tzdata util-linux util-linux-extra \
     # Last, because the removal of the others needs them.
-    && $purge debconf perl-base \
+    && $purge debconf init-system-helpers perl-base \
     # Libraries that only the removed packages have needed.
     && $purge libaudit-common libaudit1 libcap-ng0 libcap2 libcrypt1 libgcrypt20 libgpg-error0 liblz4-1 libuuid1 \
+    # dpkg would use these only to unpack packages.
+    && $purge libbz2-1.0 liblzma5 \
     # Tables for old character sets, which only iconv uses.
     && rm -rf /usr/lib/*-linux-gnu/gconv \
     # Libraries that no program here loads, a second copy of tini, and what only the installation of packages needs.
     && (cd /usr/lib/*-linux-gnu && rm -f libbrotlienc.so* libc_malloc_debug.so* libmemusage.so libmvec.so* libnsl.so.1 libpcprofile.so) \
-    && (cd /usr/bin && rm -f dpkg-deb dpkg-divert dpkg-split dpkg-statoverride dpkg-trigger localedef tini-static) \
-    && (cd /var/lib/dpkg && rm -f available status-old info/*.symbols info/*.templates) \
-    && rm -f /sbin/ldconfig \
-    # Manuals and changelogs. The licenses stay.
+    && (cd /usr/lib/*-linux-gnu && rm -rf engines-3 krb5 libBrokenLocale.so.1 libnss_compat.so.2 libnss_hesiod.so.2 ossl-modules) \
+    && (cd /usr/bin && rm -f dpkg-deb dpkg-divert dpkg-split dpkg-statoverride dpkg-trigger localedef tini-static update-alternatives) \
+    && (cd /usr/sbin && rm -f dpkg-fsys-usrunmess iconvconfig ldconfig rmt rmt-tar start-stop-daemon update-passwd zic) \
+    && (cd /var/lib/dpkg && rm -f available status-old info/*.config info/*.symbols info/*.templates info/*inst info/*rm) \
+    # Manuals and changelogs. The licenses stay, and identical ones become links to one copy.
     && find /usr/share/doc -type f ! -name copyright -delete \
+    && find /usr/share/doc -type f -exec sha256sum {} + | sort \
+        | awk '$1 == hash { print first, $2; next } { hash = $1; first = $2 }' | xargs -r -n 2 ln -sf \
     && rm -rf /usr/share/bug /usr/share/lintian /usr/share/man /usr/share/polkit-1 /usr/share/zsh \
     && rm -rf /etc/apt /var/cache/apt /var/cache/debconf /var/lib/apt /var/log/* /tmp/* /etc/*- \
     && mkdir -p /data

@@ -83,6 +83,7 @@ fn image_has_no_setuid_files_and_a_correct_package_list() {
         assert!(!packages.contains(&format!("{name} ")), "{name} is in\n{packages}");
     }
     shell("! command -v perl && ! command -v apt-get && cat /etc/os-release && sleep 0");
+    assert_eq!(shell("find /usr/share/doc -name copyright -xtype l"), "", "these licenses are broken links");
     // No program lacks a library.
     let wanted = "for file in /usr/bin/* /usr/sbin/* /usr/local/bin/*; do ldd \"$file\" 2>/dev/null; done";
     assert!(!shell(wanted).contains("not found"), "{}", shell(wanted));
