@@ -148,8 +148,8 @@ fn containers_sync_documents_and_keep_their_identity() {
 #[ignore = "extended: needs Docker"]
 fn clients_need_a_token_that_the_container_can_create() {
     let Some(image) = image() else { return };
-    let node =
-        Container::start(image, "one", &Thing::network(), &Thing::volume(), &["--env=PEAT_START_ALONE=true"]);
+    let (network, volume) = (Thing::network(), Thing::volume());
+    let node = Container::start(image, "one", &network, &volume, &["--env=PEAT_START_ALONE=true"]);
     node.line_with("Broker listening");
     let url = "http://127.0.0.1:8081/api/v1/documents";
     let refused = node.exec(&["curl", "-sS", url]).unwrap();
