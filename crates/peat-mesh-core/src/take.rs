@@ -110,7 +110,7 @@ pub struct TakeOrder {
     pub(crate) unwritten: BTreeSet<String>,
 }
 
-/// A step of an eviction, for [`DocumentWriter::evict`](crate::write::DocumentWriter::evict).
+/// A step of an eviction, for `DocumentWriter::evict`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct EvictStep {
     /// The number of the [`TakeOrder`].

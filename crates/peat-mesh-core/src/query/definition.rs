@@ -288,7 +288,7 @@ impl Index for Definition {
         Some(&self.collection)
     }
 
-    /// Adds the key [`key::ANY`] for a document with too many keys. Every query reads these documents, too.
+    /// Adds the key `key::ANY` for a document with too many keys. Every query reads these documents, too.
     fn add_keys(&self, document: &IndexedDocument<'_>, keys: &mut Keys) {
         let value = document.value();
         match &self.kind {

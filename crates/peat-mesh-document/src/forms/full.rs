@@ -271,7 +271,7 @@ impl Document {
     }
 
     /// Returns the stored chunks of a document as one chunk. Returns `None` when that would be too large, see
-    /// [`Document::snapshot`].
+    /// `Document::snapshot`.
     ///
     /// The result can stand for these chunks at any time: changes that were stored later may follow in the same chunk.
     ///

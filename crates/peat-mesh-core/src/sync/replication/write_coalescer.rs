@@ -8,7 +8,7 @@ use std::collections::VecDeque;
 
 use crate::wire::ChangesFrame;
 
-/// From this many frames of leaves within [`WINDOW_MS`] on, they are coalesced.
+/// A hub coalesces the frames of its leaves once this many arrive within `WINDOW_MS`.
 pub const COALESCING_FRAMES_COUNT_MIN: usize = 10;
 const WINDOW_MS: u64 = 1_000;
 /// Longest wait, in milliseconds. A late timer still stays within the 300 ms of the manual.

@@ -90,7 +90,7 @@ impl KnownChanges {
         (self.unread, self.saved) = (None, saved);
     }
 
-    /// Reads as much as [`knows`](Self::knows) needs for these hashes. Returns the op set of the saved document if it had to load it.
+    /// Reads as much as `knows` needs for these hashes. Returns the op set of the saved document if it had to load it.
     ///
     /// # Errors
     /// When the saved document is corrupt.
