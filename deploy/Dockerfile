@@ -32,15 +32,14 @@ RUN groupadd --gid 65532 peat \
         logsave mount openssl passwd tzdata util-linux util-linux-extra \
     # Last, because the removal of the others needs them.
     && $purge debconf init-system-helpers perl-base \
-    # Libraries that only the removed packages have needed.
-    && $purge libaudit-common libaudit1 libcap-ng0 libcap2 libcrypt1 libgcrypt20 libgpg-error0 liblz4-1 libuuid1 \
-    # dpkg would use these only to unpack packages.
-    && $purge libbz2-1.0 liblzma5 \
+    # Libraries that only the removed packages have needed, and those with which dpkg unpacks packages.
+    && $purge libaudit-common libaudit1 libbz2-1.0 libcap-ng0 libcap2 libcrypt1 libgcrypt20 libgpg-error0 liblz4-1 liblzma5 libuuid1 \
     # Tables for old character sets, which only iconv uses.
     && rm -rf /usr/lib/*-linux-gnu/gconv \
     # Libraries that no program here loads, a second copy of tini, and what only the installation of packages needs.
-    && (cd /usr/lib/*-linux-gnu && rm -f libbrotlienc.so* libc_malloc_debug.so* libmemusage.so libmvec.so* libnsl.so.1 libpcprofile.so) \
-    && (cd /usr/lib/*-linux-gnu && rm -rf engines-3 krb5 libBrokenLocale.so.1 libnss_compat.so.2 libnss_hesiod.so.2 ossl-modules) \
+    && (cd /usr/lib/*-linux-gnu && rm -f libBrokenLocale.so.1 libbrotlienc.so* libc_malloc_debug.so* libmemusage.so libmvec.so* \
+        libnsl.so.1 libnss_compat.so.2 libnss_hesiod.so.2 libpcprofile.so \
+        engines-3/afalg.so engines-3/loader_attic.so engines-3/padlock.so krb5/plugins/preauth/spake.so ossl-modules/legacy.so) \
     && (cd /usr/bin && rm -f dpkg-deb dpkg-divert dpkg-split dpkg-statoverride dpkg-trigger localedef tini-static update-alternatives) \
     && (cd /usr/sbin && rm -f dpkg-fsys-usrunmess iconvconfig ldconfig rmt rmt-tar start-stop-daemon update-passwd zic) \
     && (cd /var/lib/dpkg && rm -f available status-old info/*.config info/*.symbols info/*.templates info/*inst info/*rm) \
