@@ -90,7 +90,7 @@ RUN chown 65532:65532 /data
 COPY --from=builder /src/target/image/peat-mesh-node /usr/local/bin/
 COPY LICENSE THIRD-PARTY-NOTICES /usr/share/doc/peat-mesh-node/
 
-ARG VERSION=0.7.0
+ARG VERSION=0.8.0
 ARG REVISION=unknown
 LABEL org.opencontainers.image.title="peat-mesh-node" \
     org.opencontainers.image.description="Syncs JSON documents and files between machines, without a central server" \

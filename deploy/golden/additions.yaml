@@ -8,9 +8,9 @@ metadata:
   labels:
     app.kubernetes.io/name: peat-mesh
     app.kubernetes.io/instance: peat-mesh
-    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/version: "0.8.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: peat-mesh-0.7.0
+    helm.sh/chart: peat-mesh-0.8.0
 data:
   mesh.json: |
     {
@@ -43,9 +43,9 @@ metadata:
   labels:
     app.kubernetes.io/name: peat-mesh
     app.kubernetes.io/instance: peat-mesh
-    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/version: "0.8.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: peat-mesh-0.7.0
+    helm.sh/chart: peat-mesh-0.8.0
   annotations:
     helm.sh/hook: post-install,post-upgrade,post-rollback
     helm.sh/hook-delete-policy: before-hook-creation
@@ -57,9 +57,9 @@ spec:
       labels:
         app.kubernetes.io/name: peat-mesh
         app.kubernetes.io/instance: peat-mesh
-        app.kubernetes.io/version: "0.7.0"
+        app.kubernetes.io/version: "0.8.0"
         app.kubernetes.io/managed-by: Helm
-        helm.sh/chart: peat-mesh-0.7.0
+        helm.sh/chart: peat-mesh-0.8.0
         app.kubernetes.io/component: apply
     spec:
       restartPolicy: Never
@@ -133,9 +133,9 @@ metadata:
   labels:
     app.kubernetes.io/name: peat-mesh
     app.kubernetes.io/instance: peat-mesh
-    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/version: "0.8.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: peat-mesh-0.7.0
+    helm.sh/chart: peat-mesh-0.8.0
 spec:
   podSelector:
     matchLabels:
@@ -216,9 +216,9 @@ metadata:
   labels:
     app.kubernetes.io/name: peat-mesh
     app.kubernetes.io/instance: peat-mesh
-    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/version: "0.8.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: peat-mesh-0.7.0
+    helm.sh/chart: peat-mesh-0.8.0
 spec:
   selector:
     matchLabels:
@@ -235,9 +235,9 @@ metadata:
   labels:
     app.kubernetes.io/name: peat-mesh
     app.kubernetes.io/instance: peat-mesh
-    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/version: "0.8.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: peat-mesh-0.7.0
+    helm.sh/chart: peat-mesh-0.8.0
 rules:
   - apiGroups: [discovery.k8s.io]
     resources: [endpointslices]
@@ -251,9 +251,9 @@ metadata:
   labels:
     app.kubernetes.io/name: peat-mesh
     app.kubernetes.io/instance: peat-mesh
-    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/version: "0.8.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: peat-mesh-0.7.0
+    helm.sh/chart: peat-mesh-0.8.0
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: Role
@@ -271,9 +271,9 @@ metadata:
   labels:
     app.kubernetes.io/name: peat-mesh
     app.kubernetes.io/instance: peat-mesh
-    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/version: "0.8.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: peat-mesh-0.7.0
+    helm.sh/chart: peat-mesh-0.8.0
 type: Opaque
 # Not `data`: after `kubectl patch`, as for a stolen secret, that field belongs to kubectl, and Helm 4 refuses to change it.
 stringData:
@@ -290,9 +290,9 @@ metadata:
     # their peers a second time, without the port for QUIC.
     app.kubernetes.io/name: peat-mesh
     app.kubernetes.io/instance: peat-mesh
-    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/version: "0.8.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: peat-mesh-0.7.0
+    helm.sh/chart: peat-mesh-0.8.0
     app.kubernetes.io/component: broker
 spec:
   type: ClusterIP
@@ -318,9 +318,9 @@ metadata:
     # No label `app: peat-mesh` here, as in service-broker.yaml.
     app.kubernetes.io/name: peat-mesh
     app.kubernetes.io/instance: peat-mesh
-    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/version: "0.8.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: peat-mesh-0.7.0
+    helm.sh/chart: peat-mesh-0.8.0
     app.kubernetes.io/component: gateway
   annotations:
     address: first
@@ -355,9 +355,9 @@ metadata:
     # No label `app: peat-mesh` here, as in service-broker.yaml.
     app.kubernetes.io/name: peat-mesh
     app.kubernetes.io/instance: peat-mesh
-    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/version: "0.8.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: peat-mesh-0.7.0
+    helm.sh/chart: peat-mesh-0.8.0
     app.kubernetes.io/component: gateway
   annotations:
     address: any
@@ -392,9 +392,9 @@ metadata:
     app: peat-mesh
     app.kubernetes.io/name: peat-mesh
     app.kubernetes.io/instance: peat-mesh
-    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/version: "0.8.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: peat-mesh-0.7.0
+    helm.sh/chart: peat-mesh-0.8.0
 spec:
   clusterIP: None
   # A pod must find its peers before it is ready, because it becomes ready only when it has their documents.
@@ -421,9 +421,9 @@ metadata:
   labels:
     app.kubernetes.io/name: peat-mesh
     app.kubernetes.io/instance: peat-mesh
-    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/version: "0.8.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: peat-mesh-0.7.0
+    helm.sh/chart: peat-mesh-0.8.0
 # Each pod sets whether it needs a token.
 automountServiceAccountToken: false
 ---
@@ -436,9 +436,9 @@ metadata:
     app: peat-mesh
     app.kubernetes.io/name: peat-mesh
     app.kubernetes.io/instance: peat-mesh
-    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/version: "0.8.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: peat-mesh-0.7.0
+    helm.sh/chart: peat-mesh-0.8.0
 spec:
   serviceName: peat-mesh
   replicas: 3
@@ -616,9 +616,9 @@ metadata:
   labels:
     app.kubernetes.io/name: peat-mesh
     app.kubernetes.io/instance: peat-mesh
-    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/version: "0.8.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: peat-mesh-0.7.0
+    helm.sh/chart: peat-mesh-0.8.0
     app.kubernetes.io/component: test
   annotations:
     helm.sh/hook: test

@@ -8,9 +8,9 @@ metadata:
   labels:
     app.kubernetes.io/name: peat-mesh
     app.kubernetes.io/instance: peat-mesh
-    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/version: "0.8.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: peat-mesh-0.7.0
+    helm.sh/chart: peat-mesh-0.8.0
 data:
   mesh.json: |
     {
@@ -25,9 +25,9 @@ metadata:
   labels:
     app.kubernetes.io/name: peat-mesh
     app.kubernetes.io/instance: peat-mesh
-    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/version: "0.8.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: peat-mesh-0.7.0
+    helm.sh/chart: peat-mesh-0.8.0
 spec:
   podSelector:
     matchLabels:
@@ -91,9 +91,9 @@ metadata:
     # their peers a second time, without the port for QUIC.
     app.kubernetes.io/name: peat-mesh
     app.kubernetes.io/instance: peat-mesh
-    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/version: "0.8.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: peat-mesh-0.7.0
+    helm.sh/chart: peat-mesh-0.8.0
     app.kubernetes.io/component: broker
 spec:
   type: ClusterIP
@@ -118,9 +118,9 @@ metadata:
     app: peat-mesh
     app.kubernetes.io/name: peat-mesh
     app.kubernetes.io/instance: peat-mesh
-    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/version: "0.8.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: peat-mesh-0.7.0
+    helm.sh/chart: peat-mesh-0.8.0
 spec:
   clusterIP: None
   # A pod must find its peers before it is ready, because it becomes ready only when it has their documents.
@@ -148,9 +148,9 @@ metadata:
     app: peat-mesh
     app.kubernetes.io/name: peat-mesh
     app.kubernetes.io/instance: peat-mesh
-    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/version: "0.8.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: peat-mesh-0.7.0
+    helm.sh/chart: peat-mesh-0.8.0
 spec:
   serviceName: peat-mesh
   replicas: 1
@@ -317,9 +317,9 @@ metadata:
   labels:
     app.kubernetes.io/name: peat-mesh
     app.kubernetes.io/instance: peat-mesh
-    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/version: "0.8.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: peat-mesh-0.7.0
+    helm.sh/chart: peat-mesh-0.8.0
     app.kubernetes.io/component: test
   annotations:
     helm.sh/hook: test

@@ -8,9 +8,9 @@ metadata:
   labels:
     app.kubernetes.io/name: peat-mesh
     app.kubernetes.io/instance: peat-mesh
-    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/version: "0.8.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: peat-mesh-0.7.0
+    helm.sh/chart: peat-mesh-0.8.0
 data:
   mesh.json: |
     {
@@ -25,9 +25,9 @@ metadata:
   labels:
     app.kubernetes.io/name: peat-mesh
     app.kubernetes.io/instance: peat-mesh
-    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/version: "0.8.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: peat-mesh-0.7.0
+    helm.sh/chart: peat-mesh-0.8.0
 spec:
   podSelector:
     matchLabels:
@@ -108,9 +108,9 @@ metadata:
   labels:
     app.kubernetes.io/name: peat-mesh
     app.kubernetes.io/instance: peat-mesh
-    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/version: "0.8.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: peat-mesh-0.7.0
+    helm.sh/chart: peat-mesh-0.8.0
 spec:
   selector:
     matchLabels:
@@ -127,9 +127,9 @@ metadata:
   labels:
     app.kubernetes.io/name: peat-mesh
     app.kubernetes.io/instance: peat-mesh
-    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/version: "0.8.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: peat-mesh-0.7.0
+    helm.sh/chart: peat-mesh-0.8.0
 rules:
   - apiGroups: [discovery.k8s.io]
     resources: [endpointslices]
@@ -143,9 +143,9 @@ metadata:
   labels:
     app.kubernetes.io/name: peat-mesh
     app.kubernetes.io/instance: peat-mesh
-    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/version: "0.8.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: peat-mesh-0.7.0
+    helm.sh/chart: peat-mesh-0.8.0
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: Role
@@ -163,9 +163,9 @@ metadata:
   labels:
     app.kubernetes.io/name: peat-mesh
     app.kubernetes.io/instance: peat-mesh
-    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/version: "0.8.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: peat-mesh-0.7.0
+    helm.sh/chart: peat-mesh-0.8.0
 type: Opaque
 # Not `data`: after `kubectl patch`, as for a stolen secret, that field belongs to kubectl, and Helm 4 refuses to change it.
 stringData:
@@ -182,9 +182,9 @@ metadata:
     # their peers a second time, without the port for QUIC.
     app.kubernetes.io/name: peat-mesh
     app.kubernetes.io/instance: peat-mesh
-    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/version: "0.8.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: peat-mesh-0.7.0
+    helm.sh/chart: peat-mesh-0.8.0
     app.kubernetes.io/component: broker
 spec:
   type: ClusterIP
@@ -210,9 +210,9 @@ metadata:
     # No label `app: peat-mesh` here, as in service-broker.yaml.
     app.kubernetes.io/name: peat-mesh
     app.kubernetes.io/instance: peat-mesh
-    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/version: "0.8.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: peat-mesh-0.7.0
+    helm.sh/chart: peat-mesh-0.8.0
     app.kubernetes.io/component: gateway
 spec:
   type: NodePort
@@ -241,9 +241,9 @@ metadata:
     # No label `app: peat-mesh` here, as in service-broker.yaml.
     app.kubernetes.io/name: peat-mesh
     app.kubernetes.io/instance: peat-mesh
-    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/version: "0.8.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: peat-mesh-0.7.0
+    helm.sh/chart: peat-mesh-0.8.0
     app.kubernetes.io/component: gateway
 spec:
   type: NodePort
@@ -273,9 +273,9 @@ metadata:
     app: peat-mesh
     app.kubernetes.io/name: peat-mesh
     app.kubernetes.io/instance: peat-mesh
-    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/version: "0.8.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: peat-mesh-0.7.0
+    helm.sh/chart: peat-mesh-0.8.0
 spec:
   clusterIP: None
   # A pod must find its peers before it is ready, because it becomes ready only when it has their documents.
@@ -302,9 +302,9 @@ metadata:
   labels:
     app.kubernetes.io/name: peat-mesh
     app.kubernetes.io/instance: peat-mesh
-    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/version: "0.8.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: peat-mesh-0.7.0
+    helm.sh/chart: peat-mesh-0.8.0
 # Each pod sets whether it needs a token.
 automountServiceAccountToken: false
 ---
@@ -317,9 +317,9 @@ metadata:
     app: peat-mesh
     app.kubernetes.io/name: peat-mesh
     app.kubernetes.io/instance: peat-mesh
-    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/version: "0.8.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: peat-mesh-0.7.0
+    helm.sh/chart: peat-mesh-0.8.0
 spec:
   serviceName: peat-mesh
   replicas: 3
@@ -501,9 +501,9 @@ metadata:
   labels:
     app.kubernetes.io/name: peat-mesh
     app.kubernetes.io/instance: peat-mesh
-    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/version: "0.8.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: peat-mesh-0.7.0
+    helm.sh/chart: peat-mesh-0.8.0
     app.kubernetes.io/component: test
   annotations:
     helm.sh/hook: test

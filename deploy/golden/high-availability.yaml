@@ -8,9 +8,9 @@ metadata:
   labels:
     app.kubernetes.io/name: peat-mesh
     app.kubernetes.io/instance: peat-mesh
-    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/version: "0.8.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: peat-mesh-0.7.0
+    helm.sh/chart: peat-mesh-0.8.0
     team: mesh
 data:
   mesh.json: |
@@ -26,9 +26,9 @@ metadata:
   labels:
     app.kubernetes.io/name: peat-mesh
     app.kubernetes.io/instance: peat-mesh
-    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/version: "0.8.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: peat-mesh-0.7.0
+    helm.sh/chart: peat-mesh-0.8.0
     team: mesh
     grafana_dashboard: "1"
   annotations:
@@ -444,9 +444,9 @@ metadata:
   labels:
     app.kubernetes.io/name: peat-mesh
     app.kubernetes.io/instance: peat-mesh
-    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/version: "0.8.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: peat-mesh-0.7.0
+    helm.sh/chart: peat-mesh-0.8.0
     team: mesh
 spec:
   podSelector:
@@ -527,9 +527,9 @@ metadata:
   labels:
     app.kubernetes.io/name: peat-mesh
     app.kubernetes.io/instance: peat-mesh
-    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/version: "0.8.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: peat-mesh-0.7.0
+    helm.sh/chart: peat-mesh-0.8.0
     team: mesh
 spec:
   selector:
@@ -547,9 +547,9 @@ metadata:
   labels:
     app.kubernetes.io/name: peat-mesh
     app.kubernetes.io/instance: peat-mesh
-    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/version: "0.8.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: peat-mesh-0.7.0
+    helm.sh/chart: peat-mesh-0.8.0
     team: mesh
     release: prometheus
 spec:
@@ -635,9 +635,9 @@ metadata:
   labels:
     app.kubernetes.io/name: peat-mesh
     app.kubernetes.io/instance: peat-mesh
-    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/version: "0.8.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: peat-mesh-0.7.0
+    helm.sh/chart: peat-mesh-0.8.0
     team: mesh
 rules:
   - apiGroups: [discovery.k8s.io]
@@ -652,9 +652,9 @@ metadata:
   labels:
     app.kubernetes.io/name: peat-mesh
     app.kubernetes.io/instance: peat-mesh
-    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/version: "0.8.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: peat-mesh-0.7.0
+    helm.sh/chart: peat-mesh-0.8.0
     team: mesh
 roleRef:
   apiGroup: rbac.authorization.k8s.io
@@ -673,9 +673,9 @@ metadata:
   labels:
     app.kubernetes.io/name: peat-mesh
     app.kubernetes.io/instance: peat-mesh
-    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/version: "0.8.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: peat-mesh-0.7.0
+    helm.sh/chart: peat-mesh-0.8.0
     team: mesh
 type: Opaque
 # Not `data`: after `kubectl patch`, as for a stolen secret, that field belongs to kubectl, and Helm 4 refuses to change it.
@@ -693,9 +693,9 @@ metadata:
     # their peers a second time, without the port for QUIC.
     app.kubernetes.io/name: peat-mesh
     app.kubernetes.io/instance: peat-mesh
-    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/version: "0.8.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: peat-mesh-0.7.0
+    helm.sh/chart: peat-mesh-0.8.0
     team: mesh
     app.kubernetes.io/component: broker
   annotations:
@@ -724,9 +724,9 @@ metadata:
     app: peat-mesh
     app.kubernetes.io/name: peat-mesh
     app.kubernetes.io/instance: peat-mesh
-    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/version: "0.8.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: peat-mesh-0.7.0
+    helm.sh/chart: peat-mesh-0.8.0
     team: mesh
   annotations:
     example.com/exposed: never
@@ -757,9 +757,9 @@ metadata:
   labels:
     app.kubernetes.io/name: peat-mesh
     app.kubernetes.io/instance: peat-mesh
-    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/version: "0.8.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: peat-mesh-0.7.0
+    helm.sh/chart: peat-mesh-0.8.0
     team: mesh
   annotations:
     example.com/role: mesh
@@ -774,9 +774,9 @@ metadata:
   labels:
     app.kubernetes.io/name: peat-mesh
     app.kubernetes.io/instance: peat-mesh
-    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/version: "0.8.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: peat-mesh-0.7.0
+    helm.sh/chart: peat-mesh-0.8.0
     team: mesh
     release: prometheus
 spec:
@@ -799,9 +799,9 @@ metadata:
     app: peat-mesh
     app.kubernetes.io/name: peat-mesh
     app.kubernetes.io/instance: peat-mesh
-    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/version: "0.8.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: peat-mesh-0.7.0
+    helm.sh/chart: peat-mesh-0.8.0
     team: mesh
 spec:
   serviceName: peat-mesh
@@ -849,7 +849,7 @@ spec:
       terminationGracePeriodSeconds: 40
       containers:
         - name: peat-mesh-node
-          image: "registry.example/peat-mesh-node:0.7.0"
+          image: "registry.example/peat-mesh-node:0.8.0"
           imagePullPolicy: IfNotPresent
           securityContext:
             allowPrivilegeEscalation: false
@@ -1027,9 +1027,9 @@ metadata:
   labels:
     app.kubernetes.io/name: peat-mesh
     app.kubernetes.io/instance: peat-mesh
-    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/version: "0.8.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: peat-mesh-0.7.0
+    helm.sh/chart: peat-mesh-0.8.0
     team: mesh
     app.kubernetes.io/component: test
   annotations:
@@ -1067,7 +1067,7 @@ spec:
             path: formation-secret
   containers:
     - name: test
-      image: "registry.example/peat-mesh-node:0.7.0"
+      image: "registry.example/peat-mesh-node:0.8.0"
       imagePullPolicy: IfNotPresent
       securityContext:
         allowPrivilegeEscalation: false

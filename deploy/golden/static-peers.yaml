@@ -8,9 +8,9 @@ metadata:
   labels:
     app.kubernetes.io/name: peat-mesh
     app.kubernetes.io/instance: peat-mesh
-    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/version: "0.8.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: peat-mesh-0.7.0
+    helm.sh/chart: peat-mesh-0.8.0
 data:
   mesh.json: |
     {
@@ -25,9 +25,9 @@ metadata:
   labels:
     app.kubernetes.io/name: peat-mesh
     app.kubernetes.io/instance: peat-mesh
-    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/version: "0.8.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: peat-mesh-0.7.0
+    helm.sh/chart: peat-mesh-0.8.0
 spec:
   podSelector:
     matchLabels:
@@ -112,9 +112,9 @@ metadata:
   labels:
     app.kubernetes.io/name: peat-mesh
     app.kubernetes.io/instance: peat-mesh
-    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/version: "0.8.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: peat-mesh-0.7.0
+    helm.sh/chart: peat-mesh-0.8.0
 spec:
   selector:
     matchLabels:
@@ -131,9 +131,9 @@ metadata:
   labels:
     app.kubernetes.io/name: peat-mesh
     app.kubernetes.io/instance: peat-mesh
-    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/version: "0.8.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: peat-mesh-0.7.0
+    helm.sh/chart: peat-mesh-0.8.0
 rules:
   - apiGroups: [discovery.k8s.io]
     resources: [endpointslices]
@@ -147,9 +147,9 @@ metadata:
   labels:
     app.kubernetes.io/name: peat-mesh
     app.kubernetes.io/instance: peat-mesh
-    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/version: "0.8.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: peat-mesh-0.7.0
+    helm.sh/chart: peat-mesh-0.8.0
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: Role
@@ -167,9 +167,9 @@ metadata:
   labels:
     app.kubernetes.io/name: peat-mesh
     app.kubernetes.io/instance: peat-mesh
-    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/version: "0.8.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: peat-mesh-0.7.0
+    helm.sh/chart: peat-mesh-0.8.0
 type: Opaque
 # Not `data`: after `kubectl patch`, as for a stolen secret, that field belongs to kubectl, and Helm 4 refuses to change it.
 stringData:
@@ -186,9 +186,9 @@ metadata:
     # their peers a second time, without the port for QUIC.
     app.kubernetes.io/name: peat-mesh
     app.kubernetes.io/instance: peat-mesh
-    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/version: "0.8.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: peat-mesh-0.7.0
+    helm.sh/chart: peat-mesh-0.8.0
     app.kubernetes.io/component: broker
 spec:
   type: ClusterIP
@@ -213,9 +213,9 @@ metadata:
     app: peat-mesh
     app.kubernetes.io/name: peat-mesh
     app.kubernetes.io/instance: peat-mesh
-    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/version: "0.8.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: peat-mesh-0.7.0
+    helm.sh/chart: peat-mesh-0.8.0
 spec:
   clusterIP: None
   # A pod must find its peers before it is ready, because it becomes ready only when it has their documents.
@@ -242,9 +242,9 @@ metadata:
   labels:
     app.kubernetes.io/name: peat-mesh
     app.kubernetes.io/instance: peat-mesh
-    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/version: "0.8.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: peat-mesh-0.7.0
+    helm.sh/chart: peat-mesh-0.8.0
 # Each pod sets whether it needs a token.
 automountServiceAccountToken: false
 ---
@@ -257,9 +257,9 @@ metadata:
     app: peat-mesh
     app.kubernetes.io/name: peat-mesh
     app.kubernetes.io/instance: peat-mesh
-    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/version: "0.8.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: peat-mesh-0.7.0
+    helm.sh/chart: peat-mesh-0.8.0
 spec:
   serviceName: peat-mesh
   replicas: 2
@@ -434,9 +434,9 @@ metadata:
   labels:
     app.kubernetes.io/name: peat-mesh
     app.kubernetes.io/instance: peat-mesh
-    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/version: "0.8.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: peat-mesh-0.7.0
+    helm.sh/chart: peat-mesh-0.8.0
     app.kubernetes.io/component: test
   annotations:
     helm.sh/hook: test

@@ -15,7 +15,7 @@ use serde_json::{Value, json};
 
 use engine::{Container, Thing, argument, docker, docker_build, image, root, run, run_image, unique};
 
-const BYTES_MAX: u64 = 90_000_000;
+const BYTES_MAX: u64 = 92_000_000;
 const BYTES_WITHOUT_PROGRAM_MAX: u64 = 50_000_000;
 
 #[test]

@@ -1,7 +1,7 @@
 replicaCount: 5
 image:
   repository: registry.example/peat-mesh-node
-  tag: 0.7.0
+  tag: 0.8.0
 imagePullSecrets:
   - name: registry
 formationSecret: MDEyMzQ1Njc4OWFiY2RlZjAxMjM0NTY3ODlhYmNkZWY=
