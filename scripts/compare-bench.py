@@ -15,7 +15,7 @@ import sys
 from collections import Counter
 from pathlib import Path
 
-# The scenarios of version 0.1 that have such figures, with their sizes in `all`.
+# The scenarios to compare, with their sizes in `all`.
 SCENARIOS = {
     "propagate": "--docs 300",
     "reconnect": "--docs 10000",

@@ -34,8 +34,8 @@ data:
       }
     }
 ---
-# Runs `peat-mesh-node apply` at the first pod: it makes Helm fail on a mistake, prunes, returns to an earlier file, and serves
-# images before 0.4. The last job stays, because its log says what it has changed.
+# Runs `peat-mesh-node apply` at the first pod: it makes Helm fail on a mistake, prunes, and returns to an earlier file.
+# The last job stays, because its log says what it has changed.
 apiVersion: batch/v1
 kind: Job
 metadata:

@@ -194,7 +194,7 @@ def documented_commands_keep_the_backups(objects):
         if not rules.selects(wanted, rules.labels(rules.pod_of(objects))):
             yield f"{selector} does not select the volumes of the pods"
         for found in backups:
-            # Earlier versions of the chart made the volume with this label.
+            # A claim outlives its release, and one that an early chart has made can still have this label.
             if rules.selects(wanted, {**rules.labels(found), "app.kubernetes.io/instance": "peat-mesh"}):
                 yield f"{selector} selects the backups"
 
@@ -282,12 +282,11 @@ def short_checks(helm, update, is_library):
 
 
 def long_checks(helm):
-    import blobs
     import jobs
     import yaml
 
     check(f"{SECRETS} random secrets are rendered correctly", secrets_are_rendered_correctly(helm, yaml.safe_load))
-    run_tests(helm, (*jobs.runnable(), *blobs.runnable()))
+    run_tests(helm, jobs.runnable())
 
 
 def main():

@@ -33,15 +33,11 @@ class Shell(ExitStack):
     def run(self, script, **variables):
         return output(self.start(script, **variables))
 
-    def node_command(self, name):
-        """Returns the command that runs a node with a log."""
-        log = Log(name)
-        self.callback(setattr, log, "is_finished", True)
-        return f"exec peat-mesh-node >>'{log.path}' 2>&1"
-
     def start_node(self, **more):
+        log = Log("a")
+        self.callback(setattr, log, "is_finished", True)
         alone = {"HOSTNAME": "a", "PEAT_DISCOVERY": "static", "PEAT_STATIC_PEERS": "a@127.0.0.1:1", "PEAT_IROH_BIND_PORT": "0"}
-        self.start(self.node_command("a"), PEAT_DATA_DIR=self.folder / "data", PEAT_HTTP_ACCESS="token", **alone, **more)
+        self.start(f"exec peat-mesh-node >>'{log.path}' 2>&1", PEAT_DATA_DIR=self.folder / "data", PEAT_HTTP_ACCESS="token", **alone, **more)
 
 
 def output(process):
