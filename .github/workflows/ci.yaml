@@ -24,8 +24,8 @@ jobs:
       fail-fast: false
       matrix:
         tier: ${{ fromJSON(github.event_name == 'pull_request' && '["run"]' || '["run", "full"]') }}
-    runs-on: ubuntu-24.04
-    # Without a cache, the job also compiles each released version.
+    runs-on: ubuntu-26.04
+    # Without a cache, the job also compiles versions 0.6 and 0.7.
     timeout-minutes: 300
     # The scripts install their tools only as root on Debian.
     container:
@@ -42,31 +42,30 @@ jobs:
       - name: Free disk space for the build
         if: runner.environment == 'github-hosted'
         run: find /unused -mindepth 2 -delete
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@v7
         with:
-          # The programs and manuals of released versions come from the history.
+          # The source of versions 0.6 and 0.7, and the manual of 0.7, come from the history.
           fetch-depth: 0
           persist-credentials: false
       - name: Let root use the clone of the runner's user
         run: git config --system --add safe.directory "$GITHUB_WORKSPACE"
       # The Node.js of Debian 12 is too old for the npm package.
-      - uses: actions/setup-node@v5
+      - uses: actions/setup-node@v7
         with:
           node-version: 26
       # `scripts/site.sh` installs its tools from conda-forge.
-      - uses: mamba-org/setup-micromamba@v2
+      - uses: mamba-org/setup-micromamba@v3
         with:
           micromamba-binary-path: /usr/local/bin/micromamba
           init-shell: none
       - run: rustup component add clippy rustfmt
 
       - id: released
-        uses: actions/cache/restore@v4
+        uses: actions/cache/restore@v6
         with:
           path: target/released
           key: released-bookworm-${{ hashFiles('scripts/build-released.sh') }}
-          restore-keys: released-bookworm-
-      - name: Build the released programs that the cache lacks
+      - name: Build versions 0.6 and 0.7, unless the cache has them
         run: |
           scripts/build-released.sh
           rm -rf target/released/build
@@ -75,14 +74,14 @@ jobs:
           ln -sfn "$PWD/target/released" ../shared/released
       # Before the tests, so that a failure does not discard these builds.
       - if: steps.released.outputs.cache-hit != 'true'
-        uses: actions/cache/save@v4
+        uses: actions/cache/save@v6
         with:
           path: target/released
           key: ${{ steps.released.outputs.cache-primary-key }}
 
       - run: .ci/${{ matrix.tier }}
       - if: failure()
-        uses: actions/upload-artifact@v4
+        uses: actions/upload-artifact@v7
         with:
           name: ci-logs-${{ matrix.tier }}-${{ github.run_attempt }}
           path: target/ci-logs

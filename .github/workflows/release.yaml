@@ -14,10 +14,10 @@ defaults:
 
 jobs:
   version:
-    runs-on: ubuntu-24.04
+    runs-on: ubuntu-26.04
     timeout-minutes: 5
     steps:
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@v7
         with:
           persist-credentials: false
       - name: Check that each package has the version of the tag
@@ -43,18 +43,18 @@ jobs:
     strategy:
       matrix:
         include:
-          - { architecture: amd64, runner: ubuntu-24.04 }
-          - { architecture: arm64, runner: ubuntu-24.04-arm }
+          - { architecture: amd64, runner: ubuntu-26.04 }
+          - { architecture: arm64, runner: ubuntu-26.04-arm }
     runs-on: ${{ matrix.runner }}
     timeout-minutes: 120
     container: rust:1.100-bookworm
     steps:
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@v7
         with:
           persist-credentials: false
       - run: apt-get update && apt-get install -y --no-install-recommends python3-venv
       - run: scripts/package.sh ${{ matrix.architecture }}
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v7
         with:
           name: release-programs-${{ matrix.architecture }}
           # Only the node's packages, because the job `clients` uploads the others.
@@ -67,12 +67,12 @@ jobs:
     strategy:
       matrix:
         include:
-          - { architecture: amd64, runner: ubuntu-24.04 }
-          - { architecture: arm64, runner: ubuntu-24.04-arm }
+          - { architecture: amd64, runner: ubuntu-26.04 }
+          - { architecture: arm64, runner: ubuntu-26.04-arm }
     runs-on: ${{ matrix.runner }}
     timeout-minutes: 15
     steps:
-      - uses: actions/download-artifact@v5
+      - uses: actions/download-artifact@v8
         with:
           name: release-programs-${{ matrix.architecture }}
       - name: Run the demo from each package
@@ -88,12 +88,12 @@ jobs:
     strategy:
       matrix:
         include:
-          - { architecture: amd64, runner: ubuntu-24.04 }
-          - { architecture: arm64, runner: ubuntu-24.04-arm }
+          - { architecture: amd64, runner: ubuntu-26.04 }
+          - { architecture: arm64, runner: ubuntu-26.04-arm }
     runs-on: ${{ matrix.runner }}
     timeout-minutes: 120
     steps:
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@v7
         with:
           persist-credentials: false
       - name: Build the image, run its demo, and save it for `docker load`
@@ -102,7 +102,7 @@ jobs:
           docker build --build-arg "REVISION=$GITHUB_SHA" -t "peat-mesh-node:$version" -f deploy/Dockerfile .
           docker run --rm --network none "peat-mesh-node:$version" demo --exit
           docker save "peat-mesh-node:$version" | gzip >"peat-mesh-node-$version-image-${{ matrix.architecture }}.tar.gz"
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v7
         with:
           name: release-image-${{ matrix.architecture }}
           path: peat-mesh-node-*.tar.gz
@@ -110,17 +110,17 @@ jobs:
 
   clients:
     needs: version
-    runs-on: ubuntu-24.04
+    runs-on: ubuntu-26.04
     timeout-minutes: 15
     steps:
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@v7
         with:
           persist-credentials: false
-      - uses: actions/setup-node@v5
+      - uses: actions/setup-node@v7
         with:
           node-version: 26
       - run: scripts/package.sh clients
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v7
         with:
           name: release-clients
           path: target/packages/*peat*
@@ -128,12 +128,12 @@ jobs:
 
   draft:
     needs: [test, oldest-glibc, image, clients]
-    runs-on: ubuntu-24.04
+    runs-on: ubuntu-26.04
     timeout-minutes: 15
     permissions:
       contents: write
     steps:
-      - uses: actions/download-artifact@v5
+      - uses: actions/download-artifact@v8
         with:
           pattern: release-*
           merge-multiple: true
