@@ -1,5 +1,6 @@
 #!/usr/bin/env bash
-# Builds the programs of the released versions from the history of this repository, for the tests that run them:
+# Builds two released programs from the history of this repository: that of 0.7, whose nodes must sync with ours, and that
+# of 0.6, whose nodes must be refused.
 #
 #   scripts/build-released.sh
 #   PEAT_RELEASED=$PWD/target/released cargo test --workspace --all-features --test released -- --include-ignored
@@ -7,8 +8,8 @@ set -euo pipefail
 cd "$(dirname "$0")/.."
 released=$(realpath -m "${CARGO_TARGET_DIR:-target}/released")
 
-# The same commits as in tests/released/files.rs.
-for commit in 7436514 d925518 89ddaa7 277f507 f36768d 94a8ccb; do
+# `SIXTH` and `SEVENTH` in tests/released/files.rs.
+for commit in 94a8ccb d5082d9; do
     if [ -x "$released/$commit/peat-mesh-node" ]; then continue; fi
     source=$(mktemp -d)
     trap 'rm -rf "$source"' EXIT

@@ -3,15 +3,20 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use peat_mesh_testing::{Pair, Process, Setup, released_program, until, warnings};
+use peat_mesh_testing::{Pair, Process, Setup, unpack_released, until, warnings};
 use serde_json::{Value, json};
 
 use crate::rig::{add, ask, content, files, get, hash, send, state, status};
 
-/// Version 0.3, the last one that stores small blobs in the index.
-const INLINING: &str = "89ddaa7";
+/// Data folders of version 0.3, the last one that stores small blobs in the index.
+const INLINED: &str = "cases/small-blobs-89ddaa7";
 /// Without a file, without a tree, with a tree in the index, and in two files.
 const SIZES: [usize; 5] = [0, 100, 16_384, 300_000, 5_000_001];
+
+/// Returns the content of a blob in [`INLINED`].
+fn inlined_content(seed: usize, size: usize) -> Vec<u8> {
+    format!("file {seed:03} ").bytes().cycle().take(size).collect()
+}
 
 fn index(folder: &Path) -> PathBuf {
     folder.join("blobs/blobs.db")
@@ -54,21 +59,22 @@ fn files_are_served_after_each_damage_of_the_index() {
         ("header", |path| change(path, |bytes| bytes[..4096].fill(0)), true),
         ("pages", |path| change(path, |bytes| flip_in(bytes, b"blob:")), true),
     ];
-    let older = released_program(INLINING);
-    let writers = [None].into_iter().chain(older.as_ref().map(Some));
-    for (older, (name, damage, has_small)) in writers.flat_map(|older| damages.map(|damage| (older, damage)))
-    {
-        let folder = tempfile::tempdir().unwrap();
-        let setup = Setup::node("n", folder.path());
-        let node = older.map_or(setup.clone(), |older| setup.clone().program(older)).serve();
-        let blobs = SIZES.map(|size| content(1, size));
-        blobs.iter().for_each(|bytes| _ = attach(&node, "photos", bytes));
-        node.stop();
+    let runs = [false, true].into_iter().flat_map(|is_inlined| damages.map(|damage| (is_inlined, damage)));
+    for (is_inlined, (name, damage, has_small)) in runs {
+        let folder =
+            if is_inlined { unpack_released(INLINED, "sizes") } else { tempfile::tempdir().unwrap() };
+        let setup = Setup::node("sizes", folder.path());
+        let blobs = SIZES.map(|size| inlined_content(1, size));
+        if !is_inlined {
+            let node = setup.serve();
+            blobs.iter().for_each(|bytes| _ = attach(&node, "photos", bytes));
+            node.stop();
+        }
         damage(&index(folder.path()));
 
         let node = setup.serve();
         for bytes in &blobs {
-            if has_small || older.is_none() || !(1..=16_384).contains(&bytes.len()) {
+            if has_small || !is_inlined || !(1..=16_384).contains(&bytes.len()) {
                 assert!(get(&node, &hash(bytes)).body == *bytes, "{name}: {} bytes", bytes.len());
             } else {
                 let line = node.line(|line| line.contains("Blob is lost") && line.contains(&hash(bytes)));
@@ -84,7 +90,7 @@ fn files_are_served_after_each_damage_of_the_index() {
         let node = setup.serve();
         assert_eq!(warnings(&node.out.text()), [""; 0], "{name}");
         assert_eq!(send(&node, &blobs[4]).status, 200);
-        blobs[if has_small || older.is_none() { 1 } else { 3 }..]
+        blobs[if has_small || !is_inlined { 1 } else { 3 }..]
             .iter()
             .for_each(|bytes| assert_eq!(ask(&node, "DELETE", &format!("/{}", hash(bytes)), "").status, 204));
         assert_eq!(files(&folder.path().join("blobs/data")), [""; 0], "{name}");
@@ -92,16 +98,11 @@ fn files_are_served_after_each_damage_of_the_index() {
 }
 
 #[test]
-#[ignore = "extended: a long run of real processes"]
 fn one_bad_page_loses_one_small_blob_and_brings_no_deleted_one_back() {
-    let folder = tempfile::tempdir().unwrap();
-    let setup = Setup::node("n", folder.path());
-    let Some(older) = released_program(INLINING) else { return };
-    let node = setup.clone().program(&older).serve();
-    let blobs: Vec<_> = (0..100).map(|seed| content(seed, 40 + (seed * seed * seed / 60) as usize)).collect();
-    blobs.iter().for_each(|bytes| _ = add(&node, bytes));
-    assert_eq!(ask(&node, "DELETE", &format!("/{}", hash(&blobs[0])), "").status, 204);
-    node.stop();
+    let folder = unpack_released(INLINED, "many");
+    let setup = Setup::node("many", folder.path());
+    // The first of these blobs was deleted.
+    let blobs: Vec<_> = (0..100).map(|seed| inlined_content(seed, 40 + seed * seed * seed / 60)).collect();
     change(&index(folder.path()), |bytes| flip_in(bytes, &blobs[1]));
 
     let node = setup.serve();
@@ -114,38 +115,24 @@ fn one_bad_page_loses_one_small_blob_and_brings_no_deleted_one_back() {
 }
 
 #[test]
-#[ignore = "extended: needs released programs"]
-fn each_upgrade_moves_small_blobs_out_of_the_index_and_going_back_keeps_them() {
-    let Some(older) = released_program(INLINING) else { return };
-    let folder = tempfile::tempdir().unwrap();
-    let setup = Setup::node("n", folder.path());
+fn upgrade_moves_small_blobs_out_of_the_index() {
+    let folder = unpack_released(INLINED, "signatures");
     let has_content =
         || String::from_utf8_lossy(&fs::read(index(folder.path())).unwrap()).contains("SIGNATURE");
-    let mut kept = Vec::new();
-    for round in 0..2 {
-        let node = setup.clone().program(&older).serve();
-        let deleted = add(&node, b"SIGNATURE");
-        for bytes in [content(round, 300_000), format!("SIGNATURE {round}").into_bytes()] {
-            add(&node, &bytes);
-            kept.push(bytes);
-        }
-        assert_eq!(ask(&node, "DELETE", &format!("/{deleted}"), "").status, 204);
-        kept.iter().for_each(|bytes| assert!(get(&node, &hash(bytes)).body == *bytes));
-        node.stop();
-        assert!(has_content());
-
-        let node = setup.serve();
-        assert!(!has_content());
-        kept.iter().for_each(|bytes| assert!(get(&node, &hash(bytes)).body == *bytes));
-        assert_eq!(files(&folder.path().join("blobs/data")).len(), kept.len());
-        assert_eq!(warnings(&node.stop().out), [""; 0]);
-    }
+    assert!(has_content());
+    let node = Setup::node("signatures", folder.path()).serve();
+    assert!(!has_content());
+    let kept = [b"SIGNATURE kept".to_vec(), inlined_content(0, 300_000)];
+    kept.iter().for_each(|bytes| assert!(get(&node, &hash(bytes)).body == *bytes));
+    assert_eq!(state(&node, &hash(b"SIGNATURE")), "absent");
+    assert_eq!(files(&folder.path().join("blobs/data")).len(), kept.len());
+    assert_eq!(warnings(&node.stop().out), [""; 0]);
 }
 
 #[test]
 #[ignore = "extended: a long run of real processes"]
 fn lazy_node_fetches_what_it_has_lost_also_after_another_restart() {
-    // Released versions keep no inventory.
+    // The data of early releases has no inventory.
     for has_inventory in [true, false] {
         let mut pair = Pair::new();
         pair.bob = pair.bob.set("PEAT_BLOB_POLICY", "*=lazy");

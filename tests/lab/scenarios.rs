@@ -13,6 +13,7 @@ mod one_way;
 mod outage;
 mod partition;
 mod relay_fallback;
+mod released;
 mod second_line;
 mod sleeper;
 mod slow_link;
@@ -27,6 +28,7 @@ use libtest_mimic::Trial;
 use peat_mesh_testing::TestRun;
 
 use self::bad_links::{MOBILE, SATELLITE, Schedule};
+use self::released::{NEW, OLD};
 use crate::net::{Lan, Space};
 use crate::timeline::Timeline;
 
@@ -66,7 +68,10 @@ const SCENARIOS: &[Scenario] = &[
     ("thin-status", thin_link::sync_status_explains_a_backlog),
     ("thin-limit", thin_link::limit_of_the_receiver_covers_documents_and_blobs),
     ("thin-blob", thin_link::blob_leaves_a_deep_queue_almost_empty),
-    ("thin-released", thin_link::released_nodes_on_both_sides_get_everything),
+    ("thin-released", released::released_nodes_on_both_sides_get_everything),
+    ("thin-update-dials", |lab| released::node_without_a_volume_is_updated_over_a_thin_link(lab, NEW)),
+    ("thin-update-accepts", |lab| released::node_without_a_volume_is_updated_over_a_thin_link(lab, OLD)),
+    ("far-released", released::released_node_gives_a_far_dialer_time_for_its_handshake),
     ("gateway", gateway::gateway_syncs_documents_between_two_networks),
     ("small-packets", small_packets::documents_sync_with_an_mtu_of_1280),
     ("two-formations", two_formations::two_formations_on_one_network_stay_separate),

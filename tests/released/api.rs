@@ -1,9 +1,9 @@
-//! Reads everything that a node has of its documents.
+//! Requests and commands that several tests send.
 
 use std::collections::BTreeMap;
 
-use peat_mesh_testing::{Answer, Process};
-use serde_json::Value;
+use peat_mesh_testing::{Answer, Process, Setup};
+use serde_json::{Value, json};
 
 /// Documents by `collection/id`.
 pub type Documents = BTreeMap<String, Value>;
@@ -72,5 +72,67 @@ pub fn difference(earlier: &Value, today: &Value) -> Option<String> {
         }
         _ if earlier == today => None,
         _ => Some(format!(": {earlier} was answered, and now {today}")),
+    }
+}
+
+pub fn put(node: &Process, doc: &str, value: &Value) {
+    let (status, answer) = node.put(doc, value);
+    assert!(matches!(status, 200 | 201), "{}: {doc}: {status} {answer}", node.name);
+}
+
+/// Runs a command of the program of a running node for this node. Returns its output.
+pub fn command(setup: &Setup, running: &Process, words: &str) -> String {
+    let words: Vec<&str> = words.split(' ').collect();
+    let port = running.broker().port().to_string();
+    let ended = setup.clone().set("PEAT_BROKER_PORT", &port).arguments(&words).run();
+    assert!(ended.status.success(), "{words:?}: {}", ended.all());
+    ended.out
+}
+
+#[track_caller]
+pub fn until_in_sync(node: &Process) {
+    let (status, sync) = node.get("/api/v1/sync?wait_ms=25000");
+    assert_eq!(status, 200, "{}: {sync}", node.name);
+}
+
+/// Returns the number of expiries in a stream of events, and its last event.
+pub fn count_expiries(hub: &Process, query: &str, is_last: impl Fn(&Value) -> bool) -> (usize, Value) {
+    let (mut stream, mut count) = (hub.http(), 0);
+    stream.send_head("GET", &format!("/api/v1/events?{query}"), "").unwrap();
+    assert_eq!(stream.answer_head().unwrap().0, 200);
+    loop {
+        let event: Value =
+            serde_json::from_str(stream.line().unwrap().strip_prefix("data:").unwrap_or("0")).unwrap();
+        count += usize::from(event["expired"] == true);
+        if is_last(&event) {
+            return (count, event);
+        }
+    }
+}
+
+/// Returns whether a device of the fleet view needs attention for this reason.
+pub fn needs_attention(device: &Value, reason: &str) -> bool {
+    device["attention"].as_array().is_some_and(|reasons| reasons.contains(&json!(reason)))
+}
+
+/// A client with a token.
+pub struct Client(pub String);
+
+impl Client {
+    pub fn new(node: &Process, name: &str, rights: &str) -> Self {
+        let token = json!({"name": name, "rights": rights}).to_string();
+        let created = send(node, "POST", "/tokens", "application/json", token.as_bytes());
+        Self::with_token(created.json()["token"].as_str().unwrap())
+    }
+
+    pub fn with_token(token: &str) -> Self {
+        Self(format!("authorization: Bearer {}\r\ncontent-type: application/json\r\n", token.trim()))
+    }
+
+    /// Returns the status and the body of a response, and whether the client can try again.
+    pub fn send(&self, node: &Process, method: &str, path: &str, body: &str) -> (u16, Value, bool) {
+        let path = format!("/api/v1/documents/{path}");
+        let answer = node.http().exchange(method, &path, &self.0, body.as_bytes()).unwrap();
+        (answer.status, answer.json(), answer.headers.contains_key("retry-after"))
     }
 }

@@ -1,55 +1,68 @@
-//! Backups and commands of one version work with nodes of the other one.
+//! The backup of each release can be restored, and the commands `backup` and `restore` work across versions.
 
+use std::fs::File;
 use std::path::Path;
+use std::process::Command;
 
 use peat_mesh_testing::{Process, Setup, program, released_program};
 
-use crate::api::{documents, file, history};
-use crate::files::{RELEASES, Stored, node};
-use crate::stored::check_features;
+use crate::api::command;
+use crate::calendar::now_ms;
+use crate::files::{RELEASES, SEVENTH, Stored, node};
+use crate::stored::{check_deletions, check_documents, check_features, check_files, check_responses, listed};
 
-/// Runs a command of this program for a running node.
-fn run(program: &Path, node: &Process, arguments: &[&str]) {
-    let port = node.broker().port().to_string();
-    let setup = Setup::empty().program(program).set("PEAT_BROKER_PORT", &port).arguments(arguments);
-    let ended = setup.run();
-    assert!(ended.status.success(), "{arguments:?}: {}", ended.all());
+/// Checks that a node has everything that the release has answered before it made its backup.
+fn check_restored(node: &Process, release: &str) {
+    let stored = Stored::unpack(release, "stopped");
+    let wanted = listed(&stored);
+    check_documents(node, &wanted);
+    check_deletions(node);
+    check_files(node, &wanted);
+    let mut responses = stored.responses();
+    // A backup does not contain the reports of the leaves.
+    responses.retain(|path, _| !path.starts_with("/fleet"));
+    for path in
+        responses.keys().filter(|path| path.starts_with("/indexes/") && path.matches('/').count() == 3)
+    {
+        node.until_answer(&format!("/api/v1{path}"), |index| index["complete"] == true);
+    }
+    check_responses(node, responses, release, now_ms());
+    check_features(node, release);
+}
+
+/// Restores a backup with the command of one program, into a new node that runs another one.
+fn restore(backup: &Path, release: &str, command_program: &Path, node_program: &Path) {
+    let folder = tempfile::tempdir().unwrap();
+    let empty = node("released-0", folder.path()).program(node_program).serve();
+    let words = format!("restore {} --with-history", backup.display());
+    command(&Setup::empty().program(command_program), &empty, &words);
+    check_restored(&empty, release);
+}
+
+#[test]
+fn backup_of_each_release_is_restored_completely() {
+    for release in RELEASES {
+        let folder = tempfile::tempdir().unwrap();
+        let backup = folder.path().join("backup.tar");
+        let packed = format!("{}/tests/released/data/backups/{release}.tar.gz", env!("CARGO_MANIFEST_DIR"));
+        let mut gzip = Command::new("gzip");
+        gzip.args(["-dc", &packed]).stdout(File::create(&backup).unwrap());
+        assert!(gzip.status().unwrap().success(), "{gzip:?}");
+        restore(&backup, release, &program(), &program());
+    }
 }
 
 #[test]
 #[ignore = "extended: needs released programs"]
-fn backups_of_each_version_can_be_restored_with_the_other_one() {
-    RELEASES.into_iter().for_each(restore_in_all_ways);
-}
-
-fn restore_in_all_ways(release: &str) {
-    let Some(released) = released_program(release) else { return };
+fn commands_back_up_and_restore_a_node_of_the_other_version() {
+    let Some(released) = released_program(SEVENTH) else { return };
     let today = program();
-    // The nodes and commands that save and restore.
-    let ways = [
-        [(&released, &released), (&today, &released)],
-        [(&today, &today), (&released, &today)],
-        [(&today, &released), (&released, &released)],
-        [(&released, &today), (&today, &today)],
-    ];
-    for [(saving, save), (restoring, restore)] in ways {
-        let stored = Stored::unpack(release, "stopped");
-        let full = stored.node().program(saving).serve();
-        let folder = tempfile::tempdir().unwrap();
-        let backup = folder.path().join("all.tar");
-        let backup = backup.to_str().unwrap();
-        run(save, &full, &["backup", backup]);
-        let empty = node("empty", &folder.path().join("data")).program(restoring).serve();
-        run(restore, &empty, &["restore", backup, "--with-history"]);
-
-        let wanted = documents(&full);
-        assert!(documents(&empty) == wanted);
-        for doc in ["tracks/vehicle-7", "notes/both", "orders/000"] {
-            assert_eq!(history(&empty, doc), history(&full, doc), "{doc}");
-        }
-        let photo = wanted["notes/photo"]["photo"]["$blob"].as_str().unwrap();
-        assert!(file(&empty, photo) == file(&full, photo));
-        assert_eq!(empty.get("/api/v1/rules/orders").0, 200);
-        check_features(&empty, release);
+    for (command_program, node_program) in [(&released, &today), (&today, &released)] {
+        let stored = Stored::unpack(SEVENTH, "stopped");
+        let full = stored.node().program(node_program).serve();
+        let backup = stored.answers.path().join("all.tar");
+        command(&Setup::empty().program(command_program), &full, &format!("backup {}", backup.display()));
+        full.stop();
+        restore(&backup, SEVENTH, command_program, node_program);
     }
 }

@@ -3,18 +3,13 @@
 use std::fs;
 use std::path::Path;
 
-use peat_mesh_testing::{Pair, Process, Setup, released_program};
+use peat_mesh_testing::{Pair, Setup, released_program};
 use serde_json::json;
 
-use crate::api::send;
-use crate::files::SECOND;
-use crate::formation::put;
+use crate::api::{put, send, until_in_sync};
+use crate::files::{Case, SECOND, SEVENTH};
 
 const ROWS_COUNT: usize = 20;
-
-fn until_in_sync(nodes: [&Process; 2]) {
-    nodes.iter().for_each(|node| assert_eq!(node.get("/api/v1/sync?wait_ms=25000").0, 200, "{}", node.name));
-}
 
 fn copy_store(from: &Path, to: &Path) {
     for name in ["documents.redb", "documents.wal"] {
@@ -36,7 +31,7 @@ fn check(programs: [Option<&Path>; 3]) {
     bob.stop();
     // The first comparison of a connection is a sync checkpoint.
     let bob = with(&pair.bob, 1).serve();
-    until_in_sync([&alice, &bob]);
+    [&alice, &bob].into_iter().for_each(until_in_sync);
     put(&alice, "orders/2?acks=2&timeout_ms=30000", &json!({}));
     bob.stop();
 
@@ -64,7 +59,19 @@ fn copy_from_before_an_eviction_deletes_nothing() {
 #[test]
 #[ignore = "extended: needs released programs"]
 fn copy_from_before_an_eviction_deletes_nothing_beside_a_released_node() {
-    let Some(program) = released_program(SECOND) else { return };
-    let old = Some(program.as_path());
-    [[old, None, None], [old, old, None], [None, old, old]].into_iter().for_each(check);
+    let Some(released) = released_program(SEVENTH) else { return };
+    let old = Some(released.as_path());
+    [[old, None, None], [old, old, None]].into_iter().for_each(check);
+}
+
+/// The folder has the file `fingerprints` of the evicted store, which version 0.2 would take for that of the copy.
+#[test]
+fn copy_that_was_put_back_under_the_second_release_deletes_nothing() {
+    let case = Case::unpack("false-checkpoints", SECOND);
+    let hub = case.node("hub").serve();
+    let depot = case.node("depot").peers(&[hub.entry()]).serve();
+    depot.until_document("orders/3", &json!({}));
+    put(&depot, "orders/4?acks=2&timeout_ms=30000", &json!({}));
+    [&hub, &depot].into_iter().for_each(until_in_sync);
+    assert_eq!([&hub, &depot].map(|node| node.collection("assets").len()), [ROWS_COUNT; 2]);
 }

@@ -1,30 +1,20 @@
-//! Invited devices and documents without history, in formations of released versions and of today.
+//! Invited devices that are not leaves: beside nodes of version 0.7, and with the invitation and the data of version 0.2.
 
 use std::path::Path;
 
 use peat_mesh_core::document::print_moment;
-use peat_mesh_testing::{Process, Setup, program, released_program, reserve_port};
+use peat_mesh_testing::{program, released_program, reserve_port};
 use serde_json::json;
 
-use crate::api::send;
+use crate::api::{command, put, send};
 use crate::calendar::now_ms;
-use crate::files::{SECOND, SINCE_SECOND, node};
-use crate::formation::put;
+use crate::files::{Case, SECOND, SEVENTH, node};
 
 /// Makes a write wait for one other node.
 const ACKS: &str = "?acks=2&timeout_ms=25000";
 const YEAR_MS: i64 = 365 * 24 * 3_600_000;
 
-/// Runs a command of the program of a running node for this node. Returns its output.
-pub fn command(setup: &Setup, running: &Process, words: &str) -> String {
-    let words: Vec<&str> = words.split(' ').collect();
-    let port = running.broker().port().to_string();
-    let ended = setup.clone().set("PEAT_BROKER_PORT", &port).arguments(&words).run();
-    assert!(ended.status.success(), "{words:?}: {}", ended.all());
-    ended.out
-}
-
-/// The depot and the office have the secret, and the vehicle has an invitation. `other` is the second program of the vehicle.
+/// The depot and the office have the secret, and the vehicle has an invitation. The office and the vehicle run `other`.
 fn device_works_until_it_is_revoked(depot: &Path, other: &Path) {
     let folder = tempfile::tempdir().unwrap();
     let setup = |name: &str, program: &Path| {
@@ -58,10 +48,10 @@ fn device_works_until_it_is_revoked(depot: &Path, other: &Path) {
     assert_eq!(vehicle.put("orders/1", &json!({})).0, 403);
     vehicle.stop();
 
-    // The vehicle misses a change and a delete, and returns with the other version.
+    // The vehicle misses a change and a delete, and returns with today's program.
     put(&office, &format!("orders/1{ACKS}"), &json!({"state": "done"}));
     send(&office, "DELETE", &format!("/documents/orders/2{ACKS}"), "application/json", b"");
-    let vehicle = invited.program(depot).serve();
+    let vehicle = invited.program(&program()).serve();
     vehicle.until("the change and the delete", |vehicle| {
         json!(vehicle.collection("orders")) == json!({"1": {"state": "done"}})
     });
@@ -81,45 +71,27 @@ fn device_works_until_it_is_revoked(depot: &Path, other: &Path) {
 #[test]
 #[ignore = "extended: needs released programs"]
 fn released_device_joins_a_depot_of_today() {
-    for released in SINCE_SECOND.into_iter().filter_map(released_program) {
-        device_works_until_it_is_revoked(&program(), &released);
-    }
+    let Some(released) = released_program(SEVENTH) else { return };
+    device_works_until_it_is_revoked(&program(), &released);
 }
 
 #[test]
 #[ignore = "extended: needs released programs"]
 fn device_of_today_joins_a_released_depot() {
-    for released in SINCE_SECOND.into_iter().filter_map(released_program) {
-        device_works_until_it_is_revoked(&released, &program());
-    }
+    let Some(released) = released_program(SEVENTH) else { return };
+    device_works_until_it_is_revoked(&released, &program());
 }
 
 #[test]
-#[ignore = "extended: needs released programs"]
-fn leaf_names_the_released_hub_to_upgrade_and_syncs_through_a_new_one() {
-    let Some(released) = released_program(SECOND) else { return };
-    let folder = tempfile::tempdir().unwrap();
-    let setup = |name: &str| node(name, &folder.path().join(name)).program(&program());
-    let old = setup("old").program(&released).serve();
-    let hub_setup = setup("hub").peers(&[old.entry()]);
-    let hub = hub_setup.serve();
-    let leaf = |name: &str, peer: &Process| {
-        let invitation =
-            command(&hub_setup, &hub, &format!("invite {name} --own orders --peer {}", peer.entry()));
-        setup(name)
-            .set("PEAT_FORMATION_SECRET", &invitation)
-            .unset("PEAT_DISCOVERY")
-            .unset("PEAT_STATIC_PEERS")
-            .serve()
-    };
-    leaf("truck-6", &old).line_with("old has an older version without leaves and prefixes; upgrade it");
-
-    let truck = leaf("truck-7", &hub);
-    put(&truck, "orders/truck-7:1", &json!({}));
-    put(&old, "orders/truck-7:2", &json!({}));
-    old.until_document("orders/truck-7:1", &json!({}));
-    truck.until_document("orders/truck-7:2", &json!({}));
-    command(&hub_setup, &hub, "revoke truck-7");
-    old.line_with("truck-7: revoked");
-    assert!(!old.stop().all().contains(" frame"), "the released node got a frame that it does not know");
+fn device_that_the_second_release_has_invited_works_until_it_is_revoked() {
+    let case = Case::unpack("invited-device", SECOND);
+    let hub = case.node("hub").serve();
+    let van = case.node("van").peers(&[hub.entry()]).serve();
+    hub.until_document("positions/van", &json!({"speed": 1}));
+    van.until("the change and the delete", |van| {
+        json!(van.collection("orders")) == json!({"1": {"state": "done"}})
+    });
+    assert_eq!((van.put("orders/1", &json!({})).0, van.document("salaries/1")), (403, None));
+    command(&case.node("hub"), &hub, "revoke van");
+    van.line_with("the invitation of this node is revoked");
 }

@@ -2,10 +2,9 @@
 
 use std::fs::File;
 use std::path::{Path, PathBuf};
-use std::process::Command;
 use std::time::SystemTime;
 
-use peat_mesh_testing::{Setup, released_program};
+use peat_mesh_testing::{Setup, unpack_released};
 use serde_json::{Map, Value};
 use tempfile::TempDir;
 
@@ -21,25 +20,20 @@ pub const FOURTH: &str = "277f507";
 pub const FIFTH: &str = "f36768d";
 /// The sixth release, also with format 7. It adds sleeping leaves, more kinds of indexes, and a longer memory of expiries.
 pub const SIXTH: &str = "94a8ccb";
-/// The versions whose nodes can be in one formation with those of today.
-pub const RELEASES: [&str; 6] = [FIRST, SECOND, THIRD, FOURTH, FIFTH, SIXTH];
-/// The releases that know neither purge markers nor schemas.
-pub const BEFORE_FOURTH: [&str; 3] = [FIRST, SECOND, THIRD];
-/// The releases that have invitations, and collections without history.
-pub const SINCE_SECOND: [&str; 5] = [SECOND, THIRD, FOURTH, FIFTH, SIXTH];
+/// The seventh release, also with format 7. It adds data budgets, silence limits and the count of data usage. Its nodes sync with
+/// those of today.
+pub const SEVENTH: &str = "d5082d9";
+pub const RELEASES: [&str; 7] = [FIRST, SECOND, THIRD, FOURTH, FIFTH, SIXTH, SEVENTH];
 /// The releases that have leaves, and revoke earlier tokens.
-pub const SINCE_THIRD: [&str; 4] = [THIRD, FOURTH, FIFTH, SIXTH];
+pub const SINCE_THIRD: [&str; 5] = [THIRD, FOURTH, FIFTH, SIXTH, SEVENTH];
 /// The releases that have purge markers, retention and schemas.
-pub const SINCE_FOURTH: [&str; 3] = [FOURTH, FIFTH, SIXTH];
+pub const SINCE_FOURTH: [&str; 4] = [FOURTH, FIFTH, SIXTH, SEVENTH];
 /// The releases that have groups, moves and the keys of former secrets.
-pub const SINCE_FIFTH: [&str; 2] = [FIFTH, SIXTH];
+pub const SINCE_FIFTH: [&str; 3] = [FIFTH, SIXTH, SEVENTH];
+/// The releases that have sleeping leaves.
+pub const SINCE_SIXTH: [&str; 2] = [SIXTH, SEVENTH];
 /// The last build with format 2 of the store.
 pub const FORMAT_2: &str = "2ffcc34";
-
-/// Returns the programs of all releases.
-pub fn programs() -> impl Iterator<Item = PathBuf> {
-    RELEASES.into_iter().filter_map(released_program)
-}
 
 /// Returns the hub's address in the stored groups, which a stored leaf dials in addition to its static peers.
 ///
@@ -48,6 +42,7 @@ pub fn stored_hub_address(release: &str) -> &'static str {
     match release {
         FIFTH => "127.0.0.1:56658",
         SIXTH => "127.0.0.1:34496",
+        SEVENTH => "127.0.0.1:41708",
         _ => panic!("add the address of the hub in the groups of {release}"),
     }
 }
@@ -88,6 +83,33 @@ impl Stored {
     }
 }
 
+/// A copy of an archive in `data/cases`, in which each data folder has the name of its node.
+pub struct Case(TempDir);
+
+impl Case {
+    pub fn unpack(name: &str, release: &str) -> Self {
+        Self(unpack_released(&format!("cases/{name}-{release}"), ""))
+    }
+
+    pub fn path(&self, name: &str) -> PathBuf {
+        self.0.path().join(name)
+    }
+
+    /// Returns what the release has answered.
+    pub fn recorded(&self) -> Value {
+        serde_json::from_slice(&std::fs::read(self.path("recorded.json")).unwrap()).unwrap()
+    }
+
+    /// Prepares a node with its stored data and its invitation, if the archive has them.
+    pub fn node(&self, name: &str) -> Setup {
+        let setup = node(name, &self.path(name));
+        match std::fs::read_to_string(self.path(&format!("{name}.invitation"))) {
+            Ok(invitation) => setup.set("PEAT_FORMATION_SECRET", &invitation),
+            Err(_) => setup,
+        }
+    }
+}
+
 /// Prepares a node of the formation in which the data was written.
 pub fn node(name: &str, data: &Path) -> Setup {
     use base64::Engine as _;
@@ -97,12 +119,7 @@ pub fn node(name: &str, data: &Path) -> Setup {
 
 /// Unpacks the content of one folder in the archive of a version.
 fn unpack(version: &str, folder: &str) -> TempDir {
-    let archive = format!("{}/tests/released/data/{version}.tar.gz", env!("CARGO_MANIFEST_DIR"));
-    let unpacked = tempfile::tempdir().unwrap();
-    let depth = format!("--strip-components={}", folder.split('/').count());
-    let mut tar = Command::new("tar");
-    tar.args(["-xzmf", &archive, &depth, folder]).current_dir(unpacked.path());
-    assert!(tar.status().unwrap().success(), "{tar:?}");
+    let unpacked = unpack_released(version, folder);
     // An upload expires a day after its file was last modified. `-m` takes the kernel's clock, which ignores `faketime`.
     for upload in std::fs::read_dir(unpacked.path().join("blobs/uploads")).into_iter().flatten() {
         File::open(upload.unwrap().path()).unwrap().set_modified(SystemTime::now()).unwrap();

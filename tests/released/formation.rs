@@ -1,4 +1,4 @@
-//! Nodes of the released version and of today in one formation.
+//! Nodes of version 0.7 and of today in one formation.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -9,8 +9,8 @@ use peat_mesh_testing::{
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use crate::api::{add_file, documents, file, send};
-use crate::files::{FIRST, node, programs};
+use crate::api::{Client, add_file, command, documents, file, put, send};
+use crate::files::{SEVENTH, node};
 
 /// Nodes that know each other's addresses.
 pub struct Formation {
@@ -34,11 +34,6 @@ impl Formation {
         };
         Self { nodes: programs.iter().enumerate().map(setup).collect(), _folders: folders }
     }
-}
-
-pub fn put(node: &Process, doc: &str, value: &Value) {
-    let (status, answer) = node.put(doc, value);
-    assert!(matches!(status, 200 | 201), "{}: {doc}: {status} {answer}", node.name);
 }
 
 /// Writes documents of all kinds, which name `by`. Returns the hash of a file that one of them references.
@@ -120,17 +115,15 @@ fn both_versions_get_everything(first: Option<&Path>, second: Option<&Path>) {
 #[test]
 #[ignore = "extended: needs released programs"]
 fn node_of_today_joins_a_released_node() {
-    for released in programs() {
-        both_versions_get_everything(Some(&released), None);
-    }
+    let Some(released) = released_program(SEVENTH) else { return };
+    both_versions_get_everything(Some(&released), None);
 }
 
 #[test]
 #[ignore = "extended: needs released programs"]
 fn released_node_joins_a_node_of_today() {
-    for released in programs() {
-        both_versions_get_everything(None, Some(&released));
-    }
+    let Some(released) = released_program(SEVENTH) else { return };
+    both_versions_get_everything(None, Some(&released));
 }
 
 /// Replaces one node after the other while clients write to all of them. Returns nothing less than each acknowledged write.
@@ -157,9 +150,8 @@ fn replace_each(formation: &Formation, nodes: &mut Vec<Process>, program: &Path)
 #[test]
 #[ignore = "extended: needs released programs"]
 fn rolling_upgrade_under_load_loses_no_acknowledged_write() {
-    for released in programs() {
-        upgrade_under_load(&released);
-    }
+    let Some(released) = released_program(SEVENTH) else { return };
+    upgrade_under_load(&released);
 }
 
 fn upgrade_under_load(released: &Path) {
@@ -174,73 +166,34 @@ fn upgrade_under_load(released: &Path) {
     }
 }
 
+/// Version 0.7 respects only the file lock of redb 4, so an upgrade of redb must keep that lock compatible.
 #[test]
 #[ignore = "extended: needs released programs"]
-fn released_node_counts_as_a_replica_only_with_the_blob() {
-    let Some(released) = released_program(FIRST) else { return };
+fn store_that_a_released_node_still_uses_is_rejected() {
+    let Some(released) = released_program(SEVENTH) else { return };
+    let data = tempfile::tempdir().unwrap();
+    let setup = node("alice", data.path());
+    let running = setup.clone().program(&released).serve();
+    put(&running, "notes/before", &json!({}));
+    let ended = setup.run();
+    assert_eq!(ended.status.code(), Some(1), "{}", ended.all());
+    assert!(ended.err.contains("documents.redb is in use"), "{}", ended.all());
+    put(&running, "notes/after", &json!({}));
+    running.stop();
+}
+
+#[test]
+#[ignore = "extended: needs released programs"]
+fn revocation_of_earlier_tokens_reaches_the_other_version() {
+    let Some(released) = released_program(SEVENTH) else { return };
     let formation = Formation::new(&[None, Some(&released)]);
-    let alice = formation.nodes[0].serve();
-    let bob = formation.nodes[1].clone().set("PEAT_BLOB_POLICY", "maps=eager").serve();
-    alice.line_with("Initial sync complete");
-    let bytes = content(1, 900_000);
-    let hash = add_file(&alice, &bytes);
-    let document = json!({"photo": {"$blob": hash}});
-    until("the error names the older version", || {
-        let (status, answer) = alice.put("photos/1?acks=2&timeout_ms=1000", &document);
-        assert_eq!((status, &answer["nodes"]), (504, &json!(["alice"])), "{answer}");
-        answer["error"].as_str().unwrap().contains("older version")
-    });
-    let (status, answer) = alice.put("maps/1?acks=2&timeout_ms=25000", &document);
-    assert_eq!((status, &answer["nodes"]), (201, &json!(["alice", "bob"])), "{answer}");
-    alice.kill();
-    assert!(file(&bob, &hash) == bytes);
-}
-
-#[test]
-#[ignore = "extended: needs released programs"]
-fn invited_node_names_the_released_node_to_upgrade() {
-    let Some(released) = released_program(FIRST) else { return };
-    let formation = Formation::new(&[Some(&released), None, None]);
-    let [alice, bob, carol] = &formation.nodes[..] else { unreachable!() };
-    let old = &bob.variables["PEAT_FORMATION_SECRET"];
-    let both = format!("{}\nprevious:{old}", peat_mesh_testing::secret_text(9));
-    let (alice, bob) = (alice.serve(), bob.clone().set("PEAT_FORMATION_SECRET", &both).serve());
-    let line = carol
-        .clone()
-        .arguments(&["invite", "carol", "--node", &format!("http://{}", bob.broker())])
-        .run()
-        .out;
-    let carol = carol.clone().set("PEAT_FORMATION_SECRET", &line).serve();
-    carol.line_with("alice has an older version without invitations");
-    put(&carol, "notes/1", &json!({}));
-    alice.until_document("notes/1", &json!({}));
-}
-
-#[test]
-#[ignore = "extended: needs released programs"]
-fn revoke_names_the_nodes_behind_a_released_node() {
-    let Some(released) = released_program(FIRST) else { return };
-    let folder = tempfile::tempdir().unwrap();
-    let setup = |name: &str| node(name, &folder.path().join(name));
-    let depot = setup("depot").serve();
-    let [old, _near] =
-        [setup("old").program(&released), setup("near")].map(|node| node.peers(&[depot.entry()]).serve());
-    let office = setup("office").peers(&[old.entry()]).serve();
-    let run = |at: &Process, command: &str, name: &str| {
-        setup("command").arguments(&[command, name, "--node", &format!("http://{}", at.broker())]).run()
-    };
-    let line = run(&office, "invite", "v7").out;
-    let _device = setup("v7").set("PEAT_FORMATION_SECRET", &line).peers(&[office.entry()]).serve();
-    depot.until_answer("/api/v1/members", |listed| {
-        listed["members"].as_array().unwrap().iter().filter(|row| row["reachable"] == true).count() == 5
-    });
-    let refused = run(&depot, "revoke", "v7");
-    assert!(
-        !refused.status.success() && refused.err.contains("a node that v7 connects to"),
-        "{}",
-        refused.all()
-    );
-    run(&depot, "invite", "v8");
-    let printed = run(&depot, "revoke", "v8").out;
-    assert!(printed.contains("Sent to 1 reachable node.\nNot sent to office, old, v7: "), "{printed}");
+    let nodes = [0, 1].map(|at| formation.nodes[at].clone().set("PEAT_HTTP_ACCESS", "token").serve());
+    nodes.iter().for_each(Process::until_ready);
+    for (setup, node) in formation.nodes.iter().zip(&nodes) {
+        let anna = Client::with_token(&command(setup, node, "token create --name anna --read jobs"));
+        let statuses = || nodes.each_ref().map(|node| anna.send(node, "GET", "jobs", "").0);
+        until("both nodes accept the token", || statuses() == [200; 2]);
+        command(setup, node, "token revoke anna --before now");
+        until("both nodes reject the token", || statuses() == [401; 2]);
+    }
 }

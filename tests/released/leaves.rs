@@ -1,25 +1,23 @@
-//! Leaves and hubs of today, and of the releases since the third.
+//! The stored leaves of all releases, and leaves and hubs of version 0.7 beside those of today.
 
 use std::path::Path;
 
 use peat_mesh_testing::{Process, content, program, released_program};
 use serde_json::json;
 
-use crate::api::{add_file, documents, file, send};
-use crate::devices::command;
-use crate::files::{SINCE_THIRD, Stored, node};
-use crate::formation::put;
+use crate::api::{add_file, command, documents, file, put, send};
+use crate::files::{SEVENTH, SINCE_THIRD, Stored, node};
 use crate::stored::{check_documents, listed};
 
 /// The document that the stored leaf wrote while it was offline.
 const UNSENT: &str = "jobs/van-1:unsent";
 const PHOTO_BYTES: usize = 100_000;
 
-/// Opens the stored leaf with the program of today, and then connects it to its stored hub, each with the given program.
+/// Opens the stored leaf, and then connects it to its stored hub, each with the given program.
 fn deliver_unsent_write(release: &str, hub_program: &Path, leaf_program: &Path) {
     let stored_leaf = Stored::unpack(release, "leaf");
     let mut at_leaf = listed(&stored_leaf);
-    let offline = stored_leaf.leaf("van-1").listen();
+    let offline = stored_leaf.leaf("van-1").program(leaf_program).listen();
     check_documents(&offline, &at_leaf);
     offline.kill();
 
@@ -38,10 +36,8 @@ fn deliver_unsent_write(release: &str, hub_program: &Path, leaf_program: &Path) 
     assert_eq!(leaf.get("/api/v1/sync?wait_ms=25000").0, 200);
     check_documents(&hub, &at_hub);
     check_documents(&leaf, &at_leaf);
-    if hub_program == program() {
-        let (status, answer) = hub.get("/api/v1/documents/jobs/van-1:2/sync?device=van-1&wait_ms=25000");
-        assert_eq!(status, 200, "{answer}");
-    }
+    let (status, answer) = hub.get("/api/v1/documents/jobs/van-1:2/sync?device=van-1&wait_ms=25000");
+    assert_eq!(status, 200, "{answer}");
 }
 
 #[test]
@@ -53,20 +49,10 @@ fn stored_leaf_opens_complete_and_delivers_its_unsent_write() {
 
 #[test]
 #[ignore = "extended: needs released programs"]
-fn upgraded_leaf_delivers_its_unsent_write_to_a_released_hub() {
-    for release in SINCE_THIRD {
-        let Some(released) = released_program(release) else { return };
-        deliver_unsent_write(release, &released, &program());
-    }
-}
-
-#[test]
-#[ignore = "extended: needs released programs"]
-fn leaf_that_goes_back_delivers_its_unsent_write_to_an_upgraded_hub() {
-    for release in SINCE_THIRD {
-        let Some(released) = released_program(release) else { return };
-        deliver_unsent_write(release, &program(), &released);
-    }
+fn stored_leaf_delivers_its_unsent_write_to_a_hub_of_the_other_version() {
+    let Some(released) = released_program(SEVENTH) else { return };
+    deliver_unsent_write(SEVENTH, &released, &program());
+    deliver_unsent_write(SEVENTH, &program(), &released);
 }
 
 /// Waits until the fleet view of `hub` has the report of its only leaf.
@@ -75,8 +61,8 @@ fn until_listed(hub: &Process, leaf: &Process) {
     hub.until_answer("/api/v1/fleet", |fleet| fleet["devices"][0]["version"] == version);
 }
 
-/// The hub `north` runs `first`, and invites a leaf that runs `second`. The leaf then changes its version and moves to `south`, which
-/// runs `second`.
+/// The hub `north` runs `first`, and invites a leaf that runs `second`. The leaf then restarts with today's program and
+/// moves to `south`, which runs `second`.
 fn leaf_works_until_it_is_revoked(first: &Path, second: &Path) {
     let folder = tempfile::tempdir().unwrap();
     let setup = |name: &str, program: &Path| node(name, &folder.path().join(name)).program(program);
@@ -111,7 +97,7 @@ fn leaf_works_until_it_is_revoked(first: &Path, second: &Path) {
     assert!(file(&south, &hash) == photo);
 
     send(&north, "DELETE", "/documents/jobs/van-1:1", "application/json", b"");
-    let leaf = start_leaf(first, &south);
+    let leaf = start_leaf(&program(), &south);
     leaf.until("the delete", |leaf| documents(leaf).keys().eq(["jobs/van-1:2", "positions/van-1"]));
     put(&leaf, "positions/van-1", &json!({"speed": 2}));
     north.until_document("positions/van-1", &json!({"speed": 2}));
@@ -127,15 +113,13 @@ fn leaf_works_until_it_is_revoked(first: &Path, second: &Path) {
 #[test]
 #[ignore = "extended: needs released programs"]
 fn released_leaf_joins_a_hub_of_today() {
-    for released in SINCE_THIRD.into_iter().filter_map(released_program) {
-        leaf_works_until_it_is_revoked(&program(), &released);
-    }
+    let Some(released) = released_program(SEVENTH) else { return };
+    leaf_works_until_it_is_revoked(&program(), &released);
 }
 
 #[test]
 #[ignore = "extended: needs released programs"]
 fn leaf_of_today_joins_a_released_hub() {
-    for released in SINCE_THIRD.into_iter().filter_map(released_program) {
-        leaf_works_until_it_is_revoked(&released, &program());
-    }
+    let Some(released) = released_program(SEVENTH) else { return };
+    leaf_works_until_it_is_revoked(&released, &program());
 }

@@ -1,15 +1,12 @@
-//! Everything that works with a released version keeps working: its data, and nodes that run it in the same formation.
+//! The stored data of every release opens, nodes of version 0.7 sync with those of today, and nodes of version 0.6 are refused.
 //!
-//! `data` has their data folders and the answers of their API. Tests that run their programs are in the extended suite, and need
-//! `PEAT_RELEASED`. `tests/tour` runs the released examples of the manual.
+//! `data` has the data folders and backups of the releases, and the answers of their API. Tests that run the programs of 0.6 and 0.7
+//! are in the extended suite, and need `PEAT_RELEASED`. `tests/tour` runs the examples in the manual of 0.7.
 
 #![cfg(feature = "node")]
-#![allow(unreachable_pub, dead_code, clippy::unwrap_used)]
+#![allow(unreachable_pub, clippy::unwrap_used)]
 
-mod absent_peers;
-mod and_back;
 mod api;
-mod authors;
 mod backups;
 mod calendar;
 mod copies;
@@ -17,22 +14,18 @@ mod devices;
 mod enrolled;
 mod files;
 mod formation;
-mod functions;
 mod groups;
+mod indexes;
 mod keys;
-mod latest;
 mod leaves;
-mod locks;
 mod markers;
-mod merges;
 mod migration;
 mod positions;
-mod purges;
-mod readings;
+mod refusal;
+mod rollbacks;
+mod rolling;
 mod rows;
 mod rules;
 mod schemas;
 mod sleeping;
-mod spellings;
 mod stored;
-mod tokens;

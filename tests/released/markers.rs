@@ -1,4 +1,4 @@
-//! Erasures of the releases since the fourth, and of today: in one data folder, and in one formation.
+//! Erasures in the stored data of the releases, and in a formation with nodes of version 0.7.
 
 use std::path::Path;
 use std::process::Command;
@@ -6,10 +6,9 @@ use std::process::Command;
 use peat_mesh_testing::{Process, program, released_program, until};
 use serde_json::{Value, json};
 
-use crate::api::{add_file, difference, history, send};
-use crate::devices::command;
-use crate::files::{FIFTH, FOURTH, SINCE_FOURTH, SIXTH, Stored, node};
-use crate::formation::{Formation, put};
+use crate::api::{command, difference, history, put, send, until_in_sync};
+use crate::files::{Case, FIFTH, FIRST, FOURTH, SECOND, SEVENTH, SINCE_FOURTH, SIXTH, Stored, THIRD, node};
+use crate::formation::Formation;
 use crate::stored::{check_documents, listed};
 
 /// A part of all content that these tests erase.
@@ -29,6 +28,7 @@ pub fn check_markers(node: &Process, release: &str) {
         FOURTH => (["46d6d56c7574e24c", "52c6baac312ff19f", "60aa19d477b32842"], None),
         FIFTH => (["a0b01e7d548cd76b", "ae5206a7197f7f19", "12a6fd9c4639b6bf"], Some("408a67280f617f45")),
         SIXTH => (["89bacb9389797ba9", "bf6270112891cea9", "3317ce27229393f7"], Some("e0e99a53eb952b41")),
+        SEVENTH => (["40a03606d27871b9", "13428ef25995e3ab", "71a4f4423e5bd835"], Some("d193090b78108de4")),
         _ => panic!("add the names of the markers of {release}"),
     };
     let wanted = json!([
@@ -44,11 +44,6 @@ pub fn check_markers(node: &Process, release: &str) {
         let wanted = json!([{"erasures": [earlier], "document": null}]);
         assert_eq!(difference(&wanted, &lookup(node, &["earlier"])), None, "{}", node.name);
     }
-}
-
-fn until_in_sync(node: &Process) {
-    let (status, sync) = node.get("/api/v1/sync?wait_ms=25000");
-    assert_eq!(status, 200, "{}: {sync}", node.name);
 }
 
 /// A node trusts the markers in its own store, so only another node shows that their signatures are still valid.
@@ -82,17 +77,6 @@ fn pending_compaction_of_the_stored_data_runs_after_the_upgrade() {
     check_markers(&node, FOURTH);
 }
 
-/// Erases a document and the history of another one. Each has a file.
-fn erase_and_cut(node: &Process, erased: &str, cut: &str) {
-    for doc in [erased, cut] {
-        let hash = add_file(node, format!("a scan of {doc}, {FORGOTTEN}").as_bytes());
-        put(node, doc, &json!({"note": FORGOTTEN, "scan": {"$blob": hash}}));
-    }
-    put(node, cut, &json!({"note": "call back"}));
-    send(node, "POST", &format!("/documents/{erased}/erase"), "application/json", b"");
-    send(node, "POST", &format!("/documents/{cut}/erase?keep=current"), "application/json", b"");
-}
-
 /// Returns the paths of the files that have erased content, one in each line.
 fn files_with_erased_content(folder: &Path) -> String {
     let found = Command::new("grep").args(["-rlF", FORGOTTEN]).arg(folder).output().unwrap();
@@ -100,37 +84,57 @@ fn files_with_erased_content(folder: &Path) -> String {
     String::from_utf8(found.stdout).unwrap()
 }
 
-/// The program `first` erases, and crashes before its compaction. Then `second` opens the data folder.
-fn other_version_completes_the_erasure(first: &Path, second: &Path) {
-    let folder = tempfile::tempdir().unwrap();
-    let setup = node("hub", folder.path());
-    let hub = setup.clone().program(first).serve();
-    erase_and_cut(&hub, "patients/erased", "patients/cut");
-    let answered = lookup(&hub, &["erased", "cut"]);
-    hub.kill();
-    assert_ne!(files_with_erased_content(folder.path()), "");
+#[test]
+#[ignore = "extended: waits for real time"]
+fn upgrade_completes_the_erasure_of_a_node_that_crashed_before_its_compaction() {
+    for release in [FOURTH, SEVENTH] {
+        let case = Case::unpack("pending-erasure", release);
+        assert_ne!(files_with_erased_content(&case.path("hub")), "");
+        let hub = case.node("hub").serve();
+        until_scrubbed(&hub);
+        assert_eq!(json!(hub.collection("patients")), json!({"cut": {"note": "call back"}}));
+        let markers = |found: &Value| [0, 1].map(|at| found[at]["markers"].as_array().unwrap().clone());
+        assert_eq!(markers(&lookup(&hub, &["erased", "cut"])), markers(&case.recorded()));
+        hub.stop();
+        assert_eq!(files_with_erased_content(&case.path("hub")), "");
+    }
+}
 
-    let hub = setup.program(second).serve();
-    until_scrubbed(&hub);
-    assert_eq!(json!(hub.collection("patients")), json!({"cut": {"note": "call back"}}));
-    let markers = |found: &Value| [0, 1].map(|at| found[at]["markers"].as_array().unwrap().clone());
-    assert_eq!(markers(&lookup(&hub, &["erased", "cut"])), markers(&answered));
-    hub.stop();
-    assert_eq!(files_with_erased_content(folder.path()), "");
+/// These releases cannot apply markers, so their hub has withheld the whole collection.
+#[test]
+fn node_that_has_missed_an_erasure_applies_it_after_its_upgrade() {
+    let peers = [FIRST, SECOND, THIRD].map(|release| ("missed-erasure", release));
+    for (name, release) in peers.into_iter().chain([("missed-erasure-on-leaf", THIRD)]) {
+        let case = Case::unpack(name, release);
+        let hub = case.node("hub").serve();
+        let van = case.node("van").peers(&[hub.entry()]).serve();
+        let wanted = json!({"van:1": {"reused": true}, "van:unsent": {}});
+        for node in [&van, &hub] {
+            node.until("the erasure and the unsent write", |node| json!(node.collection("jobs")) == wanted);
+            until_in_sync(node);
+            assert_eq!(history(node, "jobs/van:1").len(), 1, "{name} of {release}: {}", node.name);
+        }
+    }
 }
 
 #[test]
-#[ignore = "extended: needs released programs"]
-fn upgrade_removes_what_the_released_version_has_erased() {
-    let Some(released) = released_program(FOURTH) else { return };
-    other_version_completes_the_erasure(&released, &program());
-}
-
-#[test]
-#[ignore = "extended: needs released programs"]
-fn going_back_removes_what_the_version_of_today_has_erased() {
-    let Some(released) = released_program(FOURTH) else { return };
-    other_version_completes_the_erasure(&program(), &released);
+fn marker_of_another_secret_that_the_third_release_has_stored_erases_nothing() {
+    let case = Case::unpack("forged-markers", THIRD);
+    let restore = format!("restore {} --with-history", case.path("backup.tar").display());
+    let [restored, hub] = ["restored", "hub"].map(|name| {
+        let node = case.node(name).serve();
+        command(&case.node(name), &node, &restore);
+        node
+    });
+    let peer = case.node("peer").peers(&[hub.entry()]).serve();
+    peer.until_ready();
+    until_in_sync(&peer);
+    for node in [&hub, &peer, &restored] {
+        assert_eq!(json!(node.collection("orders")), json!({"idle": {"n": 2}, "edited": {"n": 3}}));
+        let counts = ["idle", "edited", "deleted"].map(|id| history(node, &format!("orders/{id}")).len());
+        assert_eq!(counts, [2, 3, 3], "{}", node.name);
+    }
+    assert_eq!(hub.stop().all().matches("Removed a purge marker").count(), 3);
 }
 
 /// The hub `alice` runs `first`, and erases. The hub `bob` runs `second`, and has a leaf that runs `first`. So each marker crosses
@@ -198,13 +202,13 @@ fn markers_cross(first: &Path, second: &Path) {
 #[test]
 #[ignore = "extended: needs released programs"]
 fn markers_of_today_cross_a_released_hub() {
-    let Some(released) = released_program(FOURTH) else { return };
+    let Some(released) = released_program(SEVENTH) else { return };
     markers_cross(&program(), &released);
 }
 
 #[test]
 #[ignore = "extended: needs released programs"]
 fn markers_of_a_released_hub_cross_a_hub_of_today() {
-    let Some(released) = released_program(FOURTH) else { return };
+    let Some(released) = released_program(SEVENTH) else { return };
     markers_cross(&released, &program());
 }

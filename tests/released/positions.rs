@@ -3,11 +3,11 @@
 use std::fs;
 use std::process::Command;
 
-use peat_mesh_testing::{Process, released_program};
+use peat_mesh_testing::Process;
 use serde_json::{Value, json};
 
-use crate::files::{FIRST, node};
-use crate::formation::put;
+use crate::api::put;
+use crate::files::{Case, FIRST, node};
 
 /// Reads events up to the document `last`. Returns the names of events and the ids of documents, and the last position.
 fn read(node: &Process, query: &str, since: &str, last: &str) -> (String, String) {
@@ -66,23 +66,17 @@ fn only_positions_that_the_store_has_had_continue() {
 }
 
 #[test]
-#[ignore = "extended: needs released programs"]
-fn positions_of_the_released_version_continue() {
-    let Some(released) = released_program(FIRST) else { return };
-    let folder = tempfile::tempdir().unwrap();
-    let new = node("shop", folder.path());
-    let old = new.clone().program(&released);
-    let shop = old.serve();
-    write(&shop, "a");
-    let (cursor, mut number) = (read(&shop, "&filter=true", "0", "a").1, read(&shop, "", "0", "a").1);
-    shop.stop();
-    for (setup, id, all) in [(&new, "b", "b"), (&old, "c", "b c"), (&new, "d", "b c d")] {
-        let shop = setup.serve();
-        write(&shop, id);
-        assert_eq!(read(&shop, "&filter=true", &cursor, id).0, all);
-        let (seen, position) = read(&shop, "", &number, id);
+fn positions_of_the_first_release_continue() {
+    let case = Case::unpack("event-positions", FIRST);
+    let [cursor, mut number] =
+        ["cursor", "number"].map(|name| case.recorded()[name].as_str().unwrap().to_owned());
+    for (id, all) in [("b", "b"), ("c", "b c")] {
+        let hub = case.node("hub").serve();
+        write(&hub, id);
+        assert_eq!(read(&hub, "&filter=true", &cursor, id).0, all);
+        let (seen, position) = read(&hub, "", &number, id);
         assert_eq!(seen, id);
         number = position;
-        shop.stop();
+        hub.stop();
     }
 }

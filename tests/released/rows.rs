@@ -1,6 +1,5 @@
-//! Acks for rows, corrected clocks and the guard against sync loops, beside released nodes.
+//! Documents without history: in the stored data of the releases, and beside nodes of version 0.7.
 
-use std::fs;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
@@ -9,9 +8,9 @@ use peat_mesh_testing::{
 };
 use serde_json::{Value, json};
 
-use crate::api::send;
-use crate::files::{SECOND, SIXTH, node};
-use crate::formation::{Formation, put};
+use crate::api::{needs_attention, put, send, until_in_sync};
+use crate::files::{Case, FIRST, SEVENTH, SIXTH, node};
+use crate::formation::Formation;
 
 const ACKS: &str = "acks=2&timeout_ms=30000";
 const BULKY_BYTES: usize = 200_000;
@@ -24,10 +23,6 @@ fn keep_latest(node: &Process) {
 /// Until a node has the setting, its writes have a history.
 fn until_latest(node: &Process) {
     node.until_answer("/api/v1/collections/p", |page| page["history"] == "latest");
-}
-
-fn until_in_sync(node: &Process) {
-    assert_eq!(node.get("/api/v1/sync?wait_ms=25000").0, 200, "{}", node.name);
 }
 
 fn hub(folder: &Path) -> Setup {
@@ -43,22 +38,10 @@ fn device(hub: &Process, folder: &Path, name: &str, options: &[&str]) -> Setup {
     device.unset("PEAT_DISCOVERY").unset("PEAT_STATIC_PEERS")
 }
 
-fn copy_folder(from: &Path, to: &Path) {
-    fs::create_dir(to).unwrap();
-    for entry in fs::read_dir(from).unwrap().map(Result::unwrap) {
-        let target = to.join(entry.file_name());
-        if entry.path().is_dir() {
-            copy_folder(&entry.path(), &target);
-        } else {
-            fs::copy(entry.path(), target).unwrap();
-        }
-    }
-}
-
 #[test]
 #[ignore = "extended: needs released programs"]
 fn rows_are_confirmed_in_both_directions_even_if_the_nodes_are_in_sync() {
-    let Some(program) = released_program(SIXTH) else { return };
+    let Some(program) = released_program(SEVENTH) else { return };
     let formation = Formation::new(&[Some(&program), None]);
     let nodes = [formation.nodes[0].listen(), formation.nodes[1].serve()];
     keep_latest(&nodes[1]);
@@ -75,8 +58,8 @@ fn rows_are_confirmed_in_both_directions_even_if_the_nodes_are_in_sync() {
 
 #[test]
 #[ignore = "extended: needs released programs"]
-fn hub_of_0_6_confirms_the_row_of_a_write_only_device_that_it_has_edited() {
-    let Some(program) = released_program(SIXTH) else { return };
+fn released_hub_confirms_the_row_of_a_write_only_device_that_it_has_edited() {
+    let Some(program) = released_program(SEVENTH) else { return };
     let folder = tempfile::tempdir().unwrap();
     let hub = hub(folder.path()).program(&program).serve();
     keep_latest(&hub);
@@ -88,52 +71,6 @@ fn hub_of_0_6_confirms_the_row_of_a_write_only_device_that_it_has_edited() {
     let path = format!("/documents/p/sensor:1?{ACKS}");
     send(&sensor, "PATCH", &path, MERGE_PATCH, br#"{"alarm":false}"#);
     assert_eq!(hub.document("p/sensor:1"), Some(json!({"alarm": false, "seen": true})));
-}
-
-#[test]
-#[ignore = "extended: needs released programs"]
-fn restored_device_without_a_clock_does_not_undo_a_correction_at_a_hub_of_0_6() {
-    let Some(program) = released_program(SIXTH) else { return };
-    // The copy can also be from before the upgrade of the device.
-    for is_copy_old in [false, true] {
-        let Some(clock) = FakeClock::new(&unset_offset()) else { return };
-        let folder = tempfile::tempdir().unwrap();
-        let (hub_setup, [card, copy]) =
-            (hub(folder.path()).program(&program), ["scale", "copy"].map(|name| folder.path().join(name)));
-        let hub = hub_setup.serve();
-        keep_latest(&hub);
-        let setup = clock.given(device(&hub, folder.path(), "scale", &["--own", "p"]));
-        let first = if is_copy_old { setup.clone().program(&program) } else { setup.clone() };
-        let scale = first.serve();
-        until_latest(&scale);
-        put(&scale, &format!("p/scale:0?{ACKS}"), &json!({}));
-        scale.stop();
-        hub.stop();
-
-        let scale = first.listen();
-        put(&scale, "p/scale:1", &json!({"kg": 4000}));
-        scale.stop();
-        copy_folder(&card, &copy);
-
-        let (hub, scale) = (hub_setup.serve(), setup.listen());
-        hub.until_document("p/scale:1", &json!({"kg": 4000}));
-        put(&hub, "p/scale:1", &json!({"kg": 400}));
-        scale.until_document("p/scale:1", &json!({"kg": 400}));
-        scale.stop();
-
-        // The hub's clock cannot be moved, so this is the only way to make the restore later than the correction.
-        std::thread::sleep(Duration::from_secs(5));
-        fs::remove_dir_all(&card).unwrap();
-        fs::rename(&copy, &card).unwrap();
-        clock.set(&unset_offset());
-        let scale = setup.serve();
-        put(&scale, &format!("p/scale:2?{ACKS}"), &json!({}));
-        until_in_sync(&scale);
-        assert_eq!(
-            [&hub, &scale].map(|node| node.document("p/scale:1")),
-            [(); 2].map(|()| Some(json!({"kg": 400})))
-        );
-    }
 }
 
 /// A document that is larger than all other traffic of a test, so that the sent bytes tell how often it has crossed.
@@ -160,8 +97,8 @@ fn until_repeats_pause(node: &Process, count_min: u64) {
 /// A display ignores a write that is 30 days older than its own copy, so each reconciliation finds the same difference.
 #[test]
 #[ignore = "extended: needs released programs"]
-fn row_that_a_device_of_0_6_ignores_causes_no_loop_and_holds_up_nothing() {
-    let (Some(program), Some(clock)) = (released_program(SIXTH), FakeClock::new("-40d")) else { return };
+fn row_that_a_released_device_ignores_causes_no_loop_and_holds_up_nothing() {
+    let (Some(program), Some(clock)) = (released_program(SEVENTH), FakeClock::new("-40d")) else { return };
     let folder = tempfile::tempdir().unwrap();
     let laptop_setup = node("laptop", &folder.path().join("laptop"));
     let laptop = clock.given(laptop_setup.clone()).serve();
@@ -184,18 +121,68 @@ fn row_that_a_device_of_0_6_ignores_causes_no_loop_and_holds_up_nothing() {
     assert!(!display.stop().all().contains("without progress"));
 }
 
-/// Version 0.2 doesn't say by which time it removes rows, and requests one that has ended there in each reconciliation.
 #[test]
-#[ignore = "extended: needs released programs"]
-fn row_that_has_ended_on_a_node_of_0_2_is_sent_less_and_less_often() {
-    let (Some(program), Some(clock)) = (released_program(SECOND), FakeClock::new("+40d")) else { return };
-    let formation = Formation::new(&[Some(&program), None]);
-    let (old, new) = (clock.given(formation.nodes[0].clone()).listen(), formation.nodes[1].serve());
-    keep_latest(&new);
-    until_latest(&old);
-    put(&new, "p/passing?ttl=1h", &bulky());
-    until_repeats_pause(&new, 3);
-    put(&new, "p/lasting", &json!({"n": 1}));
-    old.until_document("p/lasting", &json!({"n": 1}));
-    assert_eq!((old.document("p/passing"), new.document("p/passing")), (None, Some(bulky())));
+#[ignore = "extended: needs libfaketime"]
+fn copy_of_a_device_without_a_clock_from_the_sixth_release_does_not_undo_a_correction() {
+    let Some(clock) = FakeClock::new(&unset_offset()) else { return };
+    let [case, copy] = [(); 2].map(|()| Case::unpack("unset-clock", SIXTH));
+    let hub = case.node("hub").serve();
+    let scale = clock.given(case.node("scale")).peers(&[hub.entry()]).listen();
+    hub.until_document("p/scale:1", &json!({"kg": 4000}));
+    put(&hub, "p/scale:1", &json!({"kg": 400}));
+    scale.until_document("p/scale:1", &json!({"kg": 400}));
+    scale.stop();
+
+    // The hub's clock cannot be moved, so this is the only way to make the restore later than the correction.
+    std::thread::sleep(Duration::from_secs(5));
+    clock.set(&unset_offset());
+    let scale = clock.given(copy.node("scale")).peers(&[hub.entry()]).serve();
+    put(&scale, &format!("p/scale:2?{ACKS}"), &json!({}));
+    until_in_sync(&scale);
+    for node in [&hub, &scale] {
+        assert_eq!(node.document("p/scale:1"), Some(json!({"kg": 400})), "{}", node.name);
+    }
+}
+
+/// The hub has stored other kinds of checkpoints for its peer of version 0.2 and its leaf of version 0.3.
+#[test]
+fn checkpoints_with_older_peers_lose_neither_deletes_nor_unsent_rows() {
+    let case = Case::unpack("older-peers", SEVENTH);
+    let hub = case.node("hub").serve();
+    let [depot, van] = ["depot", "van"].map(|name| case.node(name).peers(&[hub.entry()]).serve());
+    let all = ["depot:kept", "depot:unsent", "van:kept", "van:unsent"];
+    for (node, ids) in [(&hub, &all[..]), (&depot, &all[..]), (&van, &all[2..])] {
+        node.until("the deletes and the unsent rows", |node| node.collection("positions").keys().eq(ids));
+        until_in_sync(node);
+    }
+}
+
+/// Version 0.1 wrote documents with history to every collection.
+#[test]
+fn documents_that_the_first_release_wrote_to_a_collection_without_history_can_be_adopted() {
+    let case = Case::unpack("hidden-documents", FIRST);
+    let hub = case.node("hub").serve();
+    let depot = case.node("depot").peers(&[hub.entry()]).serve();
+    depot.until_document("p/both", &json!({"by": "hub"}));
+    for node in [&hub, &depot] {
+        assert_eq!(json!(node.collection("p")), json!({"both": {"by": "hub"}}));
+        assert_eq!(node.get("/api/v1/collections/p").1["aside"], 3);
+    }
+    let address = format!("http://{}", depot.broker());
+    let report = Setup::empty().arguments(&["adopt", "p", "--node", &address, "-o", "ndjson"]).run();
+    assert_eq!(
+        serde_json::from_str::<Value>(&report.out).unwrap(),
+        json!({"adopted": 1, "skipped": 1, "refused": 1})
+    );
+    hub.until_document("p/only", &json!({"by": "depot"}));
+}
+
+/// Version 0.6 did not note whether a later write had replaced the expired one.
+#[test]
+fn expired_write_of_the_sixth_release_needs_attention_after_the_upgrade() {
+    let case = Case::unpack("expired-write", SIXTH);
+    let hub = case.node("hub").serve();
+    let _van = case.node("van").peers(&[hub.entry()]).listen();
+    hub.until_document("positions/van", &json!({}));
+    hub.until_answer("/api/v1/fleet/devices/van", |page| needs_attention(page, "reports:expired_writes"));
 }

@@ -1,37 +1,15 @@
-//! A node that was away gets the access rules before the documents, whatever version its peer runs.
+//! A node that was away gets the access rules before the documents, even from a peer of version 0.7.
 
 use std::path::Path;
 
-use peat_mesh_testing::{PATIENCE, Process, until, until_within};
-use serde_json::{Value, json};
+use peat_mesh_testing::{PATIENCE, Process, released_program, until, until_within};
+use serde_json::json;
 
-use crate::api::send;
-use crate::files::programs;
-use crate::formation::{Formation, put};
+use crate::api::{Client, put, send};
+use crate::files::SEVENTH;
+use crate::formation::Formation;
 
 const ORDERS_COUNT: usize = 4_000;
-
-/// A client with a token.
-pub struct Client(pub String);
-
-impl Client {
-    pub fn new(node: &Process, name: &str, rights: &str) -> Self {
-        let token = json!({"name": name, "rights": rights}).to_string();
-        let created = send(node, "POST", "/tokens", "application/json", token.as_bytes());
-        let token = created.json()["token"].take();
-        Self(format!(
-            "authorization: Bearer {}\r\ncontent-type: application/json\r\n",
-            token.as_str().unwrap()
-        ))
-    }
-
-    /// Returns the status and the body of a response, and whether the client can try again.
-    pub fn send(&self, node: &Process, method: &str, path: &str, body: &str) -> (u16, Value, bool) {
-        let path = format!("/api/v1/documents/{path}");
-        let answer = node.http().exchange(method, &path, &self.0, body.as_bytes()).unwrap();
-        (answer.status, answer.json(), answer.headers.contains_key("retry-after"))
-    }
-}
 
 fn forbid_orders(node: &Process) {
     let rule = br#"{"read": "doc.owner == auth.name", "write": "false"}"#;
@@ -93,10 +71,9 @@ fn returning_node_never_shows_what_a_rule_hides() {
 #[test]
 #[ignore = "extended: needs released programs"]
 fn returning_node_gets_rules_of_a_released_peer_first() {
-    for released in programs() {
-        returning_node_hides(Some(&released), true);
-        returning_node_hides(Some(&released), false);
-    }
+    let Some(released) = released_program(SEVENTH) else { return };
+    returning_node_hides(Some(&released), true);
+    returning_node_hides(Some(&released), false);
 }
 
 #[test]

@@ -3,15 +3,15 @@
 use std::fs;
 
 use peat_mesh_testing::Process;
-use serde_json::{Value, json};
+use serde_json::{Map, Value, json};
 
-use crate::api::{Documents, difference, documents, file, history, send};
+use crate::api::{Client, Documents, command, count_expiries, difference, documents, file, history, send};
 use crate::calendar::{FixedDate, has_expired, now_ms};
-use crate::devices::command;
-use crate::files::{FIFTH, FIRST, FORMAT_2, FOURTH, SECOND, SINCE_FIFTH, SINCE_FOURTH, SIXTH, Stored, THIRD};
+use crate::files::{
+    FIFTH, FIRST, FORMAT_2, FOURTH, SECOND, SEVENTH, SINCE_FIFTH, SINCE_FOURTH, SINCE_SIXTH, SIXTH, Stored,
+    THIRD,
+};
 use crate::markers::check_markers;
-use crate::readings::count_expiries;
-use crate::rules::Client;
 
 const ENDS: [&str; 2] = ["stopped", "crashed"];
 const MOVED_CONFLICTS: &str = "/api/v1/documents/jobs/van-3:moved/conflicts";
@@ -56,7 +56,7 @@ pub fn check_deletions(node: &Process) {
 }
 
 /// Checks that each file which a document names is there.
-fn check_files(node: &Process, wanted: &Documents) {
+pub fn check_files(node: &Process, wanted: &Documents) {
     let hash = wanted["notes/photo"]["photo"]["$blob"].as_str().unwrap();
     assert_eq!(blake3::hash(&file(node, hash)).to_string(), hash);
 }
@@ -65,7 +65,7 @@ fn check_files(node: &Process, wanted: &Documents) {
 fn check_rules(stored: &Stored, release: &str) {
     let node = stored.node().set("PEAT_HTTP_ACCESS", "token").serve();
     let token = command(&stored.node(), &node, "token create --name reader --read orders,parts");
-    let reader = Client(format!("authorization: Bearer {}\r\n", token.trim()));
+    let reader = Client::with_token(&token);
     let read = |collection| {
         let (status, page, _) = reader.send(&node, "GET", collection, "");
         assert_eq!(status, 200, "{page}");
@@ -73,15 +73,15 @@ fn check_rules(stored: &Stored, release: &str) {
     };
     let orders = read("orders");
     assert!(orders.len() == 14 && !orders.contains(&json!("013")), "{orders:?}");
-    if release == SIXTH {
+    if SINCE_SIXTH.contains(&release) {
         // Three stored parts cost less than 100, and the one that `extend_parts` adds names the reader as a buyer.
         assert_eq!(read("parts"), ["0", "1", "2", "6"]);
     }
 }
 
 /// Checks that a node repeats the recorded responses, except that a document is gone after its deadline.
-fn check_responses(node: &Process, stored: &Stored, end: &str, now_ms: i64) {
-    for (path, earlier) in stored.responses() {
+pub fn check_responses(node: &Process, responses: Map<String, Value>, end: &str, now_ms: i64) {
+    for (path, earlier) in responses {
         let (status, today) = node.get(&format!("/api/v1{}", path.replace('\'', "%27")));
         if has_expired(&earlier, now_ms) {
             assert_eq!(status, 404, "{end}: {path} has expired: {today}");
@@ -101,8 +101,12 @@ pub fn check_features(node: &Process, release: &str) {
     if SINCE_FIFTH.contains(&release) {
         check_group_move_and_strict_schema(node);
     }
-    if release == SIXTH {
+    if SINCE_SIXTH.contains(&release) {
         check_sleeping_group_late_put_and_pattern(node);
+    }
+    if release == SEVENTH {
+        let group = json!({"data_budget": "100MB", "silence_limit": "30d"});
+        assert_eq!(difference(&group, &node.get("/api/v1/groups/meters").1), None);
     }
 }
 
@@ -116,7 +120,7 @@ fn check_release(release: &str, answers_count: usize, check_more: impl Fn(&Proce
         check_deletions(&node);
         check_files(&node, &wanted);
         assert_eq!(stored.responses().len(), answers_count);
-        check_responses(&node, &stored, end, now_ms());
+        check_responses(&node, stored.responses(), end, now_ms());
         check_features(&node, release);
         check_more(&node);
         node.stop();
@@ -274,8 +278,8 @@ fn resume_before_the_expiries(node: &Process) {
     assert_eq!((count, &last["action"]), (20_100, &json!("live")));
 }
 
-fn apply_late_put(node: &Process) {
-    let choice = json!({"use": ["017fa20068c30bed"]});
+fn apply_late_put(node: &Process, id: &str) {
+    let choice = json!({"use": [id]});
     let (status, answer) = node.http().request("POST", SAVED_CONFLICTS, Some(&choice)).unwrap();
     assert_eq!(status, 200, "{answer}");
     assert_eq!(node.document("jobs/van-3:saved"), Some(json!({"to": "Bonn", "note": "from an open form"})));
@@ -313,8 +317,25 @@ fn data_of_the_sixth_release_opens_complete() {
         extend_time_index(node);
         finish_upload(node);
         resume_before_the_expiries(node);
-        apply_late_put(node);
+        apply_late_put(node, "017fa20068c30bed");
         extend_parts(node);
+    });
+}
+
+#[test]
+fn data_of_the_seventh_release_opens_complete() {
+    check_release(SEVENTH, 41, |node| {
+        check_revocation_and_idempotency_key(node);
+        check_fleet(node);
+        check_small_file(node);
+        apply_late_work(node, ["f641a5c37704fa86", "801a9c93e79b2500"]);
+        extend_time_index(node);
+        finish_upload(node);
+        resume_before_the_expiries(node);
+        apply_late_put(node, "a76cab17fcdbbc8e");
+        extend_parts(node);
+        let limits = json!({"data_budget_bytes": 100_000_000, "silence_limit_secs": 30 * 24 * 3_600});
+        assert_eq!(difference(&limits, &node.get("/api/v1/fleet/devices/3kg27qxuwvaiwkts").1), None);
     });
 }
 
@@ -328,7 +349,7 @@ fn data_that_is_opened_years_later_lacks_only_the_expired_document() {
     let wanted = listed_at(&stored, date.ms);
     assert!(!wanted.contains_key("sessions/kept"));
     check_documents(&node, &wanted);
-    check_responses(&node, &stored, "crashed", date.ms);
+    check_responses(&node, stored.responses(), "crashed", date.ms);
 }
 
 #[test]

@@ -8,7 +8,7 @@
 //! - A table with the heads `filter` and `finds` has the ids of the documents in [`FILTERED`] that match each filter.
 
 /// The collection of the examples in `queries.md`.
-const FILTERED: &str = "airfields";
+pub const FILTERED: &str = "airfields";
 
 /// A part of a page that can be checked.
 pub enum Item {
@@ -19,7 +19,7 @@ pub enum Item {
     /// What the last stream prints next.
     Continuation(String),
     /// A filter, and the ids of the documents that match.
-    Filter { collection: &'static str, filter: String, ids: String },
+    Filter { filter: String, ids: String },
     /// Commands that need more than local nodes.
     Listed { needs: String, commands: String },
 }
@@ -36,7 +36,7 @@ pub fn items(page: &str) -> Result<Vec<(usize, Item)>, String> {
             if is_indented || line.trim_start().starts_with("```") {
                 return Err(format!("{}: put examples between unindented fences, so that they run", at + 1));
             }
-            at += add_filters(&lines, at, FILTERED, &mut items).max(1);
+            at += add_filters(&lines, at, &mut items).max(1);
             continue;
         };
         let count = lines[at + 1..].iter().take_while(|line| **line != "```").count();
@@ -72,12 +72,7 @@ pub fn items(page: &str) -> Result<Vec<(usize, Item)>, String> {
 }
 
 /// Adds the table of filters that begins at a line. Returns the number of its lines, or 0 if there is none.
-pub fn add_filters(
-    lines: &[&str],
-    at: usize,
-    collection: &'static str,
-    items: &mut Vec<(usize, Item)>,
-) -> usize {
+fn add_filters(lines: &[&str], at: usize, items: &mut Vec<(usize, Item)>) -> usize {
     if lines[at] != "| filter | finds |" {
         return 0;
     }
@@ -85,21 +80,18 @@ pub fn add_filters(
     while let Some(row) = lines.get(end).and_then(|line| line.strip_prefix("| `")?.strip_suffix(" |")) {
         let (filter, ids) = row.split_once("` | ").unwrap();
         end += 1;
-        items.push((
-            end,
-            Item::Filter { collection, filter: filter.replace("\\|", "|"), ids: ids.to_owned() },
-        ));
+        items.push((end, Item::Filter { filter: filter.replace("\\|", "|"), ids: ids.to_owned() }));
     }
     end - at
 }
 
 /// Returns whether a text is a part of an event stream or of the messages on a WebSocket.
-pub fn is_continuation(text: &str) -> bool {
+fn is_continuation(text: &str) -> bool {
     ["id:", "event:", "data:", "< ", "> "].iter().any(|start| text.starts_with(start))
 }
 
 /// Splits a call of `wscat` from the messages below it.
-pub fn socket(text: &str) -> Item {
+fn socket(text: &str) -> Item {
     let (command, messages) = text.split_once('\n').unwrap_or((text, ""));
     Item::Stream(command.to_owned(), messages.to_owned())
 }

@@ -8,7 +8,8 @@ use serde_json::{Value, json};
 use tokio_tungstenite::tungstenite::{self, Message, WebSocket};
 
 use crate::expected::Versions;
-use crate::page::Item;
+use crate::manual::Manual;
+use crate::page::{FILTERED, Item};
 use crate::shell::Shell;
 
 pub struct Session {
@@ -21,8 +22,8 @@ pub struct Session {
 type Done = Result<(), String>;
 
 impl Session {
-    pub fn new() -> Self {
-        Self { shell: Shell::start(), versions: Versions::default(), socket: None }
+    pub fn new(manual: Manual) -> Self {
+        Self { shell: Shell::start(manual), versions: Versions::default(), socket: None }
     }
 
     pub fn check(&mut self, item: &Item) -> Done {
@@ -30,7 +31,7 @@ impl Session {
             Item::Commands(commands, printed) => self.run(commands, printed.as_deref()),
             Item::Stream(command, printed) => self.follow(command).and_then(|()| self.go_on(printed)),
             Item::Continuation(lines) => self.go_on(lines),
-            Item::Filter { collection, filter, ids } => self.find(collection, filter, ids),
+            Item::Filter { filter, ids } => self.find(filter, ids),
             Item::Listed { .. } => Ok(()),
         }
     }
@@ -100,8 +101,8 @@ impl Session {
     }
 
     /// Checks which documents match a filter.
-    fn find(&mut self, collection: &str, filter: &str, ids: &str) -> Done {
-        let query = json!({ "collection": collection, "filter": filter });
+    fn find(&mut self, filter: &str, ids: &str) -> Done {
+        let query = json!({ "collection": FILTERED, "filter": filter });
         let found = self.shell.run(&format!("curl $N/query --json @- <<'END'\n{query}\nEND"))?;
         let found: Value = serde_json::from_str(&found).unwrap();
         let documents = found["documents"].as_array().ok_or_else(|| format!("{filter}: {found}"))?;

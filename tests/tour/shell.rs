@@ -10,6 +10,8 @@ use peat_mesh_testing::{Lines, TestRun, reserve_port};
 use rustix::process::{Pid, Signal, kill_process_group};
 use tempfile::TempDir;
 
+use crate::manual::Manual;
+
 /// The ports in the examples. Each shell replaces them by free ones.
 const PORTS: [&str; 10] = ["8081", "8082", "8083", "8084", "8085", "11204", "11205", "11206", "3340", "9000"];
 
@@ -30,7 +32,7 @@ pub struct Shell {
 }
 
 impl Shell {
-    pub fn start() -> Self {
+    pub fn start(manual: Manual) -> Self {
         let folder = tempfile::tempdir().unwrap();
         let home = folder.path().join("home");
         fs::create_dir(&home).unwrap();
@@ -54,7 +56,7 @@ impl Shell {
         let statuses = (Lines::follow(bash.stderr.take().unwrap()), 0);
         let mut shell = Self { bash, stream, statuses, ports, folder, run: TestRun::current() };
         for file in COPIED {
-            let text = fs::read_to_string(crate::root().join(file)).unwrap();
+            let text = manual.read(file);
             fs::create_dir_all(home.join(file).parent().unwrap()).unwrap();
             fs::write(home.join(file), shell.with_ports(&text)).unwrap();
         }
@@ -157,7 +159,7 @@ fn next_line((lines, read): &mut (Lines, usize)) -> Option<String> {
 
 #[test]
 fn block_fails_if_any_of_its_commands_fails() {
-    let mut shell = Shell::start();
+    let mut shell = Shell::start(Manual::Present);
     for failing in ["false\ntrue", "false | cat", "X=$(false)\ntrue", "if"] {
         assert!(shell.run(failing).is_err(), "{failing}");
     }

@@ -34,6 +34,20 @@ pub fn released_program(commit: &str) -> Option<PathBuf> {
     Some(found.unwrap_or_else(|error| panic!("PEAT_RELEASED: {}: {error}", program.display())))
 }
 
+/// Unpacks an archive of `tests/released/data`, whose name is given without `.tar.gz`. If `folder` is not empty, unpacks only the
+/// content of that folder.
+pub fn unpack_released(archive: &str, folder: &str) -> TempDir {
+    let archive = format!("{}/../../tests/released/data/{archive}.tar.gz", env!("CARGO_MANIFEST_DIR"));
+    let unpacked = tempfile::tempdir().unwrap();
+    let mut tar = Command::new("tar");
+    tar.args(["-xzmf", &archive]).current_dir(unpacked.path());
+    if !folder.is_empty() {
+        tar.args([&format!("--strip-components={}", folder.split('/').count()), folder]);
+    }
+    assert!(tar.status().unwrap().success(), "{tar:?}");
+    unpacked
+}
+
 /// Returns a formation secret of 32 equal bytes, as base64.
 pub fn secret_text(byte: u8) -> String {
     use base64::Engine as _;

@@ -9,30 +9,29 @@ use serde_json::{Value, json};
 
 use super::Lab;
 use super::two_sites::TwoSites;
-use crate::agreement::{until_converged, until_in_sync};
+use crate::agreement::until_in_sync;
 use crate::net::Manners;
 use crate::node::{LabNode, until};
-use crate::writers::Ledger;
 
 /// A link of 1 Mbit/s.
-const THIN: Manners =
+pub const THIN: Manners =
     Manners { bytes_per_second: 125_000, delay: Duration::from_millis(20), lost_percent: 0 };
 /// A link of 200 kbit/s, on which a backlog outlasts its scenario.
 const THINNER: Manners = Manners { bytes_per_second: 25_000, ..THIN };
 
 /// Returns a text that no compression makes smaller than this many bytes.
-fn noise(seed: u64, bytes: usize) -> String {
+pub fn noise(seed: u64, bytes: usize) -> String {
     HEXLOWER.encode(&content(seed, bytes))
 }
 
-fn send(node: &LabNode, method: &str, path: &str, kind: &str, body: &[u8]) -> Vec<u8> {
+pub fn send(node: &LabNode, method: &str, path: &str, kind: &str, body: &[u8]) -> Vec<u8> {
     let (path, lines) = (format!("/api/v1{path}"), format!("content-type: application/{kind}\r\n"));
     let answer = node.http().unwrap().exchange(method, &path, &lines, body).unwrap();
     assert!(answer.status < 300, "{path}: {}", String::from_utf8_lossy(&answer.body));
     answer.body
 }
 
-fn put(node: &LabNode, path: &str, text: &str) -> Value {
+pub fn put(node: &LabNode, path: &str, text: &str) -> Value {
     let document = json!({"text": text}).to_string();
     serde_json::from_slice(&send(node, "PUT", &format!("/documents/{path}"), "json", document.as_bytes()))
         .unwrap()
@@ -46,7 +45,7 @@ fn import(node: &LabNode, count: u64, text: impl Fn(u64) -> String) {
 }
 
 /// Stores a blob. Returns its path.
-fn upload(node: &LabNode, blob: &[u8]) -> String {
+pub fn upload(node: &LabNode, blob: &[u8]) -> String {
     let answer: Value = serde_json::from_slice(&send(node, "POST", "/blobs", "octet-stream", blob)).unwrap();
     format!("/blobs/{}", answer["hash"].as_str().unwrap())
 }
@@ -55,7 +54,7 @@ fn count(node: &LabNode, collection: &str) -> u64 {
     node.get(&format!("/api/v1/documents/{collection}?limit=1"))["count"].as_u64().unwrap()
 }
 
-fn until_count(node: &LabNode, collection: &str, wanted: u64) {
+pub fn until_count(node: &LabNode, collection: &str, wanted: u64) {
     until(&format!("{wanted} documents in {collection}"), || match count(node, collection) {
         count if count >= wanted => Ok(()),
         count => Err(format!("{count}\n{}", node.log())),
@@ -221,20 +220,4 @@ pub fn blob_leaves_a_deep_queue_almost_empty(lab: &Lab) {
     // CUBIC alone has 2 s in the queue by now.
     assert!(sites.wire.queue() < Duration::from_millis(700), "{:?}", sites.wire.queue());
     assert!(send(&b, "GET", &path, "json", &[]) == blob);
-}
-
-pub fn released_nodes_on_both_sides_get_everything(lab: &Lab) {
-    let Some(program) = peat_mesh_testing::released_program("7436514") else { return };
-    let mut sites = TwoSites::new(lab, 3, Manners { bytes_per_second: 500_000, ..THIN });
-    [0, 3].into_iter().for_each(|index| sites.change(index, |setup| setup.program(&program)));
-    let nodes: [LabNode; 6] = sites.serve_all();
-    assert_eq!(
-        [&nodes[1].peer("b0")["distance"], &nodes[1].peer("b1")["distance"]],
-        [&Value::Null, &json!("far")]
-    );
-    let mut ledger = Ledger::default();
-    nodes.iter().for_each(|node| ledger.write(node));
-    ledger.write_text(&nodes[1], &json!(noise(0, 70_000)));
-    until_converged(&nodes.each_ref(), &ledger);
-    until_in_sync(&nodes.each_ref());
 }
