@@ -13,7 +13,7 @@ tests=(tests/console/{erasure,groups,hub,moves,schemas}.py)
 venv=$target/python-lint-venv
 # mypy needs the types of what the code imports.
 mapfile -t packages < <(cat clients/python/tests/requirements.txt examples/mqtt/requirements.txt tests/follow/requirements.txt)
-install_venv "$venv" "${packages[@]}" mypy==2.5.0 ruff==0.17.8
+install_venv "$venv" "${packages[@]}" mypy==2.5.0 ruff==0.17.9
 "$venv/bin/ruff" format --no-cache --check "${folders[@]}" "${tests[@]}"
 "$venv/bin/ruff" check --no-cache "${folders[@]}" "${tests[@]}"
 "$venv/bin/mypy" --strict --cache-dir "$venv/mypy-cache" "${folders[@]}"

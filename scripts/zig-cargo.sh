@@ -9,7 +9,7 @@ set -euo pipefail
 
 # That of RHEL 8 and Debian 10.
 glibc=2.28
-packages=(cargo-zigbuild==0.24.1 ziglang==0.17.1)
+packages=(cargo-zigbuild==0.25.1 ziglang==0.17.1)
 
 if [ "${1:-}" = --glibc ]; then echo $glibc && exit; fi
 [ $# -ge 2 ] || { echo "usage: zig-cargo.sh TARGET build|install [OPTIONS]" >&2 && exit 2; }
