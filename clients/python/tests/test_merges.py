@@ -1,10 +1,8 @@
-from collections.abc import Callable
 from datetime import datetime, timedelta, timezone
 from typing import TypedDict
 
 import pytest
-from link import Link, refusal
-from peat_mesh import Client, Refused
+from peat_mesh import Client
 
 
 def test_append_and_increment_create_their_fields(mesh: Client, ships: str) -> None:
@@ -13,18 +11,6 @@ def test_append_and_increment_create_their_fields(mesh: Client, ships: str) -> N
         mesh.append(ships, "ada", ["log", "a/b~"], port)
         mesh.increment(ships, "ada", ["sums", "miles"], 30)
     assert mesh.get(ships, "ada") == {"log": {"a/b~": ["Kiel", "Oslo"]}, "sums": {"miles": {"$counter": 60}}}
-
-
-def test_append_works_at_a_node_without_that_step(connect: Callable[..., Client], link: Link, ships: str) -> None:
-    mesh = connect(link.url)
-    mesh.put(ships, "ada", {})
-    for port in ("Kiel", "Oslo"):
-        link.answers = [refusal(400)]
-        mesh.append(ships, "ada", ["log", "ports"], port)
-    link.answers = [refusal(400)]
-    with pytest.raises(Refused, match="no list"):
-        mesh.append(ships, "ada", "log", "Riga")
-    assert mesh.get(ships, "ada") == {"log": {"ports": ["Kiel", "Oslo"]}}
 
 
 def test_conflict_shows_in_reads_queries_and_events(mesh: Client, ships: str) -> None:

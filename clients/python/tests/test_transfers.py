@@ -58,7 +58,7 @@ def test_two_downloads_of_a_file_do_not_share_their_part(mesh: Client, link: Lin
     assert [path.read_bytes() for path in tmp_path.iterdir()] == [content, content]
 
 
-@pytest.mark.parametrize("refused", [refusal(404), answer(405)], ids=["older node", "proxy"])
+@pytest.mark.parametrize("refused", [refusal(404), answer(405)], ids=["missing route", "proxy"])
 def test_file_goes_in_one_request_where_tus_is_missing(connect: Connect, link: Link, refused: bytes) -> None:
     link.answers.append(refused)
     assert connect(link.url).upload(os.urandom(100_000))["size"] == 100_000

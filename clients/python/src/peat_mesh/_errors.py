@@ -85,6 +85,10 @@ class Unavailable(PeatError):
         return str(self.args[0])
 
 
+class OutdatedNode(Unavailable):
+    """The node is older than version 0.7, and the request has had no effect. Repeat it after the node's upgrade."""
+
+
 class StartFailed(PeatError):
     """`start_node` can't find the binary, or the node cannot start. The message says why, and what to do."""
 

@@ -31,8 +31,7 @@ class Change(_Origin):
 class Conflict(_Origin):
     """A write that lost against a concurrent one, so that the document doesn't show it."""
 
-    id: str | None
-    """`None` if the node is older than version 0.4. Such a node doesn't support `resolve`."""
+    id: str
     kind: str
     """`value`, `moved`, `removed`, `deleted`, `doubled`, `late` or `forked`.
 
@@ -75,8 +74,8 @@ def conflicts(nodes: Nodes, collection: str, id: str) -> Steps[list[Conflict]]:
     return [
         Conflict(
             *_origin(one),
-            one.get("id"),
-            one.get("kind", "value"),
+            one["id"],
+            one["kind"],
             one["field"],
             one["value"],
             one.get("from"),

@@ -22,8 +22,8 @@ PROBE_SECS_MAX = 2.0
 REFUSAL_BYTES_MAX = 64 * 1024
 # After this time, `create` asks for the prefix again. A new invitation can change it.
 PREFIX_SECS_MAX = 60.0
-# Of a first item at an older node, while other clients change the document.
-ADD_ATTEMPTS_MAX = 20
+# The uptime of a node counts whole seconds, so it has changed after this time.
+UPTIME_SECS_MAX = 2.0
 
 # The largest page that a node sends.
 PAGE_DOCUMENTS_MAX = 1000

@@ -26,7 +26,7 @@ REMEDY = (
     "or run `cargo install --locked --path .` there"
 )
 STATUS_USAGE = 64
-"""The exit status for a wrong command line, which `--child` is for a program before 0.5."""
+"""The exit status for a wrong command line, which `--child` is for a binary that is too old."""
 
 AnyPath = str | os.PathLike[str]
 
@@ -168,7 +168,7 @@ def _until_started(process: subprocess.Popen[bytes]) -> LocalNode:
     line, path = process.stdout.readline(), process.args[0]
     if not line:
         if (status := process.wait()) == STATUS_USAGE:
-            raise StartFailed(f"{path} is older than version 0.5; {REMEDY}")
+            raise StartFailed(f"{path} is older than version 0.7; {REMEDY}")
         raise StartFailed(f"{path} has ended with status {status}; look for the cause in its standard error")
     try:
         report = json.loads(line)

@@ -2,6 +2,7 @@
 
 import json
 import math
+import re
 import ssl
 import time
 from collections.abc import Callable, Sequence
@@ -9,16 +10,19 @@ from dataclasses import dataclass, field
 from functools import partial
 from typing import Any
 from urllib.parse import quote
+from uuid import uuid4
 
 import httpx
 
-from ._errors import ForeignAnswer, error_of
-from ._limits import CONNECT_SECS_MAX, RETURN_EVERY_SECS
+from ._errors import ForeignAnswer, OutdatedNode, Refused, error_of
+from ._limits import CONNECT_SECS_MAX, RETURN_EVERY_SECS, UPTIME_SECS_MAX
 from ._refusal import early_answer
 from ._steps import Block, Send, Steps, Upload, receive_all
 
 API = "/api/v1"
 LOCAL_NODE = "http://127.0.0.1:8081"
+# How a node rejects a field, a route or a method that it does not know.
+UNKNOWN_STATUSES = {400, 404, 405}
 
 
 @dataclass
@@ -79,6 +83,10 @@ class Nodes:
         """The URLs whose requests for an upload have all reached the same node."""
         self.logged_notes: set[tuple[str, bool, str]] = set()
         """The collection, whether the query was an aggregate, and the note."""
+        self._supported_urls: set[str] = set()
+        """The URLs whose version needs no further check."""
+        self._outdated: dict[str, tuple[bytes, float]] = {}
+        """By URL, the description of a node that was too old, and when the client first received it."""
         self._tls = tls
         self.retry_secs = retry_secs
         self._token = token
@@ -100,7 +108,48 @@ class Nodes:
             raise httpx.ReadError("the response was cut off, or is not JSON") from error
 
     def send(self, url: str, request: Request) -> Steps[httpx.Response]:
-        """Returns a successful response, whose body is not read yet."""
+        """Returns a successful response, whose body is not read yet. Raises `OutdatedNode` if the node is too old.
+
+        The client asks for the version only if a response gives it a reason, so a write that succeeds is never checked.
+        """
+        if request.method != "GET" and url in self._outdated:
+            yield from self._check_version(url, request)
+        try:
+            response = yield from self._send(url, request)
+        except Refused as refusal:
+            if refusal.status in UNKNOWN_STATUSES:
+                yield from self._check_version(url, request)
+            raise
+        # The content of a file is the one response to a GET that has no `Vary`.
+        if request.method != "GET" or request.media_type == "application/octet-stream" or url in self._supported_urls:
+            return response
+        yield from self._check_version(url, request)
+        # The check has closed the response.
+        return (yield from self._send(url, request))
+
+    def _check_version(self, url: str, request: Request) -> Steps[None]:
+        if url in self._supported_urls:
+            return
+        try:
+            # No cache has seen this URL.
+            yield from self._send(url, Request("GET", "/node", {"_": uuid4().hex}))
+            info = yield from receive_all()
+            version = str(json.loads(info)["version"])
+        except (ForeignAnswer, Refused):
+            # A gateway may pass only the routes that it knows.
+            version = ""
+        except (httpx.TransportError, ValueError, LookupError, TypeError):
+            return
+        if re.match(r"0\.[0-6]\.", version):
+            if url not in self._outdated or self._outdated[url][0] != info:
+                self._outdated[url] = (info, time.monotonic())
+            # An uptime that stands still comes from a cache that ignores queries, and the node may be upgraded by now.
+            if time.monotonic() - self._outdated[url][1] < UPTIME_SECS_MAX:
+                message = f"the node at {url} runs version {version}; upgrade it to 0.7 or later"
+                raise OutdatedNode(message, request.key, [])
+        self._supported_urls.add(url)
+
+    def _send(self, url: str, request: Request) -> Steps[httpx.Response]:
         headers = dict(request.headers)
         token = self._token() if callable(self._token) else self._token
         if token:
@@ -116,6 +165,9 @@ class Nodes:
         send = Send(request.method, target, headers, request.body, timeout)
         try:
             response: httpx.Response = yield send
+            # Every supported node sends this with a GET. A proxy may remove it, so its absence proves nothing.
+            if "authorization, cookie" in response.headers.get("Vary", ""):
+                self._supported_urls.add(url)
             if not response.is_success:
                 raise error_of(url, response.status_code, (yield from receive_all()))
         except ForeignAnswer:

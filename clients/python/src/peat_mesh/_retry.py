@@ -9,14 +9,14 @@ from typing import Any
 
 import httpx
 
-from ._errors import ForeignAnswer, Refused, Unavailable
+from ._errors import ForeignAnswer, OutdatedNode, Refused, Unavailable
 from ._limits import PAUSE_SECS_MAX, PAUSE_SECS_MIN, PROBE_SECS_MAX
 from ._nodes import Nodes, Request
 from ._steps import Pause, Steps
 
 log = logging.getLogger("peat_mesh")
 
-FAILURES = (Refused, httpx.TimeoutException, httpx.NetworkError, httpx.RemoteProtocolError)
+FAILURES = (Refused, OutdatedNode, httpx.TimeoutException, httpx.NetworkError, httpx.RemoteProtocolError)
 """What an attempt passes to `Attempts.recover`."""
 
 NOT_SENT = (httpx.ConnectError, httpx.ConnectTimeout, httpx.PoolTimeout)
@@ -94,6 +94,11 @@ class Attempts:
             self._unauthorized[self.url] += 1
             return
         self._unauthorized.pop(self.url, None)
+        if isinstance(failure, OutdatedNode):
+            self._candidates.discard(self.url)
+            if not self._candidates and not self._maybe_written_at:
+                raise failure
+            return
         status = failure.status if isinstance(failure, Refused) else None
         if status == 409 and self.url == self._nodes.urls[0] and "based_on" not in self._request.params:
             # This node is ready, and will still lack the collection.
