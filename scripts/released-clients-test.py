@@ -1,8 +1,8 @@
 #!/usr/bin/env python3
-"""Runs the tests of each released client at today's node: with its own package, and with today's in its place.
+"""Runs the tests of the clients of the last release at today's node: with its own package, and with today's in its place.
 
     scripts/released-clients-test.py                   # all
-    scripts/released-clients-test.py 0.3 new-package   # only the test files whose label has all these words
+    scripts/released-clients-test.py new-package login # only the test files whose label has all these words
 
 tests/released/clients.txt lists the tests that may fail. Needs the history of this repository, Node.js 26,
 Python 3.10 with venv, Chromium and certutil. PROGRAMS=target/debug uses `peat-mesh-node` and `sim` of this folder
@@ -20,8 +20,8 @@ from dataclasses import dataclass
 from pathlib import Path
 from xml.etree import ElementTree
 
-# The same commits as in tests/released/files.rs. Version 0.1 had no clients.
-RELEASES = {"0.2": "d925518", "0.3": "89ddaa7", "0.4": "277f507", "0.5": "f36768d", "0.6": "94a8ccb"}
+# The releases whose programs must keep working.
+RELEASES = {"0.7": "d5082d9"}
 OLD, NEW = "old-package", "new-package"
 JOBS_COUNT_DEFAULT = 2
 TEST_MS_MAX = 600_000
@@ -87,7 +87,7 @@ def prepare(tree: Path, runs: list[Run]) -> None:
     tree.mkdir()
     call("git", "archive", "--output", tree / "source.tar", RELEASES[runs[0].version])
     call("tar", "-xf", "source.tar", cwd=tree)
-    for client in (tree / "clients").iterdir() if runs[0].package == NEW else ():
+    for client in (tree / "clients" / name for name in USERS if runs[0].package == NEW):
         for old in (path for path in client.iterdir() if path.name not in USERS[client.name]):
             shutil.rmtree(old) if old.is_dir() else old.unlink()
         today = ROOT / "clients" / client.name
@@ -116,8 +116,8 @@ def execute(tree: Path, run: Run, log: Path) -> dict[str, bool]:
         command = ["node", "--test", f"--test-timeout={TEST_MS_MAX}"]
         for reporter, destination in (("spec", "stdout"), ("junit", str(report))):
             command += [f"--test-reporter={reporter}", f"--test-reporter-destination={destination}"]
-    # From 0.6 on, a test builds an earlier package from the history, which the unpacked release does not contain.
-    env = {**os.environ, "GIT_DIR": call("git", "rev-parse", "--absolute-git-dir").strip(), "GIT_WORK_TREE": str(tree)}
+    # Without a history, the tests that would build an earlier package skip themselves.
+    env = {**os.environ, "GIT_DIR": os.devnull}
     with log.open("w") as output:
         status = subprocess.call([*command, run.file], cwd=folder, env=env, stdout=output, stderr=subprocess.STDOUT)
     results: dict[str, bool] = {}
@@ -141,7 +141,7 @@ def judge(tree: Path, run: Run, listed: set[str]) -> list[str]:
     failed = {name for name, has_failed in results.items() if has_failed}
     problems = [f"{run}: {name}\n  has failed, and is not listed; see {log}" for name in sorted(failed - listed)]
     problems += [f"{run}: {name}\n  is listed, but does not exist" for name in sorted(listed - results.keys())]
-    skips = re.findall(r"^skipped: .*", log.read_text(errors="replace"), re.MULTILINE)
+    skips = re.findall(r"^skipped: (?!this clone lacks the history).*", log.read_text(errors="replace"), re.MULTILINE)
     summary = f"{run}: {len(results)} tests, {len(failed)} failed, {len(listed)} listed"
     print("\n".join([summary, *skips, *(f"FAIL {problem}" for problem in problems)]), flush=True)
     return problems

@@ -12,7 +12,7 @@ const USAGE = `usage: npm run bench -- [options]
   --runs N       number of runs, of which the median counts; default: 5
   --rows A,B     some of ${ROWS}; default: all
   --node FILE    the program peat-mesh-node; default: the release build of this repository
-  --old FOLDER   another built package, such as 0.5, with which the first fill is compared
+  --old FOLDER   another built package, with which the first fill is compared
 Needs Linux and Chromium. Exits with 1 if a must does not hold, or a list is wrong.`;
 
 /** @param {string} reason */

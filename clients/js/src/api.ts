@@ -1,7 +1,7 @@
 // HTTP requests to one node.
 
 import { bodyOf, bytesIn } from './http/blobs.js';
-import { readFresh } from './http/fresh.js';
+import { isNodeError, readFresh } from './http/fresh.js';
 import { wellFormed } from './json.js';
 import type { components } from './openapi.js';
 import { Offline, Refused } from './types.js';
@@ -39,9 +39,6 @@ export const unless = (...statuses: number[]) => (error: unknown): undefined => 
 
 export const reasonOf = (error: unknown) => (error instanceof Error ? error.message : String(error));
 
-export const staleError = (url: string) =>
-  new Offline(`a cache answers in place of ${url}; make the service worker or the proxy pass on all requests to /api/`);
-
 const jsonIn = (content: Blob) => bytesIn(content).then((bytes) => JSON.parse(new TextDecoder().decode(bytes))).catch(() => {});
 
 /** Returns the remedy for a node that does not allow the origin of this page. A browser reports that like a node that is away. */
@@ -75,13 +72,13 @@ export class Api {
     let response: Response | undefined;
     const parts = [];
     const isExpected = () => response?.ok && response.headers.get('content-type')?.toLowerCase().startsWith(type);
-    const send = async (url: string, accept?: string) => {
+    const send = async (url: string, accept?: string, sent = body) => {
       clearTimeout(timer);
-      timer = limit(timeoutMs + (body?.size ?? 0) / BYTES_PER_MS_MIN);
+      timer = limit(timeoutMs + (sent?.size ?? 0) / BYTES_PER_MS_MIN);
       return fetch(url, {
-        method: method ?? (body ? 'POST' : 'GET'),
-        headers: { ...(accept && { accept }), ...(body?.type && { 'content-type': body.type }), ...headers, ...(this.token && { authorization: `Bearer ${this.token}` }) },
-        body: body && (await bodyOf(body)),
+        method: method ?? (sent ? 'POST' : 'GET'),
+        headers: { ...(accept && { accept }), ...(sent?.type && { 'content-type': sent.type }), ...headers, ...(this.token && { authorization: `Bearer ${this.token}` }) },
+        body: sent && (await bodyOf(sent)),
         credentials,
         cache: 'no-store',
         signal: request.signal,
@@ -103,13 +100,12 @@ export class Api {
       clearTimeout(timer);
       request.abort();
     }
-    if (!response) throw staleError(this.url);
+    if (!response) throw new Offline(`a cache answers in place of ${this.url}; make the service worker or the proxy pass on all requests to /api/`);
     const content = new Blob(parts);
     const { status, statusText } = response;
     if (status === 204 || isExpected()) return content;
     const error: Schemas['Error'] | undefined = await jsonIn(content);
-    // Spring's gateway has the fields of a node, and `path`.
-    if (typeof error?.error === 'string' && error.status === status && !('path' in error)) throw new Refused(status, error.error, error);
+    if (isNodeError(error, status)) throw new Refused(status, error.error, error);
     const cause = new Refused(status, statusText);
     if (status !== 413) throw new Offline(`the node at ${this.url} is unavailable: a proxy or another server answered ${status} ${statusText}`.trim(), { cause });
     throw new Refused(status, `a proxy in front of ${this.url} refused the request as too large (413); raise its limit, such as client_max_body_size of nginx`);

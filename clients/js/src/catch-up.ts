@@ -42,9 +42,9 @@ async function presentRows(link: Link, collection: string): Promise<[string, Row
 }
 
 /** Returns a function for the version by which a row is compared. A row that lacks something which this node would tell has none. */
-async function versionsAt(link: Link, collection: string, conflicts?: true): Promise<(row: Row) => string | undefined> {
-  const { hasDeadlines } = await partOf(link, collection);
-  return (row) => (hasDeadlines && row.expiresAt === undefined ? undefined : conflicts ? markedVersion(row) : row.version);
+async function versionsAt(link: Link, collection: string): Promise<(row: Row) => string | undefined> {
+  const hasDeadlines = (await partOf(link, collection)).has_history === false;
+  return (row) => (hasDeadlines && row.expiresAt === undefined ? undefined : link.conflicts ? markedVersion(row) : row.version);
 }
 
 async function* refreshed(link: Link, addresses: string[], progress: SyncProgress): Steps {
@@ -69,14 +69,12 @@ function unlessRefused(error: Error): undefined {
 
 async function* scanned(link: Link, progress: SyncProgress, { filter, after, done, total }: Scan): AsyncGenerator<void> {
   const [{ api, copy }, { collection }] = [link, progress];
-  const { conflicts } = await partOf(link, collection);
-  const versionOf = await versionsAt(link, collection, conflicts);
-  const isListed = (row: Row | undefined, { version, has_conflicts }: Schemas['PageItem']) =>
-    row && withoutMark(versionOf(row) ?? '') === version && (has_conflicts ?? row.hasConflicts) === row.hasConflicts;
+  const versionOf = await versionsAt(link, collection);
+  const isListed = (row: Row | undefined, { version }: Schemas['PageItem']) => row && withoutMark(versionOf(row) ?? '') === version;
   // A query needs a field to leave out the others. If the node or a gateway refuses it, the comparison does all the work.
   const query = (more: object) => paced(api, api.json<Schemas['Page']>('/query', { collection, filter, fields: 'doc._', ...more }).catch(unlessRefused));
   while (after !== null) {
-    const { documents = [], next = null } = (await query({ after, limit: paceOf(api), conflicts: link.comparesMarks ? undefined : conflicts })) ?? {};
+    const { documents = [], next = null } = (await query({ after, limit: paceOf(api) })) ?? {};
     if (next && total === undefined) total = (await query({ limit: 1, total: true }))?.total ?? null;
     const addresses = documents.map(({ id }) => `${collection}/${id}`);
     const rows = await copy.read('row', addresses);
@@ -96,14 +94,11 @@ async function* scanned(link: Link, progress: SyncProgress, { filter, after, don
 export async function* catchUp(link: Link, progress: SyncProgress, ask: Ask, scan?: Scan): Steps {
   const { collection } = progress;
   const filter = link.keep.get(collection);
-  let { conflicts } = await partOf(link, collection);
-  // At an older node, only a scan shows the marks.
-  if (conflicts && !link.comparesMarks) [scan, conflicts] = [scan ?? { filter, done: 0 }, undefined];
   if (scan) yield* scanned(link, progress, scan);
-  const versionOf = await versionsAt(link, collection, conflicts);
+  const versionOf = await versionsAt(link, collection);
   const own = (await presentRows(link, collection)).map(([address, row]): [string, string | undefined] => [split(address)[1], versionOf(row)]);
   // The marks cost the node a read of each history, and an empty copy gets them with its documents.
-  if (!own.length) conflicts = undefined;
+  const conflicts = own.length ? link.conflicts : undefined;
   const comparison = new Comparison(own);
   const compare = async (parts: string[]) => (await paced(link.api, ask({ type: 'compare', query: '/', collection, filter, conflicts, parts, seed: comparison.seed }))).parts;
   for (;;) {

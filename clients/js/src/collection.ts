@@ -13,7 +13,6 @@ import { type Link, pathOf } from './link.js';
 import { List } from './list.js';
 import { Lists } from './lists.js';
 import { refresh } from './lookup.js';
-import { partOf } from './prefixes.js';
 import { aggregate } from './queries/aggregate.js';
 import { type Edit, type Row, contentOf, newId } from './row.js';
 import { sortingOf } from './sorting.js';
@@ -41,9 +40,6 @@ export function openCollection<T extends object>(name: string, copy: Copy, conne
     if (typeof id === 'string' && /^(?!\.\.?$)[\w.:@+=~,-]{1,192}$/.test(id)) return `${name}/${id}`;
     throw new TypeError(`"${id}" is no id that a node accepts: use up to 192 characters from a-z A-Z 0-9 - _ . : @ + = ~ ,`);
   };
-
-  // At an older node, a date finds only the form in which this app stores it.
-  const argumentsFor = (link: Link, args?: object) => args && argumentsFrom(args, link.hasInstants ? '$instant' : hasDates ? '$timestamp' : undefined);
 
   let lists: Lists | undefined;
   const previews = new Set<Preview>();
@@ -94,7 +90,7 @@ export function openCollection<T extends object>(name: string, copy: Copy, conne
   async function conflictsOf(id: string) {
     const [address, { api }] = [addressOf(id), await connected()];
     const { conflicts } = await api.json<Schemas['Conflicts']>(`${pathOf(address)}/conflicts`);
-    return conflicts.map((conflict) => ({ by: null, node: null, ...read(conflict), kind: conflict.kind ?? 'value' }));
+    return conflicts.map((conflict) => ({ by: null, node: null, ...read(conflict) }));
   }
 
   return {
@@ -143,15 +139,13 @@ export function openCollection<T extends object>(name: string, copy: Copy, conne
 
     async search(query) {
       const link = await connected();
-      const conflicts = link.conflicts ? (await partOf(link, name)).conflicts : undefined;
-      const args = argumentsFor(link, query.args);
-      const { documents, next = null, notes } = await link.api.json<Schemas['Page']>('/query', { ...query, args, collection: name, conflicts });
+      const { documents, next = null, notes } = await link.api.json<Schemas['Page']>('/query', { ...query, args: argumentsFrom(query.args), collection: name, conflicts: link.conflicts });
       return { documents: documents.map(({ id, document, has_conflicts }) => ({ ...read(document), $id: id, $waiting: false, ...conflictMark(has_conflicts) }) as Doc<T>), next, ...(notes && { notes }) };
     },
 
     async aggregate(query) {
       const link = await connected();
-      return read(await aggregate(link.api, name, { ...query, args: argumentsFor(link, query.args) })) as never;
+      return read(await aggregate(link.api, name, { ...query, args: argumentsFrom(query.args) })) as never;
     },
 
     async claim(id, key, value) {

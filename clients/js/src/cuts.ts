@@ -30,7 +30,6 @@ async function markedAmong(link: Link, all: string[]): Promise<[Map<string, stri
 
 /** Checks these documents. The key that it writes in the end makes the storage of Node drop its old lines. */
 export async function checkCuts(link: Link, addresses: string[]): Promise<void> {
-  if (link.cannotErase) return;
   const [{ copy }, wanted] = [link, new Set(addresses)];
   const receipts = (await copy.list('receipt')).filter(([, { address }]) => wanted.has(address));
   const files = (await copy.list('file')).filter(([, file]) => documentsOf(file).some((address) => wanted.has(address)));

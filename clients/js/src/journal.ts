@@ -22,7 +22,7 @@ const RETRY_MS = 600_000;
 /** Stands for a value in a file of its own. */
 const IN_FILE = 0;
 
-/** A line is a list of these. Version 0.6 ignores the third item, which is the spare name of a file, or the number 0 as a value. */
+/** A line is a list of these. The third item is the spare name of a file, or the number 0 as a value. */
 type Entry = [key: string, value: unknown, detail?: string | 0];
 
 function entryOf([key, value]: [string, unknown]): Entry {

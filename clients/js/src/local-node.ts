@@ -42,7 +42,7 @@ export async function startNode(options: NodeOptions = {}): Promise<LocalNode> {
   const { report, close } = await startChild<Omit<LocalNode, 'close'>>({
     program: options.program ?? findProgram(),
     words: ['run'],
-    tooOld: 'is older than version 0.5',
+    tooOld: 'is older than version 0.7',
     env: environment(options),
   });
   return { url: report.url, token: report.token, name: report.name, peer: report.peer, folder: report.folder, close };

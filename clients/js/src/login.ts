@@ -2,7 +2,7 @@
 
 import { Api, type Schemas, hasStatus, isUnauthorized } from './api.js';
 import type { Copy, Entries, StoredLogin, Write } from './copy.js';
-import { type Claims, whoIs } from './http/identity.js';
+import { whoIs } from './http/identity.js';
 import { same } from './json.js';
 import type { Link } from './link.js';
 import { handOver, isForeign, ownerOf, unpark } from './owner.js';
@@ -27,7 +27,17 @@ const VISITORS_MS_MAX = 5_000;
 /** A node asks for a login, and the device has no token to show. So no login has failed. */
 export class NoToken extends Refused {}
 
-function payloadOf(token = ''): Claims & { iss?: string; iat?: number; renew?: { secs: number; until: number } } {
+/** What a token says about its holder. */
+export interface Claims {
+  iss?: string;
+  sub?: string;
+  iat?: number;
+  exp?: number;
+  roles?: string[];
+  renew?: { secs: number; until: number };
+}
+
+function payloadOf(token = ''): Claims {
   try {
     const bytes = Uint8Array.from(atob(token.split('.')[1]!.replace(/-/g, '+').replace(/_/g, '/')), (byte) => byte.charCodeAt(0));
     return { ...JSON.parse(new TextDecoder().decode(bytes)) };
@@ -180,7 +190,7 @@ export class Login {
       if (isCookieLeft && !login?.token) return;
       const api = new Api(url, login?.token, signal);
       try {
-        return login && { api, who: await whoIs(api, claimsOf(api.token)) };
+        return login && { api, who: await whoIs(api) };
       } catch (error) {
         if (!isUnauthorized(error)) throw error;
         refusal = new (login!.token ? Refused : NoToken)(401, error.message, (error as Refused).details);
@@ -248,7 +258,7 @@ export class Login {
   async #askForVisitors(copy: Copy, url: string, signal: AbortSignal) {
     if (this.#asked.has(url)) return;
     try {
-      const { name, open, rights } = await whoIs(new Api(url, undefined, signal), {}, { credentials: 'omit', timeoutMs: VISITORS_MS_MAX });
+      const { name, open, rights } = await whoIs(new Api(url, undefined, signal), { credentials: 'omit', timeoutMs: VISITORS_MS_MAX });
       if (!name) await noteVisitors(copy, url, { open, rights });
     } catch (error) {
       // The connection goes on, and the next one asks again.

@@ -21,14 +21,14 @@ export async function refresh(link: Link, all: string[]): Promise<string[]> {
   const { node, reported } = link;
   const [collection] = split(all[0]!);
   // The node will never have these documents, so their rows stay as they are, and do not become overdue.
-  const { prefixes, conflicts } = await partOf(link, collection);
+  const { prefixes } = await partOf(link, collection);
   const behind = all.filter((address) => !covers(prefixes, address));
   const addresses = all.filter((address) => covers(prefixes, address));
   for (let done = 0; done < addresses.length; ) {
     const page = addresses.slice(done, done + paceOf(link.api));
     const rows = (await link.copy.read('row', page)).map((row, at): [string, Row] => [page[at]!, row ?? emptyRow()]);
     const results = new Map<string, { asked: Row; found: Schemas['LookupResult']; edits: Edit[] }>();
-    const answer = ask(link, rows.map(([address, row]) => [address, seenOf(row, reported.get(address))]), link.keep.get(collection) ?? 'true', conflicts);
+    const answer = ask(link, rows.map(([address, row]) => [address, seenOf(row, reported.get(address))]), link.keep.get(collection) ?? 'true', link.conflicts);
     for (const [at, found] of (await paced(link.api, answer)).entries()) {
       const [address, asked] = rows[at]!;
       if (reported.get(address) === '' && found.document && found.version === asked.version) found.behind = true;

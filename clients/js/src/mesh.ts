@@ -144,7 +144,7 @@ export async function start(settings: Settings, platform: Platform): Promise<Mes
     const { at, error } = now;
     if (!at) throw new Offline(error ?? 'no node can be reached');
     const keep = new Map(Object.entries(settings.keep));
-    return { api: new Api(at.url, at.token, signal), node: at.node, run: at.run, hasInstants: at.hasInstants, copy: copy.during(at.epoch), keep, conflicts: settings.conflicts, reported: new Map() };
+    return { api: new Api(at.url, at.token, signal), node: at.node, run: at.run, copy: copy.during(at.epoch), keep, conflicts: settings.conflicts || undefined, reported: new Map() };
   }
 
   /** Calls `listener` when a connection or an epoch begins or ends, until `ended` aborts. */

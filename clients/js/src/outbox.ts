@@ -9,6 +9,7 @@ import { collapsed } from './collapse.js';
 import { type Write, byCollection, split, withoutRefused } from './copy.js';
 import { areUploaded, confirmFiles } from './files.js';
 import { forbiddenIn, resume } from './forbidden.js';
+import { infoOf } from './http/identity.js';
 import { joinUnsent, noteSent } from './joining.js';
 import { accumulates, bytesOf, hashesIn, same } from './json.js';
 import type { Link } from './link.js';
@@ -228,8 +229,7 @@ export class Outbox {
     const outside = await whyOutside(link, address);
     if (outside) return this.#forbid(address, outside);
     // Without history, a version can include concurrent changes, so edits cannot build on it.
-    const { has_history, isOlder } = await partOf(link, collection);
-    const isLatest = has_history === false;
+    const isLatest = (await partOf(link, collection)).has_history === false;
     if (isLatest) await link.copy.changeRows([address], collapsed);
     if (whole) await joinUnsent(link, address, whole);
     let stored = (await link.copy.get('row', address)) ?? emptyRow();
@@ -240,7 +240,7 @@ export class Outbox {
     const isKept = this.#isKept(address, row);
     const hasVersions = isKept && !isLatest;
     const seen = hasVersions && this.#isPatient(address, row) ? seenOf(row) : [];
-    const isUnsure = this.#paused.get(address)?.lacks === 'version' || ((isOlder || row.markers) && seen.length && (!row.version || row.edits[0]?.base));
+    const isUnsure = this.#paused.get(address)?.lacks === 'version' || (row.markers && seen.length && (!row.version || row.edits[0]?.base));
     if (isUnsure && !this.#checked.delete(address)) return void unsure.push([address, row]);
 
     let [base, version] = [confirmedOf(row), hasVersions ? row.version : undefined];
@@ -273,11 +273,11 @@ export class Outbox {
       else if (edit.isConcurrent && hasVersions && !base && !edit.base) operation.based_on = version = NOTHING;
       else if (isKept && (base || op === 'put')) operation.base = base ?? edit.base ?? {};
       // The base of a retried edit can be older than a cut that the row knows. But the device has nothing from before a known erasure.
-      if (operation.base && !link.cannotErase) operation.base_markers = (!edit.base && row.baseMarkers) || (await link.copy.get('erasure', address));
-      if (isNext && !version && !isOlder && seen.length) operation.seen = seen;
+      if (operation.base) operation.base_markers = (!edit.base && row.baseMarkers) || (await link.copy.get('erasure', address));
+      if (isNext && !version && seen.length) operation.seen = seen;
       if (hasVersions && op === 'patch' && !version && accumulates(change) && !(await this.#bind(address, edit))) return;
       // An erasure ends the keys of a document, so a node would take a repeated creation. It also adds a `base` to a reused id.
-      if (!isLatest && !isOlder) {
+      if (!isLatest) {
         if (this.#earlier!.delete(address) || edit.isTied || (base && !version) || isBlind(row)) this.#suspects.push(address);
         if (isBlind(row)) this.#blind.push([key, address]);
       }
@@ -356,12 +356,12 @@ export class Outbox {
 
   async #post(operations: Operation[]): Promise<Result[]> {
     try {
-      const post = async (all: Operation[]) => (await this.link.api.json<Schemas['EditResults']>('/edits', { operations: all })).results;
-      if (!this.link.keepsNumbers) return await post(operations);
-      // Behind a load balancer, the request can reach an older node, which rejects the unknown field.
-      return (await post(operations.map((operation) => ({ ...operation, rounded_numbers: true }))).catch(unless(400))) ?? (await post(operations));
+      const request = { operations: operations.map((operation) => ({ ...operation, rounded_numbers: true })) };
+      return (await this.link.api.json<Schemas['EditResults']>('/edits', request)).results;
     } catch (error) {
       if (!hasStatus(error, 400, 413)) throw error;
+      // The node may have been replaced by one that is too old to read the request, which must not cost an edit.
+      if (error.status === 400) await infoOf(this.link.api);
       // Smaller requests find the edit that the node or a proxy does not accept.
       this.#editsMax = operations.length >> 1 || EDITS_COUNT_MAX;
       return operations.length > 1 ? [] : [{ status: error.status, error: error.message }];
@@ -373,8 +373,8 @@ export class Outbox {
     const { node } = this.link;
     const [edit, ...edits] = row.edits;
     if (!edit || edit.key !== operation.key || [424, ...NODE_STATUSES].includes(result.status)) return row;
-    // Nodes before 0.6 refuse that base, and so do all for an id with markers. The put then merges with the present content.
-    if (operation.based_on === NOTHING && [400, 409].includes(result.status)) return { ...row, edits: [{ ...edit, isConcurrent: false }, ...edits] };
+    // A node rejects that base for an id with markers. The put then merges with the present content.
+    if (operation.based_on === NOTHING && result.status === 409) return { ...row, edits: [{ ...edit, isConcurrent: false }, ...edits] };
     if (result.status === 409) return edit.sentTo ? { ...row, edits: [{ ...edit, sentTo: undefined }, ...edits] } : row;
     const isKept = this.#isKept(address, row);
     const next: Row = { ...row, edits, isStale: true };
@@ -405,7 +405,7 @@ export class Outbox {
       next.base = null;
       next.version = undefined;
     } else if (Array.isArray(operation.patch) && [400, 422].includes(result.status)) {
-      // Nodes before 0.4 lack `append`, and create no parents. Any other cause refuses the merge patch, too.
+      // Unlike the merge patch, the steps can be too many, or need a parent that is gone. Any other cause rejects the merge patch, too.
       return { ...row, edits: [{ ...edit, stepsStatus: result.status }, ...edits] };
     } else {
       // Others may have added or removed list items, so the node names a value by its place in the edit, too.

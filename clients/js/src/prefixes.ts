@@ -5,14 +5,8 @@ import { type Copy, split } from './copy.js';
 import type { Link } from './link.js';
 import { Refused } from './types.js';
 
-/** A missing list means all ids. An older node has no lists, checks no `seen` in edits, and cannot compare a copy. */
-type Part = Pick<Schemas['WriteRights'], 'prefixes' | 'write_prefixes' | 'has_history'> & {
-  isOlder?: boolean;
-  /** Set if the app asks for conflicts, and the node knows this parameter. */
-  conflicts?: true;
-  /** Whether documents can expire, and the node tells when. */
-  hasDeadlines?: boolean;
-};
+/** A missing list means all ids. */
+type Part = Pick<Schemas['WriteRights'], 'prefixes' | 'write_prefixes' | 'has_history'>;
 
 /** The answers of each connection, by collection. */
 const known = new WeakMap<Api, Map<string, Part>>();
@@ -33,27 +27,22 @@ export async function notePrefixes(copy: Copy, url: string, node: string, collec
   await noted.catch(() => {});
 }
 
-export async function partOf({ api, copy, node, conflicts, hasDeadlines }: Link, collection: string): Promise<Part> {
+export async function partOf({ api, copy, node }: Link, collection: string): Promise<Part> {
   const parts = known.get(api) ?? new Map<string, Part>();
   known.set(api, parts);
   if (parts.has(collection)) return parts.get(collection)!;
-  const ask = <T>(route: string) => api.json<T>(`/${route}/${collection}`).catch(unless(403, 404, 409));
   try {
-    const part = (await ask<Part>('rights')) ?? {};
-    part.isOlder = part.has_history === undefined;
-    if (part.isOlder) part.has_history = (await ask<{ history: string }>('collections'))?.history !== 'latest';
-    if (conflicts && (await api.json('/lookup', { collection, conflicts, documents: [] }).catch(unless(400, 403, 409)))) part.conflicts = true;
+    const part = (await api.json<Part>(`/rights/${collection}`).catch(unless(409))) ?? {};
     const isLatest = part.has_history === false || undefined;
-    part.hasDeadlines = isLatest && hasDeadlines;
     // Edits that are made offline need to know that. A node without the collection cannot tell.
-    if (part.has_history !== null && isLatest !== (await copy.get('latest', collection))) await copy.write((write) => write('latest', collection, isLatest));
+    if (part.has_history != null && isLatest !== (await copy.get('latest', collection))) await copy.write((write) => write('latest', collection, isLatest));
     await notePrefixes(copy, api.url, node, collection, part);
     parts.set(collection, part);
     return part;
   } catch (error) {
     // The request that follows shows the cause of a refusal.
     if (!(error instanceof Refused) || error.status > 500) throw error;
-    return { isOlder: true };
+    return {};
   }
 }
 

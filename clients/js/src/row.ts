@@ -90,7 +90,7 @@ export interface Row {
   branch?: { node: string; version: string; names: string[]; values: Json };
   /** What a node has last said, if the app has asked. */
   hasConflicts?: boolean;
-  /** The deadline of `base`, in RFC 3339, or `null`. Missing if a node or a package before 0.6 has stored the row. */
+  /** The deadline of `base`, in RFC 3339, or `null`. Missing in stored rows that came from a node or a package before 0.6. */
   expiresAt?: string | null;
   /** Whether a node may have a newer document, without another event. */
   isStale?: boolean;
@@ -105,11 +105,11 @@ export interface Row {
 export const emptyRow = (): Row => ({ base: null, seen: {}, edits: [] });
 
 /** Returns the row of a document as a node has it. */
-export const rowOf = ({ node, run, hasDeadlines }: Link, base: Json | null, { version, has_conflicts, expires_at }: Schemas['LookupResult' | 'LiveChange']): Row => ({
+export const rowOf = ({ node, run }: Link, base: Json | null, { version, has_conflicts, expires_at }: Schemas['LookupResult' | 'LiveChange']): Row => ({
   base,
   run,
   hasConflicts: has_conflicts ?? undefined,
-  expiresAt: expires_at ?? (hasDeadlines ? null : undefined),
+  expiresAt: expires_at ?? null,
   seen: version ? { [node]: version } : {},
   edits: [],
   ...(base && version ? { version } : { absentSince: Date.now() }),

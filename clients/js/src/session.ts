@@ -139,8 +139,7 @@ export class Session {
     socket.onmessage = ({ data }) => {
       this.#silentTicks = 0;
       const message = JSON.parse(data);
-      // A node before 0.6 cannot read a comparison with `conflicts`, so its error names no query.
-      if (message.query === '/' || (message.type === 'error' && !message.query)) this.#onAnswer?.(message);
+      if (message.query === '/') this.#onAnswer?.(message);
       const subscription = [...this.#subscriptions.values()].find(({ name }) => name === message.query);
       if (!subscription) return;
       if (message.type === 'error') subscription.fail(message.error);

@@ -27,7 +27,7 @@ const isNegative = (key: unknown): boolean => typeof key === 'number' && key < 0
 
 /** Returns the order of a query. Throws a `TypeError` for a mistake in it. */
 export function sortingOf({ sort, descending, order }: Index, hasDates?: boolean): Sorting {
-  // An app of 0.5 can have an `order` for its own use beside these.
+  // An app can have an `order` for its own use beside these.
   if (order && !sort && !descending) return nodeSorting(order);
   if (order) console.warn('a query with sort or descending ignores order');
 

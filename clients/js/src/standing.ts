@@ -25,9 +25,7 @@ export async function standingIn(api: Api, collection: string) {
   } catch (error) {
     if (hasStatus(error, 409, 422)) return LACKS_COLLECTION;
     unless(400, 403, 404, 500)(error);
-    // An older node cannot tell whether it is cut off.
-    const cause = hasStatus(error, 404) && (await api.json('/query', { collection, limit: 1 }).catch((cause) => cause));
-    return hasStatus(cause, 409) ? LACKS_COLLECTION : UP_TO_DATE;
+    return UP_TO_DATE;
   }
 }
 

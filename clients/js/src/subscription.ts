@@ -18,7 +18,7 @@ import { DAY_MS } from './waiting.js';
 const WINDOW_COUNT_MIN = 4;
 /** After this many missed changes, the client catches up without its cursor. That takes fewer bytes, and tells the total. */
 const MISSED_COUNT_MAX = 1_000;
-/** Age of a snapshot after which a new connection compares the copy. Filters with `now()` need that at a node of 0.5, which sends no `reset` for them. */
+/** Age of a snapshot after which a new connection compares the copy. That limits how long a difference can last that no event has reported. */
 const SNAPSHOT_MS_MAX = DAY_MS;
 
 /** Shows that the copy has rows of a collection, and fits no scope. */
@@ -56,7 +56,7 @@ export class Subscription {
   #snapshotAt = 0;
   #window = 0;
   #isOpen = false;
-  /** Whether the node sends snapshots. Otherwise, this client compares its copy. */
+  /** Set once a comparison of the copy has failed, after which the node sends snapshots instead. */
   #needsSnapshots = false;
   /** `scope` and the prefixes of the node. A new invitation shows other documents, without an event. */
   #cursorScope = '';
@@ -87,13 +87,12 @@ export class Subscription {
     if (this.#isOpen) return;
     this.#isOpen = true;
     const { collection, link } = this;
-    const { prefixes, isOlder, conflicts, hasDeadlines } = await partOf(link, collection);
+    const [{ conflicts }, { prefixes, has_history }] = [link, await partOf(link, collection)];
     const saved = await link.copy.get('cursor', collection);
     this.isMissing = prefixes?.length === 0 && !hasSyncedOnce(saved);
-    // The invitation lacks the collection, so the copy stays as it is. A node of 0.4 would refuse the query.
+    // The invitation lacks the collection, so the copy stays as it is.
     if (prefixes?.length === 0) return void (this.isLive = true);
-    if (isOlder) this.#needsSnapshots = true;
-    this.#cursorScope = this.scope + (prefixes ? JSON.stringify(prefixes) : '') + (conflicts ?? '') + (hasDeadlines ? 'deadlines' : '');
+    this.#cursorScope = this.scope + (prefixes ? JSON.stringify(prefixes) : '') + (conflicts ?? '') + (has_history === false ? 'deadlines' : '');
     const since = saved?.scope === this.#cursorScope && Date.now() - saved.at < SNAPSHOT_MS_MAX ? saved : undefined;
     if (since) [this.#snapshotAt, this.#named, this.#cursor, this.#progress.done] = [since.at, undefined, undefined, since.missedCount ?? 0];
     else await this.#beginSnapshot();
@@ -107,8 +106,6 @@ export class Subscription {
     this.isLive = this.#isOpen = false;
     this.events = [];
     this.#steps = undefined;
-    // Behind a load balancer, the socket can have reached an older node.
-    this.#needsSnapshots = true;
   }
 
   /** Stores the events that have arrived, and catches up by one step. So a large collection holds up no edits, and no other collection. */
@@ -133,7 +130,7 @@ export class Subscription {
       this.#cursor = event.cursor ?? this.#cursor;
     }
     await this.#apply(changes);
-    if (mayHaveOldMarks && (await partOf(this.link, this.collection)).conflicts) await reviewMarks(this.link, this.collection);
+    if (mayHaveOldMarks && this.link.conflicts) await reviewMarks(this.link, this.collection);
     const step = await this.#steps?.next();
     if (step?.done && this.#isOpen) {
       if (!step.value) {

@@ -31,7 +31,7 @@ export type Settings = Options & { name: string; catchUpMs: number };
 
 /** The state that the syncing tab shares with the others. */
 export interface Connection {
-  at?: { url: string; node: string; run: string; token?: string; epoch?: string; hasInstants?: boolean };
+  at?: { url: string; node: string; run: string; token?: string; epoch?: string };
   /** Whether an attempt is under way that requests should wait for. */
   isStarting?: boolean;
   live?: boolean;
@@ -124,22 +124,20 @@ export class Sync {
     const { api, who, copy } = await this.#login.enter(epoch ? this.copy.during(epoch) : await this.copy.renew(), url, ended.signal);
     copy.listen(['epoch/id'], ended.signal, this.restart);
     const keep = new Map(Object.entries((await copy.get('keep', 'all')) ?? this.settings.keep));
-    const isBefore = (minor: number) => Number(/^0\.(\d+)\./.exec(info.version)?.[1]) < minor;
-    const link = { api, node, run, cannotErase: isBefore(4), hasDeadlines: !isBefore(6), comparesMarks: !isBefore(6), keepsNumbers: !isBefore(7), hasSigns: !isBefore(7), user: who.name ?? undefined, copy, keep, conflicts: this.settings.conflicts, reported: new Map() };
+    const link: Link = { api, node, run, user: who.name ?? undefined, copy, keep, conflicts: this.settings.conflicts || undefined, reported: new Map() };
     const encounter = encounterOf(link, info.endpoint_id, this.settings);
     const verdict = await checkFormation(encounter);
     const alarm = verdict === 'foreign' && new ForeignNode(url, encounter.isPinned);
     if (alarm && encounter.isPinned) throw alarm;
     const session = new Session(link, who, ended, this.settings);
     const improving = Promise.all([this.#improve(link, who, session), this.#recheck(encounter, verdict, session)]).catch((error) => ended.abort(error));
-    const hasInstants = !isBefore(5);
     await session.run(this.platform.socket, (live, trouble, needsLogin) => {
       const [error = null, errorCode] = alarm ? ([alarm.message, 'formation'] as const) : (trouble ?? []);
       const { progress } = session;
       const doneCount = progress.syncing!.reduce((sum, { done }) => sum + done, 0);
       if (live || doneCount > this.#doneCount) this.#pauseMs = RETRY_MS_MIN;
       this.#doneCount = live ? 0 : Math.max(doneCount, this.#doneCount);
-      this.report({ at: { url, node, run, token: api.token, epoch: copy.epoch, hasInstants }, live, upToDate: live && verdict === 'own' && session.standing === UP_TO_DATE, error, errorCode, needsLogin, ...progress });
+      this.report({ at: { url, node, run, token: api.token, epoch: copy.epoch }, live, upToDate: live && verdict === 'own' && session.standing === UP_TO_DATE, error, errorCode, needsLogin, ...progress });
     }, this.prefetch);
     this.report({ isStarting: true });
     await improving;

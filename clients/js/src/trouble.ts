@@ -2,6 +2,7 @@
 
 import { type Api, hasStatus, isUnauthorized, reasonOf } from './api.js';
 import { ForeignNode } from './formation/check.js';
+import { OutdatedNode } from './http/identity.js';
 import type { Storage } from './platform.js';
 import { type ErrorCode, Offline, Refused } from './types.js';
 
@@ -34,6 +35,7 @@ export const errorCodeOfStatus = (status: number): ErrorCode => (status === 401 
 export function errorCodeOf(error: unknown): ErrorCode {
   if (storageErrors.has(error as object)) return 'storage';
   if (error instanceof ForeignNode) return 'formation';
+  if (error instanceof OutdatedNode) return 'upgrade';
   if (isUnauthorized(error)) return 'login';
   if (error instanceof Offline) return 'offline';
   if (error instanceof Refused) return error.status === 403 ? 'denied' : errorCodeOfStatus(error.status);

@@ -158,7 +158,7 @@ export interface UploadProgress {
 }
 
 /** The cause of `Status.error`. Later versions can add codes. See docs/reference/javascript.md#error-codes in the repository. */
-export type ErrorCode = 'offline' | 'login' | 'denied' | 'collection' | 'behind' | 'elsewhere' | 'full' | 'node' | 'websocket' | 'storage' | 'formation' | 'other';
+export type ErrorCode = 'offline' | 'login' | 'denied' | 'collection' | 'behind' | 'elsewhere' | 'full' | 'node' | 'websocket' | 'storage' | 'formation' | 'upgrade' | 'other';
 
 /** Why an edit was rejected. Later versions can add codes. See docs/reference/javascript.md#why-an-edit-was-rejected in the repository. */
 export type RefusalCode = 'forbidden' | 'invalid' | 'deleted' | 'changed' | 'erased' | 'size' | 'file' | 'lost' | 'overdue' | 'other';
@@ -249,13 +249,12 @@ export type Doc<T> = T & {
    */
   readonly $ahead?: true;
   /**
-   * Whether the document has conflicts. This needs the option `conflicts`, and is missing until a node of version 0.4 or later has
-   * reported it.
+   * Whether the document has conflicts. This needs the option `conflicts`, and is missing until a node has reported it.
    */
   readonly $hasConflicts?: boolean;
   /**
    * The time at which nodes remove the document, in RFC 3339. An offline device keeps the document beyond this deadline, because the
-   * device's clock can be wrong. This needs a node of version 0.6 or later.
+   * device's clock can be wrong.
    */
   readonly $expiresAt?: string;
 };
@@ -333,7 +332,7 @@ export interface PastEdit {
 }
 
 export interface Conflict {
-  /** Missing if the node is older than version 0.4. */
+  /** Names the conflict for `resolve`. A node always sets it. */
   id?: string;
   /**
    * `value`, `moved`, `removed`, `deleted`, `doubled`, `late` or `forked`. The last three resolve in a special way:

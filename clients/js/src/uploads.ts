@@ -1,5 +1,5 @@
 // Sends an attached file to a node in pieces, with tus. The hash is the key of the upload, so the node knows where it continues, also
-// after a reload. Where that does not work, as at an older node or behind a load balancer that spreads requests, the file goes in one
+// after a reload. Where that does not work, as behind some proxies or a load balancer that spreads requests, the file goes in one
 // request, and only that request can refuse it.
 
 import { type Api, type Schemas, hasStatus, isUnauthorized, unless } from './api.js';

@@ -76,10 +76,11 @@ export function contentFrom(value: unknown, hasDates?: boolean, isPatch = false)
   return json;
 }
 
-/** Returns the JSON of the arguments of a filter. `tag` marks each date; without one, dates are texts. */
-export function argumentsFrom(args: object, tag?: '$instant' | '$timestamp'): Json {
+/** Returns the JSON of the arguments of a filter. Each date becomes an `$instant`, which matches both forms in which apps store dates. */
+export function argumentsFrom(args?: object): Json | undefined {
+  if (!args) return;
   const text = JSON.stringify(args, function (this: Json, name: string, given: unknown) {
-    return tag && typeof given === 'string' && isBareDate(name, this[name]) ? { [tag]: given } : unwrapped(given);
+    return typeof given === 'string' && isBareDate(name, this[name]) ? { $instant: given } : unwrapped(given);
   });
   return JSON.parse(text);
 }

@@ -1,6 +1,6 @@
 // Asks a node which versions of documents it has.
 
-import { type Schemas, hasStatus, unless } from './api.js';
+import { type Schemas, hasStatus } from './api.js';
 import { byCollection, split } from './copy.js';
 import { erase, hasMore, versionsIn } from './erasures.js';
 import { postCompressed } from './gzip.js';
@@ -62,19 +62,16 @@ export async function lookUp(link: Link, questions: Question[], filter?: string,
   return results;
 }
 
-/** Like `lookUp`, and asks for details. Nodes before 0.6 refuse that, so their results have none. */
-export async function lookUpDetails(link: Link, questions: Question[], filter?: string, conflicts?: true): Promise<Schemas['LookupResult'][]> {
-  const detailed = await lookUp(link, questions, filter, (_, page) => ask(link, page, filter, conflicts, true)).catch(unless(400));
-  return detailed ?? lookUp(link, questions, filter);
-}
+/** Like `lookUp`, and asks for details. */
+export const lookUpDetails = (link: Link, questions: Question[], filter?: string, conflicts?: true): Promise<Schemas['LookupResult'][]> =>
+  lookUp(link, questions, filter, (_, page) => ask(link, page, filter, conflicts, true));
 
-/** Returns whether a result is the old document of a move. Without details, a `moved_to` of the app counts, too. */
+/** Returns whether a result is the old document of a move. If it has changed during the lookup, it has no details, and any `moved_to` counts. */
 export const hasMoved = ({ details, document }: Schemas['LookupResult']): boolean => details?.moved ?? typeof document?.moved_to === 'string';
 
 /** Removes those of these documents from the device that are erased. Returns the errors for those about which the node does not tell. */
 export async function checkErasures(link: Link, all: string[]) {
   const unchecked = new Map<string, Error>();
-  if (link.cannotErase) return unchecked;
   for (const [, addresses] of byCollection([...new Set(all)], (address) => address)) {
     await lookUp(link, addresses.map((address) => [address, []]), ONLY_ERASURES).catch((error) => {
       if (!hasStatus(error, 400, 401, 403, 409, 413, 422, 500)) throw error;

@@ -2,12 +2,11 @@
 
 import assert from 'node:assert/strict';
 import { copyFileSync, writeFileSync } from 'node:fs';
-import { createServer } from 'node:http';
 import { after, describe, test } from 'node:test';
 import { Offline } from 'peat-mesh';
 import { Api } from '../dist/api.js';
 import { infoOf, whoIs } from '../dist/http/identity.js';
-import { PACKAGE, becomes, findChromium, folder, listen, phone, radio, startChromium, startNode, until } from './rig.js';
+import { PACKAGE, becomes, findChromium, folder, phone, radio, startChromium, startNode, until } from './rig.js';
 
 const files = folder();
 const node = await startNode('office', { PEAT_HTTP_FILES: files });
@@ -15,15 +14,20 @@ const tokens = { anna: await node.token('anna'), ben: await node.token('ben') };
 after(node.stop);
 const { fetch } = globalThis;
 
-/** Returns the request as a node of 0.6 treats it: that node repeats no request id, and rejects the parameter `_`. */
-const asOld = (url, request) => [url.replace(/([?&])_=/, '$1unknown='), { ...request, headers: { ...request.headers, accept: '*/*' } }];
+/** Fetches through a proxy that rewrites `Content-Type`, and so removes the id of the request. */
+async function fetchRewritten(url, request) {
+  const response = await fetch(url, request);
+  const headers = new Headers(response.headers);
+  if (headers.get('content-type')?.includes('json')) headers.set('content-type', 'application/json; charset=utf-8');
+  return new Response(response.body, { status: response.status, headers });
+}
 
 /** Puts a cache between the client and the node, which stores each response to a GET under `keyOf` its URL. */
-function useCache(t, { isOld, keyOf = (url) => url, isNetworkFirst = false, cookie }) {
+function useCache(t, { isRewritten, keyOf = (url) => url, isNetworkFirst = false, cookie }) {
   const stored = new Map();
   t.mock.method(globalThis, 'fetch', async (url, request) => {
     if (cookie && request.credentials !== 'omit') request = { ...request, headers: { ...request.headers, authorization: `Bearer ${cookie()}` } };
-    const ask = () => (isOld ? fetch(...asOld(url, request)) : fetch(url, request));
+    const ask = () => (isRewritten ? fetchRewritten(url, request) : fetch(url, request));
     // The test's own requests go directly to the node.
     if (request.method !== 'GET' || url.startsWith(node.url)) return ask();
     const key = keyOf(url);
@@ -50,11 +54,11 @@ async function annasPhone(t) {
   return device;
 }
 
-for (const isOld of [false, true]) {
-  describe(isOld ? 'with a node that repeats no request id' : 'with a node that repeats request ids', () => {
+for (const isRewritten of [false, true]) {
+  describe(isRewritten ? 'behind a proxy that rewrites Content-Type' : 'with request ids', () => {
     test('a cache-first proxy changes neither the user nor the answers', async (t) => {
-      useCache(t, { isOld });
-      const [device, id] = [await annasPhone(t), `first-${isOld}`];
+      useCache(t, { isRewritten });
+      const [device, id] = [await annasPhone(t), `first-${isRewritten}`];
       await device.mesh.login(tokens.ben);
       for (const count of [1, 2]) {
         await device.docs.put(id, { count });
@@ -65,8 +69,8 @@ for (const isOld of [false, true]) {
     });
 
     test('a network-first cache that ignores queries does not bring back the last user in a dead zone', async (t) => {
-      useCache(t, { isOld, keyOf: withoutQuery, isNetworkFirst: true });
-      const [device, id] = [await annasPhone(t), `zone-${isOld}`];
+      useCache(t, { isRewritten, keyOf: withoutQuery, isNetworkFirst: true });
+      const [device, id] = [await annasPhone(t), `zone-${isRewritten}`];
       await device.offline();
       await device.mesh.login(tokens.ben);
       await device.docs.put(id, { note: 'pump replaced' });
@@ -77,11 +81,11 @@ for (const isOld of [false, true]) {
     });
 
     test('a cached revocation does not log out the next person', async (t) => {
-      const name = `carl-${isOld}`;
+      const name = `carl-${isRewritten}`;
       const revoked = await node.token(name);
       await node.call('DELETE', `/tokens/${name}`);
       const device = await annasPhone(t);
-      const response = await fetch(`${node.url}/api/v1/login`, { headers: { authorization: `Bearer ${revoked}`, accept: isOld ? '*/*' : '*/*; peat-request=1' } });
+      const response = await fetch(`${node.url}/api/v1/login`, { headers: { authorization: `Bearer ${revoked}`, accept: isRewritten ? '*/*' : '*/*; peat-request=1' } });
       const cached = [await response.text(), { status: response.status, headers: response.headers }];
       assert.match(cached[0], /"revoked":true/);
       t.mock.method(globalThis, 'fetch', (url, request) => (url.includes('/login') ? new Response(...cached) : fetch(url, request)));
@@ -93,20 +97,18 @@ for (const isOld of [false, true]) {
     test('the holder of a cookie is never taken from a cache', async (t) => {
       const api = new Api((await radio(node)).url, undefined, t.signal);
       let [cookie, keyOf] = [tokens.anna, (url) => url];
-      useCache(t, { isOld, keyOf: (url) => keyOf(url), cookie: () => cookie });
-      assert.equal((await whoIs(api, {})).name, 'anna');
+      useCache(t, { isRewritten, keyOf: (url) => keyOf(url), cookie: () => cookie });
+      assert.equal((await whoIs(api)).name, 'anna');
       cookie = tokens.ben;
-      assert.equal((await whoIs(api, {})).name, 'ben');
+      assert.equal((await whoIs(api)).name, 'ben');
       keyOf = withoutQuery;
-      await assert.rejects(whoIs(api, {}), (error) => error instanceof Offline && /a cache answers in place of/.test(error.message));
+      await assert.rejects(whoIs(api), (error) => error instanceof Offline && /a cache answers in place of/.test(error.message));
     });
 
     test('a cached description of the node is noticed', async (t) => {
       const api = new Api((await radio(node)).url, undefined, t.signal);
-      const stored = useCache(t, { isOld });
+      const stored = useCache(t, { isRewritten });
       await infoOf(api);
-      const now = performance.now();
-      t.mock.method(performance, 'now', () => now + 5_000);
       await infoOf(api);
       assert.match([...stored.keys()].at(-1), /\/node\?_=\d+$/);
     });
@@ -121,10 +123,21 @@ test('requests use their plain URLs unless a cache has answered', async (t) => {
   assert.deepEqual([...stored.keys()].filter((url) => url.includes('?')), []);
 });
 
-test('an old node is reached through a firewall that rejects empty parameters', async (t) => {
-  const server = createServer(({ url }, response) => (url.includes('&') ? response.writeHead(403).end() : response.setHeader('content-type', 'application/json').end('{"n":1}')));
-  const api = new Api(`http://127.0.0.1:${await listen(server)}`, undefined, t.signal);
-  for (let count = 0; count < 2; count++) assert.deepEqual(await api.json('/rights/jobs'), { n: 1 });
+test('files and errors pass a proxy that rewrites Content-Type', async (t) => {
+  t.mock.method(globalThis, 'fetch', fetchRewritten);
+  const device = await annasPhone(t);
+  const file = await device.docs.attach(new Blob([new Uint8Array(100_000)]));
+  await device.docs.put('photo', { file });
+  await device.has({ live: true, waiting: 0, refused: [], error: null });
+  assert.equal((await node.call('GET', `/blobs/${file.$blob}/status`)).state, 'complete');
+  await assert.rejects(device.docs.history('missing'), { status: 404 });
+  await assert.rejects(whoIs(new Api(device.radios[0].url, 'wrong', t.signal)), { status: 401 });
+});
+
+test('a response without an id that a cache keeps for one route is never used', async (t) => {
+  const api = new Api((await radio(node)).url, tokens.anna, t.signal);
+  t.mock.method(globalThis, 'fetch', (url, request) => (url.includes('/history') ? Response.json({ changes: [] }) : fetch(url, request)));
+  await assert.rejects(api.json('/documents/jobs/a/history'), /a cache answers in place of/);
 });
 
 const chromium = findChromium();
@@ -132,9 +145,9 @@ const chromium = findChromium();
 test('a service worker that ignores queries and Vary neither blocks a login nor piles up responses', { skip: !chromium }, async (t) => {
   writeFileSync(`${files}/index.html`, '<!doctype html><title>app</title>');
   copyFileSync(`${PACKAGE}/dist/peat-mesh.js`, `${files}/client.js`);
-  // Stale-while-revalidate. With `?old`, the worker makes the node look like one of 0.6.
+  // Stale-while-revalidate. With `?rewriting`, the worker removes the id of each request.
   writeFileSync(`${files}/worker.js`, `
-    const ask = (request) => location.search ? fetch(request.url.replace(/([?&])_=/, '$1unknown='), { headers: { ...Object.fromEntries(request.headers), accept: '*/*' } }) : fetch(request);
+    const ask = (request) => location.search ? fetch(request.url, { headers: { ...Object.fromEntries(request.headers), accept: '*/*' } }) : fetch(request);
     async function answer({ request }) {
       const cache = await caches.open('app');
       const stale = await cache.match(request, { ignoreSearch: true, ignoreVary: true });
@@ -145,7 +158,7 @@ test('a service worker that ignores queries and Vary neither blocks a login nor 
     addEventListener('fetch', (event) => event.request.method === 'GET' && event.respondWith(answer(event)));`);
   const browser = await startChromium(chromium);
   t.after(() => browser.close());
-  for (const query of ['', '?old']) {
+  for (const query of ['', '?rewriting']) {
     const [page, id] = [await browser.newPage(), `worker${query.length}`];
     await page.goto(node.url);
     await page.evaluate(async (url) => {

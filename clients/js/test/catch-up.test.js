@@ -114,23 +114,6 @@ test('window of events grows again after breaks have shrunk it', async (t) => {
   assert.equal(window(), 500);
 });
 
-test('copy with marks catches up at a node that cannot compare them', async (t) => {
-  await node.fill('marked', 1500, (n) => ({ text: noise(n, 60) }));
-  const [{ fetch }, { send }] = [globalThis, Socket.prototype];
-  t.mock.method(globalThis, 'fetch', async (url, options) => {
-    const response = await fetch(url, options);
-    return url.endsWith('/node') ? Response.json({ ...(await response.json()), version: '0.5.0' }) : response;
-  });
-  t.mock.method(Socket.prototype, 'send', function (text) {
-    send.call(this, JSON.parse(text).type === 'compare' ? text.replace('conflicts', 'unknown') : text);
-  });
-  const anna = await phone(t, [node], { keep: {}, token: () => token, conflicts: true });
-  patchy(anna, 60_000);
-  await anna.reload({ keep: { marked: 'true' } });
-  await anna.synced();
-  assert.equal((await anna.list({ where: ({ $hasConflicts }) => $hasConflicts === false })).total, 1500);
-});
-
 test('status has the progress of an upload', async (t) => {
   const anna = await phone(t, [node], { keep: { photos: 'true' }, token: () => token });
   await anna.synced();

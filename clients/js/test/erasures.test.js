@@ -490,17 +490,3 @@ test('erasure of another document with its id costs a notice and the waiting edi
   await truck.setOnline(true);
   await becomes(() => anna.read(`${id}:x`), { n: 1 });
 });
-
-test('node of version 0.3 is not asked for erasures', async (t) => {
-  const { fetch } = globalThis;
-  const asked = [];
-  t.mock.method(globalThis, 'fetch', async (url, request) => {
-    if (url.endsWith('/lookup')) asked.push(await request.body.text());
-    const response = await fetch(url, request);
-    return url.endsWith('/node') ? Response.json({ ...(await response.json()), version: '0.3.0' }) : response;
-  });
-  const { anna } = await start(t, 'older');
-  await anna.docs.put('17', { n: 1 });
-  await becomes(() => hub.get('older/17'), { n: 1 });
-  assert.doesNotMatch(asked.join(), /only_erasures/);
-});

@@ -129,14 +129,3 @@ test('a node that has not caught up raises the alarm only when it has', async (t
   await anna.reload();
   await anna.has({ errorCode: 'formation', upToDate: false });
 });
-
-test('a node of 0.6 raises no alarm', async (t) => {
-  const [{ anna }, other] = await Promise.all([start(t), started(t, 'other', newSecret())]);
-  const { fetch } = globalThis;
-  const { mock } = t.mock.method(globalThis, 'fetch', async (url, request) => {
-    const response = await fetch(url, request);
-    return url.endsWith('/node') ? Response.json({ ...(await response.json()), version: '0.6.0' }) : response;
-  });
-  await assertNoAlarm(anna, other);
-  assert.ok(!mock.calls.some(({ arguments: [url] }) => url.includes('/formation')));
-});

@@ -10,7 +10,7 @@ import { startSite, tabOf } from './tabs.js';
 const { browser, node, files } = await startSite();
 const devtools = await browser.newBrowserCDPSession();
 const token = await node.token('anna');
-const released = await releasedPackage('0.6');
+const released = await releasedPackage('0.7');
 if (released) copyFileSync(`${released}/dist/peat-mesh.js`, `${files}/released.js`);
 
 /** Opens the app in a window that Playwright does not control, because Playwright keeps its pages from freezing. */
@@ -109,7 +109,7 @@ test('visible tab leaves the lock to an idle tab', async (t) => {
   assert.deepEqual(await seen(), { shown: [true], steals: 1 });
 });
 
-for (const [version, script] of [['the same version', '/client.js'], ['0.6', released && '/released.js']]) {
+for (const [version, script] of [['the same version', '/client.js'], ['0.7', released && '/released.js']]) {
   test(`visible tab takes over from a frozen tab of ${version}, and can read and write`, { skip: !script }, async (t) => {
     const { visible, syncing, seen } = await pair(t, script);
     const id = randomUUID();
@@ -131,8 +131,7 @@ for (const [version, script] of [['the same version', '/client.js'], ['0.6', rel
 
     await syncing.setState('active');
     await becomes(() => visible.run(() => window.tick()).then(() => syncing.run(() => window.n)), 2);
-    // A hidden tab of 0.6 keeps its own last state until the next report.
-    if (script === '/client.js') await syncing.has({ upToDate: true });
+    await syncing.has({ upToDate: true });
   });
 }
 

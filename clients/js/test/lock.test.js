@@ -13,7 +13,7 @@ import { CLIENT, folder, releasedPackage, until } from './rig.js';
 const HOLDER = `${import.meta.dirname}/lock-holder.js`;
 const IN_USE = /has this copy open/;
 const CONTAINER = ['unshare', ...(process.getuid?.() ? ['--map-root-user'] : []), '--pid', '--net', '--fork', '--kill-child'];
-const OLD = await releasedPackage('0.6');
+const OLD = await releasedPackage('0.7');
 const { openJournal } = await import(`${CLIENT}/dist/journal.js`);
 
 const isLinux = process.platform === 'linux';
@@ -183,7 +183,7 @@ if (hasContainers) {
 }
 
 if (OLD) {
-  for (const [name, first, second] of [['0.6 keeps this version out', OLD, CLIENT], ['this version keeps 0.6 out', CLIENT, OLD]]) {
+  for (const [name, first, second] of [['0.7 keeps this version out', OLD, CLIENT], ['this version keeps 0.7 out', CLIENT, OLD]]) {
     test(`${name} until it closes the copy or dies`, async (t) => {
       const [holder, rival, place] = [inProcess(t), inProcess(t), folder()];
       assert.equal(await holder.open(place, first), 'done');
@@ -198,7 +198,7 @@ if (OLD) {
     });
   }
 
-  test('0.6 keeps this version out within one process', async () => {
+  test('0.7 keeps this version out within one process', async () => {
     const place = folder();
     const old = await (await import(`${OLD}/dist/journal.js`)).openJournal(place);
     await assertHeld(place);
@@ -206,6 +206,15 @@ if (OLD) {
     await assertFree(place);
   });
 }
+
+test('a lock file with the id of a running Node.js process blocks the copy until that process ends', async (t) => {
+  const [holder, place] = [inProcess(t), folder()];
+  await holder.ask('hideFlock');
+  writeFileSync(`${place}/copy.lock`, `${holder.runner.pid}`);
+  await assertHeld(place);
+  await holder.kill();
+  await assertFree(place);
+});
 
 test('a lock that 0.6 left before a reboot does not block the copy', { skip: !isLinux }, async (t) => {
   const service = spawn('cat');

@@ -37,15 +37,16 @@ for (const collection of ['present', 'new']) {
   });
 }
 
-function actAsOlderNode(t) {
+/** Makes the node reject the steps of each `append` as invalid. */
+function breakSteps(t) {
   const send = fetch;
   t.mock.method(globalThis, 'fetch', async (url, request) => {
-    const text = (await request.body?.text?.())?.replace(/"(append|conflicts)"/, '"unknown"');
+    const text = (await request.body?.text?.())?.replace('"append"', '"unknown"');
     return send(url, text ? { ...request, body: new Blob([text], { type: 'application/json' }) } : request);
   });
 }
 
-test('append whose answer is lost does not count again at an older node', async (t) => {
+test('append whose answer is lost does not count again if its steps are then rejected', async (t) => {
   await office.put('mixed/a', {});
   const anna = await start(t, 'mixed', office);
   await anna.synced();
@@ -54,7 +55,7 @@ test('append whose answer is lost does not count again at an older node', async 
   await until(() => anna.radios[0].state === 'off');
   await anna.docs.update('a', { note: 1 });
   await office.patch('mixed/a', { tags: null });
-  actAsOlderNode(t);
+  breakSteps(t);
   await anna.moveTo(0).then(anna.synced);
   assert.deepEqual(await office.get('mixed/a'), { note: 1 });
   for (const refusedCount of [1, 0]) {
@@ -64,14 +65,14 @@ test('append whose answer is lost does not count again at an older node', async 
   }
 });
 
-test('node that knows neither append nor the parameter conflicts still syncs', async (t) => {
-  actAsOlderNode(t);
-  await office.put('older/a', {});
-  const anna = await start(t, 'older', office, { conflicts: true });
+test('append whose steps are rejected arrives as a merge patch', async (t) => {
+  breakSteps(t);
+  await office.put('plain/a', {});
+  const anna = await start(t, 'plain', office);
   await anna.synced();
   for (const tag of 'ab') await anna.docs.append('a', 'tags', tag);
   await anna.has({ waiting: 0, refused: [], error: null });
-  assert.deepEqual([await office.get('older/a'), (await anna.docs.get('a')).$hasConflicts], [{ tags: ['a', 'b'] }, undefined]);
+  assert.deepEqual(await office.get('plain/a'), { tags: ['a', 'b'] });
 });
 
 test('documents say whether they have conflicts, until these are resolved', async (t) => {

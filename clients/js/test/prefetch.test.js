@@ -5,7 +5,7 @@ import { randomBytes } from 'node:crypto';
 import { after, test } from 'node:test';
 import { Offline, open } from 'peat-mesh';
 import { prefetched, putFile, watchDownloads } from './prefetching.js';
-import { CLIENT, fastClock, phone, releasedPackage, shareStorages, startNode, until } from './rig.js';
+import { fastClock, phone, shareStorages, startNode, until } from './rig.js';
 
 shareStorages();
 
@@ -283,21 +283,3 @@ test('failed download is repeated until the file arrives', async (t) => {
   fastClock(t)(1);
   await prefetched(anna, { done: 1, unavailable: 0 });
 });
-
-for (const version of ['0.5', '0.6']) {
-  test(`${version} opens a prefetched file, and removes it with a logout`, async (t) => {
-    const client = await releasedPackage(version);
-    if (!client) return t.skip();
-    const file = await putFile(node, `old-${version}/a`, 100, 'SECRET');
-    const anna = await start(t, `old-${version}`);
-    await prefetched(anna, { done: 1 });
-    await anna.reload({ client });
-    await anna.synced();
-    await anna.offline();
-    assert.equal((await anna.docs.open(file)).size, 100);
-    await anna.mesh.logout();
-    assert.ok(!anna.stores('SECRET'));
-    await anna.reload({ client: CLIENT });
-    await prefetched(anna, { total: 0 });
-  });
-}

@@ -149,7 +149,7 @@ for (const [reason, refuse] of [[/client_max_body_size/, (response) => response.
 }
 
 for (const [cause, intercept] of Object.entries({
-  'an older node': ({ url }, response) => url.includes('/uploads') && response.writeHead(404).end('{"status":404,"error":"no route"}'),
+  'a server without the routes for uploads': ({ url }, response) => url.includes('/uploads') && response.writeHead(404).end('{"status":404,"error":"no route"}'),
   'a proxy that forbids PATCH': ({ method }, response) => method === 'PATCH' && response.writeHead(405).end(),
   'a proxy that limits requests to 35 kB': ({ headers }, response) => headers['content-length'] > 35_000 && response.writeHead(413).end(),
 })) {

@@ -6,22 +6,23 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 
 const PACKAGE = join(import.meta.dirname, '..');
-export const COMMITS = { 0.5: 'f36768d', 0.6: '94a8ccb' };
+/** The releases that today's package must work beside. */
+export const COMMITS = { 0.7: 'd5082d9' };
 
 const builds = new Map();
 
 /**
- * Returns a folder with the built package of a version such as '0.6'. Its `dist` has `node.js`, `browser.js` and `peat-mesh.js`.
+ * Returns a folder with the built package of a version such as '0.7'. Its `dist` has `node.js`, `browser.js` and `peat-mesh.js`.
  * In a clone without the history, this reports a skip and returns `undefined`.
  */
 export function releasedPackage(version) {
-  if (!builds.has(version)) builds.set(version, buildRelease(version));
+  if (!COMMITS[version]) throw new Error(`${version} is not a supported release of the package`);
+  if (!builds.has(version)) builds.set(version, buildRelease(version, COMMITS[version]));
   return builds.get(version);
 }
 
-async function buildRelease(version) {
-  if (!COMMITS[version]) throw new Error(`${version} is not a released version of the package`);
-  const source = spawnSync('git', ['archive', COMMITS[version], 'src', 'package.json', 'tsconfig.json'], { cwd: PACKAGE, maxBuffer: Infinity });
+export async function buildRelease(version, commit) {
+  const source = spawnSync('git', ['archive', commit, 'src', 'package.json', 'tsconfig.json'], { cwd: PACKAGE, maxBuffer: Infinity });
   if (source.status !== 0) {
     console.log(`skipped: this clone lacks the history, from which the tests get the package of ${version}`);
     return;
@@ -33,7 +34,7 @@ async function buildRelease(version) {
   const { build } = await import('esbuild');
   const common = { absWorkingDir: folder, format: 'esm', target: 'es2022' };
   await Promise.all([
-    build({ ...common, entryPoints: ['src/*.ts'], outdir: 'dist' }),
+    build({ ...common, entryPoints: ['src/**/*.ts'], outdir: 'dist' }),
     build({ ...common, entryPoints: ['src/browser.ts'], outfile: 'dist/peat-mesh.js', bundle: true }),
   ]);
   return folder;

@@ -20,7 +20,7 @@ export { shareStorages, storageOf, testOnEachStorage, useStorage } from './stora
 
 export const PACKAGE = join(import.meta.dirname, '..');
 export const PROGRAMS = process.env.PROGRAMS ?? join(PACKAGE, '../../target/debug');
-/** The built package that phones use. CLIENT names another one, either by its folder or by a released version such as 0.6. */
+/** The built package that phones use. CLIENT names another one, either by its folder or by a released version such as 0.7. */
 export const CLIENT = COMMITS[process.env.CLIENT] ? await releasedPackage(process.env.CLIENT) : process.env.CLIENT || PACKAGE;
 assert.ok(CLIENT, `cannot build the package of ${process.env.CLIENT}`);
 const NODE = join(PROGRAMS, 'peat-mesh-node');
@@ -250,12 +250,14 @@ export async function radio(node) {
 /**
  * Opens the client in this process, with a radio to each node. `docs` is the first kept collection. Besides the options of `open`, it takes:
  * - `storage`: 'journal' or 'indexeddb'. See storages.js for the default.
- * - `client`: the folder of a built package, such as `await releasedPackage('0.6')`. `reload({ client: CLIENT })` then upgrades the phone.
+ * - `client`: the folder of a built package, such as `await releasedPackage('0.7')`. `reload({ client: CLIENT })` then upgrades the phone.
  * - `records`: the values by key that the copy contains before it is first opened.
+ * - `isOffline`: whether the radios are off at first.
  */
-export async function phone(test, nodes, { storage = storageOf(test), client = CLIENT, records, ...options } = {}) {
+export async function phone(test, nodes, { storage = storageOf(test), client = CLIENT, records, isOffline, ...options } = {}) {
   const driver = drivers[storage];
   const radios = await Promise.all(nodes.map(radio));
+  if (isOffline) for (const link of radios) link.set('off');
   const settings = { name: folder(), nodes: radios.map(({ url }) => url), ...options };
   if (records) await driver.prepare(settings.name, records);
   const self = {

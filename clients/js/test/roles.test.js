@@ -4,7 +4,7 @@ import assert from 'node:assert/strict';
 import { generateKeyPairSync, sign } from 'node:crypto';
 import { createServer } from 'node:http';
 import { after, test } from 'node:test';
-import { CLIENT, listen, phone, releasedPackage, shareStorages, startNode } from './rig.js';
+import { listen, phone, shareStorages, startNode } from './rig.js';
 
 shareStorages();
 
@@ -85,16 +85,12 @@ for (const exchange of [false, true]) {
   });
 }
 
-test('copy of 0.6 has the roles of its link before the first connection', async (t) => {
-  const client = await releasedPackage('0.6');
-  if (!client) return t.skip();
-  const device = await phone(t, [node], { keep });
-  await device.mesh.login(await tokenOf('anna', 'dispatch'));
-  await device.has({ live: true, roles: ['dispatch'] });
-  await device.reload({ client });
-  await device.mesh.login(await tokenOf('ben', 'south'));
-  await device.has({ live: true, user: 'ben' });
-  await device.offline();
-  await device.reload({ client: CLIENT });
-  await assertUser(device, 'ben', ['south']);
+// Version 0.6 has changed the user without updating the stored roles.
+test('copy with the stored roles of the person before has those of its link before the first connection', async (t) => {
+  const before = await phone(t, [node], { keep });
+  await before.mesh.login(await tokenOf('anna', 'dispatch'));
+  await before.has({ live: true, roles: ['dispatch'] });
+  const login = { token: await tokenOf('ben', 'south'), name: 'ben' };
+  const records = { 'user/name': 'ben', 'user/roles': before.records()['user/roles'], 'login/accepted': login };
+  await assertUser(await phone(t, [node], { keep, records, isOffline: true }), 'ben', ['south']);
 });

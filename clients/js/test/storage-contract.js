@@ -32,7 +32,7 @@ async function checkDurable(storage, open, keys, expected, context) {
 }
 
 /** Returns pairs of what is written and what is read back. */
-function samples() {
+export function samples() {
   const inherited = () => JSON.parse('{"__proto__": {"a": 1}, "constructor": 2}');
   const shared = { n: 1 };
   return [
@@ -83,23 +83,12 @@ export const cases = {
     return checkSamples(storage, open, samples());
   },
 
-  async 'a value that 0.6 has stored reads back in the same way'({ open, openOld }) {
-    // Version 0.6 could not store functions in IndexedDB, nor a whole value of 0 in the journal.
-    const pairs = samples().filter(([value]) => value !== 0 && !value?.run);
-    const old = await openOld();
-    await write(old, pairs.map(([value], at) => [keyOf(at), value]));
-    await old.close(false);
-    return checkSamples(await open(), open, pairs);
-  },
-
-  async '0.6 reads what was stored'({ open, openOld }) {
+  async '0.7 reads what was stored'({ open, openOld }) {
     const storage = await open();
     for (const entries of [BEFORE, CHANGE, [['zero/a', 0]]]) await write(storage, entries);
     await storage.close(false);
     const old = await openOld();
-    const [added, replaced, ...others] = await old.read([...CHANGE.map(([key]) => key), 'zero/a']);
-    check(Number(others.pop()), 0);
-    check([bytes(...added), bytes(...replaced), ...others], CHANGE.map(([, value]) => value));
+    check(await old.read([...CHANGE.map(([key]) => key), 'zero/a']), [...CHANGE.map(([, value]) => value), 0]);
     return old;
   },
 

@@ -10,8 +10,8 @@ import { breakIndexedDbStep, cases, transaction } from './storage-contract.js';
 import { installBrowserGlobals } from './storages.js';
 
 const { BEFORE, CHANGE, TABLES, LISTED_BEFORE, LISTED_AFTER } = transaction;
-const OLD = await releasedPackage('0.6');
-const names = Object.keys(cases).filter((name) => OLD || !name.includes('0.6'));
+const OLD = await releasedPackage('0.7');
+const names = Object.keys(cases).filter((name) => OLD || !name.includes('0.7'));
 const { openJournal } = await import(`${CLIENT}/dist/journal.js`);
 const full = () => Object.assign(new Error('the disk is full'), { code: 'ENOSPC' });
 const write = (storage, entries) => storage.transact([], () => new Map(entries));

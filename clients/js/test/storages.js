@@ -65,7 +65,7 @@ export function installBrowserGlobals() {
 }
 
 /** Reads the library's own records, because `stores` and `records` are synchronous. */
-const entriesIn = (name) => [...indexedDB._databases.get(name).rawObjectStores.get('values').records.values()];
+export const entriesIn = (name) => [...indexedDB._databases.get(name).rawObjectStores.get('values').records.values()];
 
 /**
  * What the tests do with a copy on each storage. `load` imports the entry of a built package. `stores` returns whether the copy

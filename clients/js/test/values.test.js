@@ -72,17 +72,6 @@ test('date in args finds timestamps and texts', async (t) => {
   assert.deepEqual(await dueAtNoon(docs, undefined, { $timestamp: noon }), ['stamp']);
 });
 
-test('at a node of 0.4, a date in args finds the form that the app stores', async (t) => {
-  for (const [id, due] of Object.entries({ stamp, text: NOON })) await node.put(`older/${id}`, { due });
-  const send = fetch;
-  t.mock.method(globalThis, 'fetch', async (url, request) => {
-    const answer = await send(url, request);
-    return url.endsWith('/node') ? Response.json({ ...(await answer.json()), version: '0.4.0' }) : answer;
-  });
-  assert.deepEqual(await dueAtNoon((await start(t, { older: 'true' })).docs), ['text']);
-  assert.deepEqual(await dueAtNoon((await start(t, { older: 'true' }, { dates: true })).docs), ['stamp']);
-});
-
 test('sets, maps, bytes and half an emoji reach the node', async (t) => {
   const anna = await start(t, { kinds: 'true' });
   const [half, bytes] = ['👍'.slice(0, 1), new Uint8Array(200_000).fill(255)];

@@ -51,8 +51,6 @@ export interface Encounter {
   node: string;
   /** Changes when the node restarts or is replaced. */
   run: string;
-  /** Whether the node is recent enough to list its signs. */
-  hasSigns: boolean;
   urls: string[];
   /** Whether the app refuses to sync with a foreign node. */
   isPinned: boolean;
@@ -77,13 +75,13 @@ const overlap = (one: string[], other: string[]) => one.some((item) => other.inc
 
 const joined = (earlier: string[] = [], later: string[]) => [...new Set([...later, ...earlier])].slice(0, REMEMBERED_COUNT_MAX);
 
-async function signsOf({ api, hasSigns }: Encounter): Promise<Signs | undefined> {
+async function signsOf(api: Api): Promise<Signs | undefined> {
   try {
-    const signs = hasSigns ? await api.json<Signs>('/formation') : undefined;
+    const signs = await api.json<Signs>('/formation');
     // A visitor gets no fingerprints.
-    return signs?.fingerprints.length ? signs : undefined;
+    return signs.fingerprints.length ? signs : undefined;
   } catch (error) {
-    // A load balancer has chosen an older node, or a gateway passes only the routes that it knows.
+    // A gateway may pass only the routes that it knows.
     if (!hasStatus(error instanceof Offline ? error.cause : error, 200, 400, 403, 404, 405)) throw error;
   }
 }
@@ -113,7 +111,7 @@ export async function checkFormation(encounter: Encounter): Promise<Verdict> {
   if (known?.run === run && !known.stranger) return 'own';
   // A copy that was emptied can join any formation.
   if (known?.stranger && (await encounter.isBlank())) await store((known = undefined));
-  const [signs, stranger] = [await signsOf(encounter), known?.stranger];
+  const [signs, stranger] = [await signsOf(api), known?.stranger];
   // The copy has documents of both formations, so it is wrong at the nodes of either.
   const isMixed = stranger?.isForeign && stranger.hasSynced;
   if (!signs) return isMixed ? 'foreign' : 'own';

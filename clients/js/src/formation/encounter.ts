@@ -11,7 +11,7 @@ import type { Encounter, Sample } from './check.js';
 const SAMPLES_COUNT_MAX = 32;
 
 /** `endpointId` is the public key of the node, which tells it from a replacement with the same name. */
-export function encounterOf({ api, copy, node, run, hasSigns = false, keep }: Link, endpointId: string, options: Options): Encounter {
+export function encounterOf({ api, copy, node, run, keep }: Link, endpointId: string, options: Options): Encounter {
   const isPinned = !!options.pinFormation;
 
   async function hasWork(): Promise<boolean> {
@@ -39,7 +39,6 @@ export function encounterOf({ api, copy, node, run, hasSigns = false, keep }: Li
     api,
     node,
     run: `${run} ${endpointId}`,
-    hasSigns,
     urls: options.nodes,
     isPinned,
     load: () => copy.get('formation', 'known'),

@@ -1,22 +1,22 @@
 // Makes sure that the response to a GET comes from the node, although a service worker or a proxy may cache in spite of all headers.
 //
-// Each request has an id in `Accept`, which a node repeats in `Content-Type`. If a response has the id of another request, the
-// client asks again at a URL that the cache has not seen. It uses the plain URL otherwise, so that it fills no cache.
+// Each request has an id in `Accept`, which a node repeats in `Content-Type`. If a response lacks that id, the client asks again at
+// a URL that the cache has not seen. It uses the plain URL otherwise, so that it fills no cache.
 //
-// Nodes before 0.7 repeat no id and reject unknown query parameters, but they skip empty ones. So each request to such a node ends
-// in a different number of `&`.
+// A response without any id proves nothing: a proxy may have rewritten `Content-Type`, or a cache may have kept what another client
+// got. The client uses it only after a further request has shown that the node is responding.
 
+import type { components } from '../openapi.js';
 import { Bell } from '../waiting.js';
 
-/** Most requests for one response. */
+/** Most attempts to get past a cache. */
 const ATTEMPTS_COUNT_MAX = 4;
-/** Most `&` at the end of a URL. It is a prime, so that every step length passes through all counts before it repeats one. */
-const PADDING_COUNT_MAX = 251;
 /** How long a request waits for the caches of service workers, in milliseconds. */
 const EVICT_MS_MAX = 1_000;
-
-/** How a request changes its URL: not at all, with the parameter `_`, or with empty parameters. */
-type Variant = 'plain' | 'unique' | 'padded';
+/** The uptime of a node counts whole seconds, so it has changed after this time, in milliseconds. */
+const UPTIME_MS = 1_050;
+/** The errors that say something about the login or the data. Any other error only fails its request. */
+const TELLING_STATUSES = [401, 403, 404, 409, 422];
 
 export interface Read {
   /** The URL of the node. */
@@ -24,27 +24,19 @@ export interface Read {
   /** The path below `/api/v1`, with its query. */
   path: string;
   signal: AbortSignal;
-  send(url: string, accept: string): Promise<Response>;
+  /** Sends a GET, or a POST if there is a body. */
+  send(url: string, accept?: string, body?: Blob): Promise<Response>;
 }
 
-/** The URLs of the nodes whose last response had no id. */
-const nodesWithoutIds = new Set<string>();
-/** Random, so that two devices behind one proxy rarely use the same URLs. */
-const paddingStep = 1 + Math.floor(Math.random() * (PADDING_COUNT_MAX - 1));
-let paddingCount = Math.floor(Math.random() * PADDING_COUNT_MAX);
+type NodeError = components['schemas']['Error'];
 
-export const newRequestId = (): string => crypto.getRandomValues(new Uint32Array(2)).join('');
+/** Spring's gateway has the fields of a node, and `path`. */
+export const isNodeError = (body: NodeError | undefined, status: number): body is NodeError =>
+  typeof body?.error === 'string' && body.status === status && !('path' in body);
 
-/** Returns the id of the request that a node has answered with these headers. */
-export const requestIdIn = (headers: Headers): string | undefined => /peat-request=(\w+)/.exec(headers.get('content-type') ?? '')?.[1];
+const newId = (): string => crypto.getRandomValues(new Uint32Array(2)).join('');
 
-function urlOf(plain: string, variant: Variant, id: string): string {
-  if (variant === 'plain') return plain;
-  const start = plain + (plain.includes('?') ? '&' : '?');
-  if (variant === 'unique') return `${start}_=${id}`;
-  paddingCount = (paddingCount + paddingStep) % PADDING_COUNT_MAX;
-  return start + '&'.repeat(paddingCount + 1);
-}
+const withParameter = (url: string, name: string): string => `${url}${url.includes('?') ? '&' : '?'}${name}=${newId()}`;
 
 /** Removes the responses for a path from the caches of service workers. That also keeps changing URLs from piling up there. */
 async function evict(url: string, signal: AbortSignal): Promise<void> {
@@ -61,37 +53,62 @@ async function evict(url: string, signal: AbortSignal): Promise<void> {
 const isForOtherUrl = (response: Response, url: string) =>
   !!response.url && !response.redirected && new URL(response.url).search !== new URL(url).search;
 
+/** Returns whether the client would take a response for a statement of the node, unlike the page of a proxy. */
+async function isTelling(response: Response, path: string): Promise<boolean> {
+  const { ok, status, headers } = response;
+  if (ok) return !!headers.get('content-type')?.includes('json');
+  return path !== '/node' && TELLING_STATUSES.includes(status) && isNodeError(await response.clone().json().catch(() => {}), status);
+}
+
+/** Returns the response to use in place of one without an id. Returns nothing unless a further request rules out a cache. */
+async function confirmed({ node, path, signal, send }: Read, url: string, response: Response): Promise<Response | undefined> {
+  const api = `${node}/api/v1`;
+  const textOf = (given: Response) => given.clone().text();
+  const ask = async (address: string, body?: Blob) => {
+    if (!body) await evict(address, signal);
+    return send(address, undefined, body);
+  };
+  // A response that is left unread would block its connection.
+  await textOf(response);
+  if (response.status === 401) {
+    // No cache answers a POST. The node checks the origin of the page, then the token, and then rejects the empty query.
+    const posted = await ask(`${api}/query`, new Blob(['{}'], { type: 'application/json' }));
+    return posted.status === 401 ? posted : posted.status === 403 ? response : undefined;
+  }
+  if (!/^\/(node|uploads|blobs)\b/.test(path)) {
+    // The node rejects an unknown parameter, while a cache that ignores queries repeats its response.
+    const { status } = await ask(withParameter(api + path, '_test'));
+    return status !== response.status && status >= 400 && status < 500 ? response : undefined;
+  }
+  // These routes accept any parameter, but a cache cannot make the uptime of the node advance.
+  const isInfo = path === '/node';
+  const askForInfo = () => ask(url === api + path ? url : withParameter(`${api}/node`, '_'));
+  const before = await textOf(isInfo ? response : await askForInfo());
+  await new Bell().wait(UPTIME_MS, signal);
+  const later = await askForInfo();
+  if (later.ok && (await textOf(later)) !== before) return isInfo ? later : response;
+}
+
 /** Sends a GET. Returns nothing if a cache keeps answering in place of the node. */
-export async function readFresh({ node, path, signal, send }: Read): Promise<Response | undefined> {
-  // The content of a file never changes, so only an error can be outdated. The app may want the file in its cache.
-  const isFile = /^\/blobs\/\w+$/.test(path);
-  // Gateways let `/node` pass without a token, possibly by its exact URL. Its other forms and the test for a cache are unique already.
-  let mayPad = !isFile && !/^\/node\b|[?&]_/.test(path);
-  let variant: Variant = mayPad && nodesWithoutIds.has(node) ? 'padded' : 'plain';
+export async function readFresh(read: Read): Promise<Response | undefined> {
+  const { node, path, signal, send } = read;
+  const plain = `${node}/api/v1${path}`;
   for (let attempt = 0; attempt < ATTEMPTS_COUNT_MAX; attempt++) {
-    const id = newRequestId();
-    const url = urlOf(`${node}/api/v1${path}`, variant, id);
-    if (variant !== 'plain' || !(mayPad || isFile)) await evict(url, signal);
+    const [id, url] = [newId(), attempt ? withParameter(plain, '_') : plain];
+    if (attempt) await evict(url, signal);
     const response = await send(url, `*/*; peat-request=${id}`);
-    const { ok, status, headers } = response;
-    const [answeredId, isJson] = [requestIdIn(headers), headers.get('content-type')?.includes('json')];
-    if (answeredId === id) {
-      nodesWithoutIds.delete(node);
-      return response;
-    }
-    if (answeredId) {
-      variant = 'unique';
-    } else if (isForOtherUrl(response, url) && !(isFile && ok)) {
-      if (mayPad) variant = 'padded';
-    } else if (variant === 'padded' && (status === 400 || (!isJson && [403, 414].includes(status)))) {
-      // A firewall rejects the empty parameters, or a proxy has rewritten them.
-      [variant, mayPad] = ['plain', false];
-    } else {
-      if (ok && isJson) nodesWithoutIds.add(node);
-      // The node is older than expected, or a cache has kept what another client got.
-      const isDoubtful = variant === 'unique' ? status === 400 : variant === 'plain' && isJson && (ok || status === 401);
-      if (!mayPad || !isDoubtful) return response;
-      variant = 'padded';
+    const answeredId = /peat-request=(\w+)/.exec(response.headers.get('content-type') ?? '')?.[1];
+    // The content of a file never changes, so only an error can be outdated. The app may want the file in its cache.
+    if (answeredId === id || (response.ok && /^\/blobs\/\w+$/.test(path))) return response;
+    if (!answeredId && !isForOtherUrl(response, url)) {
+      if (!(await isTelling(response, path))) {
+        // A cached 401 of a gateway would lock out every later token.
+        if (attempt || response.status !== 401) return response;
+      } else if (attempt || path === '/node') {
+        // `/node` is first confirmed at its plain URL, because a gateway may let only that pass without a token.
+        const fresh = await confirmed(read, url, response);
+        if (fresh || attempt) return fresh;
+      }
     }
     response.body?.cancel().catch(() => {});
   }

@@ -1,4 +1,4 @@
-// The lock of version 0.6 and earlier: a file with the holder's process id. The holder of the real lock takes this one too, so that the
+// The lock of older versions of the package: a file with the holder's process id. The holder of the real lock takes this one too, so that the
 // versions keep each other out. It ends its id with a line break, which the older versions ignore and never write.
 
 import * as fs from 'node:fs/promises';

@@ -64,7 +64,7 @@ export function outcomeOf(row: Row, result: Schemas['EditResult'], { isLocked, i
   if (parts) return { edits: [...parts, ...later] };
   const typed = isUnknownHere && !edit.drafts ? withTypingJoined(row.edits, confirmedOf(row), 1) : row.edits;
   if (typed.length < row.edits.length) return { edits: typed };
-  // A node that does not know the steps answers 422 if it has them from a peer. Joined under another key, they would count twice.
+  // A node that has rejected the steps as invalid answers 422 to the merge patch if it has them from a peer. Joined under another key, they would count twice.
   const again = [400, 403, 413, 422].includes(status) && !(edit.stepsStatus === 400 && status === 422) && corrected(row, causeOf(edit, result));
   if (again) return { edits: again.edits };
 

@@ -1,6 +1,6 @@
 // The roles of the logged-in user, as the copy remembers them for the time without a node.
 
-import type { Claims } from '../http/identity.js';
+import type { Claims } from '../login.js';
 
 /** The values of the table `user` that decide on the roles. Read them in one transaction. */
 export interface StoredUser {

@@ -1,6 +1,6 @@
 // The files in which the journal keeps bytes, one for each key.
 //
-// A file is named after its key, which is where version 0.6 looks for it. Bytes that replace others must not overwrite them before the
+// A file is named after its key. Bytes that replace others must not overwrite them before the
 // transaction is committed, so they wait under a spare name. The journal records that name, and the file is renamed after the commit.
 
 import { randomUUID } from 'node:crypto';

@@ -30,7 +30,7 @@ export function openChannel(name: string): BroadcastChannel {
 }
 
 /**
- * Holds back the messages with changed keys, at which a frozen tab of version 0.6 or earlier would read the copy.
+ * Holds back the messages with changed keys, at which a frozen tab with an older version of the package would read the copy.
  * Returns a function that sends them, and ends this.
  */
 export function holdChanges(channel: BroadcastChannel): () => void {

@@ -1,6 +1,6 @@
 // Notices when the tab that syncs is frozen. Such a tab keeps its lock, and the other tabs keep showing its last state.
 //
-// A tab of version 0.6 or earlier cannot show that it is awake, so a visible tab takes over from it in any case. The two do not
+// A tab with an older package cannot show that it is awake, so a visible tab takes over from it in any case. The two do not
 // fight, because the older tab takes the lock back only when it becomes visible again.
 
 import { holdChanges, openChannel } from './channel.js';

@@ -1,15 +1,17 @@
-// An app of version 0.6 that builds and reads each exported type. It is compiled, and never run.
+// An app of version 0.7 that builds and reads each exported type. It is compiled, and never run.
 // Never change this file: if it stops compiling, so do the apps of users.
 //
-// Each type is built with only its required fields, and with all fields. Each field is read into the type that it had in 0.6.
+// Each type is built with only its required fields, and with all fields. Each field is read into the type that it had in 0.7.
 
 import { Offline, Refused, open } from 'peat-mesh';
 import type {
-  Change, Collection, Conflict, Credentials, Delivery, Doc, ErrorCode, File, Index, Mesh, Options, Page, PastEdit, Query,
-  RefusalCode, RefusedDocument, RefusedEdit, RefusedField, Search, Status, SyncProgress, UploadProgress, Violation,
+  Aggregation, Change, Collection, Conflict, Credentials, Delivery, Doc, ErrorCode, File, Group, Index, Mesh, Options, Page, PastEdit,
+  PrefetchProgress, Query, RefusalCode, RefusedDocument, RefusedEdit, RefusedField, Search, Status, SyncProgress, UploadProgress, Violation,
 } from 'peat-mesh';
 import { type LocalNode, type NodeOptions, StartFailed, startNode } from 'peat-mesh/local-node';
-import { useDelivery, useDocument, useFile, useList, useStatus } from 'peat-mesh/react';
+import { useConflicts, useDelivery, useDocument, useFile, useList, useStatus } from 'peat-mesh/react';
+import { type PluginOptions, peatMesh } from 'peat-mesh/vite';
+import type { Plugin } from 'vite';
 
 declare function build<T>(...values: T[]): T;
 declare function read<T>(...values: T[]): void;
@@ -32,15 +34,16 @@ const options = build<Options>(
   { nodes: [''], keep: { tasks: 'true' } },
   { nodes: [], keep: {}, token: () => credentials },
   { nodes: [], keep: {}, token: async () => credentials, exchange: flag, conflicts: flag, dates: flag, name: '', catchUpMs: 1 },
-  { nodes: [], keep: {}, indexes: { tasks: [index] }, joinEdits: flag },
+  { nodes: [], keep: {}, indexes: { tasks: [index] }, joinEdits: flag, pinFormation: flag, prefetch: { maxBytes: 1 } },
 );
 read<[string[], Record<string, string>, Credentials?, string?, number?]>([options.nodes, options.keep, await options.token?.(), options.name, options.catchUpMs]);
-read<boolean | undefined>(options.exchange, options.conflicts, options.dates, options.joinEdits);
+read<boolean | undefined>(options.exchange, options.conflicts, options.dates, options.joinEdits, options.pinFormation);
+read<{ maxBytes: number } | undefined>(options.prefetch);
 read<Record<string, Index[]> | undefined>(options.indexes);
 
 // Status and refusals
 
-const errorCode = build<ErrorCode>('offline', 'login', 'denied', 'collection', 'behind', 'elsewhere', 'full', 'node', 'websocket', 'storage', 'other');
+const errorCode = build<ErrorCode>('offline', 'login', 'denied', 'collection', 'behind', 'elsewhere', 'full', 'node', 'websocket', 'storage', 'formation', 'other');
 const code = build<RefusalCode>('forbidden', 'invalid', 'deleted', 'changed', 'erased', 'size', 'file', 'lost', 'overdue', 'other');
 // Both types say that later versions can add codes.
 read<string>(errorCode, code);
@@ -74,13 +77,18 @@ read<[string, number, number | null]>([syncing.collection, syncing.done, syncing
 const upload = build<UploadProgress>({ collection: '', file, sent: 1 });
 read<[string, File, number]>([upload.collection, upload.file, upload.sent]);
 
+const fetched = { complete: flag, done: 1, total: 1, doneBytes: 1, totalBytes: 1, unavailable: 0 };
+const prefetch = build<PrefetchProgress>({ ...fetched, stopped: null }, { ...fetched, stopped: 'limit' }, { ...fetched, stopped: 'device' });
+read<[typeof fetched, 'limit' | 'device' | null]>([prefetch, prefetch.stopped]);
+
 const state = {
   node: nullable, live: flag, upToDate: flag, user: nullable, needsLogin: flag, loginEnds: nullable, error: nullable,
   waiting: 0, refused: [edit], refusedDocuments: [edits],
 };
-const status = build<Status>(state, { ...state, errorCode, syncing: [syncing], uploads: [upload], missing: [''] });
+const status = build<Status>(state, { ...state, errorCode, syncing: [syncing], uploads: [upload], missing: [''], roles: [''], loginError: '', prefetch });
 read<[typeof state, ErrorCode?]>([status, status.errorCode]);
 read<[SyncProgress[]?, UploadProgress[]?, string[]?]>([status.syncing, status.uploads, status.missing]);
+read<[string[]?, string?, PrefetchProgress?]>([status.roles, status.loginError, status.prefetch]);
 
 const refused = build<Refused>(new Refused(403, ''), new Refused(422, '', { violations: [] }));
 read<[number, Record<string, unknown>?]>([refused.status, refused.details]);
@@ -105,15 +113,23 @@ type Whole = { bytes: Uint8Array; set: ReadonlySet<string>; map: ReadonlyMap<str
 declare const whole: Whole;
 read<{ [K in keyof Whole]?: Whole[K] | null }>(build<Change<Whole>>(whole));
 
-const query = build<Query<Task>>({}, { where: (found) => found.$id === found.title, sort: 'title', descending: flag, skip: 1, limit: 1 }, { order: '' });
+const query = build<Query<Task>>({}, { where: (found) => found.$id === found.title, sort: 'title', descending: flag, skip: 1, limit: 1 }, { order: '', hideExpired: flag });
 read<[boolean?, (keyof Task)?, boolean?, number?, number?]>([query.where?.(doc), query.sort, query.descending, query.skip, query.limit]);
-read<string | undefined>(query.order);
+read<[string?, boolean?]>([query.order, query.hideExpired]);
 
 const page = build<Page<Task>>({ total: 1, documents: [doc] });
 read<[number, Doc<Task>[]]>([page.total, page.documents]);
 
 const search = build<Search>({ filter: '' }, { filter: '', args: { due: task.due }, order: '', limit: 1, after: '' });
 read<[string, object?, string?, number?, string?]>([search.filter, search.args, search.order, search.limit, search.after]);
+
+const aggregation = build<Aggregation>({ functions: [''] }, { functions: [''], group: [''], filter: '', args: { due: task.due }, order: '', limit: 1 });
+read<[readonly string[], (readonly string[])?]>([aggregation.functions, aggregation.group]);
+read<[string?, object?, string?, number?]>([aggregation.filter, aggregation.args, aggregation.order, aggregation.limit]);
+
+type Totals = Group<'count' | 'sum(doc.n)' | 'avg(doc.n)' | 'max(doc.n)', 'doc.title'>;
+const group = build<Totals>({ count: 1, 'sum(doc.n)': 1, 'avg(doc.n)': null, 'max(doc.n)': anything, 'doc.title': anything });
+read<[number, number, number | null, unknown, unknown]>([group.count, group['sum(doc.n)'], group['avg(doc.n)'], group['max(doc.n)'], group['doc.title']]);
 
 const origin = { at: '', by: nullable, node: nullable, version: '' };
 const past = build<PastEdit>({ ...origin, action: '', fields: [''] });
@@ -151,6 +167,10 @@ read<[PastEdit[], Conflict[], Delivery?]>([await tasks.history(''), await tasks.
 const found = await tasks.search(search);
 read<[Doc<Task>[], string | null, string[]?]>([found.documents, found.next, found.notes]);
 
+const totals = await tasks.aggregate?.({ functions: ['count', 'sum(doc.n)', 'avg(doc.n)', 'max(doc.n)'], group: ['doc.title'] });
+read<[Totals[]?, string[]?]>([totals?.groups, totals?.notes]);
+read<(() => void) | undefined>(tasks.watchConflicts?.('', (shown) => read<Conflict[] | undefined>(shown)));
+
 const mesh = build<Mesh>(await open(options), {
   collection: <T extends object>() => build<Collection<T>>(), status: () => stop, login: done, logout: done, keep: done, close: done,
 });
@@ -179,6 +199,8 @@ build<Partial<Collection<Task>>>({
   move: async (id, to) => read<string>(id, to),
   remove: async (id) => read<string>(id),
   resolve: async (id, choice) => read<[string, Conflict[]?, Conflict[]?]>([id, choice.use, choice.discard]),
+  aggregate: async (asked) => (read<Aggregation>(asked), { groups: [] }),
+  watchConflicts: (id: string, show: (shown: Conflict[] | undefined) => void) => () => show(id ? [conflict] : undefined),
 });
 build<Partial<Mesh>>({
   login: async (token) => read<string>(token),
@@ -193,6 +215,7 @@ read<Page<Task> | undefined>(useList(tasks, query, [], {}), useList(tasks, query
 read<Doc<Task> | null | undefined>(useDocument(tasks, ''), useDocument(tasks, undefined));
 read<Delivery | undefined>(useDelivery(tasks, useDocument(tasks, '')));
 read<string | undefined>(useFile(tasks, doc.photo), useFile(tasks, null));
+read<Conflict[] | undefined>(useConflicts(tasks, useDocument(tasks, '')));
 read<Status | undefined>(useStatus(mesh));
 
 // A local node
@@ -202,3 +225,9 @@ read<string | undefined>(setup.folder, setup.name, setup.secret, setup.variables
 
 const running = { url: '', token: '', name: '', peer: '', folder: '', close: done };
 read<typeof running>(build<LocalNode>(running, await startNode(), await startNode(setup)));
+
+// Vite
+
+const plugin = build<PluginOptions>({}, { program: '' });
+read<string | undefined>(plugin.program);
+read<Plugin>(peatMesh(), peatMesh(plugin));
