@@ -25,8 +25,6 @@ pub enum Feature {
     WriteOnly,
     /// A leaf has hung up to sleep.
     Sleep,
-    /// A node with the capabilities of an earlier release has connected.
-    OlderNode,
     /// A device has written a row while its clock was behind because it had stood still.
     StoppedClock,
     /// A device has written a row while its clock was behind because it had started in 1970.
@@ -39,7 +37,7 @@ pub enum Feature {
 
 impl Feature {
     /// All features.
-    pub const ALL: [Self; 16] = [
+    pub const ALL: [Self; 15] = [
         Self::Crash,
         Self::PowerCut,
         Self::FullDisk,
@@ -51,7 +49,6 @@ impl Feature {
         Self::Divergence,
         Self::WriteOnly,
         Self::Sleep,
-        Self::OlderNode,
         Self::StoppedClock,
         Self::ForgottenClock,
         Self::Renewal,

@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use peat_mesh_core::membership::{
-    Capabilities, KeptMembership, Keyring, ListRecord, MemberList, MemberRights, NodeKeys, RestartNeed,
+    KeptMembership, Keyring, ListRecord, MemberList, MemberRights, NodeKeys, RestartNeed,
 };
 use peat_mesh_core::{DocId, NodeName};
 use rand::RngExt;
@@ -47,10 +47,6 @@ pub(crate) struct LeafKeeper {
 }
 
 impl Machine {
-    pub(crate) fn knows_groups(&self) -> bool {
-        self.capabilities().has(Capabilities::GROUPS)
-    }
-
     /// Returns whether the node accepts a client's write. A renewed leaf applies its new invitation even before it restarts.
     pub(crate) fn accepts_write(&self, doc: &DocId) -> bool {
         self.client_rights.may_write_document(doc)
@@ -62,7 +58,7 @@ impl Machine {
         self.process.as_ref()?.keeper.as_deref()
     }
 
-    /// Sets the name, the keys and the rights of this start. An older program runs with the invitation that its admin has printed.
+    /// Sets the name, the keys and the rights of this start.
     pub(crate) fn read_secret_file(&mut self, rng: &mut StdRng) -> Option<Box<LeafKeeper>> {
         let file = self.file.as_ref()?;
         if self.disk.past.file_number != file.number {
@@ -98,14 +94,8 @@ impl Machine {
             let bytes = last.records().map(|it| it.bytes()).chain(last.group_records().map(|it| it.bytes()));
             stored.extend(bytes.map(|bytes| ListRecord::decode(bytes).expect("a stored record")));
         }
-        let knows_groups = self.knows_groups();
-        stored.retain(|record| {
-            let is_read = knows_groups || matches!(record, ListRecord::Member(_));
-            !is_read || !list.add_any(record) && list.lacks_any(record)
-        });
-        if knows_groups {
-            list.complete_start(&stored);
-        }
+        stored.retain(|record| !list.add_any(record) && list.lacks_any(record));
+        list.complete_start(&stored);
         self.disk.unused_records = stored;
         let list = Arc::new(list);
         self.disk.members = Some(Arc::clone(&list));

@@ -70,8 +70,7 @@ pub enum Kind {
 pub enum Profile {
     /// The faults that real fleets see.
     Ordinary,
-    /// Also a network that is worse than QUIC, clocks that are far ahead or set by hand, copies of other nodes' disks, and nodes older
-    /// than 0.5.
+    /// Also a network that is worse than QUIC, clocks that are far ahead or set by hand, and copies of other nodes' disks.
     Hostile,
 }
 

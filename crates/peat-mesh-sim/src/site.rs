@@ -9,8 +9,7 @@ use bytes::Bytes;
 use peat_mesh_core::access::AccessSettings;
 use peat_mesh_core::clock::{ClockReading, ClockState};
 use peat_mesh_core::document::{Patch, Thresholds};
-use peat_mesh_core::index::fingerprints::Fingerprints;
-use peat_mesh_core::membership::{Capabilities, Keyring, ListRecord, MemberList, MemberRights, NodeKeys};
+use peat_mesh_core::membership::{Keyring, ListRecord, MemberList, MemberRights, NodeKeys};
 use peat_mesh_core::open::{NodeCore, NodeSetup, Omissions, open};
 use peat_mesh_core::presence::{Label, LocalNode};
 use peat_mesh_core::retention::{RetentionProgress, RetentionWalk};
@@ -20,7 +19,7 @@ use peat_mesh_core::sync::io::Input;
 use peat_mesh_core::sync::{Engine, StartOptions};
 use peat_mesh_core::take::Take;
 use peat_mesh_core::wire::{Hello, PartHash};
-use peat_mesh_core::write::{CommitReport, WriteOutcome, WriteQueue, marked_collections};
+use peat_mesh_core::write::{CommitReport, WriteOutcome, WriteQueue};
 use peat_mesh_core::{DocId, EndpointId, NodeName};
 use peat_mesh_gossip::gossip_for;
 use rand::RngExt;
@@ -74,7 +73,7 @@ pub(crate) struct Disk {
     /// Parts of large changes that have crossed a thin link.
     pub(crate) parts: BTreeMap<PartHash, Bytes>,
     pub(crate) members: Option<Arc<MemberList>>,
-    /// The stored records that are not in that list: those of other secrets, and those that an older program cannot read.
+    /// The stored records that are not in that list, because other secrets have signed them.
     pub(crate) unused_records: Vec<ListRecord>,
     /// The file with the membership of a leaf.
     pub(crate) kept: Option<Vec<u8>>,
@@ -163,12 +162,6 @@ pub(crate) struct Machine {
     pub(crate) coalescing_count_min: usize,
     /// Collections that peers may send and receive.
     pub(crate) scopes: LinkScopes,
-    /// Whether the node sends documents without their rules, like those of version 0.1.
-    pub(crate) is_old: bool,
-    /// Whether the node has no capabilities and does not vouch for its fingerprints, like those of version 0.2.
-    pub(crate) omits_vouch: bool,
-    /// The capabilities of a node from version 0.3 on.
-    pub(crate) known_capabilities: Capabilities,
     /// Whether all commits fail.
     pub(crate) is_disk_failing: bool,
     /// Most leaves that the node accepts.
@@ -178,8 +171,6 @@ pub(crate) struct Machine {
     pub(crate) sync_interval_ms: Option<u64>,
     /// Whether a client of each process waits for a hub.
     pub(crate) needs_hub: bool,
-    /// The fingerprints of another copy of the disk, which the next start uses.
-    pub(crate) stale_fingerprints: Option<Fingerprints>,
     /// Peers with a persistent connection.
     pub(crate) kept: BTreeSet<EndpointId>,
     /// Sequence number of the last change that a client has read.
@@ -217,10 +208,6 @@ impl Machine {
         Disk { copied_error_ms: self.clock_error_ms, ..self.disk.copy() }
     }
 
-    pub(crate) fn capabilities(&self) -> Capabilities {
-        if self.omits_vouch || self.is_old { Capabilities::NONE } else { self.known_capabilities }
-    }
-
     /// Starts a process on this disk, at a time of the simulation and a right time.
     pub(crate) fn start(
         &mut self,
@@ -230,18 +217,12 @@ impl Machine {
         omitted: Option<OmittedRule>,
     ) {
         self.started_ms = true_ms;
-        let marked = marked_collections(&self.disk.store).expect("a store in memory can be read");
-        if !marked.is_empty() && !self.known_capabilities.has(Capabilities::PURGE) {
-            // No older program opens this store.
-            self.known_capabilities = Capabilities::ALL;
-        }
         let (keeper, members) = (self.read_secret_file(rng), self.read_members(omitted));
         let store = &self.disk.store;
         let mut actor = [0; 16];
         rng.fill(&mut actor);
         self.epoch += 1;
-        let random: u64 = rng.random();
-        let incarnation = if self.is_old { random | 1 << 63 } else { Hello::incarnation(random as u32) };
+        let incarnation = Hello::incarnation(rng.random::<u64>() as u32);
         let label = |text| Label::new(text).expect("a label that fits");
         let me = LocalNode {
             name: self.name.clone(),
@@ -253,8 +234,8 @@ impl Machine {
         };
         let authority =
             self.secret.as_ref().map(|(keyring, _)| MarkerKeys { keyring: Arc::clone(keyring), omitted });
-        // Only a world with keys has leaves, which depend on readiness. Older nodes publish no phase of their start.
-        let catches_up = self.secret.is_some() && self.capabilities() != Capabilities::NONE;
+        // Only a world with keys has leaves, which depend on readiness.
+        let catches_up = self.secret.is_some();
         let setup = NodeSetup {
             actor: std::array::from_fn(|at| actor[at]),
             reading: self.reading(true_ms),
@@ -262,28 +243,27 @@ impl Machine {
             members,
             rights: self.rights.clone(),
             present_rights: Some(self.client_rights.clone()),
-            standing: keeper.as_ref().filter(|_| self.knows_groups()).map(|it| it.kept.standing()),
+            standing: keeper.as_ref().map(|it| it.kept.standing()),
             authority: authority.map(|keys| Arc::new(keys) as Arc<_>),
             gossip: Some(gossip_for(self.id, max_peers)),
             link_scopes: self.scopes.clone(),
             kept: self.kept.clone(),
             leaves_count_max: self.leaves_count_max,
-            sync_interval_ms: self.sync_interval_ms.filter(|_| self.capabilities().has(Capabilities::SLEEP)),
+            sync_interval_ms: self.sync_interval_ms,
             catch_up: catches_up.then(|| (now_ms, StartOptions::default())),
             thresholds: self.thresholds,
             backlog_count_min: self.backlog_count_min,
             coalescing_count_min: self.coalescing_count_min,
             omissions: Omissions {
-                rules: self.is_old,
-                vouch: self.omits_vouch,
                 rights: omitted == Some(OmittedRule::OneWay),
                 queue: if let Some(OmittedRule::Queue(rule)) = omitted { Some(rule) } else { None },
                 clock: if let Some(OmittedRule::Clock(rule)) = omitted { Some(rule) } else { None },
+                ..Omissions::default()
             },
             ..NodeSetup::new(self.id, rng.random())
         };
         let NodeCore { engine, queue, clock, take: taken } =
-            open(store, setup, &mut self.stale_fingerprints).expect("a store in memory can be read");
+            open(store, setup, &mut None).expect("a store in memory can be read");
         self.process = Some(Process {
             engine,
             keeper,

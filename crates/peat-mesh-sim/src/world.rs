@@ -36,7 +36,7 @@ use std::net::SocketAddr;
 
 use peat_mesh_core::document::{MarkerKind, Thresholds};
 use peat_mesh_core::index::fingerprints::IdHash;
-use peat_mesh_core::membership::{Capabilities, MemberRights};
+use peat_mesh_core::membership::MemberRights;
 use peat_mesh_core::presence::{PathKind, PathStats};
 use peat_mesh_core::scope::LinkScopes;
 use peat_mesh_core::sync::io::{Event as NodeEvent, Input, WaitFor};
@@ -288,15 +288,11 @@ impl World {
             backlog_count_min: self.backlog_count_min,
             coalescing_count_min: self.coalescing_count_min,
             scopes: LinkScopes::default(),
-            is_old: false,
-            omits_vouch: false,
-            known_capabilities: Capabilities::ALL,
             is_disk_failing: false,
             leaves_count_max: limits::LEAVES_COUNT_DEFAULT,
             leaf_share_bytes: None,
             sync_interval_ms: None,
             needs_hub: false,
-            stale_fingerprints: None,
             kept: Default::default(),
             followed: 0,
             evicting: BTreeSet::new(),
@@ -387,7 +383,7 @@ impl World {
         self.reboot(to);
     }
 
-    fn reboot(&mut self, site: Site) {
+    pub(crate) fn reboot(&mut self, site: Site) {
         self.crash(site);
         self.restart(site);
     }

@@ -6,10 +6,10 @@
 //!
 //! | bits | meaning |
 //! |---|---|
-//! | 0 to 2 | the link, as an index of [`LINKS`] |
-//! | 3 | Bob is a leaf, if the link knows leaves |
-//! | 4 | Carol has an honest link to Alice. She is a hub if Bob is a leaf, and otherwise a leaf |
-//! | 5 | the nodes have synced before the first action |
+//! | 0 | the link is far |
+//! | 1 | Bob is a leaf |
+//! | 2 | Carol has an honest link to Alice. She is a hub if Bob is a leaf, and otherwise a leaf |
+//! | 3 | the nodes have synced before the first action |
 
 mod checks;
 mod corrupt;
@@ -19,8 +19,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::{Bytes, BytesMut};
 use peat_mesh_core::heads::{ChangeHash, Heads};
 use peat_mesh_core::latest::RowExpiry;
-use peat_mesh_core::membership::{Capabilities, MemberRights};
-use peat_mesh_core::rig::{Release, Rig, RigLink};
+use peat_mesh_core::membership::MemberRights;
+use peat_mesh_core::rig::{Rig, RigLink};
 use peat_mesh_core::store::{MemoryStore, Store};
 use peat_mesh_core::sync::io::Input as Fact;
 use peat_mesh_core::wire::Decoder;
@@ -33,19 +33,9 @@ use super::input::Input;
 const ALICE: usize = 0;
 const BOB: usize = 1;
 const CAROL: usize = 2;
-const LINKS: [RigLink; 8] = [
-    RigLink::Release(Release::V0_1),
-    RigLink::Release(Release::V0_2),
-    RigLink::Release(Release::V0_3),
-    RigLink::Release(Release::V0_4),
-    RigLink::Near,
-    RigLink::Near,
-    RigLink::Far,
-    RigLink::Far,
-];
 /// What a leaf reads and writes. Collections whose names end with `s` have rows.
 const LEAF_RIGHTS: [&str; 2] = ["d,rs,down,downs,own/bob", "d,rs,up,ups,own/bob"];
-/// The edited documents. A link of version 0.1 has only the first [`FIRST_DOCUMENTS_COUNT`].
+/// The edited documents.
 const DOCUMENTS: [&str; 16] = [
     "d/0",
     "d/1",
@@ -64,7 +54,6 @@ const DOCUMENTS: [&str; 16] = [
     "hidden/0",
     "_rules/d",
 ];
-const FIRST_DOCUMENTS_COUNT: usize = 4;
 /// Maximum number of actions per input.
 const ACTIONS_MAX: usize = 150;
 /// Time to converge after the last fault, in milliseconds. Longer than the maximum dial backoff.
@@ -114,12 +103,12 @@ struct Nodes {
 
 impl Nodes {
     fn new(setup: u8) -> Self {
-        let link = LINKS[usize::from(setup % 8)].clone();
-        let is_leaf = setup & 8 != 0 && link.capabilities().is_some_and(|it| it.has(Capabilities::LEAVES));
+        let link = if setup & 1 == 0 { RigLink::Near } else { RigLink::Far };
+        let is_leaf = setup & 2 != 0;
         let rights = MemberRights::new(LEAF_RIGHTS[0], LEAF_RIGHTS[1]).expect("valid rights");
         let mut rig = Rig::default();
         rig.stopped = vec![(ALICE, BOB), (BOB, ALICE)];
-        for name in &["alice", "bob", "carol"][..if setup & 16 == 0 { 2 } else { 3 }] {
+        for name in &["alice", "bob", "carol"][..if setup & 4 == 0 { 2 } else { 3 }] {
             rig.site_with(name, MemoryStore::default(), |setup| setup);
         }
         let (acknowledged, written_by_alice, expiring, foreign) = Default::default();
@@ -127,26 +116,20 @@ impl Nodes {
         let bob_rights = if is_leaf { rights.clone() } else { MemberRights::ALL };
         let mut nodes =
             Self { rig, link, bob_rights, edits: 0, acknowledged, written_by_alice, expiring, seen, foreign };
-        if !nodes.is_first_version() {
-            for collection in ["rs", "downs", "ups"] {
-                let setting = json!({ "history": "latest" }).as_object().cloned().unwrap_or_default();
-                let doc = DocId::new("_collections", collection).expect("a valid address");
-                nodes.write(ALICE, WriteRequest::of_client(doc, WriteOp::Put(setting)));
-            }
+        for collection in ["rs", "downs", "ups"] {
+            let setting = json!({ "history": "latest" }).as_object().cloned().unwrap_or_default();
+            let doc = DocId::new("_collections", collection).expect("a valid address");
+            nodes.write(ALICE, WriteRequest::of_client(doc, WriteOp::Put(setting)));
         }
         if let Some(leaf) = is_leaf.then_some(BOB).or(nodes.has_carol().then_some(CAROL)) {
             nodes.rig.link(ALICE, leaf, RigLink::Leaf(rights));
         }
         nodes.link_all();
         nodes.rig.settle();
-        if setup & 32 != 0 {
+        if setup & 8 != 0 {
             nodes.sync_first();
         }
         nodes
-    }
-
-    fn is_first_version(&self) -> bool {
-        self.link.capabilities().is_none()
     }
 
     fn has_carol(&self) -> bool {
@@ -176,8 +159,7 @@ impl Nodes {
         self.note_arrived();
         let kind = input.byte();
         let who = usize::from(kind >> 7);
-        // Inputs that were saved for version 0.1 have any value in these bits.
-        let variant = if self.is_first_version() { 0 } else { (kind >> 4) % 8 };
+        let variant = (kind >> 4) % 8;
         match (kind % 16, variant) {
             (0..3, _) => {
                 let ttl_ms = (variant >= 6).then(|| 1 << (input.byte() % 16));
@@ -213,8 +195,7 @@ impl Nodes {
     }
 
     fn doc(&self, input: &mut Input<'_>) -> DocId {
-        let count = if self.is_first_version() { FIRST_DOCUMENTS_COUNT } else { DOCUMENTS.len() };
-        DOCUMENTS[input.below(count)].parse().expect("a valid address")
+        DOCUMENTS[input.below(DOCUMENTS.len())].parse().expect("a valid address")
     }
 
     /// Adds a key to a document, as a client does. `ttl_ms` applies to a row.

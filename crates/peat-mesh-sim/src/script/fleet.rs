@@ -31,7 +31,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use peat_mesh_core::access::BLOCKED;
 use peat_mesh_core::latest::{HORIZON_MS, SETTINGS};
-use peat_mesh_core::membership::{Capabilities, MemberRights};
+use peat_mesh_core::membership::MemberRights;
 use peat_mesh_core::{DocId, Heads};
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
@@ -201,8 +201,7 @@ impl FleetScenario {
         fleet.world.link_all(&convoy);
         fleet.world.run_for(5_000);
         fleet.world.wait_for_row_acks();
-        // That rule is omitted by giving all sessions the capabilities of version 0.3.
-        let has_purges = has("purges", 0.5) && omitted != Some(OmittedRule::HubsDecide);
+        let has_purges = has("purges", 0.5);
         if has_purges {
             fleet.world.wait_for_all_acks();
         }
@@ -306,10 +305,8 @@ impl FleetScenario {
                 world.set_leaf_share(site, u64::MAX);
             }
             // A hub in doubt gives no anchors until its next start.
-            if self.doubting.remove(&site) && is_hub
-                || world.machine(site).capabilities() != Capabilities::ALL
-            {
-                world.set_capabilities(site, Capabilities::ALL);
+            if self.doubting.remove(&site) && is_hub {
+                world.reboot(site);
             }
         }
         if self.has_groups {

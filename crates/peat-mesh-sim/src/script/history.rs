@@ -5,7 +5,6 @@ use peat_mesh_core::write::FormCounts;
 use peat_mesh_history as history;
 use rand::RngExt;
 use rand::rngs::StdRng;
-use serde_json::json;
 
 use super::mesh::{Mesh, doc};
 use super::step::Step;
@@ -126,12 +125,7 @@ impl HistoryScenario {
     pub(super) fn new(run: &Run, mut world: World) -> Self {
         let mesh = Mesh::draw(run);
         world.record_history();
-        let sites = mesh.add_nodes(&mut world);
-        if mesh.has_old_node {
-            // Without tokens, nodes do not wait for the rules of older ones.
-            sites.iter().for_each(|site| world.preload(*site, [("_tokens/reader".to_owned(), json!({}))]));
-            world.downgrade(sites[mesh.nodes - 1]);
-        }
+        mesh.add_nodes(&mut world);
         mesh.connect(&mut world);
         Self { world, mesh, ops: Vec::new() }
     }

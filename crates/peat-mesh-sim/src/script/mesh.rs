@@ -46,8 +46,6 @@ pub(super) struct Mesh {
     /// Pairs of machines that can reach each other.
     pub(super) links: Vec<(usize, usize)>,
     pub(super) steps: Vec<Step>,
-    /// Whether the last machine sends documents without their rules, like version 0.1.
-    pub(super) has_old_node: bool,
     /// The place of each machine. Empty if all are in one place.
     places: Vec<usize>,
     /// The longest commit and the longest read, in milliseconds.
@@ -88,13 +86,12 @@ impl Mesh {
             documents: rng.random_range(1..=8),
             links: if is_large { all(nodes) } else { links(&mut stream("links"), nodes) },
             steps: Vec::new(),
-            has_old_node: false,
             places: Vec::new(),
             disk_ms: (rng.random_range(1..=100), rng.random_range(0..=50)),
         };
         let rng = &mut stream("steps");
         mesh.steps = (0..turns_count).flat_map(|_| [mesh.step(rng, is_rough), pause(rng)]).collect();
-        mesh.add_rules(&mut stream("rules"), run.is_hostile());
+        mesh.add_rules(&mut stream("rules"));
         mesh.add_evictions(&mut stream("evictions"));
         mesh.add_full_disks(&mut stream("full disks"));
         let rng = &mut stream("places");
@@ -105,7 +102,7 @@ impl Mesh {
         mesh
     }
 
-    /// Returns whether connections keep all their frames in order. Scopes and old nodes rely on that.
+    /// Returns whether connections keep all their frames in order. Scopes rely on that.
     pub(super) fn is_like_quic(&self) -> bool {
         self.weather.lost == 0.0 && self.weather.reordered == 0.0
     }
@@ -158,11 +155,9 @@ impl Mesh {
         }
     }
 
-    /// Adds changes of rules to half of the scenarios, and an old node to some hostile ones among these.
-    fn add_rules(&mut self, rng: &mut StdRng, is_hostile: bool) {
+    /// Adds changes of rules to half of the scenarios.
+    fn add_rules(&mut self, rng: &mut StdRng) {
         if rng.random_bool(0.5) {
-            // Documents of an old node come after their rules only if no frame is lost, and no second old node passes them on.
-            self.has_old_node = rng.random_bool(0.4) && is_hostile && self.is_like_quic() && !self.is_large();
             for number in 0..rng.random_range(1..=RULES_MAX) {
                 let (at, site) = (rng.random_range(0..=self.steps.len()), rng.random_range(0..self.nodes));
                 // Both at once, so that the document can arrive first.
@@ -177,7 +172,7 @@ impl Mesh {
         if rng.random_ratio(1, 3) && self.is_like_quic() {
             for _ in 0..rng.random_range(2..=TAKES_MAX) {
                 let at = rng.random_range(0..=self.steps.len());
-                let site = rng.random_range(0..self.nodes - usize::from(self.has_old_node));
+                let site = rng.random_range(0..self.nodes);
                 let list = pick(rng, &["other", "other", "d", "*"]).to_owned();
                 self.steps.splice(at..at, [Step::Take(site, list), pause(rng)]);
             }

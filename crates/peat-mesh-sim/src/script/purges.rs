@@ -1,12 +1,10 @@
 //! Runs the faults of a mesh while admins erase, cut and purge its documents, and retention deletes and purges them. Later edits reuse
 //! their ids.
 //!
-//! The ledger checks each commit. Also, traffic ends, and an older node gets no marker, syncs other collections, and converges after its upgrade.
-
-use std::collections::BTreeSet;
+//! The ledger checks each commit. The traffic must also end.
 
 use peat_mesh_core::document::MarkerKind;
-use peat_mesh_core::membership::{Capabilities, Keyring};
+use peat_mesh_core::membership::Keyring;
 use rand::RngExt;
 use rand::rngs::StdRng;
 
@@ -22,8 +20,6 @@ use crate::world::{World, checks};
 /// The kinds of purges, by their frequency.
 pub(super) const KINDS: [MarkerKind; 4] =
     [MarkerKind::Soft, MarkerKind::Soft, MarkerKind::Cut, MarkerKind::Erase];
-/// An older node never gets in sync, so it gets this time for the slowest redial and a reconciliation, in milliseconds.
-const OLDER_SYNC_MS: u64 = 60_000;
 /// Longer than the first reconciliation of a new connection, in milliseconds.
 const FIRST_SYNC_MS: u64 = 10_000;
 /// A reserve for the deletes and the markers of all documents, in bytes.
@@ -32,8 +28,6 @@ const RESERVE_BYTES: u64 = 100_000;
 pub(super) struct PurgeScenario {
     world: World,
     mesh: Mesh,
-    /// An additional node of version 0.2 or 0.3.
-    older: Option<Site>,
     kinds: &'static [MarkerKind],
     has_retention: bool,
 }
@@ -60,11 +54,9 @@ impl Scenario for PurgeScenario {
     fn draw(&mut self, turn: usize, rng: &mut StdRng) -> Option<Vec<Step>> {
         let mut steps = vec![self.mesh.steps.get(turn)?.clone()];
         let (site, doc) = (rng.random_range(0..self.mesh.nodes), self.mesh.any_doc(rng));
-        match (rng.random_range(0..96), self.older) {
-            (0..12, _) => steps.extend(draw_purge(rng, site, doc, self.kinds)),
-            (12..16, Some(older)) => steps.push(Step::Edit(older.0, doc, Edit::Field)),
-            (16..28, _) if self.has_retention => steps.extend(draw_walk(rng, &self.world, site)),
-            (28, _) if self.mesh.is_like_quic() => steps.push(Step::Downgrade(site, rng.random_range(5..=6))),
+        match rng.random_range(0..8) {
+            0 => steps.extend(draw_purge(rng, site, doc, self.kinds)),
+            1 if self.has_retention => steps.extend(draw_walk(rng, &self.world, site)),
             _ => {}
         }
         Some(steps)
@@ -80,10 +72,6 @@ impl Scenario for PurgeScenario {
         world.set_weather(Weather::calm());
         world.end_disk_failures();
         world.end_outages();
-        if let Some(older) = self.older {
-            check_other_collections(world, Site(0), older)?;
-            world.set_capabilities(older, Capabilities::ALL);
-        }
         world.settle_converged()?;
         world.check_idle()?;
         checks::check(world)?;
@@ -96,25 +84,17 @@ impl Scenario for PurgeScenario {
 
 impl PurgeScenario {
     pub(super) fn new(run: &Run, mut world: World) -> Self {
-        let (mesh, rng) = (Mesh::draw(run), &mut run.stream("older node"));
-        let sites = mesh.add_nodes(&mut world);
-        let has_older = run.is_hostile() && mesh.is_like_quic() && (rng.random_bool(0.5) || mesh.is_large());
-        let older = has_older.then(|| world.node("older"));
+        let mesh = Mesh::draw(run);
+        mesh.add_nodes(&mut world);
         let secret = Keyring::of_secret(&[1; 32]).to_text();
         for site in world.sites() {
             world.set_secret(site, &secret);
-        }
-        if let Some(older) = older {
-            let capabilities =
-                if rng.random_bool(0.7) { Capabilities::VERSION_0_3 } else { Capabilities::NONE };
-            world.set_capabilities(older, capabilities);
-            sites.iter().for_each(|site| world.link(*site, older));
         }
         mesh.connect(&mut world);
         world.wait_for_all_acks();
         // Retention alone must drop no edit.
         let kinds = if run.stream("kinds").random_bool(0.25) { &KINDS[..1] } else { &KINDS[..] };
-        Self { world, mesh, older, kinds, has_retention: run.stream("retention").random_bool(0.5) }
+        Self { world, mesh, kinds, has_retention: run.stream("retention").random_bool(0.5) }
     }
 
     /// Checks that retention deletes and purges all documents at a node whose disk is full, and that all nodes follow.
@@ -138,34 +118,5 @@ impl PurgeScenario {
         world.store(site).free_disk();
         world.run_until_converged(CONVERGED_MS_MAX_LARGE)?;
         checks::check(world)
-    }
-}
-
-/// Checks that new collections cross between an older node and the others, and nothing else does after that.
-fn check_other_collections(world: &mut World, newer: Site, older: Site) -> Result<(), Violation> {
-    let has_mirrors = world.machine(older).capabilities().has(Capabilities::MIRRORS);
-    let docs = ["down/1", if has_mirrors { "up/1" } else { "down/2" }];
-    world.run_for(OLDER_SYNC_MS);
-    world.edit(newer, docs[0], Edit::Field);
-    world.edit(older, docs[1], Edit::Field);
-    world.run_for(2 * OLDER_SYNC_MS);
-    for site in world.sites() {
-        if let Some(doc) = docs.iter().find(|doc| world.get(site, doc).is_none()) {
-            let text = format!("{doc} does not reach {} before the upgrade", world.name(site));
-            return Err(Promise::Delivery.broken(text));
-        }
-    }
-    // In a large formation, the older node finds no neighbor, and tries one node after the other. Each gets its purged changes once.
-    let synced = |world: &World| {
-        Vec::from_iter(world.peers(older).iter().filter(|it| it.sync.in_sync).map(|it| it.peer))
-    };
-    let mut met = BTreeSet::from_iter(synced(world));
-    loop {
-        let (met_count, idle) = (met.len(), world.check_idle());
-        world.run_for(FIRST_SYNC_MS);
-        met.extend(synced(world));
-        if met.len() == met_count {
-            return idle;
-        }
     }
 }

@@ -126,12 +126,6 @@ impl RowScenario {
         world.preload(sites[0], [("_tokens/reader".to_owned(), json!({}))]);
         sites[1..].iter().for_each(|site| world.copy_disk(sites[0], *site));
         sites.iter().for_each(|site| world.backup(*site));
-        if mesh.has_old_node || mesh.is_large() && run.is_hostile() {
-            // An additional node, because rows do not pass through it.
-            let old = world.node("old");
-            world.downgrade(old);
-            sites.iter().for_each(|site| world.link(*site, old));
-        }
         mesh.connect(&mut world);
         world.wait_for_row_acks();
         Self { world, mesh, sites, is_hostile: run.is_hostile() }
@@ -149,26 +143,18 @@ impl RowScenario {
     }
 
     fn undo_eviction(&mut self, site: Site, rng: &mut StdRng) -> Result<(), Violation> {
-        // A node of version 0.2 must meet all its peers.
-        let is_0_2 = !self.mesh.is_large() && rng.random_bool(0.5);
-        self.world.set_vouches(site, !is_0_2);
         self.meet()?;
         let world = &mut self.world;
-        world.note(site, &format!("evicts by mistake; version 0.2: {is_0_2}"));
+        world.note(site, "evicts by mistake");
         world.backup(site);
         world.take(site, "other");
         world.run_for(rng.random_range(0..2_000));
-        if !is_0_2 && rng.random_bool(0.5) {
+        if rng.random_bool(0.5) {
             world.backup(site);
         }
         world.run_for(rng.random_range(0..20_000));
-        if is_0_2 {
-            world.restore_backup_beside_fingerprints(site);
-        } else {
-            world.restore_backup(site);
-        }
+        world.restore_backup(site);
         world.run_for(20_000);
-        world.set_vouches(site, true);
         self.meet()?;
         self.world.set_weather(self.mesh.weather.clone());
         Ok(())

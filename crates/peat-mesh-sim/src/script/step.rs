@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use peat_mesh_core::document::MarkerKind;
-use peat_mesh_core::membership::Capabilities;
 use peat_mesh_core::retention::RetentionPolicy;
 use serde_json::json;
 
@@ -65,8 +64,6 @@ pub enum Step {
     Restart(usize),
     /// All killed nodes are started again.
     RestartAll,
-    /// A node restarts with the capabilities of an earlier release. 5 stands for 0.5.
-    Downgrade(usize, u8),
     /// The disk of a machine is copied.
     Backup(usize),
     /// The disk of the first machine is copied, and becomes the backup of the second one.
@@ -118,7 +115,6 @@ impl Step {
             Self::Remove(site, ref doc, field) => world.remove_fields(Site(site), doc, [format!("f{field}")]),
             Self::Delete(site, ref doc) if parse(doc).is_row() => world.delete_row(Site(site), doc),
             Self::Delete(site, ref doc) => return Some(world.delete(Site(site), doc)),
-            Self::Purge(site, ..) if !world.knows_markers(Site(site)) => {}
             Self::Purge(site, ref doc, kind) => return Some(world.purge(Site(site), doc, kind)),
             Self::Retain(site, deleted, purged) => {
                 let policy =
@@ -146,7 +142,6 @@ impl Step {
             Self::CutPower(site, commits_count) => world.cut_power_after(Site(site), commits_count),
             Self::Restart(site) => world.restart(Site(site)),
             Self::RestartAll => world.sites().into_iter().for_each(|site| world.restart(site)),
-            Self::Downgrade(site, minor) => world.set_capabilities(Site(site), capabilities(minor)),
             Self::Backup(site) => world.backup(Site(site)),
             Self::BackupFor(from, to) => world.backup_for(Site(from), Site(to)),
             Self::Restore(site) => world.restore_backup(Site(site)),
@@ -164,15 +159,5 @@ impl Step {
             }
         }
         None
-    }
-}
-
-fn capabilities(minor: u8) -> Capabilities {
-    match minor {
-        3 => Capabilities::VERSION_0_3,
-        4 => Capabilities::VERSION_0_4,
-        5 => Capabilities::VERSION_0_5,
-        6 => Capabilities::VERSION_0_6,
-        _ => panic!("the simulator doesn't know the capabilities of version 0.{minor}"),
     }
 }

@@ -7,9 +7,8 @@ mod steps;
 use std::collections::BTreeSet;
 
 use peat_mesh_core::index::Indexes;
-use peat_mesh_core::index::fingerprints::{HeadsHash, Prefix};
+use peat_mesh_core::index::fingerprints::HeadsHash;
 use peat_mesh_core::presence::{NodeState, NodeView};
-use peat_mesh_core::scope::Collections;
 use peat_mesh_core::store::Store;
 use peat_mesh_core::{DocId, EndpointId, Heads};
 use serde_json::{Map, Value};
@@ -28,19 +27,8 @@ pub fn difference(world: &World) -> Option<String> {
     if world.is_writing() {
         return Some("commits are pending".to_owned());
     }
-    [false, true].into_iter().find_map(|has_rows| difference_of(world, has_rows))
-}
-
-/// Compares the documents with history of all nodes, or all documents of the nodes that know rows.
-fn difference_of(world: &World, has_rows: bool) -> Option<String> {
-    let summary = |site: Site| {
-        let process =
-            world.machine(site).process.as_ref().filter(|_| !has_rows || !world.machine(site).is_old)?;
-        Some((
-            site,
-            process.engine.fingerprints().of(&Collections::All).with_rows(has_rows).summary(Prefix::ALL),
-        ))
-    };
+    let summary =
+        |site: Site| Some((site, world.machine(site).process.as_ref()?.engine.fingerprints().summary()));
     let all: Vec<_> = world.sites().into_iter().filter_map(summary).collect();
     let (first, wanted) = all.first()?;
     let (other, found) = all.iter().find(|(_, found)| found != wanted)?;

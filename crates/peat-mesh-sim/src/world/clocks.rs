@@ -29,8 +29,6 @@ pub enum OmittedRule {
     Rebirth,
     /// A reader begins again after documents have vanished without a change.
     Gaps,
-    /// A leaf takes the version of its hub, and counts what it is ahead by. Version 0.3 does not.
-    HubsDecide,
     /// A leaf keeps what it is ahead by until an admin orders otherwise.
     LastCopies,
     /// A receipt covers only the changes up to its mark.
@@ -41,8 +39,6 @@ pub enum OmittedRule {
     LineageOnDisk,
     /// A rule by which the writer makes and obeys purge markers.
     Purge(PurgeRule),
-    /// An older node gets nothing of a collection with a marker.
-    OlderNodes,
     /// A node remembers the heads of peers that its markers remove.
     ObsoleteHeads,
     /// A node joins the pieces of a long history before its markers judge them.

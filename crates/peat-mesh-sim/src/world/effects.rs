@@ -14,7 +14,7 @@ use super::run::Event;
 use super::{OmittedRule, World};
 use crate::feature::Feature;
 use crate::network::{EndState, Happening, unsent_bytes_max};
-use crate::site::{Ask, Machine, Site};
+use crate::site::{Ask, Site};
 use crate::verdict::Promise;
 
 /// Network effects.
@@ -182,15 +182,7 @@ impl World {
         let documents = &changes.documents;
         if self.net.distance(conn) == Distance::Far {
             self.traffic.count_crossed(documents.len());
-            // Older nodes use no pieces, so their frames are counted already.
-            let is_old = |it: &Machine| it.is_old && it.name == *from;
-            let is_from_old = match self.net.far_end(conn) {
-                Some(far) => is_old(&self.machines[far.site.0]),
-                None => self.machines.iter().any(is_old),
-            };
-            if !self.machines[site.0].is_old && !is_from_old {
-                self.count_documents(from, site, documents);
-            }
+            self.count_documents(from, site, documents);
         }
     }
 

@@ -4,7 +4,6 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use peat_mesh_core::DocId;
-use peat_mesh_core::membership::Capabilities;
 use peat_mesh_core::sync::PeerView;
 use peat_mesh_core::sync::io::Input;
 use peat_mesh_core::wire::LeafReport;
@@ -46,18 +45,6 @@ impl World {
     pub fn leaves(&self, hub: Site) -> Vec<PeerView> {
         let process = self.machines[hub.0].process.iter();
         process.flat_map(|process| process.engine.leaves()).map(|(view, _)| view).collect()
-    }
-
-    /// Restarts a node with the capabilities of another version.
-    pub fn set_capabilities(&mut self, site: Site, capabilities: Capabilities) {
-        self.machines[site.0].known_capabilities = capabilities;
-        self.reboot(site);
-    }
-
-    /// Returns whether a device is a leaf, and neither it nor one of these hubs has a version before 0.4.
-    pub(crate) fn lets_hubs_decide(&self, device: Site, hubs: &[Site]) -> bool {
-        let is_new = |site: &Site| self.machine(*site).capabilities().has(Capabilities::HUBS_DECIDE);
-        self.machine(device).rights.is_leaf() && hubs.iter().chain([&device]).all(is_new)
     }
 
     /// Returns the documents by which a leaf is ahead of its hub.

@@ -3,19 +3,16 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use peat_mesh_core::document::Marks;
-use peat_mesh_core::membership::{
-    Admission, Capabilities, Keyring, ListRecord, MemberList, MemberRecord, MemberRights,
-};
+use peat_mesh_core::membership::{Admission, Capabilities, Keyring, MemberList, MemberRecord, MemberRights};
 use peat_mesh_core::sync::LaneReader;
 use peat_mesh_core::sync::io::{DialError, Effect, Input};
-use peat_mesh_core::wire::{FarFrame, Frame, HubFrame};
+use peat_mesh_core::wire::{FarFrame, Frame};
 use peat_mesh_core::write::{AuthorityKey, are_markers};
 use peat_mesh_core::{ConnId, EndpointId};
 
+use super::World;
 use super::checks::groups::exceeds_group;
 use super::disclosure::{are_returned, is_outline, may_get, tells_of_others};
-use super::{OmittedRule, World};
 use crate::membership::SecretFile;
 use crate::site::Site;
 use crate::verdict::{Promise, Violation};
@@ -25,8 +22,6 @@ use crate::verdict::{Promise, Violation};
 pub(super) struct HandshakeEnd {
     key: EndpointId,
     rights: MemberRights,
-    /// What both ends can do.
-    capabilities: Capabilities,
     /// What this end makes of the greeting of the other one; `None` if either end refuses the other.
     admission: Option<Admission>,
     /// Reads the pieces for this end, if its rights are limited.
@@ -95,29 +90,19 @@ impl World {
 
     /// Makes the greetings of a new connection. The lists can change until they arrive.
     pub(super) fn greet(&mut self, conn: ConnId, ends: [Site; 2], dialed: (EndpointId, SocketAddr)) {
-        let [dialer, listener] = ends.map(|site| self.machines[site.0].capabilities());
-        // The ends agree on the protocol before they greet.
-        let capabilities = match self.omitted {
-            Some(OmittedRule::HubsDecide) => Capabilities::VERSION_0_3,
-            Some(OmittedRule::OlderNodes) => Capabilities::ALL,
-            _ => dialer.and(listener),
-        };
         let member = |site: Site| Some((&self.machine(site).secret.as_ref()?.1, self.members(site)?));
         let [Some(dialer), Some(listener)] = ends.map(member) else { return };
         let has_leaf = dialer.0.rights().is_leaf() || listener.0.rights().is_leaf();
         let pairs = [(dialer, listener), (listener, dialer)];
-        let admissions = pairs.map(|((_, list), (keys, theirs))| {
-            let admission = keys.greeting_with(theirs, capabilities).admit(keys.endpoint_id(), list).ok();
-            admission.filter(|admission| capabilities.has(admission.record.rights().needs()))
-        });
+        let admissions = pairs
+            .map(|((_, list), (keys, theirs))| keys.greeting(theirs).admit(keys.endpoint_id(), list).ok());
         let are_admitted = admissions.iter().all(Option::is_some);
         let ends =
             [dialer, listener].into_iter().zip(admissions).map(|((keys, list), admission)| HandshakeEnd {
                 key: keys.endpoint_id(),
                 rights: keys.rights(),
-                capabilities,
                 admission: admission.filter(|_| are_admitted),
-                lanes: keys.rights().are_limited().then(|| Box::new(LaneReader::new(capabilities))),
+                lanes: keys.rights().are_limited().then(|| Box::new(LaneReader::new(Capabilities::ALL))),
                 list: (!has_leaf).then(|| Arc::clone(list)),
                 dialed,
             });
@@ -168,8 +153,7 @@ impl World {
             let line = || format!("{name} learns {:?} of version {version}", record.fact());
             self.trace.note_lazily(self.agenda.now_ms(), site.0, line);
         }
-        if !includes(&list, &stored, Capabilities::ALL) || stored.group_records_since(&list).next().is_some()
-        {
+        if !includes(&list, &stored) || stored.group_records_since(&list).next().is_some() {
             self.ledger
                 .verdict
                 .report([Promise::Durability.broken(format!("{} has lost a record", self.name(site)))]);
@@ -204,33 +188,9 @@ impl World {
         if frames.iter().any(|frame| exceeds_group(list, (far.key, &far.rights), frame)) {
             return Some("sends a document outside the group of a leaf");
         }
-        let is_unreadable = |frame: &Frame| match frame {
-            Frame::Members(all) => {
-                all.iter().filter_map(|it| ListRecord::decode(it)).any(|it| !own.capabilities.has(it.needs()))
-            }
-            Frame::Later { .. } | Frame::Enough | Frame::Fetching(_) => {
-                !own.capabilities.has(Capabilities::TURNS)
-            }
-            Frame::Full(_) => !own.capabilities.has(Capabilities::FULL_STORES),
-            Frame::Withdrawal(_) => !own.capabilities.has(Capabilities::WITHDRAWAL),
-            Frame::Hubs(HubFrame::Sleep(_) | HubFrame::Interval(_)) => {
-                !own.capabilities.has(Capabilities::SLEEP)
-            }
-            Frame::TryHubs(_) | Frame::HubsTried(_) => !own.capabilities.has(Capabilities::GROUP_NOTES),
-            _ => false,
-        };
-        if frames.iter().any(is_unreadable) {
-            return Some("sends what an older node cannot read");
-        }
         let is_list = matches!(frames, [Frame::MemberHashes(_) | Frame::Members(_) | Frame::MembersEnd]);
-        if !is_list && far.list.as_ref().is_some_and(|theirs| !includes(list, theirs, own.capabilities)) {
+        if !is_list && far.list.as_ref().is_some_and(|theirs| !includes(list, theirs)) {
             return Some("uses a connection before it has the list of the peer");
-        }
-        if let Effect::Merge { changes, .. } = effect
-            && !self.knows_markers(site)
-            && changes.documents.iter().any(|(_, chunks)| !Marks::of(chunks).is_empty())
-        {
-            return Some("is an older node, and gets a marker");
         }
         let is_allowed = match effect {
             Effect::Merge { changes, .. } => changes.documents.iter().all(|(doc, bytes)| {
@@ -249,8 +209,7 @@ fn other_end(conn: ConnId) -> ConnId {
     ConnId(conn.0 ^ 1)
 }
 
-/// Returns whether a list has all records of another one that count for it, and that can cross with these capabilities.
-fn includes(list: &MemberList, other: &MemberList, capabilities: Capabilities) -> bool {
-    let mut records = other.records().filter(|record| capabilities.has(record.rights().needs()));
-    records.all(|record| !list.lacks(record) || !list.keyring().trusts(record))
+/// Returns whether a list has all records of another one that count for it.
+fn includes(list: &MemberList, other: &MemberList) -> bool {
+    other.records().all(|record| !list.lacks(record) || !list.keyring().trusts(record))
 }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use peat_mesh_core::document::{MarkerKind, Marks, PurgeRule};
-use peat_mesh_core::membership::{Capabilities, Keyring};
+use peat_mesh_core::membership::Keyring;
 use peat_mesh_core::store::{MemoryStore, Store, StoreError};
 use peat_mesh_core::sync::io::Input;
 use peat_mesh_core::write::{
@@ -58,7 +58,7 @@ impl World {
     /// Lets a node that has just caught up pass on the keys that verify the markers of its former secrets.
     pub(super) fn share_former_keys(&mut self, site: Site) {
         let (machine, store) = (self.machine(site), self.store(site));
-        let Some((keyring, _)) = machine.secret.as_ref().filter(|_| machine.knows_groups()) else { return };
+        let Some((keyring, _)) = &machine.secret else { return };
         let requests = FormerKeys::read(store, keyring).and_then(|keys| keys.to_publish(store));
         for request in requests.expect("a store in memory can be read") {
             self.enqueue(site, Ask::Unplanned(request));
@@ -82,10 +82,6 @@ impl World {
         let former = FormerKeys::read(store, keyring).expect("a store in memory can be read");
         let known = Vec::from_iter(former.iter().map(|(key, _)| key).chain(AuthorityKey::present(keyring)));
         self.marker_keys.iter().any(|key| !known.contains(key))
-    }
-
-    pub(crate) fn knows_markers(&self, site: Site) -> bool {
-        self.machine(site).capabilities().has(Capabilities::PURGE)
     }
 
     /// Returns the markers of a document on a machine's disk.

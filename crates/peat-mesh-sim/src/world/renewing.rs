@@ -96,9 +96,9 @@ impl World {
         std::mem::take(&mut self.renewal_costs)
     }
 
-    /// Lets a device with this key and this membership ask a hub. Returns `None` if the hub is down, or knows no questions.
+    /// Lets a device with this key and this membership ask a hub. Returns `None` if the hub is down.
     pub fn question(&mut self, hub: Site, key: EndpointId, kept: &KeptMembership) -> Option<Vec<u8>> {
-        let before = self.members(hub).filter(|_| self.machine(hub).knows_groups())?.clone();
+        let before = self.members(hub)?.clone();
         let question = GroupInput::Question {
             id: 0,
             key,
@@ -149,8 +149,7 @@ impl World {
 
     /// Notes at a leaf that a hub has accepted it at an address.
     pub(super) fn note_reached(&mut self, leaf: Site, at: SocketAddr) {
-        if self.machine(leaf).knows_groups()
-            && !self.store(leaf).may_fail()
+        if !self.store(leaf).may_fail()
             && let Some(peer) = self.count_reached(leaf, at)
             && let Machine { process: Some(Process { keeper: Some(keeper), .. }), disk, .. } =
                 &mut self.machines[leaf.0]

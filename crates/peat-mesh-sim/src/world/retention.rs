@@ -50,13 +50,13 @@ impl World {
 
     /// Gives the writer the next page, or ends the walk.
     fn next_page(&mut self, site: Site, may_continue: bool) {
-        let (knows_markers, machine) = (self.knows_markers(site), &mut self.machines[site.0]);
+        let machine = &mut self.machines[site.0];
         let (Some(process), Some((keyring, _)), store) =
             (&mut machine.process, &machine.secret, &machine.disk.store)
         else {
             return;
         };
-        let may_run = |job: &RetentionJob, _: &_, _| process.taken.has(&job.collection) && knows_markers;
+        let may_run = |job: &RetentionJob, _: &_, _| process.taken.has(&job.collection);
         let jobs = process.walk.jobs(store, keyring, may_run).expect("a store in memory can be read");
         let page = process.walk.next_page(store, &jobs).expect("a store in memory can be read");
         let Some((requests, progress)) = page.filter(|_| may_continue) else {

@@ -199,9 +199,6 @@ impl World {
             if let Some(row) = row.filter(|row| row.is_live && is_live(&row.bytes)) {
                 self.report(site, doc, self.books[doc].check_shown(&here, &row.bytes, node_ms));
             }
-            if self.machines[site.0].is_old {
-                self.report(site, doc, [Promise::Integrity.broken("a node of version 0.1 got a row")]);
-            }
             self.machines[site.0].disk.rows.insert(doc.clone(), here);
         }
         if has_failed {
@@ -238,7 +235,7 @@ impl World {
         /// How long after its deadline a store can still list a document, in milliseconds.
         const LATE_MS_MAX: u64 = 200;
         let mut violations = Vec::new();
-        for (doc, book) in self.books.iter().filter(|_| !self.machines[site.0].is_old) {
+        for (doc, book) in &self.books {
             let (row, mut book) =
                 (self.store(site).row(doc).expect("a store in memory can be read"), book.clone());
             note_right_time(&mut book, self.true_ms());

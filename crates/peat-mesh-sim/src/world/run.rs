@@ -1,10 +1,10 @@
 //! Virtual time: passes scheduled events to the nodes.
 
 use peat_mesh_core::fleet::ReceiptDraft;
-use peat_mesh_core::membership::{Capabilities, TrialOrder};
+use peat_mesh_core::membership::TrialOrder;
 use peat_mesh_core::parts::PartReply;
 use peat_mesh_core::read::{ReadRequest, WithdrawalRead, answer};
-use peat_mesh_core::sync::io::{DialError, Disconnect, Distance, Input};
+use peat_mesh_core::sync::io::{DialError, Disconnect, Input};
 use peat_mesh_core::take::EvictStep;
 use peat_mesh_core::wire::{Frame, HEADER_BYTES, Hello};
 use peat_mesh_core::write::SlowJob;
@@ -167,10 +167,8 @@ impl World {
             }
             Event::Seen { site, epoch, peer } => {
                 let id = self.listed_id(site, peer);
-                if !self.machines[site.0].is_old {
-                    let distance = self.net.distance_between(site, peer);
-                    self.feed(site, epoch, Input::Located { peer: id, distance });
-                }
+                let distance = self.net.distance_between(site, peer);
+                self.feed(site, epoch, Input::Located { peer: id, distance });
                 let name = Some(self.machines[peer.0].name.clone());
                 let input = Input::Discovered { peer: id, name, addresses: self.known_addresses(site, peer) };
                 self.feed(site, epoch, input);
@@ -259,15 +257,12 @@ impl World {
             (Some(process), Some(inputs)) if is_same_run && self.net.is_through(conn) => {
                 let hello =
                     Hello { name: self.machines[peer.0].name.clone(), incarnation: process.incarnation };
-                let is_old = self.machines[site.0].is_old || self.machines[peer.0].is_old;
-                let distance = if is_old { Distance::Unknown } else { self.net.distance(conn) };
+                let distance = self.net.distance(conn);
                 let port =
                     self.dialed_address(conn).filter(|at| dialed && self.machines[peer.0].ports.contains(at));
                 port.into_iter().for_each(|at| self.note_reached(site, at));
                 let (peer, address) =
                     (self.machines[peer.0].id, port.or(Some(self.machines[peer.0].address)));
-                let is_older = self.machines[site.0].capabilities() != Capabilities::ALL;
-                self.features.extend(is_older.then_some(Feature::OlderNode));
                 self.net.open(conn);
                 inputs.into_iter().for_each(|input| self.feed(site, epoch, input));
                 self.feed(site, epoch, Input::Connected { conn, peer, hello, dialed, address, distance });

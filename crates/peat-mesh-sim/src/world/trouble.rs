@@ -3,7 +3,6 @@
 use std::collections::BTreeSet;
 
 use peat_mesh_core::DocId;
-use peat_mesh_core::index::fingerprints::Fingerprints;
 use peat_mesh_core::store::Store;
 use peat_mesh_core::sync::io::Input;
 use rand::RngExt;
@@ -164,22 +163,6 @@ impl World {
     /// Copies the disk of a machine, for a [`World::restore_backup`] of another one.
     pub fn backup_for(&mut self, from: Site, to: Site) {
         self.machines[to.0].backup = Some(self.machines[from.0].copy_disk());
-    }
-
-    /// Sets whether a node vouches for its fingerprints and has capabilities; those of version 0.2 do not. Restarts the node.
-    pub fn set_vouches(&mut self, site: Site, vouches: bool) {
-        self.machines[site.0].omits_vouch = !vouches;
-        self.reboot(site);
-    }
-
-    /// Restores a backup like version 0.2, which keeps the fingerprints of the replaced disk if both have the same last change.
-    pub fn restore_backup_beside_fingerprints(&mut self, site: Site) {
-        let machine = &mut self.machines[site.0];
-        let last_seq = |disk: &Disk| disk.store.last_seq().ok();
-        if machine.backup.as_ref().and_then(last_seq) == last_seq(&machine.disk) {
-            machine.stale_fingerprints = Fingerprints::load(&machine.disk.store, &[]).ok();
-        }
-        self.restore_backup(site);
     }
 
     /// Kills a node and starts it on its last backup, or on an empty disk.

@@ -1,7 +1,7 @@
 //! A node that is behind several peers receives its backlog once.
 
 use peat_mesh_core::limits;
-use peat_mesh_core::membership::{Capabilities, Keyring};
+use peat_mesh_core::membership::Keyring;
 use peat_mesh_sim::{Site, World, large_document};
 use serde_json::json;
 
@@ -78,14 +78,11 @@ fn miss(world: &mut World, sites: &[Site], backlog: Backlog) -> u64 {
 #[test]
 fn returning_node_receives_each_kind_of_backlog_once() {
     for (seed, backlog) in (0..).zip(Backlog::ALL) {
-        for capabilities in [Capabilities::ALL, Capabilities::VERSION_0_6] {
-            let (mut world, sites) = formation(seed, &[0; 6]);
-            sites[..5].iter().for_each(|site| world.set_capabilities(*site, capabilities));
-            let count = miss(&mut world, &sites, backlog);
-            let took_ms = world.run_until_converged(10_000).unwrap();
-            println!("{backlog:?}: {} bytes in {took_ms} ms", received_bytes(&world, sites[5]));
-            assert_eq!(copies_count(&world), count, "{backlog:?}");
-        }
+        let (mut world, sites) = formation(seed, &[0; 6]);
+        let count = miss(&mut world, &sites, backlog);
+        let took_ms = world.run_until_converged(10_000).unwrap();
+        println!("{backlog:?}: {} bytes in {took_ms} ms", received_bytes(&world, sites[5]));
+        assert_eq!(copies_count(&world), count, "{backlog:?}");
     }
 }
 

@@ -66,7 +66,7 @@ fn note_about_the_earlier_rights_of_a_leaf_does_not_win_after_its_renewal() {
         (119, Fleet(EndFaults)),
         (255, Admin(ChangeSecret)),
         (257, Fleet(EndFaults)),
-        (260, Downgrade(0, 5)),
+        (260, Disconnect(0, 1)),
         (328, Admin(ChangeSecret)),
         (337, Admin(SetWrite(0, "vans".into(), "d".into(), false, None))),
         (358, Wait(8000)),
@@ -390,7 +390,8 @@ fn sleeping_leaf_delivers_a_write_that_it_has_held_back_twice() {
         (1, Fleet(Interval(1, Some(0)))),
         (2, Fleet(Interval(2, Some(40_000)))),
         (3, Fleet(Interval(3, Some(0)))),
-        (4, Downgrade(3, 6)),
+        (4, Crash(3)),
+        (4, Restart(3)),
         (6, Set(0, "p~/truck-70:lasting".into(), 1, None)),
         (7, Wait(2000)),
         (10, Edit(1, "d/truck-7:shared".into(), Field)),
@@ -444,7 +445,7 @@ fn sleeping_leaf_delivers_a_write_that_it_has_held_back_twice() {
 #[test]
 fn hub_completes_a_late_note_that_lacks_what_its_leaf_has_named() {
     let steps = [
-        (1, Downgrade(0, 5)),
+        (1, Disconnect(0, 1)),
         (4, Set(0, "p~/depot:passing".into(), 2, None)),
         (6, Wait(70_000)),
         (19, Admin(Revoke(1, 2))),

@@ -137,52 +137,34 @@ fn random_fleets_keep_their_properties() {
 }
 
 #[test]
-fn random_fleets_with_connections_of_version_0_3_claim_no_false_delivery() {
-    for run in runs(Kind::Fleet, 12) {
-        // Other properties need that rule.
-        let result = run.clone().omitting(OmittedRule::HubsDecide).play().result;
-        assert_eq!(result.err().filter(|violation| violation.promise == Promise::Acks), None, "{run:?}");
-    }
-}
-
-#[test]
-fn without_the_rule_of_hubs_a_leaf_hides_a_change_of_its_hub() {
-    for (omitted, shown) in [(None, 30), (Some(OmittedRule::HubsDecide), 110)] {
-        let mut world = World::new(1);
-        if let Some(rule) = omitted {
-            world.omit(rule);
-        }
-        let mut fleet = FleetWorld::new(world, 1);
-        let hub = fleet.hubs[0];
-        let leaf = fleet.add([truck(7)])[0];
-        let put = |world: &mut World, limit: u32| {
-            world.put(hub, "maps/1", json!({ "limit": limit }));
-            world.run_for(SETTLE_MS);
-        };
-        put(&mut fleet.world, 80);
-        fleet.world.backup(hub);
-        put(&mut fleet.world, 100);
-        put(&mut fleet.world, 110);
-        fleet.world.restore_backup(hub);
-        fleet.world.run_for(SETTLE_MS);
-        put(&mut fleet.world, 30);
-        assert_eq!(fleet.world.get(leaf, "maps/1"), Some(json!({ "limit": shown })));
-    }
+fn leaf_takes_the_change_of_a_restored_hub_over_its_own_later_copy() {
+    let mut fleet = hubs(1, 1);
+    let hub = fleet.hubs[0];
+    let leaf = fleet.add([truck(7)])[0];
+    let put = |world: &mut World, limit: u32| {
+        world.put(hub, "maps/1", json!({ "limit": limit }));
+        world.run_for(SETTLE_MS);
+    };
+    put(&mut fleet.world, 80);
+    fleet.world.backup(hub);
+    put(&mut fleet.world, 100);
+    put(&mut fleet.world, 110);
+    fleet.world.restore_backup(hub);
+    fleet.world.run_for(SETTLE_MS);
+    put(&mut fleet.world, 30);
+    assert_eq!(fleet.world.get(leaf, "maps/1"), Some(json!({ "limit": 30 })));
 }
 
 #[test]
 #[ignore = "extended: a large simulation"]
 fn each_omitted_rule_breaks_its_property() {
     for (rule, violation) in [
-        (OmittedRule::HubsDecide, "is not in sync"),
-        (OmittedRule::HubsDecide, "without the rule of p"),
         (OmittedRule::LastCopies, "nobody has deleted it"),
         (OmittedRule::Marks, "that did not happen"),
         (OmittedRule::Anchors, "has brought it back"),
         (OmittedRule::LineageOnDisk, "nobody has deleted it"),
         (OmittedRule::ReturnedMarkers, "lacks a marker"),
         (OmittedRule::ReturnedMarkers, "the hubs lack a marker"),
-        (OmittedRule::OlderNodes, "gets a marker"),
     ] {
         assert_noticed(Kind::Fleet, 150, rule, violation);
     }

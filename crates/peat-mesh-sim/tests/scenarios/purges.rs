@@ -1,7 +1,7 @@
-//! Purge markers in formations: their properties, older nodes, one-way scopes, acks and long histories.
+//! Purge markers in formations: their properties, one-way scopes, acks and long histories.
 
 use peat_mesh_core::document::{MarkerKind, PurgeRule};
-use peat_mesh_core::membership::{Capabilities, Keyring};
+use peat_mesh_core::membership::Keyring;
 use peat_mesh_sim::{Edit, Kind, OmittedRule, Site, World, large_document};
 use serde_json::json;
 
@@ -49,7 +49,6 @@ fn each_omitted_rule_breaks_its_property() {
         (OmittedRule::Purge(PurgeRule::SoftKeeps), "that no marker removes"),
         (OmittedRule::Purge(PurgeRule::NewActor), "used sequence number"),
         (OmittedRule::Purge(PurgeRule::DeletesAreNoWrites), "keeps a purged change"),
-        (OmittedRule::OlderNodes, "gets a marker"),
         (OmittedRule::DroppedAcks, "its marker drops"),
         (OmittedRule::ObsoleteHeads, "the traffic does not end"),
     ] {
@@ -58,35 +57,8 @@ fn each_omitted_rule_breaks_its_property() {
 }
 
 #[test]
-fn older_node_gets_nothing_of_a_marked_collection_and_holds_up_no_start() {
-    let (mut world, [newer, older]) =
-        formation(|world, [_, older]| world.set_capabilities(older, Capabilities::VERSION_0_3));
-    world.purge(newer, DOC, MarkerKind::Erase);
-    world.put(newer, DOC, json!({ "reused": true }));
-    for restarted in [newer, older] {
-        world.run_for(SETTLE_MS);
-        world.crash(restarted);
-        world.restart(restarted);
-        world.run_for(3_000);
-        assert!(world.is_ready(restarted));
-    }
-    world.put(older, "orders/2", json!({}));
-    world.put(newer, "orders/3", json!({}));
-    world.run_for(SETTLE_MS);
-    world.check_idle().unwrap();
-    let view = &world.peers(newer)[0];
-    assert_eq!((&*view.withheld, view.in_sync, view.sync.in_sync), (&["orders".to_owned()][..], false, true));
-    assert_eq!((world.get(newer, "orders/2"), world.get(older, "orders/3")), (Some(json!({})), None));
-    world.set_capabilities(older, Capabilities::ALL);
-    world.come_together();
-    assert_eq!(world.get(older, DOC), Some(json!({ "reused": true })));
-}
-
-#[test]
-fn gossip_brings_no_marker_to_older_nodes() {
-    let (mut world, sites) = formation::<20>(|world, sites| {
-        sites[14..].iter().for_each(|site| world.set_capabilities(*site, Capabilities::VERSION_0_3));
-    });
+fn erasure_reaches_all_nodes_of_a_large_formation() {
+    let (mut world, sites) = formation::<20>(|_, _| ());
     assert!(world.neighbors(sites[0]).is_some());
     world.purge(sites[0], DOC, MarkerKind::Erase);
     world.run_for(SETTLE_MS);
@@ -94,11 +66,7 @@ fn gossip_brings_no_marker_to_older_nodes() {
     world.run_for(2 * SETTLE_MS);
     assert_eq!(world.violations(), []);
     for (number, site) in sites.into_iter().enumerate() {
-        assert_eq!(
-            [DOC, "other/1"].map(|doc| world.get(site, doc).is_some()),
-            [number >= 14, true],
-            "{number}"
-        );
+        assert_eq!([DOC, "other/1"].map(|doc| world.get(site, doc).is_some()), [false, true], "{number}");
     }
 }
 

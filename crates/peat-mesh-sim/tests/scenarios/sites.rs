@@ -193,35 +193,19 @@ fn eighty_far_nodes_keep_few_connections() {
 }
 
 #[test]
-#[ignore = "extended: a large simulation"]
-fn sites_with_older_nodes_keep_few_connections() {
-    for old_count in [1, 6, 11] {
-        let (mut world, places) = places(10, &[12, 12]);
-        places.iter().flat_map(|sites| &sites[..old_count]).for_each(|site| world.downgrade(*site));
-        world.link_all(&world.sites());
-        world.run_for(4 * MINUTE_MS);
-        assert!(most_connections(&world) <= 10, "{}", most_connections(&world));
-        assert_all_know_who_runs(&world);
-        write_everywhere(&mut world);
-        world.run_until_converged(15_000).unwrap();
-    }
-}
-
-#[test]
-fn gossip_of_an_older_node_never_passes_its_rule() {
+fn gossiped_document_never_passes_its_rule() {
     let (mut world, places) = places(11, &[20]);
-    let old = places[0][0];
-    world.downgrade(old);
+    let writer = places[0][0];
     world.link_all(&places[0]);
-    world.set_rule(old, "other", 1);
+    world.set_rule(writer, "other", 1);
     world.run_for(MINUTE_MS);
     for number in 0..10 {
         // Lost and late frames let documents pass their rules. The simulator checks each commit.
         world.set_weather(Weather { lost: 0.3, ..Weather::calm() });
-        world.set_rule(old, &format!("c{number}"), 2);
+        world.set_rule(writer, &format!("c{number}"), 2);
         world.run_for(30);
         world.set_weather(Weather::calm());
-        world.put(old, &format!("c{number}/secret"), json!({"n": number}));
+        world.put(writer, &format!("c{number}/secret"), json!({"n": number}));
         world.run_until_converged(30_000).unwrap();
     }
 }

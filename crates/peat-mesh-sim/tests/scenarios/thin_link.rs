@@ -289,20 +289,6 @@ fn idle_sides_send_almost_nothing() {
 
 #[test]
 #[ignore = "extended: a large simulation"]
-fn everything_arrives_with_an_old_node_on_each_side() {
-    with_sides(3, |world, a, b| {
-        world.downgrade(a[0]);
-        world.downgrade(b[1]);
-        for (n, site) in world.sites().into_iter().enumerate() {
-            world.put(site, &format!("small/{n}"), json!({}));
-            world.put(site, &format!("large/{n}"), large_document(n, 130_000));
-        }
-        world.come_together();
-    });
-}
-
-#[test]
-#[ignore = "extended: a large simulation"]
 fn large_and_small_writes_survive_random_faults() {
     with_sides(2, |world, a, b| {
         let mut rng = StdRng::seed_from_u64(world.trace_hash());
@@ -330,16 +316,5 @@ fn large_and_small_writes_survive_random_faults() {
         within(world, 30_000, |world| {
             peers(world).iter().all(|peer| peer.in_sync && peer.documents_to_send == 0)
         });
-    });
-}
-
-#[test]
-fn old_neighbor_does_not_repeat_changes_over_the_link() {
-    with_sides(3, |world, a, b| {
-        world.downgrade(a[2]);
-        world.run_for(12_000);
-        world.put(a[1], "notes/one", json!({}));
-        world.come_together();
-        assert!(b.iter().all(|site| world.traffic().sent_to(*site, "notes/one") == 1));
     });
 }

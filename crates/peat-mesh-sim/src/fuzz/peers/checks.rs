@@ -46,11 +46,7 @@ impl Nodes {
     /// Returns why Alice and Bob have not converged yet.
     pub(super) fn difference(&self) -> Option<String> {
         let (rights, [alice, bob]) = (&self.bob_rights, [ALICE, BOB].map(|who| self.heads(who)));
-        let is_shared = |doc: &&DocId| {
-            rights.may_read_document(doc)
-                && rights.may_write_document(doc)
-                && !(doc.is_row() && self.is_first_version())
-        };
+        let is_shared = |doc: &&DocId| rights.may_read_document(doc) && rights.may_write_document(doc);
         let mut shared = alice.keys().chain(bob.keys()).filter(is_shared);
         if let Some(doc) =
             shared.find(|doc| alice.get(doc) != bob.get(doc) || self.json(ALICE, doc) != self.json(BOB, doc))

@@ -7,7 +7,7 @@ use peat_mesh_core::{DocId, Heads};
 use super::FleetScenario;
 use crate::site::Site;
 use crate::verdict::{Excuse, Promise, Violation};
-use crate::world::{OmittedRule, World, checks};
+use crate::world::{World, checks};
 
 impl FleetScenario {
     /// Checks that no disk has lost a document, or has a delete, that no client has deleted.
@@ -145,7 +145,7 @@ impl FleetScenario {
         let [own, theirs] = ends.map(|site| world.heads(site, doc.as_str()).unwrap_or_else(Heads::none));
         let [shown, shown_by_hub] = ends.map(|site| world.get(site, doc.as_str()));
         let is_wrong = if is_ahead { own == theirs } else { shown != shown_by_hub };
-        if is_wrong && self.omitted != Some(OmittedRule::HubsDecide) {
+        if is_wrong {
             return Err(Promise::Convergence
                 .broken(format!("{} counts {doc:?} as ahead: {is_ahead}", world.name(leaf))));
         }

@@ -3,7 +3,6 @@
 use peat_mesh_core::wire::LeafWarning;
 
 use super::FleetScenario;
-use crate::OmittedRule;
 use crate::site::Site;
 use crate::verdict::{Promise, Violation};
 
@@ -37,16 +36,9 @@ impl FleetScenario {
 
     /// Checks that each hub knows the present disk of each leaf. A leaf confirms its own rows, and those that end, minutes later.
     pub(super) fn check_settled_claims(&self) -> Result<(), Violation> {
-        // All connections are those of version 0.3 then, on which hubs exchange no receipts.
-        if self.omitted == Some(OmittedRule::HubsDecide) {
-            return Ok(());
-        }
         let world = &self.fleet.world;
         for (hub, leaf) in self.hubs_and_leaves() {
             let device = world.machine(leaf);
-            if !world.lets_hubs_decide(leaf, &self.fleet.hubs) {
-                continue;
-            }
             let report = world.known_fleet(hub).and_then(|known| known.report(device.id));
             if report.is_none_or(|it| {
                 !it.is_connected || it.warnings.has(LeafWarning::Duplicate) || it.warnings.do_documents_wait()

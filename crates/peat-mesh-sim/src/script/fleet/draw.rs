@@ -92,13 +92,6 @@ impl FleetScenario {
     fn draw_beginning(&self, rng: &mut StdRng) -> Vec<Step> {
         let mut steps = Vec::from_iter(rng.random_bool(0.5).then_some(Step::Fleet(FleetStep::PoorLinks)));
         steps.extend(self.draw_intervals(rng));
-        let minors: &[u8] = match (self.is_hostile, self.has_groups) {
-            (false, _) => &[5, 6],
-            (true, true) => &[3, 4, 4, 5, 6],
-            (true, false) => &[3, 3, 4, 5, 6],
-        };
-        let (site, minor) = (pick(rng, &self.fleet.world.sites()), pick(rng, minors));
-        steps.extend(rng.random_bool(0.25).then_some(Step::Downgrade(site.0, minor)));
         let shares = self
             .fleet
             .hubs

@@ -149,8 +149,7 @@ impl FleetScenario {
     }
 
     pub(super) fn manage(&mut self, step: &AdminStep) -> Result<(), Violation> {
-        let can_sign =
-            |hub| self.fleet.world.is_up(Site(hub)) && self.fleet.world.machine(Site(hub)).knows_groups();
+        let can_sign = |hub| self.fleet.world.is_up(Site(hub));
         let edit = |removes_data, interval_ms: Option<u64>| GroupEdit {
             removes_data,
             sync_interval: interval_ms.map(|ms| Some(Duration::from_millis(ms)).filter(|it| !it.is_zero())),
@@ -234,7 +233,7 @@ impl FleetScenario {
     /// Checks that each revocation in the files of a hub counts, whichever secret has signed it.
     pub(super) fn check_revocations(&self) -> Result<(), Violation> {
         let world = &self.fleet.world;
-        for hub in self.fleet.hubs.iter().copied().filter(|hub| world.machine(*hub).knows_groups()) {
+        for &hub in &self.fleet.hubs {
             let Some(list) = world.members(hub) else { continue };
             let lines = self.admin.revoked_lines.iter().filter_map(|line| ListRecord::parse(line));
             for record in lines.chain(world.machine(hub).disk.unused_records.iter().cloned()) {

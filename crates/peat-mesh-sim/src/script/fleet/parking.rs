@@ -18,7 +18,7 @@ impl FleetScenario {
         let hub = self.pick(&hubs);
         let world = &mut self.fleet.world;
         if !self.fleet.devices.contains(&leaf)
-            || !self.fleet.devices.iter().all(|device| world.lets_hubs_decide(*device, &hubs))
+            || !self.fleet.devices.iter().all(|device| world.machine(*device).rights.is_leaf())
         {
             return Ok(());
         }

@@ -20,7 +20,7 @@ pub(crate) fn check_rules<'a>(
     documents: impl Iterator<Item = (&'a DocId, Option<&'a BTreeSet<usize>>)>,
 ) -> Vec<Violation> {
     let machine = world.machine(site);
-    let Some(process) = machine.process.as_ref().filter(|_| !machine.is_old) else { return Vec::new() };
+    let Some(process) = machine.process.as_ref() else { return Vec::new() };
     let none = Default::default();
     let mut violations = Vec::new();
     for (doc, rules) in documents.filter(|(doc, _)| !doc.is_setting()) {

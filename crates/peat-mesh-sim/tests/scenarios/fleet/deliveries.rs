@@ -1,6 +1,5 @@
 //! What each hub says about the documents of a leaf.
 
-use peat_mesh_core::membership::Capabilities;
 use peat_mesh_sim::{FleetWorld, Site};
 use serde_json::json;
 
@@ -59,17 +58,14 @@ fn own_writes_of_a_dead_leaf_do_not_wait_for_it() {
 }
 
 #[test]
-fn new_disk_ends_the_deliveries_also_behind_a_hub_of_version_0_3() {
-    for (capabilities, expected) in [(Capabilities::ALL, Some(false)), (Capabilities::VERSION_0_3, None)] {
-        let (mut fleet, [leaf, own, other]) = one_leaf(1);
-        write(&mut fleet, own, FIRST);
-        fleet.world.set_capabilities(other, capabilities);
-        fleet.world.disconnect(leaf, own);
-        fleet.world.set_disk_failing(leaf, true);
-        fleet.world.replace_disk(leaf);
-        fleet.world.run_for(60_000);
-        assert_eq!(fleet.world.is_delivered(own, leaf, FIRST), expected);
-    }
+fn new_disk_ends_the_deliveries_even_behind_another_hub() {
+    let (mut fleet, [leaf, own, _]) = one_leaf(1);
+    write(&mut fleet, own, FIRST);
+    fleet.world.disconnect(leaf, own);
+    fleet.world.set_disk_failing(leaf, true);
+    fleet.world.replace_disk(leaf);
+    fleet.world.run_for(60_000);
+    assert_eq!(fleet.world.is_delivered(own, leaf, FIRST), Some(false));
 }
 
 #[test]
@@ -95,38 +91,6 @@ fn leaf_confirms_what_it_was_ahead_by_when_its_hub_gets_that_back() {
         assert_eq!(fleet.world.is_delivered(hub, reader, SECOND), Some(true), "{is_in_backup}");
         assert_eq!(fleet.world.waiting_count(hub, reader), Some(0));
     }
-}
-
-#[test]
-fn hub_confirms_for_a_leaf_of_version_0_3_what_a_reconciliation_has_found() {
-    let (mut fleet, [leaf, own, _]) = one_leaf(1);
-    fleet.world.set_capabilities(leaf, Capabilities::VERSION_0_3);
-    write(&mut fleet, own, FIRST);
-    settle(&mut fleet);
-    fleet.world.crash(leaf);
-    write(&mut fleet, own, SECOND);
-    assert_eq!([FIRST, SECOND].map(|doc| claims(&fleet, leaf, doc)), [[Some(true); 2], [Some(false); 2]]);
-}
-
-#[test]
-fn change_that_a_leaf_of_version_0_3_hides_is_not_delivered() {
-    let mut fleet = hubs(1, 1);
-    let hub = fleet.hubs[0];
-    let leaf = fleet.add([truck(0)])[0];
-    fleet.world.set_capabilities(leaf, Capabilities::VERSION_0_3);
-    write(&mut fleet, hub, "maps/1");
-    fleet.world.backup(hub);
-    for _ in 0..2 {
-        write(&mut fleet, hub, "maps/1");
-    }
-    settle(&mut fleet);
-    fleet.world.restore_backup(hub);
-    for doc in ["maps/1", FIRST] {
-        write(&mut fleet, hub, doc);
-    }
-    fleet.world.run_for(SETTLE_MS);
-    assert_ne!(fleet.world.get(leaf, "maps/1"), fleet.world.get(hub, "maps/1"));
-    assert_eq!(["maps/1", FIRST].map(|doc| fleet.world.is_delivered(hub, leaf, doc)), [None, Some(true)]);
 }
 
 #[test]

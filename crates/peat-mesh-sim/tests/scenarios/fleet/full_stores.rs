@@ -1,6 +1,5 @@
 //! A hub or a leaf that has no space. Nothing may be sent again and again.
 
-use peat_mesh_core::membership::Capabilities;
 use peat_mesh_sim::{FleetWorld, Site, large_document};
 use serde_json::json;
 
@@ -14,11 +13,9 @@ const HOUR_MS: u64 = 60 * MINUTE_MS;
 const BACKLOG_COUNT: u32 = 100;
 
 /// Returns hubs, and a truck whose order `old` they all have.
-fn fleet(hubs_count: usize, interval_ms: u64, capabilities: [Capabilities; 2]) -> (FleetWorld, Site) {
+fn fleet(hubs_count: usize, interval_ms: u64) -> (FleetWorld, Site) {
     let mut fleet = hubs(1, hubs_count);
     let leaf = fleet.add([truck(7)])[0];
-    fleet.hubs.iter().for_each(|hub| fleet.world.set_capabilities(*hub, capabilities[0]));
-    fleet.world.set_capabilities(leaf, capabilities[1]);
     fleet.world.put(leaf, "orders/truck-7:old", json!({}));
     settle(&mut fleet);
     fleet.world.set_sync_interval(leaf, Some(interval_ms));
@@ -63,17 +60,9 @@ fn set_full(fleet: &mut FleetWorld, site: Site, is_disk: bool, is_full: bool) {
 
 #[test]
 fn syncs_with_a_full_hub_are_cheap_and_the_backlog_follows_when_there_is_space() {
-    let (new, old) = (Capabilities::ALL, Capabilities::VERSION_0_6);
-    for (keyspace, is_disk, capabilities) in [
-        ("orders", false, [new, new]),
-        ("p~", false, [new, new]),
-        ("orders", true, [new, new]),
-        ("p~", true, [new, new]),
-        ("orders", false, [new, old]),
-        ("p~", false, [old, new]),
-    ] {
-        let case = format!("{keyspace} {is_disk} {capabilities:?}");
-        let (mut fleet, leaf) = fleet(1, INTERVAL_MS, capabilities);
+    for (keyspace, is_disk) in [("orders", false), ("p~", false), ("orders", true), ("p~", true)] {
+        let case = format!("{keyspace} {is_disk}");
+        let (mut fleet, leaf) = fleet(1, INTERVAL_MS);
         let hub = fleet.hubs[0];
         fleet.world.put(hub, "maps/news", json!({}));
         fleet.world.run_for(1_000);
@@ -99,7 +88,7 @@ fn syncs_with_a_full_hub_are_cheap_and_the_backlog_follows_when_there_is_space()
 
 #[test]
 fn leaf_without_waiting_writes_stays_in_sync_with_a_full_hub() {
-    let (mut fleet, leaf) = fleet(2, 0, [Capabilities::ALL; 2]);
+    let (mut fleet, leaf) = fleet(2, 0);
     for hub in fleet.hubs.clone() {
         set_full(&mut fleet, hub, false, true);
         fleet.world.put(hub, "maps/rejected", json!({}));
@@ -115,7 +104,7 @@ fn leaf_without_waiting_writes_stays_in_sync_with_a_full_hub() {
 fn leaf_delivers_to_the_only_hub_that_has_space() {
     for (interval_ms, open) in [0, INTERVAL_MS].into_iter().flat_map(|ms| (0..3).map(move |open| (ms, open)))
     {
-        let (mut fleet, leaf) = fleet(3, interval_ms, [Capabilities::ALL; 2]);
+        let (mut fleet, leaf) = fleet(3, interval_ms);
         let open = fleet.hubs[open];
         for hub in fleet.hubs.clone() {
             set_full(&mut fleet, hub, false, hub != open);
@@ -128,7 +117,7 @@ fn leaf_delivers_to_the_only_hub_that_has_space() {
 
 #[test]
 fn connected_leaf_moves_between_full_hubs_rarely_and_notices_space_within_seconds() {
-    let (mut fleet, leaf) = fleet(2, 0, [Capabilities::ALL; 2]);
+    let (mut fleet, leaf) = fleet(2, 0);
     for hub in fleet.hubs.clone() {
         set_full(&mut fleet, hub, false, true);
     }
@@ -148,7 +137,7 @@ fn connected_leaf_moves_between_full_hubs_rarely_and_notices_space_within_second
 
 #[test]
 fn full_leaf_gets_only_a_sample_at_each_sync() {
-    let (mut fleet, leaf) = fleet(1, INTERVAL_MS, [Capabilities::ALL; 2]);
+    let (mut fleet, leaf) = fleet(1, INTERVAL_MS);
     let hub = fleet.hubs[0];
     set_full(&mut fleet, leaf, false, true);
     write_backlog(&mut fleet, hub, "orders");
@@ -164,7 +153,7 @@ fn full_leaf_gets_only_a_sample_at_each_sync() {
 
 #[test]
 fn document_larger_than_the_share_is_sent_ever_more_rarely_across_sleeps() {
-    let (mut fleet, leaf) = fleet(1, MINUTE_MS, [Capabilities::ALL; 2]);
+    let (mut fleet, leaf) = fleet(1, MINUTE_MS);
     let hub = fleet.hubs[0];
     fleet.world.set_leaf_share(hub, 30_000);
     fleet.world.put(leaf, "orders/truck-7:large", large_document(0, 50_000));

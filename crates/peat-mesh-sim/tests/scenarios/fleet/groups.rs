@@ -1,7 +1,7 @@
 //! Groups, enrollment and planned changes of the secret. The random fleets have them among all faults; these are single cases.
 
 use peat_mesh_core::document::MarkerKind;
-use peat_mesh_core::membership::{Capabilities, GroupEdit, GroupRule};
+use peat_mesh_core::membership::{GroupEdit, GroupRule};
 use peat_mesh_sim::{FleetWorld, Kind, OmittedRule, Site, World};
 use serde_json::json;
 
@@ -181,38 +181,6 @@ fn marker_of_a_retired_secret_returns_to_an_emptied_hub() {
     fleet.world.put(hub, "_collections/p", json!({ "history": "latest" }));
     settle(&mut fleet);
     assert!(!fleet.world.marks(hub, "orders/truck-7:1").is_empty());
-}
-
-#[test]
-fn leaf_of_version_0_4_is_narrowed_and_asks_after_its_upgrade() {
-    let (mut fleet, hub, leaf) = one_truck(None);
-    fleet.world.set_capabilities(leaf, Capabilities::VERSION_0_4);
-    fleet.world.take_renewal_costs();
-    edit(&mut fleet, &rights("orders,p", "depots"));
-    ["maps/1", "depots/1", "orders/truck-7"].iter().for_each(|doc| _ = fleet.world.put(hub, doc, json!({})));
-    let held = |fleet: &FleetWorld| ["maps/1", "depots/1", "orders/truck-7"].map(|doc| has(fleet, leaf, doc));
-    settle(&mut fleet);
-    assert_eq!((held(&fleet), fleet.world.take_renewal_costs().questions), ([false, false, true], vec![]));
-    fleet.world.set_capabilities(leaf, Capabilities::ALL);
-    settle(&mut fleet);
-    assert_eq!(held(&fleet), [false, true, true]);
-}
-
-#[test]
-fn hub_of_version_0_4_serves_a_renewed_leaf_and_gets_no_group() {
-    let mut fleet = super::hubs(1, 2);
-    let (new, old, leaf) = (fleet.hubs[0], fleet.hubs[1], fleet.add([truck(7)])[0]);
-    fleet.world.set_capabilities(old, Capabilities::VERSION_0_4);
-    fleet.world.disconnect(old, leaf);
-    edit(&mut fleet, &rights("orders", "depots"));
-    fleet.set_places(new, &[leaf], "trucks").unwrap();
-    settle(&mut fleet);
-    fleet.world.heal_all();
-    fleet.world.disconnect(new, leaf);
-    fleet.world.put(old, "depots/1", json!({}));
-    settle(&mut fleet);
-    assert!(has(&fleet, leaf, "depots/1"));
-    assert_eq!(fleet.world.members(old).unwrap().group_records().count(), 0);
 }
 
 #[test]

@@ -4,7 +4,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use peat_mesh_core::fleet::PendingCause;
-use peat_mesh_core::membership::Capabilities;
 use peat_mesh_core::wire::{
     DeviceProblem, HostName, LeafHealth, LeafReport, LeafWarning, SpaceForecast, SpaceUse,
 };
@@ -111,51 +110,37 @@ fn growing_store_is_reported_every_five_minutes_and_a_flapping_warning_every_ten
 }
 
 #[test]
-fn hub_of_version_0_4_gets_no_details_and_passes_on_the_warning() {
+fn other_hub_gets_the_whole_report_with_its_warning() {
     let (mut fleet, [leaf, own, other]) = one_leaf(1);
-    fleet.world.set_capabilities(other, Capabilities::VERSION_0_4);
     fleet.world.set_health(leaf, full());
     settle(&mut fleet);
-    assert_eq!(report(&fleet, other), report(&fleet, own).for_version_0_4());
+    assert_eq!(report(&fleet, other), report(&fleet, own));
     assert!(report(&fleet, other).warnings.has(LeafWarning::RefusesWrites));
 }
 
 #[test]
-fn host_name_and_address_reach_all_hubs_but_one_of_version_0_5_and_outlast_the_connection() {
+fn host_name_and_address_reach_all_hubs_and_outlast_the_connection() {
     let named = LeafHealth { host: HostName::new("van-17"), ..with_store(MB) };
     let seen = |fleet: &FleetWorld, hub| {
         let report = report(fleet, hub);
         (report.health().unwrap().host.is_some(), report.address().is_some())
     };
     let (mut fleet, [leaf, own, other]) = one_leaf(1);
-    fleet.world.set_health(leaf, named.clone());
+    fleet.world.set_health(leaf, named);
     settle(&mut fleet);
     fleet.world.crash(leaf);
     fleet.world.run_for(SETTLE_MS);
     assert_eq!([own, other].map(|hub| seen(&fleet, hub)), [(true, true); 2]);
-
-    let (mut fleet, [leaf, own, other]) = one_leaf(1);
-    fleet.world.set_capabilities(other, Capabilities::VERSION_0_5);
-    fleet.world.set_health(leaf, named.clone());
-    settle(&mut fleet);
-    assert_eq!([own, other].map(|hub| seen(&fleet, hub)), [(true, true), (false, false)]);
-    fleet.world.crash(own);
-    fleet.world.run_for(SETTLE_MS);
-    assert_eq!(report(&fleet, other).hub.as_str(), fleet.world.name(other));
-    assert_eq!(report(&fleet, other).health(), Some(&with_store(MB)));
 }
 
 #[test]
-fn leaf_that_goes_back_to_version_0_4_has_sessions_and_uptime_but_no_health() {
+fn restarted_leaf_has_two_sessions_and_the_uptime_of_the_last_one() {
     let (mut fleet, [leaf, own, _]) = one_leaf(1);
-    fleet.world.set_health(leaf, full());
     fleet.world.run_for(2_000);
-    fleet.world.set_capabilities(leaf, Capabilities::VERSION_0_4);
-    fleet.world.set_health(leaf, full());
+    fleet.world.crash(leaf);
+    fleet.world.restart(leaf);
     settle(&mut fleet);
-    let report = report(&fleet, own);
-    assert_eq!((report.health(), report.warnings.iter().count()), (None, 0));
-    let details = report.details.unwrap();
+    let details = report(&fleet, own).details.unwrap();
     assert!((SETTLE_MS - 61_000..=SETTLE_MS).contains(&details.uptime_ms.unwrap()), "{details:?}");
     assert_eq!(details.sessions.len(), 2);
 }

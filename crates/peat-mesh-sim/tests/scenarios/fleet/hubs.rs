@@ -103,18 +103,6 @@ fn leaves_spread_over_the_hubs_and_raise_no_alert_there() {
 }
 
 #[test]
-fn older_hub_takes_no_leaf_and_still_gets_its_documents() {
-    let (mut fleet, [leaf, own, other]) = one_leaf(1);
-    fleet.world.set_vouches(own, false);
-    fleet.world.restore_backup(own);
-    fleet.world.put(leaf, "orders/truck-0:1", json!({}));
-    settle(&mut fleet);
-    assert_eq!(fleet.uplink(leaf).unwrap().0, other);
-    assert!(has(&fleet, own, "orders/truck-0:1"));
-    assert_eq!(fleet.world.members(own).unwrap().records().count(), 0);
-}
-
-#[test]
 fn all_hubs_have_the_newest_report_of_a_leaf() {
     let (mut fleet, [leaf, own, other]) = one_leaf(1);
     let report = |hub: &str, contact_ms| LeafReport {

@@ -1,7 +1,6 @@
 //! Purge markers between hubs and devices with one-way rights.
 
 use peat_mesh_core::document::MarkerKind;
-use peat_mesh_core::membership::Capabilities;
 use peat_mesh_core::wire::LeafWarning;
 use peat_mesh_sim::{FleetWorld, Site};
 use serde_json::json;
@@ -75,20 +74,6 @@ fn write_only_leaf_gets_only_its_unchanged_values_back_and_they_replace_nothing_
 }
 
 #[test]
-fn write_only_leaf_of_version_0_4_gets_the_marker_of_a_cut_and_its_values_after_its_upgrade() {
-    let (mut fleet, hub, leaf) = pair("", OWN);
-    fleet.world.set_capabilities(leaf, Capabilities::VERSION_0_4);
-    settle(&mut fleet);
-    fleet.world.purge(hub, DOC, MarkerKind::Cut);
-    settle(&mut fleet);
-    fleet.world.check_idle().unwrap();
-    assert_eq!([hub, leaf].map(|site| has(&fleet, site, DOC)), [true, false]);
-    fleet.world.set_capabilities(leaf, Capabilities::ALL);
-    settle(&mut fleet);
-    assert_eq!(fleet.world.get(leaf, DOC), Some(json!({ "name": "Ada" })));
-}
-
-#[test]
 fn one_way_leaf_deletes_nothing_at_a_hub_that_has_lost_a_cut() {
     for (read, write) in [(OWN, ""), ("", OWN)] {
         let (mut fleet, hub, leaf) = pair(read, write);
@@ -131,23 +116,6 @@ fn stolen_leaf_erases_nothing() {
         let [refusal] = fleet.world.violations() else { panic!("{:?}", fleet.world.violations()) };
         assert!(refusal.text.contains("is not signed"), "{refusal}");
     }
-}
-
-#[test]
-fn older_leaf_delivers_its_writes_and_is_named_for_an_upgrade() {
-    let (mut fleet, hub, leaf) = pair(OWN, OWN);
-    fleet.world.set_capabilities(leaf, Capabilities::VERSION_0_3);
-    settle(&mut fleet);
-    fleet.world.purge(hub, DOC, MarkerKind::Erase);
-    fleet.world.run_for(1_000);
-    fleet.world.put(leaf, "orders/t:2", json!({}));
-    fleet.world.run_for(SETTLE_MS);
-    fleet.world.check_idle().unwrap();
-    assert!(has(&fleet, hub, "orders/t:2") && has(&fleet, leaf, DOC));
-    assert!(fleet.world.leaves(hub)[0].warnings.has(LeafWarning::NeedsUpgrade));
-    fleet.world.set_capabilities(leaf, Capabilities::ALL);
-    settle(&mut fleet);
-    assert!(!has(&fleet, leaf, DOC));
 }
 
 #[test]

@@ -2,7 +2,6 @@
 
 use std::ops::Range;
 
-use peat_mesh_core::membership::Capabilities;
 use peat_mesh_core::store::Store;
 use peat_mesh_sim::{FleetWorld, Site};
 use serde_json::json;
@@ -66,15 +65,6 @@ fn readings_of_a_dead_zone_arrive_in_order_and_cost_the_same_after_many_earlier_
         });
         assert!(later < first * 11 / 10, "reads {read:?}: {first} bytes at first, {later} later");
     }
-}
-
-#[test]
-fn hub_of_version_0_5_gets_the_readings_of_a_dead_zone_by_a_reconciliation() {
-    let (mut fleet, hub, van) = van("p/van", 100);
-    write_in_dead_zone(&mut fleet, van, 100..200);
-    fleet.world.set_capabilities(hub, Capabilities::VERSION_0_5);
-    meet(&mut fleet, van);
-    assert_eq!(arrived(&fleet).len(), 200);
 }
 
 #[test]

@@ -2,7 +2,7 @@
 
 use peat_mesh_core::document::MarkerKind;
 use peat_mesh_core::latest::HORIZON_MS;
-use peat_mesh_core::membership::{Capabilities, GroupEdit};
+use peat_mesh_core::membership::GroupEdit;
 use peat_mesh_sim::{FleetWorld, Site};
 use serde_json::json;
 
@@ -169,19 +169,17 @@ fn removal_asks_page_by_page_and_never_after_its_end() {
 }
 
 #[test]
-fn leaf_of_version_0_5_gets_the_order_after_its_upgrade() {
+fn hub_counts_the_copies_of_a_leaf_until_the_leaf_has_got_the_order() {
     let (mut fleet, hub, leaf) = with_copies(&["wages/1"]);
     let state = |fleet: &FleetWorld| {
         let list = fleet.world.members(hub).unwrap();
         [has(fleet, leaf, "wages/1"), list.copies(list.places().next().unwrap().key).has_collection("wages")]
     };
     fleet.world.set_place(&[leaf], 0);
-    fleet.world.set_capabilities(leaf, Capabilities::VERSION_0_5);
-    fleet.world.reset_traffic();
+    fleet.world.crash(leaf);
     set_rights(&mut fleet, "orders", "maps", true);
     assert_eq!(state(&fleet), [true; 2]);
-    assert_eq!(["withdrawn", "removal-order"].map(|kind| fleet.world.traffic().kind(kind).frames), [0; 2]);
-    fleet.world.set_capabilities(leaf, Capabilities::ALL);
+    fleet.world.restart(leaf);
     settle(&mut fleet);
     assert_eq!(state(&fleet), [false; 2]);
 }

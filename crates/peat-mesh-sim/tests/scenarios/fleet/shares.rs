@@ -2,7 +2,6 @@
 
 use std::ops::Range;
 
-use peat_mesh_core::membership::Capabilities;
 use peat_mesh_core::wire::LeafWarning;
 use peat_mesh_sim::{FleetWorld, Site};
 use serde_json::{Value, json};
@@ -16,11 +15,10 @@ const RIGHTS: [(&str, &str); 3] = [(OWN, OWN), ("", OWN), ("d,p", "d,p")];
 const HOUR_MS: u64 = 3_600_000;
 
 /// Returns two hubs, the leaf `wild` with these rights, and the leaf `good`, which may write all that `wild` may.
-fn limited((read, write): (&str, &str), capabilities: Capabilities) -> (FleetWorld, Site, Site) {
+fn limited((read, write): (&str, &str)) -> (FleetWorld, Site, Site) {
     let mut fleet = hubs(1, 2);
     let wild = fleet.add([("wild".to_owned(), rights(&format!("{read},maps"), write).leaf(true))])[0];
     let good = fleet.add([("good".to_owned(), rights("d,p", "d,p").leaf(true))])[0];
-    fleet.world.set_capabilities(wild, capabilities);
     set_shares(&mut fleet, SHARE_BYTES);
     settle(&mut fleet);
     (fleet, wild, good)
@@ -62,10 +60,8 @@ fn bytes(fleet: &FleetWorld, leaf: Site) -> u64 {
 
 #[test]
 fn share_holds_after_a_failover_and_on_new_disks_and_loses_nothing() {
-    for (rights, capabilities) in
-        RIGHTS.into_iter().flat_map(|it| [(it, Capabilities::ALL), (it, Capabilities::VERSION_0_3)])
-    {
-        let (mut fleet, wild, good) = limited(rights, capabilities);
+    for rights in RIGHTS {
+        let (mut fleet, wild, good) = limited(rights);
         flood(&mut fleet, wild, 0..40);
         let first = fleet.uplink(wild).unwrap().0;
         let count = logs_count(&fleet, first, "d");
@@ -84,7 +80,7 @@ fn share_holds_after_a_failover_and_on_new_disks_and_loses_nothing() {
         fleet.world.restart(first);
         for hub in fleet.hubs.clone() {
             fleet.world.run_for(SETTLE_MS);
-            assert_eq!(logs_count(&fleet, hub, "d"), count, "{rights:?} {capabilities:?}");
+            assert_eq!(logs_count(&fleet, hub, "d"), count, "{rights:?}");
             fleet.world.replace_disk(hub);
         }
         fleet.world.put(good, "d/good", log(0));
@@ -102,7 +98,7 @@ fn share_holds_after_a_failover_and_on_new_disks_and_loses_nothing() {
 #[test]
 fn full_leaf_gets_documents_and_sends_deletes_and_positions() {
     for rights in RIGHTS {
-        let (mut fleet, wild, _) = limited(rights, Capabilities::ALL);
+        let (mut fleet, wild, _) = limited(rights);
         let hub = fleet.hubs[0];
         fleet.world.put_row(wild, "p~/wild", json!({ "lat": 1 }), None);
         flood(&mut fleet, wild, 0..40);
@@ -136,7 +132,7 @@ fn full_leaf_gets_documents_and_sends_deletes_and_positions() {
 
 #[test]
 fn order_that_another_hub_brings_late_reaches_a_full_leaf_at_once() {
-    let (mut fleet, wild, _) = limited(RIGHTS[0], Capabilities::VERSION_0_3);
+    let (mut fleet, wild, _) = limited(RIGHTS[0]);
     flood(&mut fleet, wild, 0..60);
     fleet.world.run_for(HOUR_MS);
     let hub = fleet.uplink(wild).unwrap().0;
@@ -153,26 +149,24 @@ fn order_that_another_hub_brings_late_reaches_a_full_leaf_at_once() {
 
 #[test]
 fn waiting_writes_cost_few_bytes() {
-    // The 80 waiting documents have 330 kB. A leaf of version 0.3 pushes each, and sends them in one more reconciliation.
-    for (capabilities, bytes_max) in [(Capabilities::ALL, 60_000), (Capabilities::VERSION_0_3, 500_000)] {
-        let (mut fleet, wild, _) = limited(RIGHTS[0], capabilities);
-        flood(&mut fleet, wild, 0..20);
-        fleet.world.reset_traffic();
-        flood(&mut fleet, wild, 20..80);
-        for number in 80..100 {
-            fleet.world.put(wild, "d/wild:0", log(number));
-            fleet.world.run_for(1_000);
-        }
-        fleet.world.run_for(HOUR_MS);
-        println!("{capabilities:?}: {} bytes", bytes(&fleet, wild));
-        assert!(bytes(&fleet, wild) < bytes_max);
-        fleet.check_leaves(|leaf| leaf != wild).unwrap();
+    // The 80 waiting documents have 330 kB.
+    let (mut fleet, wild, _) = limited(RIGHTS[0]);
+    flood(&mut fleet, wild, 0..20);
+    fleet.world.reset_traffic();
+    flood(&mut fleet, wild, 20..80);
+    for number in 80..100 {
+        fleet.world.put(wild, "d/wild:0", log(number));
+        fleet.world.run_for(1_000);
     }
+    fleet.world.run_for(HOUR_MS);
+    println!("{} bytes", bytes(&fleet, wild));
+    assert!(bytes(&fleet, wild) < 60_000);
+    fleet.check_leaves(|leaf| leaf != wild).unwrap();
 }
 
 #[test]
 fn expired_rows_make_space_for_those_that_wait() {
-    let (mut fleet, wild, _) = limited(RIGHTS[0], Capabilities::ALL);
+    let (mut fleet, wild, _) = limited(RIGHTS[0]);
     for number in 0..40 {
         fleet.world.put_row(
             wild,
@@ -190,7 +184,7 @@ fn expired_rows_make_space_for_those_that_wait() {
 
 #[test]
 fn document_larger_than_the_share_holds_up_no_other() {
-    let (mut fleet, wild, _) = limited(RIGHTS[0], Capabilities::ALL);
+    let (mut fleet, wild, _) = limited(RIGHTS[0]);
     let hub = fleet.hubs[0];
     fleet.world.put(wild, "d/wild", json!({ "all": Vec::from_iter((0..40).map(log)) }));
     fleet.world.run_for(SETTLE_MS);
@@ -204,7 +198,7 @@ fn document_larger_than_the_share_holds_up_no_other() {
 #[test]
 fn each_hub_knows_that_documents_wait_until_the_last_one_has_arrived() {
     for rights in RIGHTS {
-        let (mut fleet, wild, _) = limited(rights, Capabilities::ALL);
+        let (mut fleet, wild, _) = limited(rights);
         let waiting = |fleet: &FleetWorld, hub: Site| {
             let reports = fleet.world.leaf_reports(hub);
             let waiting = reports.iter().filter(|report| report.warnings.do_documents_wait());
@@ -230,7 +224,7 @@ fn each_hub_knows_that_documents_wait_until_the_last_one_has_arrived() {
 
 #[test]
 fn writes_of_the_office_use_no_share() {
-    let (mut fleet, wild, _) = limited(RIGHTS[0], Capabilities::ALL);
+    let (mut fleet, wild, _) = limited(RIGHTS[0]);
     let hub = fleet.hubs[0];
     flood(&mut fleet, hub, 0..40);
     for number in 0..40 {

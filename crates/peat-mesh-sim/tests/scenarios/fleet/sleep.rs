@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use peat_mesh_core::document::MarkerKind;
-use peat_mesh_core::membership::{Capabilities, GroupEdit};
+use peat_mesh_core::membership::GroupEdit;
 use peat_mesh_core::sync::io::Event;
 use peat_mesh_sim::{FleetWorld, Site};
 use serde_json::json;
@@ -244,20 +244,4 @@ fn group_sets_the_interval_unless_the_device_has_its_own() {
     fleet.world.set_sync_interval(leaf, Some(MINUTE_MS));
     next_sync(&mut fleet, leaf, MINUTE_MS);
     assert!(next_sync(&mut fleet, leaf, INTERVAL_MS) < 70_000);
-}
-
-#[test]
-fn leaf_sleeps_at_an_older_hub_and_an_older_leaf_stays_connected() {
-    let (mut fleet, hub, leaf) = one_truck(None);
-    fleet.world.set_capabilities(leaf, Capabilities::VERSION_0_5);
-    set_group_interval(&mut fleet, Some(INTERVAL_MS));
-    settle(&mut fleet);
-
-    fleet.world.set_capabilities(hub, Capabilities::VERSION_0_5);
-    fleet.world.set_capabilities(leaf, Capabilities::ALL);
-    fleet.world.set_sync_interval(leaf, Some(INTERVAL_MS));
-    next_sync(&mut fleet, leaf, MINUTE_MS);
-    fleet.world.put(leaf, "orders/truck-7:1", json!({}));
-    assert!(next_sync(&mut fleet, leaf, ROUND_MS) > INTERVAL_MS / 2);
-    assert!(has(&fleet, hub, "orders/truck-7:1"));
 }

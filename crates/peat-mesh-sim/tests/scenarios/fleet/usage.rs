@@ -1,6 +1,5 @@
 //! How the data usage of a leaf reaches the hubs.
 
-use peat_mesh_core::membership::Capabilities;
 use peat_mesh_core::usage::{ByteCount, UsageReport};
 use peat_mesh_core::wire::LeafHealth;
 use peat_mesh_sim::{FleetWorld, Site};
@@ -38,18 +37,4 @@ fn usage_of_an_idle_leaf_reaches_all_hubs_only_along_with_other_frames() {
         // An idle leaf compares its documents every five minutes.
         assert!(known_bytes(&fleet, hub) >= Some((360 - 7 * 12) * 10_000));
     }
-}
-
-#[test]
-fn hub_of_version_0_6_gets_the_health_without_the_usage() {
-    let (mut fleet, [leaf, own, other]) = one_leaf(1);
-    fleet.world.set_capabilities(other, Capabilities::VERSION_0_6);
-    fleet.world.set_health(leaf, used(7));
-    settle(&mut fleet);
-    assert_eq!([own, other].map(|hub| known_bytes(&fleet, hub)), [Some(7), None]);
-    assert_eq!(fleet.world.leaf_reports(own)[0].health(), Some(&used(7)));
-    fleet.world.crash(own);
-    fleet.world.run_for(super::SETTLE_MS);
-    assert_eq!(fleet.world.leaf_reports(other)[0].hub.as_str(), fleet.world.name(other));
-    assert_eq!(known_bytes(&fleet, other), None);
 }

@@ -1,39 +1,29 @@
 //! Whether a node has caught up with a peer, and when it is ready.
 
 use peat_mesh_core::sync::SyncVerdict::{Behind, CaughtUp, Unknown};
-use peat_mesh_core::sync::WhyUnknown::{NotConnected, NotReceived, OneWay};
+use peat_mesh_core::sync::WhyUnknown::{NotConnected, NotReceived};
 use peat_mesh_sim::{Site, World};
 use serde_json::json;
 
 use super::{SETTLE_MS, hubs, rights};
 
 #[test]
-fn verdict_is_unknown_only_if_the_fingerprints_cannot_become_equal() {
-    for (read, write, has_mirrors, expected) in [
-        ("jobs", "jobs", false, CaughtUp),
-        ("", "jobs", false, Unknown(OneWay)),
-        ("", "jobs", true, CaughtUp),
-        ("jobs/t", "jobs/t", true, CaughtUp),
-        ("jobs/t", "jobs", true, CaughtUp),
-    ] {
+fn verdict_is_unknown_only_without_a_connection_or_for_a_collection_that_the_peer_does_not_send() {
+    for (read, write) in [("jobs", "jobs"), ("", "jobs"), ("jobs/t", "jobs/t"), ("jobs/t", "jobs")] {
         let mut fleet = hubs(1, 1);
         let hub = fleet.hubs[0];
         fleet.world.put(hub, "jobs/other", json!({}));
-        let device = fleet.add([("t".to_owned(), rights(read, write).leaf(false))])[0];
+        fleet.add([("t".to_owned(), rights(read, write).leaf(false))]);
         let world = &mut fleet.world;
-        world.set_vouches(device, has_mirrors);
         assert!(world.peers(hub).iter().all(|view| view.verdict("jobs") == Unknown(NotConnected)));
         world.run_for(SETTLE_MS);
         let view = &world.peers(hub)[0];
         assert_eq!(
             [view.verdict("jobs"), view.verdict("maps")],
-            [expected, Unknown(NotReceived)],
+            [CaughtUp, Unknown(NotReceived)],
             "{read} {write}"
         );
-        assert_eq!(
-            view.verdict_since(world.now_ms() + 1),
-            if expected == CaughtUp { Behind } else { expected }
-        );
+        assert_eq!(view.verdict_since(world.now_ms() + 1), Behind);
     }
 }
 

@@ -109,10 +109,9 @@ fn write_of_a_wiped_box_with_a_slow_clock_survives_the_delete_of_its_earlier_one
 }
 
 #[test]
-fn box_follows_a_depot_of_version_0_2_and_both_end_the_row_together() {
+fn box_follows_its_depot_and_both_end_the_row_together() {
     for error_ms in [-2 * HOUR_MS as i64, -1_700_000_000_000] {
         let (mut world, depot, edge) = apart(error_ms);
-        world.set_vouches(depot, false);
         let written_ms = world.true_ms();
         world.put_row(edge, ROW, json!({}), Some(60_000));
         world.run_for(1_000);

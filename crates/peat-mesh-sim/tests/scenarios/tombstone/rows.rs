@@ -121,44 +121,9 @@ fn restored_or_evicted_copy_deletes_nothing_unless_it_keeps_its_sync_checkpoints
     }
 }
 
-/// Broken rule `OldPeersVouch`: the absence of a row counts although the fingerprints of the peer can be those of another copy.
 #[test]
-fn peer_with_the_fingerprints_of_another_copy_deletes_nothing_unless_it_vouches() {
-    for (vouches, age_ms) in [(false, 0), (false, 3 * HORIZON_MS), (true, 0)] {
-        let (mut world, [alice, bob]) = formation::<2>(|world, sites| world.set_vouches(sites[0], vouches));
-        world.skip_ms(age_ms);
-        world.run_for(70_000);
-        world.backup(alice);
-        world.take(alice, "other");
-        world.run_for(30_000);
-        world.crash(bob);
-        world.skip_ms(HORIZON_MS / 2);
-        world.restore_backup_beside_fingerprints(alice);
-        world.restart(bob);
-        world.run_for(60_000);
-        assert_eq!(rows_count(&world, bob), if vouches { 0 } else { 2 }, "age: {age_ms} ms");
-    }
-}
-
-#[test]
-fn node_that_had_a_failed_commit_still_notes_when_a_peer_that_does_not_vouch_had_its_rows() {
-    let (mut world, [alice, bob]) = formation::<2>(|world, sites| world.set_vouches(sites[0], false));
-    world.fail_after_next_commit(bob);
-    world.set_fields(alice, "p~/c", json!({}), None);
-    world.run_for(1_000);
-    world.skip_ms(3 * HORIZON_MS);
-    world.run_for(70_000);
-    world.backup(alice);
-    world.take(alice, "other");
-    world.run_for(30_000);
-    world.restore_backup_beside_fingerprints(alice);
-    world.run_for(60_000);
-    assert_eq!(rows_count(&world, bob), 3);
-}
-
-#[test]
-fn returner_adopts_the_deletes_of_a_peer_that_does_not_vouch() {
-    let (mut world, [depot, tablet]) = formation::<2>(|world, sites| world.set_vouches(sites[0], false));
+fn returner_adopts_a_delete_just_after_its_horizon() {
+    let (mut world, [depot, tablet]) = formation::<2>(|_, _| ());
     world.crash(tablet);
     world.delete_row(depot, "p~/a");
     world.run_for(1_000);
@@ -248,13 +213,13 @@ fn node_without_a_clock_uses_that_of_its_peer() {
 }
 
 #[test]
-fn rows_spread_in_a_large_formation_and_avoid_old_nodes() {
-    let (mut world, sites) = formation::<20>(|world, sites| world.downgrade(sites[19]));
+fn rows_spread_in_a_large_formation() {
+    let (mut world, sites) = formation::<20>(|_, _| ());
     assert!(world.neighbors(sites[0]).is_some());
     world.set_fields(sites[3], "p~/c", json!({}), None);
     world.run_for(500);
-    assert!(sites[..19].iter().all(|site| rows_count(&world, *site) == 3));
-    assert_eq!((rows_count(&world, sites[19]), check(&world)), (0, Ok(())));
+    assert!(sites.iter().all(|site| rows_count(&world, *site) == 3));
+    assert_eq!(check(&world), Ok(()));
 }
 
 #[test]
@@ -288,23 +253,6 @@ fn row_ends_although_its_removal_fails_and_the_clock_goes_back() {
         world.link(alice, bob);
         world.come_together();
     }
-}
-
-#[test]
-fn sites_that_only_an_older_node_joins_open_a_bridge_for_rows() {
-    let mut world = World::new(1);
-    world.set_max_peers(4);
-    let [old, a, b, c, x, y, z] = world.nodes(["old", "a", "b", "c", "x", "y", "z"]);
-    world.downgrade(old);
-    world.set_place(&[x, y, z], 1);
-    world.keep_latest(a, "p");
-    world.link_all(&world.sites());
-    world.split(&[a, b, c], &[x, y, z]);
-    world.set_fields(a, "p~/a", json!({}), None);
-    world.run_for(120_000);
-    assert_eq!(rows_count(&world, z), 0);
-    world.heal_all();
-    world.run_until_converged(120_000).expect("the row crosses");
 }
 
 #[test]
@@ -365,19 +313,6 @@ fn node_confirms_no_merged_write_after_its_row_has_left_the_store() {
     world.heal_all();
     world.run_for(60_000);
     assert_eq!((world.heads(other, "p~/c"), world.acks_count(writer, 1)), (None, 0));
-}
-
-#[test]
-fn node_that_waits_for_a_slow_clock_sends_no_ended_row_to_one_of_version_0_2() {
-    let (mut world, [middle, slow, old]) = formation(|world, [_, slow, old]| {
-        world.set_vouches(old, false);
-        world.set_clock_error_ms(slow, -600_000);
-    });
-    world.disconnect(slow, old);
-    world.set_fields(middle, "p~/c", json!({}), Some(30_000));
-    world.run_for(60_000);
-    assert_eq!([middle, old].map(|site| world.heads(site, "p~/c").is_some()), [true, false]);
-    world.run_until_rows_rest().unwrap();
 }
 
 #[test]
