@@ -111,7 +111,7 @@ pub struct LinkReport {
     pub is_silent: bool,
     /// Path and quality of the connection.
     pub measure: PathStats,
-    /// Distance and purpose. The default in records of nodes of version 0.1.
+    /// Distance and purpose. The default if the record doesn't state them.
     pub kind: LinkKind,
 }
 

@@ -1,8 +1,8 @@
 //! Who has made a change.
 //!
 //! The last change of a write has the name in its [note](crate::repeats), as `by=anna`. The message of a tombstone is fixed, so
-//! its actor has the name: the 16 bytes of the node's actor, [`ACTOR_MARK`], and the name. Older nodes pass on both unread. All of
-//! this is part of the format.
+//! its actor has the name: the 16 bytes of the node's actor, [`ACTOR_MARK`], and the name. All of this is
+//! part of the format.
 
 use std::sync::Arc;
 

@@ -199,7 +199,7 @@ impl DocId {
     }
 
     /// Returns the name under which stores and peers keep the collection. For rows, a `~` follows the name of the collection. So
-    /// they never meet documents with history that an older node has written under the same name.
+    /// they never meet documents with history that were written under the same name.
     #[doc(hidden)]
     #[must_use]
     #[inline]

@@ -4,7 +4,7 @@
 //! remove no field, and delete nothing. So a cut first writes the values that the device has written itself, as a change that builds
 //! only on the markers. The device gets this change, and continues from it. One more write adds the values of others.
 //!
-//! The actor of a part is part of the format. Older nodes read it as an actor of the device:
+//! The actor of a part is part of the format. It begins like an actor of the device:
 //!
 //! ```text
 //! 8 bytes of the cutting run, the tag of the device 8, "peat:kept=", a digest of its name 8, 1 if others have written more (else 0)

@@ -1,8 +1,8 @@
 //! The note that a move leaves in both of its documents, and that of a write which has missed the move.
 //!
 //! They are words in the [note of a write](crate::repeats): `moved=<step>/<token>/<other id>`, or `unaware`. A write that overwrites files
-//! of late work also has `holds=<hash>.<hash>`. No field has these words, so no put removes them, and no client can write them. Older
-//! nodes pass them on unread. All of this is part of the format.
+//! of late work also has `holds=<hash>.<hash>`. No field has these words, so no put removes them, and no client can write them.
+//! All of this is part of the format.
 
 use crate::repeats::noted;
 

@@ -50,7 +50,7 @@ impl KnownFleet {
             // Either the leaf has never connected, or this hub has lost its reports.
             return list.noted_copies(key).cloned().unwrap_or_else(Collections::none);
         };
-        // A hub of version 0.5 makes no notes.
+        // The list may have no note about the leaf, so its receipt counts, too.
         let sections = report.receipt.iter().flat_map(|receipt| &receipt.sections);
         let confirmed = sections.map(|it| match it.section.split() {
             (keyspace, Some(prefix)) => format!("{}/{prefix}", collection_of(keyspace)),

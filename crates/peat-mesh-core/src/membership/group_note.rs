@@ -1,5 +1,4 @@
-//! Notes: what hubs sign about groups beyond the records that version 0.5 reads. Only newer nodes get them. A leaf gets only
-//! the one with its sync interval.
+//! Notes: what hubs sign about groups in addition to their records. A leaf gets only the note with its sync interval.
 
 use super::fields::{UnreadFields, put_sized};
 use super::group_record::{RecordSubject, group_subject};
@@ -33,9 +32,9 @@ pub enum GroupNote {
     Copies(EndpointId, Collections),
     /// The sync interval of the group with this name, in milliseconds. With 0, its leaves stay connected.
     Interval(NodeName, u64),
-    /// The monthly data budget of each leaf in the group with this name, in bytes; 0 for none. Version 0.6 cannot read it.
+    /// The monthly data budget of each leaf in the group with this name, in bytes; 0 for none.
     Budget(NodeName, u64),
-    /// How long a leaf in the group with this name may be silent, in milliseconds; 0 for the default. Version 0.6 cannot read it.
+    /// How long a leaf in the group with this name may be silent, in milliseconds; 0 for the default.
     Silence(NodeName, u64),
 }
 

@@ -11,7 +11,7 @@
 //! 64  Ed25519 signature over "peat-mesh/3 group" and everything above
 //! ```
 //!
-//! A hub of version 0.5 signs a group like the other kinds, without that bit. Both parts of such a group have the one version.
+//! A stored group can also be signed like the other kinds, without that bit. Its rights and addresses then share one version.
 
 use std::fmt;
 
@@ -286,7 +286,7 @@ impl GroupRecord {
         Some(self.base).filter(|base| base & HUBS_VERSION_BIT == 0)
     }
 
-    /// Returns whether this is a note, which version 0.5 cannot read.
+    /// Returns whether this is a note.
     #[must_use]
     pub fn is_note(&self) -> bool {
         matches!(self.fact, GroupFact::Note(_))

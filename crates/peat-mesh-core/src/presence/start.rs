@@ -1,7 +1,7 @@
 //! How far nodes that started empty have come, so that one does not become ready just by being in sync with another.
 //!
-//! A node publishes its phase as a suffix of the version in its record, as in `0.3.0+searching`. Older nodes forward that
-//! unchanged, and count as ready. A phase depends only on the node's own peers, so nodes never wait for each other in a circle.
+//! A node publishes its phase as a suffix of the version in its record, as in `0.8.0+searching`.
+//! A phase depends only on the node's own peers, so nodes never wait for each other in a circle.
 
 use std::collections::BTreeSet;
 

@@ -77,8 +77,7 @@ pub struct NodeView {
     pub secrets: Vec<String>,
     /// The version of the program.
     pub version: Label,
-    /// The features that the node reports, as words that follow its version number. Older versions report
-    /// none.
+    /// The features that the node reports, as words that follow its version number.
     pub features: Vec<String>,
     /// Whether the node has version 0.1, and so neither accepts invitations nor passes on the member list.
     pub is_old: bool,

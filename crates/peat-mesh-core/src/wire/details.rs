@@ -1,16 +1,14 @@
-//! The part of a leaf's report that needs [`Capabilities::HEALTH`](crate::membership::Capabilities::HEALTH), and its encoding.
+//! The health and the sessions in a leaf's report, and their encoding.
 //!
 //! ```text
 //! uptime: var, n: var, n × { hub: text, id: var, began: var, duration: var, end: u8, cause: text }, flags: u8, health, address: text,
 //! wrong clock in ms: var, missing files in ms: var
 //! ```
 //!
-//! The flags, from the lowest bit: has health, has an address, and one for each field of the last line. Only a node with
-//! [`Capabilities::HOSTS`](crate::membership::Capabilities::HOSTS) can read an address, and only one with
-//! [`Capabilities::USAGE`](crate::membership::Capabilities::USAGE) can read the fields after it.
+//! The flags, from the lowest bit: has health, has an address, and one for each field of the last line.
 //!
 //! An uptime of 0 is unknown. The end is 0 for an open connection, or counts the variants of [`SessionEnd`] from 1.
-//! The cause of [`SessionEnd::Asleep`] is `asleep for N s`, which version 0.5 shows as it is.
+//! The cause of [`SessionEnd::Asleep`] is `asleep for N s`.
 
 use std::fmt;
 use std::net::IpAddr;
@@ -36,12 +34,11 @@ pub struct LeafDetails {
     pub uptime_ms: Option<u64>,
     /// Its last sessions with any hub, the newest one first.
     pub sessions: Vec<LeafSession>,
-    /// What it has last said about itself. `None` for a leaf of version 0.4.
+    /// What it has last said about itself. `None` if it hasn't said anything.
     pub health: Option<Arc<LeafHealth>>,
-    /// From where it has last connected. `None` if that was through a relay, or to a hub of version 0.5.
+    /// From where it has last connected. `None` if that was through a relay, or is not known.
     pub address: Option<IpAddr>,
-    /// How long hubs have seen its system clock wrong without a break, in milliseconds. `None` if the clock is right, and in
-    /// the report of a hub of version 0.6.
+    /// How long hubs have seen its system clock wrong without a break, in milliseconds. `None` if the clock is right.
     pub wrong_clock_ms: Option<u64>,
     /// The same for the time in which its hub has been waiting for one of its files.
     pub missing_files_ms: Option<u64>,

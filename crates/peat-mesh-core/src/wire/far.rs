@@ -1,4 +1,4 @@
-//! The frames for thin links, and their encoding. Peers of version 0.1 get none of them.
+//! The frames for thin links, and their encoding.
 
 use std::ops::RangeInclusive;
 

@@ -53,17 +53,17 @@ pub struct LeafReport {
     pub received_bytes: u64,
     /// The wall clock of the leaf minus that of the hub, in seconds.
     pub clock_ahead_secs: Option<i64>,
-    /// The documents by which the leaf is ahead; `None` if that is not known. Version 0.3 cannot read a report that has them.
+    /// The documents by which the leaf is ahead; `None` if that is not known.
     pub ahead: Option<Summary>,
-    /// The first settings of which only the leaf knew. Version 0.3 cannot read a report that has any.
+    /// The first settings of which only the leaf knew.
     pub lost_settings: Vec<RequiredSetting>,
-    /// What needs an operator. Version 0.3 cannot read this field and the following ones.
+    /// What needs an operator.
     pub warnings: LeafWarnings,
     /// The process of the leaf.
     pub run: Option<LeafRun>,
     /// What that process has last confirmed.
     pub receipt: Option<DeliveryReceipt>,
-    /// Its health and its last sessions. Version 0.4 cannot read a report that has them.
+    /// Its health and its last sessions.
     pub details: Option<Arc<LeafDetails>>,
 }
 
@@ -85,7 +85,7 @@ impl LeafReport {
     /// Returns whether the report has something that version 0.3 cannot read.
     #[must_use]
     pub fn needs_version_0_4(&self) -> bool {
-        self.newer_fields().contains(&true)
+        self.optional_fields().contains(&true)
     }
 
     /// Returns whether the report has something that version 0.5 cannot read.
@@ -104,7 +104,7 @@ impl LeafReport {
         self.health().is_some_and(is_newer) || self.wrong_clock_ms().or(self.missing_files_ms()).is_some()
     }
 
-    fn newer_fields(&self) -> [bool; 5] {
+    fn optional_fields(&self) -> [bool; 5] {
         [
             self.ahead.is_some(),
             !self.lost_settings.is_empty(),
@@ -212,7 +212,7 @@ pub(super) fn put_reports(out: &mut BytesMut, reports: &[LeafReport], has_detail
             put_text(out, text);
         }
         let flags = [report.is_connected, report.is_in_sync, report.clock_ahead_secs.is_some()];
-        let flags = flags.into_iter().chain(report.newer_fields());
+        let flags = flags.into_iter().chain(report.optional_fields());
         out.put_u8(flags.rfold(0, |higher, flag| higher << 1 | u8::from(flag)));
         let secs = report.clock_ahead_secs.unwrap_or_default();
         let LeafReport { contact_ms, in_sync_ms, waiting_count, sent_bytes, received_bytes, .. } = *report;

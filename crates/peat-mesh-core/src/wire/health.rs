@@ -8,9 +8,7 @@
 //! ```
 //!
 //! A limit of 0 stands for none. A setting is `is known: u8, text`. The flags, from the lowest bit: refuses writes, has a host,
-//! has a usage, has an interval, has a forecast, expired writes are replaced. Only a node with
-//! [`Capabilities::HOSTS`](crate::membership::Capabilities::HOSTS) can read a host, and only one with
-//! [`Capabilities::USAGE`](crate::membership::Capabilities::USAGE) can read the flags and fields after it.
+//! has a usage, has an interval, has a forecast, expired writes are replaced.
 
 use std::fmt;
 use std::time::Duration;
@@ -54,16 +52,15 @@ pub struct LeafHealth {
     pub policies: Option<Policies>,
     /// Which collections it keeps; `None` if that is not known.
     pub take: Option<Take>,
-    /// What it calls its machine. `None` for a leaf of version 0.5.
+    /// What it calls its machine; `None` if that is not known.
     pub host: Option<HostName>,
-    /// What it has sent and received. `None` for a leaf of version 0.6.
+    /// What it has sent and received; `None` if that is not known.
     pub usage: Option<UsageReport>,
     /// The sync interval that is set on the device, in milliseconds. With 0 it stays connected, and with `None` its group decides.
     pub own_interval_ms: Option<u64>,
-    /// The resource that it will run out of first. `None` for a leaf of version 0.6.
+    /// The resource that it will run out of first; `None` if that is not known.
     pub forecast: Option<SpaceForecast>,
-    /// Whether it reports expired writes, and each of them has been replaced by a newer write, or has only just expired. A leaf
-    /// of version 0.6 cannot tell, and so never says this.
+    /// Whether it reports expired writes, and each of them has been replaced by a newer write, or has only just expired.
     pub are_expired_writes_replaced: bool,
 }
 

@@ -1,4 +1,4 @@
-//! The frames for [`Capabilities::HUBS_DECIDE`](crate::membership::Capabilities::HUBS_DECIDE), and their encoding.
+//! The frames between hubs and leaves, and their encoding.
 //!
 //! A lineage is `n: var, n × { run: u64, time: var }`, and a summary is `count: var, fingerprint: 12 bytes`.
 //! Settings are `n: var, n × address: text`.
@@ -53,25 +53,25 @@ pub enum HubFrame {
     /// Kind 41, between a hub and its leaf, before the scope: the settings of the collections that the leaf may write. A hub also
     /// names deleted ones. A node without any sends no such frame. `settings`
     Settings(BTreeSet<RequiredSetting>),
-    /// Kind 42, from a leaf with [`Capabilities::RECEIPTS`](crate::membership::Capabilities::RECEIPTS). `is update: u8, receipt`
+    /// Kind 42, from a leaf. `is update: u8, receipt`
     Receipt {
         /// Whether the sections that this frame leaves out are unchanged. Otherwise, they have no documents.
         is_update: bool,
         /// What the leaf has on its disk.
         receipt: DeliveryReceipt,
     },
-    /// Kind 43, from a leaf with [`Capabilities::HEALTH`](crate::membership::Capabilities::HEALTH). `health`
+    /// Kind 43, from a leaf. `health`
     Health(Arc<LeafHealth>),
-    /// Kind 44, with [`Capabilities::BACKLOG`](crate::membership::Capabilities::BACKLOG): the keyspaces that the sender leaves out of
+    /// Kind 44: the keyspaces that the sender leaves out of
     /// its ranges from now on. A hub replies with the same ones. `n: var, n × keyspace: text`
     LeftOut(BTreeSet<String>),
-    /// Kind 45, from a leaf with [`Capabilities::SLEEP`](crate::membership::Capabilities::SLEEP): it is about to hang up, and comes back
+    /// Kind 45, from a leaf: it is about to hang up, and comes back
     /// after this many seconds. 0 takes that back. `seconds: var`
     Sleep(u64),
-    /// Kind 46, with that capability: the note with the sync interval of the leaf's group; empty if there is none. A leaf shows the one
+    /// Kind 46: the note with the sync interval of the leaf's group; empty if there is none. A leaf shows the one
     /// that it has before its standing, and a hub sends a different one. `n: var, n bytes`
     Interval(Bytes),
-    /// Kind 66, from a hub with [`Capabilities::LOST_FILES`](crate::membership::Capabilities::LOST_FILES): it has lost these files
+    /// Kind 66, from a hub: it has lost these files
     /// of the leaf, which offers them again. `n: var, n × 8 bytes`
     LostFiles(Vec<FileKey>),
 }

@@ -14,7 +14,7 @@ const NEWEST: u8 = 3;
 const AHEAD_SINCE: u8 = 4;
 const OLDEST: u8 = 5;
 
-/// What has become of a row, for a device that may write it but not read it. Has no content and no author. Version 0.2 ignores it.
+/// What has become of a row, for a device that may write it but not read it. Has no content and no author.
 pub(crate) struct Outline {
     /// The writes that deletes or expiry have ended.
     gone: KnownWrites,

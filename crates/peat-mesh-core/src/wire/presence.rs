@@ -1,6 +1,6 @@
 //! Encodes and decodes presence records.
 //!
-//! The kind of a link takes the lowest 4 bits of its round-trip time. So nodes of version 0.1 forward it unchanged.
+//! The kind of a link takes the lowest 4 bits of its round-trip time.
 
 use std::net::{IpAddr, SocketAddr};
 
@@ -60,8 +60,9 @@ fn put_version(out: &mut BytesMut, version: RecordVersion) {
     put_var(out, version.sequence);
 }
 
+/// A node of 0.7 can pass on records whose incarnation has bits in its upper half. Their links have no kind, so all bits are the time.
 fn kind_mask(stamp: RecordVersion) -> u64 {
-    if stamp.is_of_old_node() { 0 } else { KIND_MASK }
+    if stamp.incarnation >> 32 == 0 { KIND_MASK } else { 0 }
 }
 
 fn kind_of(bits: u64) -> LinkKind {

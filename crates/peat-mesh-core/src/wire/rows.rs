@@ -1,4 +1,4 @@
-//! The frames about collections without history, and their encoding. Peers of version 0.1 get none of them.
+//! The frames about collections without history, and their encoding.
 
 use std::ops::RangeInclusive;
 
@@ -24,8 +24,8 @@ pub type KeyspacePrints = Vec<(String, Fingerprint)>;
 pub enum RowFrame {
     /// Kind 32: the wall clock of the sender, in milliseconds since 1970. `time: var`
     Clock(u64),
-    /// The time of the sender, before its [`RowFrame::Clock`]. Encoded as a [`RowFrame::Meet`] for the keyspace without a name, which
-    /// version 0.2 ignores: the fingerprint has both times, in 6 bytes each, big-endian.
+    /// The time of the sender, before its [`RowFrame::Clock`]. Encoded as a [`RowFrame::Meet`] for the keyspace without a name.
+    /// The fingerprint has both times, in 6 bytes each, big-endian.
     Time {
         /// Its [`NodeTime::now_ms`](crate::clock::NodeTime::now_ms); 0 if it does not know the time.
         now_ms: u64,
@@ -38,7 +38,7 @@ pub enum RowFrame {
     Met(KeyspacePrints),
     /// Kind 35: what the sender remembers of the receiver. Replaces earlier frames of this kind.
     Recall {
-        /// Whether the fingerprints of the sender are those of its store. Encoded as a first entry of zeros, which version 0.2 ignores.
+        /// Whether the fingerprints of the sender are those of its store. Encoded as a first entry of zeros.
         vouches: bool,
         /// The sync checkpoints of each keyspace, the newest first.
         prints: KeyspacePrints,

@@ -74,14 +74,10 @@ impl LeafWarning {
             Self::StrandedWrites => {
                 "it may have the only copy of some writes; give it the right to write them again"
             }
-            Self::Outdated => {
-                "it gets the present settings of its group when it connects with version 0.5 or later"
-            }
-            Self::NotRenewed => {
-                "the secret has changed; it gets the new one when it connects with version 0.5 or later"
-            }
+            Self::Outdated => "it gets the present settings of its group when it connects",
+            Self::NotRenewed => "the secret has changed; it gets the new one when it connects",
             Self::HubsUnreached => {
-                "no address of its group has worked for it; keep its old hub, and check the addresses. Version 0.5 does not try them"
+                "no address of its group has worked for it; keep its old hub, and check the addresses"
             }
             Self::GroupLost => {
                 "the hubs have lost its place in a group, so it keeps the rights of its invitation; use `group add`"

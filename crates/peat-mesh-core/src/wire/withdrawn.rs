@@ -1,4 +1,4 @@
-//! The frames for [`Capabilities::WITHDRAWAL`](crate::membership::Capabilities::WITHDRAWAL), and their encoding.
+//! The frames about [withdrawn](crate::withdrawn) documents, and their encoding.
 //!
 //! ```text
 //! set:      n: var, n × { collection, partition or `*`: text }

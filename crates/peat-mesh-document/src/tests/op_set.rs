@@ -176,7 +176,7 @@ fn a_long_history_merges_with_a_concurrent_edit() {
 }
 
 #[test]
-fn a_large_change_of_an_older_node_becomes_a_saved_document() {
+fn a_large_change_of_a_peer_becomes_a_saved_document() {
     use automerge::transaction::Transactable;
 
     let mut old = with(1, r#"{"n":1}"#);

@@ -126,9 +126,8 @@ impl CopyNode {
                 return format!("the node is fetching it, and has {have_bytes} bytes");
             }
             Some(CopyState::Idle { .. }) => match (self.last_order, self.order) {
-                (Some(CopyOrder::Store), _) => {
-                    "the node runs an older version, which fetches only by its PEAT_BLOB_POLICY"
-                }
+                // A hub replies like this to a leaf that has no access to the blob.
+                (Some(CopyOrder::Store), _) => "the node has declined to fetch it",
                 (_, CopyOrder::Store) => "the node was asked to fetch it",
                 (_, CopyOrder::Confirm | CopyOrder::Pin) => "the node was not asked to fetch it",
             },
@@ -324,7 +323,7 @@ mod tests {
     async fn node_that_fails_is_replaced_or_named() {
         for (reply, reason) in [
             (None, "has not replied"),
-            (EMPTY, "older version"),
+            (EMPTY, "has declined"),
             (Some(CopyState::NoSpace), "is full"),
             (Some(CopyState::Fetching { have_bytes: 7 }), "has 7 bytes"),
         ] {

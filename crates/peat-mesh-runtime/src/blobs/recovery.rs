@@ -236,7 +236,7 @@ impl Recovery<'_> {
         let mut lost_count = 0;
         for hash in &(&self.listed.whole | &self.damaged) - &self.tagged.whole {
             let (reference, is_damaged) = (self.reference(hash)?, self.damaged.contains(&hash));
-            // An older release, which keeps no inventory, may have collected it.
+            // Nothing needs the blob, so it may have been collected since the inventory was written.
             if reference.is_none() && !is_rebuilt && !is_damaged && !self.listed.pinned.contains(&hash) {
                 continue;
             }

@@ -23,7 +23,6 @@ mod saved;
 mod survey;
 
 use std::collections::BTreeSet;
-use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex};
 
 use peat_mesh_core::index::blob_refs::Policy;
@@ -58,8 +57,6 @@ pub(crate) struct BlobSafety {
     report: tokio::sync::Mutex<Option<KeptReport>>,
     /// The run that this node names in its replies to offers.
     run: u64,
-    /// Whether the last hub of this leaf was too old for offers.
-    has_older_hub: AtomicBool,
     /// The leaves whose offers are being answered: one at a time for each.
     offering: Mutex<BTreeSet<EndpointId>>,
 }
@@ -102,7 +99,6 @@ impl BlobSafety {
             readiness: Mutex::default(),
             report: tokio::sync::Mutex::default(),
             run: rand::random(),
-            has_older_hub: AtomicBool::new(false),
             offering: Mutex::default(),
         }
     }

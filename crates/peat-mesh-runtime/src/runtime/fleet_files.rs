@@ -67,17 +67,18 @@ pub(super) fn load(folder: &Path, me: &NodeName, lives: &Lives, store: &dyn Stor
     StoredFleet { reports, marks }
 }
 
-fn pack_reports(reports: &[&LeafReport], copy: fn(&LeafReport) -> LeafReport) -> impl Iterator<Item = Bytes> {
+fn pack_reports(reports: &[&LeafReport]) -> impl Iterator<Item = Bytes> {
     let chunks = reports.chunks(LEAF_REPORTS_PER_FRAME_MAX / 2);
-    chunks.map(move |reports| Frame::Fleet(reports.iter().copied().map(copy).collect()).encode())
+    chunks.map(|reports| Frame::Fleet(reports.iter().copied().cloned().collect()).encode())
 }
 
-/// Keeps the newest report of each leaf. Of two with the same contact, the later one in the files has more fields.
+/// Keeps the newest report of each leaf. Of two with the same contact, the later one wins, because version 0.7 stored
+/// each report several times, and only its last copy has all fields.
 fn unpack_reports(bytes: &[u8], newest: &mut BTreeMap<EndpointId, LeafReport>) {
     let mut bytes = BytesMut::from(bytes);
     while let Ok(Some(Frame::Fleet(reports))) = Decoder::default().take(&mut bytes) {
         for report in reports {
-            // An older version writes `fleet` and leaves the log, whose reports are older then.
+            // A crash during a rewrite can leave a log whose reports are older than those in `fleet`.
             if newest.get(&report.key).is_none_or(|known| known.contact_ms <= report.contact_ms) {
                 newest.insert(report.key, report);
             }
@@ -121,7 +122,7 @@ impl FleetWriter {
         Self { folder, lives, saved: None, reports_bytes: 0, log_bytes: 0 }
     }
 
-    /// Stores what has changed. The last call of a run leaves no log, because older versions do not read it.
+    /// Stores what has changed. The last call of a run leaves no log, so the next start has less to read.
     fn save(&mut self, known: KnownFleet, is_last: bool) -> io::Result<()> {
         let has_room = self.log_bytes < LOG_BYTES_MIN.max(LOG_FACTOR * self.reports_bytes);
         let saved = self.saved.take().filter(|_| has_room && !is_last);
@@ -135,7 +136,7 @@ impl FleetWriter {
 
     fn append(&mut self, reports: &[&LeafReport], marks: &[(SectionState, u64)]) -> io::Result<()> {
         if !reports.is_empty() || !marks.is_empty() {
-            let reports = Vec::from_iter(pack_reports(reports, LeafReport::clone)).concat();
+            let reports = Vec::from_iter(pack_reports(reports)).concat();
             self.log_bytes += log::append(&self.folder, &reports, &pack_marks(marks, &self.lives))?;
         }
         Ok(())
@@ -144,18 +145,9 @@ impl FleetWriter {
     fn rewrite(&mut self, known: &KnownFleet) -> io::Result<()> {
         let (all, mut bytes) = (Vec::from_iter(known.reports()), 0);
         private::replace_file(&self.folder.join(REPORTS_FILE), |file| {
-            // An older version reads up to its own list, and stops in the next one.
-            for copy in [
-                LeafReport::for_version_0_3,
-                LeafReport::for_version_0_4,
-                LeafReport::for_version_0_5,
-                LeafReport::for_version_0_6,
-                LeafReport::clone,
-            ] {
-                for frame in pack_reports(&all, copy) {
-                    file.write_all(&frame)?;
-                    bytes += frame.len();
-                }
+            for frame in pack_reports(&all) {
+                file.write_all(&frame)?;
+                bytes += frame.len();
             }
             Ok(())
         })?;

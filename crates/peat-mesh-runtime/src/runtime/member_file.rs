@@ -1,5 +1,4 @@
 //! The files `members`, `groups`, `group-notes` and `group-budgets` in the data folder: one record of the member list on each line.
-//! The newer kinds have their own files, because older versions would report their lines as damaged.
 //!
 //! Lines are only appended, so a crash or a full disk cannot lose earlier ones. The lines of a secret that this node no longer
 //! trusts stay, and count again if the secret comes back.

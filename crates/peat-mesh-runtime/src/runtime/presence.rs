@@ -8,8 +8,10 @@ use peat_mesh_core::sync::io::{Event, PeerRef};
 use tracing::{debug, info, warn};
 
 use crate::config::Config;
-use crate::node::older_nodes::PURGE_FEATURE;
-use crate::tokens::CUTOFF_FEATURE;
+
+/// The version of the program, with the features that a node of 0.7 looks for. Without `+purge`, it rejects the first erasure in a
+/// collection. Without `+cutoff`, it warns that this node ignores the revocation of tokens.
+const VERSION: &str = concat!(env!("CARGO_PKG_VERSION"), "+cutoff+purge");
 
 /// Returns the data that this node publishes about itself.
 pub(super) fn me(name: &NodeName, config: &Config, incarnation: u64) -> LocalNode {
@@ -19,8 +21,7 @@ pub(super) fn me(name: &NodeName, config: &Config, incarnation: u64) -> LocalNod
     LocalNode {
         name: name.clone(),
         role: Label::new(&[role(name, config), &suffix].concat()).unwrap_or_default(),
-        version: Label::new(&[env!("CARGO_PKG_VERSION"), CUTOFF_FEATURE, PURGE_FEATURE].join("+"))
-            .unwrap_or_default(),
+        version: Label::new(VERSION).unwrap_or_default(),
         epoch: now.as_millis() as u64,
         incarnation,
         started_ms: 0,
@@ -87,4 +88,16 @@ fn names(nodes: &[PeerRef], count: usize) -> String {
     let shown: Vec<&str> = nodes.iter().take(SHOWN_MAX).map(|node| node.name.as_str()).collect();
     let more = count.saturating_sub(shown.len());
     if more == 0 { shown.join(", ") } else { format!("{} and {more} more", shown.join(", ")) }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// A node of 0.7 takes a peer without these words for one that can neither erase documents nor revoke tokens.
+    #[test]
+    fn published_version_ends_with_the_features_that_0_7_requires() {
+        let label = Label::new(VERSION).unwrap();
+        assert_eq!(label.as_str().strip_prefix(env!("CARGO_PKG_VERSION")), Some("+cutoff+purge"));
+    }
 }

@@ -97,7 +97,7 @@ impl<K: Key, V: Value> CopiedTable for TableDefinition<'static, K, V> {
             Err(TableError::TableDoesNotExist(_)) => return Ok(None),
             table => table?,
         };
-        // Versions up to 0.3 do not shrink a file with a table that they do not know.
+        // These tables are created on first use, so the copy needs no empty ones.
         if [ERASED.name(), ERASED_BLOBS.name(), PURGED_BLOBS.name()].contains(&self.name())
             && from.is_empty()?
         {

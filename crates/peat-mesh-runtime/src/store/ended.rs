@@ -1,8 +1,7 @@
 //! Keeps the last change of each row that has left the store, so that a reader that was away still learns of the expiry or delete.
 //!
 //! [`ENDED`] lists the newest of these changes. The *older* ones stay in the change index for about a day, as far as there is space.
-//! No table lists them: version 0.5 would drop all of a longer list in one transaction, which can exceed its memory. That version leaves
-//! them alone. They are found again by a walk through the change index, as the deletes of rows that have no record.
+//! No table lists them. They are found again by a walk through the change index, as the deletes of rows that have no record.
 
 use std::ops::Bound;
 use std::time::UNIX_EPOCH;

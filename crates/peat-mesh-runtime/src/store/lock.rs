@@ -1,8 +1,7 @@
 //! Keeps a second node out of the store for as long as the first one runs.
 //!
 //! redb locks its file, but the store closes and reopens that file: after a failure, after a compaction, and for a larger cache. A
-//! node that started at such a moment would write to the file, and the first node would then have lost it. Versions before 0.7 only
-//! respect the lock of redb.
+//! node that started at such a moment would write to the file, and the first node would then have lost it.
 
 use std::fs::{File, TryLockError};
 use std::path::Path;

@@ -18,8 +18,8 @@
 //! A record is synced before the next one is written. So only the last record can be incomplete; an incomplete record before
 //! a complete one means corruption. Records share no block of 4,096 bytes, so one corrupt block is one corrupt record.
 //!
-//! An [`Amendment`] is a record with the magic `PMLA`. These fill the file from its end, where older versions pass over them. They
-//! are numbered, and the database has the number of the last one that it contains.
+//! An [`Amendment`] is a record with the magic `PMLA`. These fill the file from its end. They are numbered, and the database has
+//! the number of the last one that it contains.
 
 mod amendment;
 pub(super) mod record;
@@ -183,7 +183,7 @@ impl Log {
             numbered_amendments(&bytes, store).into_iter().filter(|(number, _)| *number > amended)
         {
             log.amendment_number = number;
-            // An amendment can describe the rows as of its commit. That commit can be lost, or another version has continued it.
+            // An amendment can describe the rows as of its commit. It only applies if the store still has that commit.
             if record.after == last_seq || found.iter().any(|writes| last(writes) == record.after) {
                 amendments.extend(Amendment::decode(record.body).map(|amendment| (number, amendment)));
             }

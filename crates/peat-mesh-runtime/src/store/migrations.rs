@@ -16,9 +16,9 @@ const STORE_KEY: &str = "store";
 
 /// The format of a new store.
 pub(super) const FORMAT: u32 = 5;
-/// The format of a store from its first collection without history on. Older programs must not open such a store.
+/// The format of a store from its first collection without history on.
 pub(super) const FORMAT_ROWS: u32 = 6;
-/// The format of a store from its first marker on. Older programs would merge erased content into it again.
+/// The format of a store from its first marker on.
 pub(super) const FORMAT_MARKERS: u32 = 7;
 /// The oldest format that this program can change to the current one.
 pub(super) const FORMAT_MIN: u32 = 5;

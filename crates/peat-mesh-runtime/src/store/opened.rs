@@ -254,7 +254,7 @@ impl Opened {
         Ok(())
     }
 
-    /// Must come before the commit that needs this format, because an older program would not understand the log either.
+    /// Must come before the commit that needs this format, because the format also applies to the log.
     pub(super) fn raise_format(&self, log: &mut Log, format: u32) -> Result<(), Fault> {
         if self.format.load(Ordering::Relaxed) < format {
             self.staged.release().map_err(Fault::Disk)?;

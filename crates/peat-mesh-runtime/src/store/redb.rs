@@ -139,7 +139,7 @@ impl RedbStore {
         let is_after_crash = AtomicBool::new(!folder.join(checked_file::FILE).exists());
         let durable = Durable::new(&guard);
         let opened = open::open(folder, &durable, progress)?;
-        // Version 0.4 can have saved fingerprints with rows that an amendment has just removed.
+        // The saved fingerprints can include rows that an amendment has just removed.
         let saved = saved::SavedFiles::new(state.filter(|_| !opened.was_amended));
         let id = opened.log().store();
         let (path, full_disk) = (folder.join(file::FILE), full_disk::FullDisk::default());

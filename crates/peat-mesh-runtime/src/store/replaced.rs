@@ -31,7 +31,7 @@ const MARKERS_MEMBER: &str = r#","markers":"#;
 pub(super) struct ReplacedLine {
     /// The address for clients.
     pub(super) doc: DocId,
-    /// How many purge markers the document had when the line was written. `None` if an older version has written it, or it is torn.
+    /// How many purge markers the document had when the line was written. `None` if the line doesn't say, or is torn.
     pub(super) markers_count: Option<usize>,
 }
 

@@ -1,7 +1,7 @@
 //! The bytes of each keyspace. Each transaction updates them in [`META`], so that they are known without a look at any document.
 //!
-//! Older versions change documents without that. So the *state* of the tables is stored, too, and a start that finds another one
-//! counts again.
+//! The *state* of the tables is stored with these sizes. If a start finds another state or none, it counts again, which migrates
+//! the stores of releases that kept no sizes.
 
 use std::collections::BTreeMap;
 
@@ -94,7 +94,7 @@ pub(super) fn counts(transaction: &ReadTransaction) -> Result<Vec<(String, u64)>
     Ok(counts)
 }
 
-/// Counts all documents if an older version has changed any. The next checkpoint makes the result durable.
+/// Counts all documents if the stored sizes are missing or outdated. The next checkpoint makes the result durable.
 pub(super) fn renew(database: &Database) -> Result<(), Fault> {
     let before = database.begin_read()?;
     let documents = before.open_table(DOCUMENTS)?;

@@ -88,7 +88,7 @@ impl MemberList {
     }
 
     /// Returns the keys of the valid lines whose last address a group drops if it changes to `after`, each with whether that is certain.
-    /// Hubs do not know the addresses in a line of version 0.5.
+    /// It is uncertain for a line that has no note with its addresses.
     #[must_use]
     pub fn lines_losing_their_hubs(&self, after: &Group) -> Vec<(EndpointId, bool)> {
         let before = self.group(after.name.as_str()).into_iter().flat_map(|group| &group.hubs);

@@ -1,5 +1,5 @@
-//! Signs the edits of groups, and reads the notes about them. Only a part that changes gets a new version, so an edit of addresses wins
-//! against no edit of rights, also at nodes of version 0.5.
+//! Signs the edits of groups, and reads the notes about them. Only a part that changes gets a new version, so an edit of addresses
+//! never overrides an edit of rights.
 
 use std::time::Duration;
 

@@ -224,7 +224,7 @@ impl MemberList {
         let ids = Vec::from_iter(self.keyring.trusted().iter().map(|keys| keys.id()));
         let Some((newest, previous)) = ids.split_first() else { return Vec::new() };
         if self.place(key).is_none() {
-            // Without groups, `needs_invitation` keeps its released meaning: the secret of the device has ended.
+            // Without groups, `needs_invitation` only means that the secret of the device has ended.
             let is_ending = !previous.is_empty()
                 && !self.records.contains_key(&(key, *newest))
                 && self.groups().next().is_some();

@@ -52,7 +52,7 @@ impl MemberList {
         };
         GroupPart::ALL.into_iter().any(|part| {
             let noted = self.noted_edit(&new.name, part).map(|it| it.known_version);
-            // A hub of version 0.5 names only the version of the rights that it knew.
+            // A record with one version for both parts names only the version of the rights that its signer knew.
             let is_unknown = winner.known_version().is_some_and(|known| known < edit.version())
                 || noted.unwrap_or(winner.version_of(part)) < edit.version_of(part);
             is_unknown && old.bytes_of(part) != new.bytes_of(part)

@@ -93,7 +93,7 @@ impl MemberList {
             .map(|(address, _)| *address)
     }
 
-    /// Returns whether a leaf can depend on an address that its group does not have. A hub of version 0.5 notes no result.
+    /// Returns whether a leaf can depend on an address that its group does not have. Without a result, any dropped address counts.
     #[must_use]
     pub fn lacks_way(&self, key: EndpointId) -> bool {
         let Some((_, untried)) = self.untried(key).filter(|_| self.follows(GroupRule::ProvedAddress)) else {

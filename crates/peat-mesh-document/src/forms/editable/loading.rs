@@ -21,8 +21,7 @@ const READ_TO_EDIT_RATIO: u64 = 10;
 impl EditableDocument {
     /// Loads the document from the head state that [`settle`](Self::settle) has returned, and the increments after it.
     ///
-    /// Returns `false` if these do not lead to `heads`, for example after an older release has written the document. The caller must
-    /// [`load`](Self::load) it then.
+    /// Returns `false` if these do not lead to `heads`. The caller must then [`load`](Self::load) the document.
     pub fn resume(&mut self, packed: &[u8], increments: &[Bytes], heads: &Heads) -> bool {
         let (marks, packed) = Marks::split_from(packed);
         let read = || HeadState::unpack(packed)?.with_stored(increments).done();

@@ -22,7 +22,7 @@ impl IdempotencyKey {
 }
 
 impl Document {
-    /// Returns the creator. Version 0.1 recorded no keys, so a first version without one counts if it has the content `json`.
+    /// Returns the creator. A first version that was stored without a key counts if it has the content `json`.
     /// The document must not be changed after this.
     pub fn creator(&mut self, key: IdempotencyKey, json: &[u8]) -> Result<Creator, DocumentError> {
         let is_purged = self.automerge.get_changes_meta(&[]).iter().any(is_marker);

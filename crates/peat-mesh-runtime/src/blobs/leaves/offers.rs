@@ -4,8 +4,6 @@
 //! offer: | 34 zeros | 6 | hash: 32 bytes, size: u64, was delivered: 1 byte … |
 //! reply: | 9 | run: u64 | answer: 1 byte … |
 //! ```
-//!
-//! A hub of version 0.3 reads an offer as a query for an unknown blob, so its reply begins with 0.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -61,8 +59,8 @@ impl HubAnswer {
 /// The reply to an offer.
 #[derive(Debug, PartialEq, Eq)]
 pub(in crate::blobs) struct OfferReply {
-    /// A random number that changes with each start of the hub, because its disk may be new or restored then. Leaves
-    /// before 0.7 rely on it. Later ones take the run from their session, which needs no connection for files.
+    /// A random number that changes with each start of the hub, because its disk may be new or restored then. A leaf
+    /// prefers the run of its session, which needs no connection for files. A leaf of 0.7 stops offering if this number is 0.
     pub(in crate::blobs) run: u64,
     /// In the order of the offer.
     pub(in crate::blobs) answers: Vec<HubAnswer>,
@@ -96,12 +94,12 @@ pub(in crate::blobs) async fn read(recv: &mut RecvStream) -> Option<Vec<OfferedB
 }
 
 impl ProviderConnections {
-    /// Offers blobs to a hub. Returns `None` if the hub is too old for offers.
+    /// Offers blobs to a hub.
     pub(in crate::blobs) async fn offer(
         &self,
         hub: EndpointId,
         blobs: &[OfferedBlob],
-    ) -> Result<Option<OfferReply>, String> {
+    ) -> Result<OfferReply, String> {
         let mut bytes = ProviderQuery {
             hash: BlobHash([0; 32]),
             hops: 0,
@@ -115,15 +113,12 @@ impl ProviderConnections {
             bytes.push(blob.is_delivered.into());
         }
         let asking = |mut send: SendStream, mut recv: RecvStream| async move {
-            // An older hub stops reading, and still replies. Other failures also end the read below.
+            // A failure here also ends the read below.
             let _ = send.write_all(&bytes).await;
             let _ = send.finish();
             // Each reply is shorter than its offer.
             let reply = recv.read_to_end(bytes.len()).await.map_err(|error| error.to_string())?;
-            if reply.first() == Some(&0) {
-                return Ok(None);
-            }
-            OfferReply::read(&reply, blobs.len()).map(Some).ok_or_else(|| "no valid reply".to_owned())
+            OfferReply::read(&reply, blobs.len()).ok_or_else(|| "no valid reply".to_owned())
         };
         self.query(hub, OFFER_WITHIN, asking).await
     }

@@ -194,7 +194,7 @@ impl BlobSafety {
         CatchUpEnd::Here
     }
 
-    /// Asks the connected replicas for a blob. After a failed fetch, they must confirm it: older nodes also offer corrupt blobs.
+    /// Asks the connected replicas for a blob. After a failed fetch, they must confirm it, because their copy may be corrupt.
     async fn offer(&self, hash: BlobHash, failures: u32, must_confirm: bool) -> ReplicaOffer {
         let providers = &self.fetcher.providers;
         let ask = async |(peer, name): (EndpointId, NodeName)| {

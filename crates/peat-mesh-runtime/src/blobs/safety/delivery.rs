@@ -2,7 +2,6 @@
 
 use std::convert::Infallible;
 use std::sync::MutexGuard;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use peat_mesh_core::sync::{PeerView, SyncVerdict};
@@ -29,8 +28,6 @@ const RETRY_MAX: Duration = Duration::from_secs(600);
 const DELIVERY_STALL: Duration = Duration::from_secs(90);
 /// How often that wait looks for progress.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
-/// Stands for the run of all hubs that are too old for offers.
-const OLDER_RUN: u64 = 0;
 
 pub(super) fn hub(views: &[PeerView]) -> Option<(EndpointId, ConnId)> {
     views.iter().find_map(|view| Some((view.peer, view.conn?)))
@@ -179,7 +176,6 @@ impl BlobSafety {
             }
         }
         let mut retry = RETRY_MIN;
-        let mut is_older = false;
         loop {
             let next = {
                 let mut ledger = self.current_ledger(deliveries);
@@ -197,13 +193,9 @@ impl BlobSafety {
                 Some((peer, conn, NextOffer::Now(offer))) => {
                     let has_synced = has_synced(&self.views(), conn);
                     let run = hub_run(&self.views(), conn);
-                    match self.ask_hub(peer, &offer, is_older).await {
+                    match self.ask_hub(peer, &offer).await {
                         Ok(mut reply) => {
                             retry = RETRY_MIN;
-                            is_older = reply.run == OLDER_RUN;
-                            if self.has_older_hub.swap(is_older, Ordering::Relaxed) != is_older {
-                                self.fetcher.holders.changed.notify_one();
-                            }
                             reply.run = run.unwrap_or(reply.run);
                             deliveries.ledger().record(conn, &offer, &reply, has_synced, Instant::now());
                         }
@@ -218,23 +210,13 @@ impl BlobSafety {
         }
     }
 
-    /// Returns the answers of a hub. For an older one they come from the survey, so that nothing waits for it.
-    async fn ask_hub(
-        &self,
-        hub: EndpointId,
-        offer: &[OfferedBlob],
-        is_older: bool,
-    ) -> Result<OfferReply, String> {
-        let holders = &self.fetcher.holders;
-        if !is_older && let Some(reply) = self.fetcher.providers.offer(hub, offer).await? {
-            for (blob, answer) in offer.iter().zip(&reply.answers) {
-                holders.record(blob.hash, hub, *answer == HubAnswer::OnDisk);
-            }
-            return Ok(reply);
+    /// Returns the answers of a hub, and records which of the blobs it holds.
+    async fn ask_hub(&self, hub: EndpointId, offer: &[OfferedBlob]) -> Result<OfferReply, String> {
+        let reply = self.fetcher.providers.offer(hub, offer).await?;
+        for (blob, answer) in offer.iter().zip(&reply.answers) {
+            self.fetcher.holders.record(blob.hash, hub, *answer == HubAnswer::OnDisk);
         }
-        let answers =
-            offer.iter().map(|blob| holders.of(blob.hash).map_or(HubAnswer::Unwanted, |_| HubAnswer::OnDisk));
-        Ok(OfferReply { run: OLDER_RUN, answers: answers.collect() })
+        Ok(reply)
     }
 
     async fn store_answers(&self, deliveries: &Deliveries) {

@@ -210,9 +210,8 @@ impl Handover<'_> {
                 Some(CopyState::OnDisk) => return Ok(()),
                 Some(CopyState::Stopping) => break,
                 Some(CopyState::NoSpace) => return Err(Some("the blob does not fit on the replicas")),
-                Some(CopyState::Idle { .. }) => return Err(Some("the replicas run an older version")),
                 Some(CopyState::Fetching { .. } | CopyState::Busy) => None,
-                Some(CopyState::NotFound | CopyState::Failed) => {
+                Some(CopyState::Idle { .. } | CopyState::NotFound | CopyState::Failed) => {
                     Some("the replicas could not fetch the blob")
                 }
                 None => Some("the replicas have not replied"),

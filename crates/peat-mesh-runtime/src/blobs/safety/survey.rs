@@ -14,7 +14,6 @@
 
 use std::collections::BTreeMap;
 use std::pin::pin;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures_util::stream::{self, FuturesUnordered, StreamExt};
@@ -237,7 +236,7 @@ impl BlobSafety {
     /// Handles peers that have connected or disconnected.
     fn follow_peers(&self, peers: &mut SurveyedPeers) {
         let (views, holders) = (self.views(), &self.fetcher.holders);
-        let is_silent = self.fetcher.sleep.view().is_some() && !self.has_older_hub.load(Ordering::Relaxed);
+        let is_silent = self.fetcher.sleep.view().is_some();
         let connected: BTreeMap<_, _> = views
             .iter()
             .filter(|view| view.conn.is_some() && !is_silent)
@@ -338,7 +337,7 @@ impl BlobSafety {
             let Some((has, is_lost)) = reply else { return (peer, round, RoundEnd::Failed) };
             has_lost |= is_lost;
             round.due.remove(&hash);
-            // An older node does not report the end of its fetch.
+            // Ask again later, in case the peer's report about the end of its fetch doesn't arrive.
             if has == Availability::Growing {
                 growing.insert(hash, QuestionCause::Doubt);
             }

@@ -56,7 +56,7 @@ pub(in crate::blobs) enum PartEviction {
     },
 }
 
-/// When and how a blob has come to this leaf. The default stands for one that an older version has stored.
+/// When and how a blob has come to this leaf. The default stands for one without a stored arrival.
 #[derive(Debug, Clone, Copy, Default)]
 pub(in crate::blobs) struct BlobArrival {
     /// Later blobs have greater numbers, whatever the clock says.

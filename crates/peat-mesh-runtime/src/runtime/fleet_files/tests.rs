@@ -1,4 +1,4 @@
-//! What a hub reads from its files after a kill, a stop and a downgrade.
+//! What a hub reads from its files after a kill or a stop.
 
 use peat_mesh_core::open::{NodeCore, NodeSetup, open};
 use peat_mesh_core::store::MemoryStore;
@@ -95,7 +95,7 @@ fn damaged_entry_ends_the_log_and_the_next_run_starts_a_new_one() {
 }
 
 #[test]
-fn stop_leaves_all_reports_in_the_file_that_older_versions_read() {
+fn stop_leaves_all_reports_in_one_file() {
     let mut hub = Hub::new();
     hub.hear(0..1, 2);
     hub.writer.save(hub.engine.fleet().clone(), true).unwrap();
@@ -104,7 +104,7 @@ fn stop_leaves_all_reports_in_the_file_that_older_versions_read() {
 }
 
 #[test]
-fn log_that_an_older_version_has_left_replaces_no_newer_report() {
+fn log_that_a_crash_has_left_replaces_no_newer_report() {
     let mut hub = Hub::new();
     hub.hear(0..1, 2);
     let stale = hub.file(log::FILE);
@@ -112,6 +112,25 @@ fn log_that_an_older_version_has_left_replaces_no_newer_report() {
     hub.writer.save(hub.engine.fleet().clone(), true).unwrap();
     std::fs::write(hub.folder.path().join(log::FILE), stale).unwrap();
     assert_eq!(hub.contacts(), [3, 1]);
+}
+
+#[test]
+fn rewrite_stores_each_report_once() {
+    let hub = Hub::new();
+    let (mut bytes, mut count) = (BytesMut::from(&hub.file(REPORTS_FILE)[..]), 0);
+    while let Some(Frame::Fleet(reports)) = Decoder::default().take(&mut bytes).unwrap() {
+        count += reports.len();
+    }
+    assert_eq!(count, usize::from(LEAVES_COUNT));
+}
+
+#[test]
+fn last_copy_of_a_report_wins_in_a_file_of_version_0_7() {
+    let whole = LeafReport { details: Some(Default::default()), ..report(0, 1) };
+    let copies = [report(0, 1), whole.clone()].map(|copy| Frame::Fleet(vec![copy]).encode());
+    let mut newest = BTreeMap::new();
+    unpack_reports(&copies.concat(), &mut newest);
+    assert_eq!(Vec::from_iter(newest.into_values()), [whole]);
 }
 
 #[test]

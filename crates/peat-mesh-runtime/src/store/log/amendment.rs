@@ -7,8 +7,6 @@
 //! | u64    | 2, and for each row its sequence number (u64) and address (u32, bytes) |
 //! +--------+------------------------------------------------------------------------+
 //! ```
-//! Versions up to 0.4 do not see amendments. So each one must do no harm if a crash and such a version lose it, or if it is
-//! applied after that version has run.
 
 use std::io::{Read, Write};
 

@@ -1,6 +1,7 @@
 //! Makes one conflict of a reference whose file has lost against another one, instead of one for each member.
 //!
-//! Two writes that replace a file share its map. Each has a map of its own if both create the reference, or on a node of 0.5.
+//! Two writes that replace a file share its map. Each has a map of its own if both create the reference. Stored histories can also
+//! contain replacements with a new map.
 
 use super::search::{ConflictSearch, ValueSite, mark};
 use crate::diff::reference::FILE_MEMBERS;
@@ -99,7 +100,7 @@ impl ConflictSearch<'_> {
         lost
     }
 
-    /// Returns the members of a value, if it is a lost reference. Older nodes list a conflict for each, which the same note must resolve.
+    /// Returns the members of a value, if it is a lost reference. The note that resolves the conflict names them, too.
     pub(super) fn lost_members(&self, value: u32, rivals: &[u32]) -> Vec<u32> {
         let tree = &self.tree;
         if !tree.is_map(value) || !rivals.iter().any(|rival| tree.is_map(*rival)) {
