@@ -16,7 +16,7 @@ use super::true_time::note_right_time;
 use super::{World, object, parse};
 use crate::rows::RowBook;
 use crate::site::{Ask, BEGINNING_MS, Machine, Site};
-use crate::verdict::{Excuse, Promise, Violation};
+use crate::verdict::{Excuse, Violation};
 
 fn living(ttl_ms: Option<u64>) -> WriteOptions {
     WriteOptions { expiry: ttl_ms.map(RowExpiry::After), ..WriteOptions::default() }

@@ -25,10 +25,10 @@ mod verdict;
 use peat_mesh_core::NodeName;
 use peat_mesh_core::latest::HORIZON_MS;
 use peat_mesh_core::membership::MemberRights;
-use peat_mesh_sim::{FleetWorld, Kind, OmittedRule, Promise, Site, World};
+use peat_mesh_sim::{FleetWorld, Kind, OmittedRule, Site, World};
 use serde_json::json;
 
-use crate::random::{assert_all_pass, assert_noticed, runs};
+use crate::random::{assert_all_pass, assert_noticed};
 
 /// Longer than the pause between two reconciliations or sync checkpoints of a new leaf, in milliseconds.
 const SETTLE_MS: u64 = 130_000;

@@ -1,7 +1,6 @@
 //! Purge markers between hubs and devices with one-way rights.
 
 use peat_mesh_core::document::MarkerKind;
-use peat_mesh_core::wire::LeafWarning;
 use peat_mesh_sim::{FleetWorld, Site};
 use serde_json::json;
 

@@ -5,7 +5,6 @@ use peat_mesh_core::wire::LeafHealth;
 use peat_mesh_sim::{FleetWorld, Site};
 
 use super::hubs::one_leaf;
-use super::settle;
 
 fn used(bytes: u64) -> LeafHealth {
     let count = ByteCount { sent: bytes, received: 0 };
