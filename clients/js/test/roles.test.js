@@ -85,12 +85,7 @@ for (const exchange of [false, true]) {
   });
 }
 
-// Version 0.6 has changed the user without updating the stored roles.
-test('copy with the stored roles of the person before has those of its link before the first connection', async (t) => {
-  const before = await phone(t, [node], { keep });
-  await before.mesh.login(await tokenOf('anna', 'dispatch'));
-  await before.has({ live: true, roles: ['dispatch'] });
-  const login = { token: await tokenOf('ben', 'south'), name: 'ben' };
-  const records = { 'user/name': 'ben', 'user/roles': before.records()['user/roles'], 'login/accepted': login };
+test('copy of 0.6, which stored no roles, has those of its link before the first connection', async (t) => {
+  const records = { 'user/name': 'ben', 'login/accepted': { token: await tokenOf('ben', 'south'), name: 'ben' } };
   await assertUser(await phone(t, [node], { keep, records, isOffline: true }), 'ben', ['south']);
 });
