@@ -43,7 +43,7 @@ fn everything_can_be_deleted_and_restored() {
     assert!(put("/api/v1/indexes/orders/by-number", json!({"fields": ["doc.number"]})) < 300);
 
     let before = documents(&first);
-    assert!(run(&first, &["backup", "all.tar"]).well().ends_with(" documents and 1 blobs saved\n"));
+    assert!(run(&first, &["backup", "all.tar"]).well().ends_with(" documents and 1 blob saved\n"));
     assert_eq!(fs::metadata(folder.path().join("all.tar")).unwrap().mode() & 0o777, 0o600);
     // The rig limits the time of each request, so no single one may do all the work.
     for end in (500..=5_000).step_by(500) {
@@ -95,7 +95,7 @@ fn incomplete_backups_and_empty_restores_fail() {
 
     let map = json!({"file": {"$blob": hash.to_uppercase()}});
     node.put("maps/a", &map);
-    fails(&["backup", "all.tar"], "is missing 1 blobs");
+    fails(&["backup", "all.tar"], "is missing 1 blob");
     fails(&["backup", "-"], &hash);
     node.put("maps/a", &json!({}));
     fails(&["restore", "all.tar"], &hash);

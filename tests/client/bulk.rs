@@ -243,9 +243,9 @@ fn tables_are_previewed_imported_and_exported() {
         preview.well()
     );
     let imported = run(&["import", "in.CSV", "--collection", "c", "--id", "nr", "--type", "R&D=text"]);
-    assert_eq!(imported.well(), "1 documents imported, 0 failed\n");
+    assert_eq!(imported.well(), "1 document imported, 0 failed\n");
     assert_eq!(node.document("c/0001"), Some(json!({"Nr": "0001", "R&D": "7", "kg": 1.5, "Text": "a\nb"})));
-    assert_eq!(run(&["export", "out.csv", "--collection", "c"]).well(), "1 documents exported\n");
+    assert_eq!(run(&["export", "out.csv", "--collection", "c"]).well(), "1 document exported\n");
     let exported = fs::read_to_string(folder.path().join("out.csv")).unwrap();
     assert_eq!(exported, "\u{feff}id,Nr,R&D,Text,kg\r\n0001,0001,7,\"a\nb\",1.5\r\n");
 

@@ -225,19 +225,3 @@ fn reset_waits_until_the_node_has_the_collection() {
     reset.accept();
     server.expect("put", "c").accept();
 }
-
-#[test]
-fn reset_asks_an_older_node_whether_it_has_caught_up() {
-    let (reset, starting) =
-        (b"event: reset\ndata: {}\n\n", br#"{"checks":[{"name":"sync","ok":false,"detail":"far"}]}"#);
-    let answers = [
-        whole(reset, reset.len()),
-        refusal(404, "no route"),
-        whole(starting, starting.len()),
-        refusal(401, "the end"),
-    ];
-    let (node, server) = (Scripted::start(answers.map(Play::Close).into()), Server::start());
-    let ended = server.follow(node.address, &[]).run();
-    assert!(ended.err.contains("has not caught up since its start: far"), "{}", ended.err);
-    assert!(server.connections.try_recv().is_err());
-}

@@ -24,4 +24,5 @@ mod schemas;
 mod settings;
 mod take;
 mod tokens;
+mod versions;
 mod words;

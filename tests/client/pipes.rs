@@ -105,7 +105,7 @@ fn restore_reads_standard_input_and_takes_the_option_node() {
     assert!(cut.failed(1).contains("standard input: this is not a complete backup"), "{}", cut.err);
     assert_eq!(new.document("notes/a"), None);
     let done = with_input(&mut shell.command(&restore), &backup);
-    assert_eq!(done.well(), "1 documents restored, 0 failed\n");
+    assert_eq!(done.well(), "1 document restored, 0 failed\n");
     assert_eq!(new.document("notes/a"), Some(json!({"n": 1})));
     let got = program(new.broker(), folder.path(), &["blob", "get", &hash(&blob), "-o", "-"]).output();
     assert!(got.unwrap().stdout == blob);

@@ -139,7 +139,7 @@ fn download_that_is_cut_between_two_lines_leaves_no_file() {
 fn export_finds_its_end_in_pieces_of_one_byte() {
     let lines = format!("\"#{MARK}\"\n");
     let promise = "peat-end: mark\r\n";
-    // Without the header: an older node, or a proxy that drops it.
+    // A proxy can drop the header.
     for (header, end, code) in [
         (promise, MARK, 0),
         (promise, "#peat", 1),

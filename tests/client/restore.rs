@@ -74,10 +74,10 @@ fn restore_applies_and_prints_revocations_unless_it_is_given_the_option() {
     for options in ["", " --with-history", " --collection orders"] {
         let (_data, new) = node();
         let without = run(&new, &folder, &format!("restore all.tar --without-revocations{options}"));
-        assert_eq!((without.well(), revoked(&new)), ("1 documents restored, 0 failed\n", [false; 2]));
+        assert_eq!((without.well(), revoked(&new)), ("1 document restored, 0 failed\n", [false; 2]));
         let done = run(&new, &folder, &format!("restore all.tar{options}"));
         assert!(done.well().starts_with("Revoked truck (key "), "{}", done.well());
-        assert!(done.well().ends_with("\"thief\" for good.\n1 documents restored, 0 failed\n"));
+        assert!(done.well().ends_with("\"thief\" for good.\n1 document restored, 0 failed\n"));
         assert_eq!(revoked(&new), [true; 2]);
     }
 }
@@ -123,7 +123,7 @@ fn restore_needs_an_admin_and_revokes_its_own_token_last() {
     assert!(
         with(&writer, "restore all.tar").failed(1).contains("was not applied: this needs the admin right")
     );
-    assert!(with(&admin, "restore all.tar").well().ends_with("1 documents restored, 0 failed\n"));
+    assert!(with(&admin, "restore all.tar").well().ends_with("1 document restored, 0 failed\n"));
     assert!(with(&admin, "members").failed(1).contains("is blocked"));
 }
 
@@ -429,7 +429,7 @@ fn partial_backup_says_so_when_it_is_made_and_restored() {
         let (done, text) =
             (run(&node, &folder, "backup some.tar"), format!("{} is partial: {gap}", node.name));
         warns(&done, &text);
-        assert_eq!(done.out, b"1 documents and 0 blobs saved\n");
+        assert_eq!(done.out, b"1 document and 0 blobs saved\n");
         assert!(String::from_utf8_lossy(&fs::read(folder.path().join("some.tar")).unwrap()).contains(gap));
         warns(&run(&first, &folder, "restore some.tar"), &text);
     }

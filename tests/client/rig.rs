@@ -9,6 +9,7 @@ use std::thread;
 
 use iroh_blobs::Hash;
 use peat_mesh_testing::{PATIENCE, Process, Setup, reserve_port, secret_text, until};
+use serde_json::{Value, json};
 use tempfile::TempDir;
 
 pub use peat_mesh_testing::content;
@@ -141,7 +142,7 @@ impl Done {
     }
 }
 
-/// An HTTP server that gives one prepared answer to each connection, one connection after the other.
+/// An HTTP server that gives one prepared answer to each connection. It answers requests for its version by itself.
 pub struct Scripted {
     pub address: SocketAddr,
     requests: Receiver<String>,
@@ -162,9 +163,17 @@ impl Scripted {
         let (sender, requests) = sync_channel(plays.len());
         thread::spawn(move || {
             for play in plays {
-                let Ok((stream, _)) = listener.accept() else { return };
-                let mut stream = BufReader::new(stream);
-                let head = head(&mut stream);
+                let (mut stream, head) = loop {
+                    let Ok((stream, _)) = listener.accept() else { return };
+                    let mut stream = BufReader::new(stream);
+                    let head = head(&mut stream);
+                    if !head.starts_with("get /api/v1/node ") {
+                        break (stream, head);
+                    }
+                    let about =
+                        json!({"node_id": "n", "endpoint_id": "1", "version": env!("CARGO_PKG_VERSION")});
+                    let _ = stream.get_mut().write_all(&response("application/json", &about));
+                };
                 let _ = sender.send(head);
                 let (answer, holds) = match play {
                     Play::Close(answer) => (answer, false),
@@ -175,7 +184,7 @@ impl Scripted {
                     let _ = stream.get_ref().shutdown(Shutdown::Write);
                 }
                 // Reads the rest of the request, because the client could lose the answer otherwise.
-                let _ = stream.read_to_end(&mut Vec::new());
+                thread::spawn(move || stream.read_to_end(&mut Vec::new()));
             }
         });
         Self { address, requests }
@@ -216,9 +225,14 @@ pub fn rest(content: &[u8], first: usize) -> Vec<u8> {
     [head.as_bytes(), &content[first..]].concat()
 }
 
+/// Returns a successful answer that ends with its connection.
+pub fn response(content_type: &str, body: &Value) -> Vec<u8> {
+    format!("HTTP/1.1 200 OK\r\ncontent-type: {content_type}\r\n\r\n{body}").into_bytes()
+}
+
 /// Returns an error answer.
 pub fn refusal(status: u16, sentence: &str) -> Vec<u8> {
-    let body = serde_json::json!({"error": sentence, "status": status}).to_string();
+    let body = json!({"error": sentence, "status": status}).to_string();
     format!("HTTP/1.1 {status} No\r\ncontent-length: {}\r\n\r\n{body}", body.len()).into_bytes()
 }
 

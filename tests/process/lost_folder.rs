@@ -78,8 +78,8 @@ fn check_loss(script: &str) -> String {
 #[test]
 fn node_whose_folder_is_swapped_confirms_nothing_and_backs_up_everything() {
     let backup = check_loss("mv data old; mv copy data");
-    let blobs_count = if Path::new("/proc/self/fd").exists() { 2 } else { 1 };
-    assert!(backup.contains(&format!("2 documents and {blobs_count} blobs saved")), "{backup}");
+    let blobs = if Path::new("/proc/self/fd").exists() { "2 blobs" } else { "1 blob" };
+    assert!(backup.contains(&format!("2 documents and {blobs} saved")), "{backup}");
 }
 
 #[test]

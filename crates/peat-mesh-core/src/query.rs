@@ -45,7 +45,6 @@ mod prospect;
 mod tests;
 mod token;
 mod unseen;
-mod versions;
 mod vocabulary;
 pub(crate) mod words;
 
@@ -62,7 +61,6 @@ pub use order::Order;
 pub use path::FieldPath;
 use path::Needs;
 pub use projection::Projection;
-pub use versions::{LanguageUsage, ReleaseNumber};
 pub use vocabulary::MOVED_TO;
 
 use crate::limits::GROUPS_COUNT_MAX;

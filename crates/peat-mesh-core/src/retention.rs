@@ -61,8 +61,6 @@ impl RetentionPolicy {
 pub struct StoredRetention {
     /// The two ages.
     pub policy: RetentionPolicy,
-    /// Whether an admin has accepted that the first purge cuts older nodes off.
-    pub is_forced: bool,
     /// Shows that a holder of the secret has set `purge_after`. A stolen device could otherwise make other nodes purge.
     seal: Option<blake3::Hash>,
     /// The seals of later secrets. Each has a field of its own, so that it replaces no concurrent change.
@@ -72,9 +70,9 @@ pub struct StoredRetention {
 impl StoredRetention {
     /// Seals the policy of a collection with the newest secret.
     #[must_use]
-    pub fn new(collection: &str, policy: RetentionPolicy, is_forced: bool, keys: &Keyring) -> Self {
+    pub fn new(collection: &str, policy: RetentionPolicy, keys: &Keyring) -> Self {
         let seal = policy.purge_after.map(|age| seal(keys.newest(), collection, age));
-        Self { policy, is_forced, seal, later_seals: Vec::new() }
+        Self { policy, seal, later_seals: Vec::new() }
     }
 
     fn is_sealed_by(&self, secret: &RootSecret, collection: &str) -> bool {
@@ -110,10 +108,7 @@ impl StoredRetention {
             let fields =
                 document.as_object().into_iter().flatten().filter(|(name, _)| name.starts_with(LATER_SEAL));
             let later_seals = fields.filter_map(|(_, seal)| seal.as_str()?.parse().ok()).collect();
-            all.insert(
-                stored.doc.key().to_owned(),
-                Self { policy, is_forced: document["forced"] == true, seal, later_seals },
-            );
+            all.insert(stored.doc.key().to_owned(), Self { policy, seal, later_seals });
         })?;
         // Whatever a peer has written, rules and revocations never expire.
         all.retain(|name, stored| !name.starts_with('_') && stored.policy != RetentionPolicy::default());
@@ -126,7 +121,6 @@ impl StoredRetention {
         Map::from_iter([
             ("delete_after_ms".to_owned(), self.policy.delete_after.map(millis).into()),
             ("purge_after_ms".to_owned(), self.policy.purge_after.map(millis).into()),
-            ("forced".to_owned(), self.is_forced.into()),
             ("seal".to_owned(), self.seal.map(|seal| seal.to_string()).into()),
         ])
     }
@@ -230,15 +224,13 @@ impl RetentionWalk {
         &mut self,
         store: &dyn Store,
         keys: &Keyring,
-        mut may_run: impl FnMut(&RetentionJob, &StoredRetention, bool) -> bool,
+        mut may_run: impl FnMut(&RetentionJob, bool) -> bool,
     ) -> Result<Vec<RetentionJob>, StoreError> {
         let mut jobs = Vec::new();
         for (name, stored) in StoredRetention::load_all(store)? {
             let is_sealed = self.is_sealed(&name, &stored, keys);
             let all = RetentionJob::of(&name, stored.policy);
-            jobs.extend(
-                all.filter(|job| may_run(job, &stored, is_sealed) && (job.after == Action::Put || is_sealed)),
-            );
+            jobs.extend(all.filter(|job| may_run(job, is_sealed) && (job.after == Action::Put || is_sealed)));
         }
         // On a full disk, the purges make the space that the deletes need.
         jobs.sort_by_key(|job| job.after == Action::Put);

@@ -424,9 +424,6 @@ impl From<WriteError> for ApiError {
             | WriteError::Dropped(_)
             | WriteError::Behind { .. }
             | WriteError::NoSecret
-            | WriteError::OlderNodes { .. }
-            | WriteError::RuleTooNew { .. }
-            | WriteError::SchemaTooNew { .. }
             | WriteError::NoRetention(_) => Self::Lifecycle(error),
             WriteError::ReadOnly(doc) => Self::Settings(doc.collection().to_owned()),
             WriteError::Refused { .. }

@@ -212,43 +212,6 @@ pub enum WriteError {
     /// This node does not have the formation secret, which it needs to sign an erasure.
     #[error("this node has an invitation; use a node with the secret to erase, or to set a retention")]
     NoSecret,
-    /// The first erasure or purge in this collection would stop it from syncing with these older nodes.
-    /// Nothing was written.
-    #[error(
-        "nodes before version 0.4 would keep their copy of collection {collection:?}, and would no longer \
-         receive its changes: {}; upgrade them, or use force",
-        first_names(nodes)
-    )]
-    OlderNodes {
-        /// The collection.
-        collection: String,
-        /// All known nodes that are too old.
-        nodes: Vec<NodeName>,
-    },
-    /// The rule uses a function or syntax that these nodes do not support. Nothing was written.
-    #[error(
-        "older nodes cannot read this rule, and would deny everything in collection {collection:?} to \
-         all but admins: {}; upgrade them, or use force",
-        first_names(nodes)
-    )]
-    RuleTooNew {
-        /// The collection.
-        collection: String,
-        /// All known nodes that are too old.
-        nodes: Vec<NodeName>,
-    },
-    /// The schema contains a pattern that these nodes do not support. Nothing was written.
-    #[error(
-        "a pattern needs version 0.5 for a lookaround, and 0.6 for a loose spelling such as [\\w-.] instead of [\\w\\-.], so these \
-         nodes would ignore the whole schema of collection {collection:?}: {}; upgrade them, or use force",
-        first_names(nodes)
-    )]
-    SchemaTooNew {
-        /// The collection.
-        collection: String,
-        /// All known nodes that are too old.
-        nodes: Vec<NodeName>,
-    },
     /// Only collections with history can have a retention policy.
     #[error("collection {0:?} keeps no history, so it has no retention; set a ttl instead")]
     NoRetention(String),

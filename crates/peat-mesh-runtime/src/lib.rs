@@ -74,7 +74,7 @@ pub use crate::changes::{
 pub use crate::collection::ahead::AheadError;
 pub use crate::collection::backup::Backup;
 pub use crate::collection::delivery::{DeviceDelivery, DocumentDelivery};
-pub use crate::collection::erase::{Erase, OlderNodes};
+pub use crate::collection::erase::Erase;
 pub use crate::collection::{
     Adoption, Aggregate, Aggregated, AllowedWrites, Attachment, Batch, Collection, CollectionGap,
     CollectionInfo, ConflictKind, Document, FieldConflict, Filter, HistoryEntry, IndexInfo, List, LookedUp,

@@ -120,13 +120,10 @@ pub struct PeerStatus {
     pub documents_to_receive: u64,
     /// Changes of the peer that are not on disk yet.
     pub documents_to_apply: u64,
-    /// Received documents that are not visible yet, because this node is waiting for their access rules.
-    pub documents_without_rules: u64,
     /// On a leaf, the number of documents that are missing or older on this hub, and that the leaf cannot
     /// send.
     ///
-    /// It is `None` until the two have compared their documents over this connection, or if the hub runs
-    /// version 0.3.
+    /// It is `None` until the two have compared their documents over this connection.
     pub ahead: Option<u64>,
     /// Changes received over this connection.
     pub documents_received: u64,
@@ -134,7 +131,7 @@ pub struct PeerStatus {
     pub bytes_sent: u64,
     /// How packets reach the peer. `None` if it is not connected.
     pub path: Option<Path>,
-    /// Whether the peer is near or far. Unknown if it is not connected, or runs an older version.
+    /// Whether the peer is near or far. Unknown if it is not connected.
     pub distance: Distance,
     /// Speed and backlog of the link to a far peer. `None` for other peers.
     pub load: Option<LinkLoad>,
@@ -212,8 +209,7 @@ impl PeerStatus {
         let since = |then_ms: u64| Duration::from_millis(now_ms.saturating_sub(then_ms));
         let run = |run: &sync::Reconciliation| Reconciliation::new(run, now_ms);
         // Backups judge by this time whether the peer can have more.
-        let receives_all =
-            view.lost_settings.is_empty() && view.withheld.iter().all(|name| view.received.has_part(name));
+        let receives_all = view.lost_settings.is_empty();
         let ahead = view.ahead_documents.as_ref().map(|documents| documents.len() as u64);
         Self {
             name: view.name.clone(),
@@ -229,7 +225,6 @@ impl PeerStatus {
             bytes_to_send: view.bytes_unsent,
             documents_to_receive: view.sync.documents_to_receive,
             documents_to_apply: view.documents_to_merge,
-            documents_without_rules: view.documents_without_rules,
             ahead: ahead.filter(|count| *count > 0 || view.in_sync || view.sync.last.is_some()),
             documents_received: view.documents_received,
             bytes_sent: view.bytes_sent,

@@ -28,8 +28,6 @@ const ROLES_COUNT_MAX: usize = 32;
 pub(crate) const COMMAND_NAME: &str = "command-line";
 /// The issuer in all tokens of formations.
 const ISSUER: &str = "peat-mesh";
-/// Follows the version that a node publishes, if the node applies revocations of earlier tokens.
-pub(crate) const CUTOFF_FEATURE: &str = "cutoff";
 /// Time after which a renewable token expires if nobody uses it and the admin has set no other, in seconds.
 const RENEWABLE_SECS: u64 = 30 * 24 * 60 * 60;
 /// How many renewals a client in constant use makes within one lifetime of its token.
@@ -54,7 +52,7 @@ pub struct Token {
     login: Option<ExchangedLogin>,
     pub(crate) created_secs: u64,
     pub(crate) expires_secs: Option<u64>,
-    /// Orders the token among the revocations of its name. Renewals keep it. `None` in tokens of older versions.
+    /// Orders the token among the revocations of its name. Renewals keep it. `None` in old tokens, which remain valid.
     pub(crate) issued_ms: Option<u64>,
     renewal: Option<RenewalTerms>,
 }
@@ -328,7 +326,7 @@ impl Token {
         Some(signed_secs.saturating_add(secs.div_ceil(RENEWALS_PER_LIFETIME_COUNT)))
     }
 
-    /// Returns the time that revocations of earlier tokens compare. Older versions have only the second, and its end counts, so
+    /// Returns the time that revocations of earlier tokens compare. Old tokens have only the second, and its end counts, so
     /// that a token right after a revocation works.
     pub(crate) fn order_ms(&self) -> u64 {
         self.issued_ms.unwrap_or(self.created_secs.saturating_mul(1_000).saturating_add(999))

@@ -1,4 +1,4 @@
-//! What an admin should know about a schema: the parts that check nothing, and what version 0.4 does with it.
+//! What an admin should know about a schema: the parts that check nothing, and whether a lenient schema would check less.
 
 use jsonschema::Draft;
 use serde_json::Value;
@@ -52,10 +52,6 @@ const FORMATS: [(&str, Draft); 16] = [
 pub struct SchemaReview {
     /// The parts that check nothing, for people.
     pub warnings: Vec<String>,
-    /// Whether version 0.4 ignores the whole schema.
-    pub needs_version_0_5: bool,
-    /// Whether version 0.5 ignores the whole schema.
-    pub needs_version_0_6: bool,
     /// Whether the schema refuses more than in version 0.4, unless it is [lenient](crate::CompiledSchema::lenient).
     pub has_become_stricter: bool,
 }
@@ -65,11 +61,6 @@ impl SchemaReview {
     pub const LENIENT: &str = "the schema is still interpreted as in version 0.4, which ignores newer \
         formats such as uuid under an old draft, and checks nothing in an old document that fails a oneOf or \
         anyOf; set it again with `peat-mesh-node schema set` to check these";
-
-    /// Returns the major and minor version before which nodes ignore the schema; `None` if all that know schemas use it.
-    pub fn needed_version(&self) -> Option<[u32; 2]> {
-        self.needs_version_0_6.then_some([0, 6]).or(self.needs_version_0_5.then_some([0, 5]))
-    }
 
     /// Reviews a schema.
     pub fn new(root: &Value) -> Self {
@@ -114,8 +105,6 @@ impl SchemaReview {
         ];
         Self {
             warnings: warnings.into_iter().filter_map(warning).collect(),
-            needs_version_0_5: outline.has_lookaround,
-            needs_version_0_6: !outline.loose.is_empty(),
             has_become_stricter: newer_formats(root, &outline.schemas).next().is_some()
                 || outline.schemas.iter().copied().any(has_union_with_parts),
         }

@@ -57,7 +57,6 @@ const WITH_NAMES: [&str; 5] =
 pub(crate) struct SchemaOutline<'a> {
     pub(crate) prices: ReadPrices,
     pub(crate) patterns_count: usize,
-    pub(crate) has_lookaround: bool,
     pub(crate) loose: LoosePatterns,
     /// The root, and all that it can apply to a part of a document.
     pub(crate) schemas: Vec<&'a Value>,
@@ -84,7 +83,6 @@ pub(crate) fn survey(root: &Value) -> Result<SchemaOutline<'_>, String> {
         known: HashMap::new(),
         patterns: BTreeSet::new(),
         prices: ReadPrices::default(),
-        has_lookaround: false,
         loose: LoosePatterns::default(),
         schemas: Vec::new(),
     };
@@ -93,8 +91,8 @@ pub(crate) fn survey(root: &Value) -> Result<SchemaOutline<'_>, String> {
         let steps = survey.expand(schema, 0)?.conditions_count / CONDITIONS_PER_STEP;
         survey.prices.value_steps = survey.prices.value_steps.max(steps);
     }
-    let SchemaSurvey { prices, patterns, has_lookaround, loose, schemas, .. } = survey;
-    Ok(SchemaOutline { prices, patterns_count: patterns.len(), has_lookaround, loose, schemas })
+    let SchemaSurvey { prices, patterns, loose, schemas, .. } = survey;
+    Ok(SchemaOutline { prices, patterns_count: patterns.len(), loose, schemas })
 }
 
 /// What a schema applies to one value.
@@ -113,7 +111,6 @@ struct SchemaSurvey<'a> {
     known: HashMap<*const Value, SchemaExpansion>,
     patterns: BTreeSet<&'a str>,
     prices: ReadPrices,
-    has_lookaround: bool,
     loose: LoosePatterns,
     schemas: Vec<&'a Value>,
 }
@@ -224,7 +221,7 @@ impl<'a> SchemaSurvey<'a> {
 
     fn note_patterns(&mut self, schema: &'a Value) -> Result<(), String> {
         if let Some(pattern) = schema["pattern"].as_str() {
-            self.has_lookaround |= self.parse(pattern, &schema["pattern"], false)?.has_lookaround;
+            self.parse(pattern, &schema["pattern"], false)?;
         }
         let mut passes = 0_usize;
         for (pattern, part) in schema["patternProperties"].as_object().into_iter().flatten() {
@@ -255,7 +252,7 @@ impl<'a> SchemaSurvey<'a> {
             Draft::Draft4 => !is_name,
             draft => draft <= Draft::Draft7,
         };
-        // What the library takes stays as it is, so that it means the same on older nodes.
+        // What the library takes stays as it is, so that stored schemas keep their meaning.
         if (!must_be_strict || is_valid_ecma_regex(pattern))
             && let Ok(parsed) = ParsedPattern::new(pattern)
         {

@@ -85,10 +85,6 @@ pub(crate) struct LoosePatterns {
 }
 
 impl LoosePatterns {
-    pub(crate) fn is_empty(&self) -> bool {
-        self.values.is_empty() && self.names.is_empty()
-    }
-
     /// Returns a copy of a part of the schema with only strict patterns.
     pub(crate) fn replaced(&self, part: &Value) -> Value {
         match part {

@@ -54,8 +54,7 @@ pub(crate) struct ApplyArguments {
     /// Check the file and print what would change, but change nothing
     #[arg(long)]
     dry_run: bool,
-    /// Apply rules, schemas and groups that would need --force in `rule set`, `schema set` or `group set`,
-    /// for example because nodes older than 0.5 don't understand them
+    /// Apply changes to groups that would need --force in `group set`
     #[arg(long)]
     force: bool,
     /// Don't ask for confirmation before a group's devices get more permissions. Without a terminal, such a
@@ -147,8 +146,10 @@ fn refuse(problems: &[String]) -> ClientError {
 async fn carry_out(client: &Client, step: &ApplyStep, force: bool) -> Result<(), ClientError> {
     let path = match step.setting {
         ChangedSetting::Group(_) => format!("{}?confirm=true&force={force}", step.setting.path()),
-        // Only where it is needed, because older nodes refuse the parameter.
-        _ if force && step.needs_new_nodes() => step.setting.path() + "?force=true",
+        // A node of 0.7 can still ask for it.
+        ChangedSetting::Rule(_) | ChangedSetting::Schema(_) if force && step.body.is_some() => {
+            step.setting.path() + "?force=true"
+        }
         _ => step.setting.path(),
     };
     let done = async {

@@ -32,6 +32,7 @@ use crate::client::{
 use crate::env::Strings;
 use crate::output_name;
 use crate::secret::NodeSecrets;
+use crate::terminal::counted;
 
 /// A part of the documents ends when it has this many bytes of JSON.
 const PART_BYTES_TARGET: usize = 4 * 1024 * 1024;
@@ -83,10 +84,10 @@ pub(crate) struct BackupSummary {
     /// The records of the member list, as `GET /members/records` returns them. Empty in backups of nodes before version 0.5.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) members: Vec<String>,
-    /// Those of `GET /members/notes`, which version 0.5 would refuse.
+    /// The records of `GET /members/notes`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) member_notes: Vec<String>,
-    /// The data budgets and silence limits of groups from the same route, which version 0.6 would reject.
+    /// The data budgets and silence limits of groups from the same route.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) member_budgets: Vec<String>,
     /// `None` in backups of nodes before version 0.5.
@@ -151,12 +152,14 @@ pub(crate) async fn run(
                 archive.progress.done();
                 archive.part.tell_written();
                 summary.tell_gaps();
-                let summary = format!("{documents} documents and {blobs} blobs saved\n");
+                let summary =
+                    format!("{} and {} saved\n", counted(documents, "document"), counted(blobs, "blob"));
                 if !is_output {
                     print(summary.as_bytes())?;
                 }
                 let lacks = format!(
-                    "the backup is missing {missing_blobs} blobs; everything else can be restored from it"
+                    "the backup is missing {}; everything else can be restored from it",
+                    counted(missing_blobs, "blob")
                 );
                 if missing_blobs == 0 { Ok(()) } else { Err(ClientError::file(&file, lacks)) }
             }
@@ -184,7 +187,7 @@ struct Archive {
     created_secs: u64,
     /// Hashes of the blobs to save.
     blobs: BTreeSet<String>,
-    /// Those that conflicts name. Older versions have not kept them, so they can be missing.
+    /// Those that conflicts name. In old data, they can be missing.
     conflict_blobs: BTreeSet<String>,
     only_ahead: bool,
 }
@@ -193,7 +196,7 @@ impl Archive {
     async fn save(&mut self, client: &Client) -> Result<BackupSummary, ClientError> {
         let BackupSource { name: node, revoked, members, member_notes, member_budgets, gaps } =
             BackupSource::read(client).await?;
-        let marker_keys = NodeSecrets::read(client).await?.map(BackupKeys::of);
+        let marker_keys = Some(BackupKeys::of(NodeSecrets::read(client).await?));
         let documents = self.documents(client).await?;
         let [blobs, missing_blobs] = self.blobs(client).await?;
         let summary = BackupSummary {
@@ -250,13 +253,7 @@ impl Archive {
     /// Saves all documents, and returns their number.
     async fn documents(&mut self, client: &Client) -> Result<u64, ClientError> {
         let path = if self.only_ahead { "/backup?ahead=true" } else { "/backup" };
-        let mut answer = match LinesDownload::open(client, path, LINES_TYPE).await {
-            // Older versions refuse the unknown parameter.
-            Err(ClientError::Refused { status: StatusCode::BAD_REQUEST, .. }) if self.only_ahead => {
-                return Err(ClientError::Stopped("--ahead needs a node of version 0.4 or newer".to_owned()));
-            }
-            opened => opened?,
-        };
+        let mut answer = LinesDownload::open(client, path, LINES_TYPE).await?;
         let (mut lines, mut count, mut number) = (Vec::new(), 0, 0);
         loop {
             let piece = answer.piece().await?;

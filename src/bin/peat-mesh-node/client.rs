@@ -2,7 +2,7 @@
 //!
 //! - `address`: the address of the node.
 //! - `api`, `response`, `error`: HTTP requests and their errors. `events`: a stream of events. `ready`: whether the node has caught up.
-//! - `pinned`: trust in the own certificate of a server.
+//! - `pinned`: trust in the own certificate of a server. `version`: rejects a node that is too old.
 //! - `upload`: sends a file. `download`: reads an export or a backup. `part`: the partial file of a download.
 //! - `progress`: the progress line on a terminal. `table`: the output of lists. `consent`: the question before a change.
 
@@ -19,6 +19,7 @@ mod ready;
 mod response;
 mod table;
 mod upload;
+mod version;
 
 use std::io::{self, Write};
 use std::process::ExitCode;

@@ -258,7 +258,6 @@ async fn write(
             let headers = [(CONTENT_TYPE, kind.to_owned())];
             let sent = client.send(method, &path, &headers, json.into());
             let answer = client.soon(sent).await?.good().await?;
-            // Nodes before version 0.3 lack the header.
             let is_same = answer.header(HeaderName::from_static("peat-changed")) == Some("false");
             match answer.status {
                 StatusCode::CREATED => changed!("created {document}"),

@@ -35,9 +35,8 @@ pub(crate) async fn run(
 async fn order(client: &Client, name: &str, is_confirmed: bool) -> Result<(), ClientError> {
     let device = find(client, name).await?;
     let Some(ahead) = device["ahead"].as_u64() else {
-        let remedy = "it must connect once, with version 0.4 or newer on both the device and the hubs";
         return Err(ClientError::Stopped(format!(
-            "{name} has not reported which documents it has that the hubs are missing; {remedy}"
+            "{name} has not reported which documents it has that the hubs are missing; it must connect once"
         )));
     };
     if ahead == 0 {

@@ -11,7 +11,7 @@ use crate::client::{
     self, Client, ClientError, Format, NodeOption, Options, PrintedTable, confirm, or_stopped, print,
 };
 use crate::env::Strings;
-use crate::group::{PlacedRows, group_name, key_cell, require_groups};
+use crate::group::{PlacedRows, all_groups, group_name, key_cell};
 use crate::terminal::counted;
 
 #[derive(Debug, Subcommand)]
@@ -66,14 +66,11 @@ pub(crate) async fn run(
                 .await
         }
         EnrollCommand::Approve { options: Options { node, output }, group, names, keys, yes } => {
-            let work = async |client: &Client| {
-                require_groups(client).await?;
-                match &group {
-                    Some(group) if !names.is_empty() || !keys.is_empty() => {
-                        approve(client, group, json!({"names": names, "keys": keys}), yes).await
-                    }
-                    _ => list_pending(client, group.as_deref(), output).await,
+            let work = async |client: &Client| match &group {
+                Some(group) if !names.is_empty() || !keys.is_empty() => {
+                    approve(client, group, json!({"names": names, "keys": keys}), yes).await
                 }
+                _ => list_pending(client, group.as_deref(), output).await,
             };
             client::run(node, strings, async |client| or_stopped(work(client), stop).await).await
         }
@@ -86,7 +83,7 @@ async fn enroll(client: &Client, group: &str, max: Option<u32>) -> Result<(), Cl
         key: String,
         line: String,
     }
-    let groups = require_groups(client).await?;
+    let groups = all_groups(client).await?;
     let (path, body) =
         (format!("/groups/{group}/enrollments"), json!({"max": max, "approve": max.is_none()}));
     let Created { key, line } = client.send_json(Method::POST, &path, &body).await?.json().await?;

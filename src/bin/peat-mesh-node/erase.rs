@@ -39,8 +39,7 @@ pub(crate) struct ErasureConsent {
     /// Don't ask for confirmation. Required without a terminal
     #[arg(long)]
     yes: bool,
-    /// Erase even if nodes older than 0.4 then stop receiving the collection's changes, or if `erase
-    /// --keep-current` might keep an outdated version
+    /// Erase even if `erase --keep-current` might keep an outdated version
     #[arg(long)]
     force: bool,
 }
@@ -75,7 +74,6 @@ pub(crate) async fn run(
         force_parameter(consent.force),
     ]);
     let work = async |client: &Client| {
-        check_version(client).await?;
         if keep_current && let Some(doc) = documents.first() {
             warn_of_absent_hubs(client, doc.collection()).await?;
         }
@@ -135,7 +133,6 @@ pub(crate) async fn drop_collection(
     name: &str,
     consent: &ErasureConsent,
 ) -> Result<(), ClientError> {
-    check_version(client).await?;
     let read = async |path: String| client.get(&path).await?.good().await?.json::<Value>().await;
     if let Some(reason) = read(format!("/collections/{name}/sync")).await?["reason"].as_str() {
         say!(
@@ -164,22 +161,13 @@ pub(crate) async fn drop_collection(
     Ok(())
 }
 
-/// An older node answers 404, which a script could take for a document that is gone.
-pub(crate) async fn check_version(client: &Client) -> Result<(), ClientError> {
-    let too_old =
-        || ClientError::Stopped("erasure and retention need a node of version 0.4 or newer".to_owned());
-    client.find("/retention").await?.map(drop).ok_or_else(too_old)
-}
-
 /// Has no timeout, because the time grows with the histories.
 async fn send(client: &Client, method: Method, path: &str) -> Result<Value, ClientError> {
     client.send(method, path, &[], Body::default()).await?.good().await?.json().await
 }
 
 /// Prints where the content stays for now, by the answer of the node.
-pub(crate) fn tell_limits(collection: &str, answer: &Value) {
-    let older =
-        Vec::from_iter(answer["older_nodes"].as_array().into_iter().flatten().filter_map(Value::as_str));
+fn tell_limits(collection: &str, answer: &Value) {
     if answer["history"] == "latest" {
         say!(
             "{collection} keeps no history, so this is only a delete with compaction. An edit on an offline \
@@ -197,12 +185,6 @@ pub(crate) fn tell_limits(collection: &str, answer: &Value) {
             counted(devices.len() as u64, "device"),
             names.join(", "),
             answer["unreached"]["remedy"].as_str().unwrap_or_default()
-        );
-    }
-    if !older.is_empty() {
-        say!(
-            "warning: these nodes can keep the content of {collection} until you upgrade them: {}",
-            older.join(", ")
         );
     }
 }

@@ -6,15 +6,15 @@ use std::process::ExitCode;
 
 use clap::Args;
 use reqwest::header::HeaderName;
-use serde_json::Value;
 
 use crate::client::{
     self, CSV_TYPE, Client, ClientError, LINES_TYPE, LinesDownload, NodeOption, PartialFile, ProgressLine,
     or_stopped, print, query,
 };
 use crate::env::Strings;
-use crate::import::{has_extension, knows_deadlines};
+use crate::import::has_extension;
 use crate::output_name;
+use crate::terminal::counted;
 
 /// The remedy for a name that promises another format.
 const OTHER_NAMES: &str = "use a name that ends with .ndjson or .csv, or set --format, as in `--format csv --delimiter tab`; \
@@ -62,7 +62,7 @@ pub(crate) async fn run(
         return client::misused(mistake);
     }
     let query = query([
-        ("collection", collection.clone()),
+        ("collection", collection),
         ("filter", filter),
         ("format", is_csv.then(|| "csv".to_owned())),
         ("delimiter", delimiter),
@@ -80,11 +80,11 @@ pub(crate) async fn run(
             Ok(count) => {
                 progress.done();
                 part.tell_written();
-                // The export is complete, whether the node answers or not.
-                if loses_deadlines(client, collection.as_deref()).await.unwrap_or_default() {
-                    say!("warning: this node exports no deadlines; upgrade it, or use `backup`");
+                if is_output {
+                    Ok(())
+                } else {
+                    print(format!("{} exported\n", counted(count, "document")).as_bytes())
                 }
-                if is_output { Ok(()) } else { print(format!("{count} documents exported\n").as_bytes()) }
             }
             Err(error) => {
                 progress.clear();
@@ -102,13 +102,6 @@ pub(crate) async fn run(
         }
     })
     .await
-}
-
-/// Returns whether an older node has exported a collection whose documents can expire.
-async fn loses_deadlines(client: &Client, collection: Option<&str>) -> Result<bool, ClientError> {
-    let listed: Value = client.get("/collections").await?.good().await?.json().await?;
-    let mut latest = listed["collections"].as_array().into_iter().flatten();
-    Ok(latest.any(|it| collection.is_none_or(|name| it["name"] == name)) && !knows_deadlines(client).await?)
 }
 
 /// Writes the documents, and returns their number.

@@ -29,9 +29,9 @@ pub(crate) struct FleetArguments {
     /// Show and search the host name that each device reports, and its last address
     #[arg(long)]
     hosts: bool,
-    /// Show each device's data usage. Sorting by usage also shows it
-    #[arg(long)]
-    usage: bool,
+    /// Has no effect. Scripts for version 0.7 pass it to see the data usage
+    #[arg(long = "usage", hide = true)]
+    _usage: bool,
     /// Sort by this field of the JSON output. A minus sign reverses the order, as in -last_contact_secs or
     /// -usage_month
     #[arg(long, value_name = "FIELD", default_value = "name", allow_hyphen_values = true)]
@@ -51,13 +51,11 @@ pub(crate) async fn run(
         attention,
         notices,
         hosts,
-        usage,
+        _usage,
         order,
         options: Options { node, output },
     } = arguments;
-    let usage = usage || order.trim_start_matches('-').starts_with("usage_");
     let query = [("search", search.unwrap_or_default()), ("order", order)];
-    // Older hubs refuse these parameters.
     let filters = [
         ("state", state),
         ("attention", attention.then(|| "any".to_owned())),
@@ -65,14 +63,8 @@ pub(crate) async fn run(
     ];
     let filters = filters.into_iter().filter_map(|(name, value)| Some((name, value?)));
     let query = Url::parse_with_params("http://localhost", query.into_iter().chain(filters)).ok();
-    let unasked = [
-        ("claimed host", hosts),
-        ("address", hosts),
-        ("data today", usage),
-        ("data this month", usage),
-        ("attention", attention),
-        ("notices", notices),
-    ];
+    let unasked =
+        [("claimed host", hosts), ("address", hosts), ("attention", attention), ("notices", notices)];
     let hidden =
         Vec::from_iter(unasked.into_iter().filter_map(|(head, is_asked)| (!is_asked).then_some(head)));
     let path = format!("/fleet?{}", query.as_ref().and_then(Url::query).unwrap_or_default());
@@ -107,14 +99,14 @@ async fn list(
         "waiting",
         "sent",
         "received",
-        "data today",
-        "data this month",
         "version",
         "clock",
         "ahead",
         "warnings",
         "attention",
         "notices",
+        "data today",
+        "data this month",
     ];
     let mut table = PrintedTable::new(heads, output);
     for device in devices {
@@ -150,14 +142,14 @@ async fn list(
             device["waiting"].clone(),
             bytes("bytes_sent"),
             bytes("bytes_received"),
-            used_data(&device["usage_today"]).into(),
-            used_data(&device["usage_month"]).into(),
             device["version"].clone(),
             json!(device["clock_ahead_secs"].as_i64().map(|secs| format!("{secs:+} s"))),
             device["ahead"].clone(),
             names("warnings"),
             names("attention"),
             names("notices"),
+            used_data(&device["usage_today"]).into(),
+            used_data(&device["usage_month"]).into(),
         ]);
     }
     hidden.iter().for_each(|head| table.hide(head));
@@ -181,8 +173,7 @@ async fn list(
         "Devices: {}, connected: {}, in sync: {}{asleep}{missing}",
         fleet["count"],
         fleet["connected"],
-        // Hubs before 0.7 don't know about missing files.
-        fleet.get("up_to_date").unwrap_or(&fleet["in_sync"])
+        fleet["up_to_date"]
     );
     for lost in fleet["lost_settings"].as_array().into_iter().flatten() {
         note!("{}", lost["message"].as_str().unwrap_or_default());
@@ -213,7 +204,7 @@ pub(crate) fn with_missing_files(state: &str, device: &Value) -> String {
     }
 }
 
-/// Returns the bytes of a data usage, which an older device doesn't report.
+/// Returns the bytes of a data usage, which is unknown until the device has reported it.
 pub(crate) fn used_data(usage: &Value) -> String {
     usage["bytes"]
         .as_u64()

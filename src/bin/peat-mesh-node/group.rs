@@ -59,8 +59,8 @@ enum GroupCommand {
         /// List the leaves, but change nothing
         #[arg(long)]
         dry_run: bool,
-        /// Add the leaves even if a hub is older than 0.5, and therefore doesn't enforce groups
-        #[arg(long)]
+        /// Only passed on, because a node of 0.7 can still ask for it
+        #[arg(long, hide = true)]
         force: bool,
     },
     /// Remove a group, after you have moved or revoked all its devices and enrollment lines
@@ -122,8 +122,8 @@ struct GroupSetArguments {
     /// change requires this option
     #[arg(long)]
     yes: bool,
-    /// Apply the change even if a hub is older than 0.5 or doesn't sync one of the collections, or if
-    /// --refuse could strand writes that a leaf hasn't uploaded yet
+    /// Apply the change even if a hub doesn't sync one of the collections, or if --refuse could strand writes
+    /// that a leaf hasn't uploaded yet
     #[arg(long)]
     force: bool,
 }
@@ -238,10 +238,9 @@ pub(crate) fn silence_limit(text: &str) -> Result<String, String> {
     Ok(limit.map_or_else(|| "default".to_owned(), |limit| print_duration(limit.as_millis() as u64)))
 }
 
-/// Returns all groups. An older node answers 404, which would read as an unknown group.
-pub(crate) async fn require_groups(client: &Client) -> Result<Vec<Value>, ClientError> {
-    let too_old = || ClientError::Stopped("groups need a node of version 0.5 or newer".to_owned());
-    let listed = client.find("/groups").await?.ok_or_else(too_old)?;
+/// Returns all groups.
+pub(crate) async fn all_groups(client: &Client) -> Result<Vec<Value>, ClientError> {
+    let listed: Value = client.get("/groups").await?.good().await?.json().await?;
     Ok(listed["groups"].as_array().cloned().unwrap_or_default())
 }
 
@@ -252,34 +251,30 @@ pub(crate) async fn run(
     stop: impl Future<Output = ()>,
 ) -> ExitCode {
     let GroupArguments { options: GroupOptions { node, output }, command } = arguments;
-    let work = async |client: &Client| {
-        let mut groups = require_groups(client).await?;
-        match command {
-            GroupCommand::Set(arguments) => set(client, arguments).await,
-            GroupCommand::Add { group, devices, from, dry_run, force } => {
-                let path = format!("/groups/{group}/devices?dry_run={dry_run}&force={force}");
-                let body = json!({"names": devices.names, "keys": devices.keys, "from": from});
-                tell_added(
-                    &group,
-                    &client.send_json(Method::POST, &path, &body).await?.json().await?,
-                    dry_run,
-                )
-            }
-            GroupCommand::Rm { group } => {
-                client.delete([(format!("/groups/{group}"), format!("group {group}"))]).await
-            }
-            GroupCommand::List { group, enrollments } => {
-                if let Some(group) = &group {
-                    groups = vec![client.get(&format!("/groups/{group}")).await?.good().await?.json().await?];
+    let work = async |client: &Client| match command {
+        GroupCommand::Set(arguments) => set(client, arguments).await,
+        GroupCommand::Add { group, devices, from, dry_run, force } => {
+            let path = format!("/groups/{group}/devices?dry_run={dry_run}&force={force}");
+            let body = json!({"names": devices.names, "keys": devices.keys, "from": from});
+            tell_added(&group, &client.send_json(Method::POST, &path, &body).await?.json().await?, dry_run)
+        }
+        GroupCommand::Rm { group } => {
+            client.delete([(format!("/groups/{group}"), format!("group {group}"))]).await
+        }
+        GroupCommand::List { group, enrollments } => {
+            let groups = match &group {
+                Some(group) => {
+                    vec![client.get(&format!("/groups/{group}")).await?.good().await?.json().await?]
                 }
-                match group {
-                    _ if enrollments => list_enrollments(&groups, output),
-                    Some(_) => list_devices(&groups, output),
-                    None => list(&groups, output),
-                }?;
-                groups.iter().for_each(tell_unreached);
-                Ok(())
-            }
+                None => all_groups(client).await?,
+            };
+            match group {
+                _ if enrollments => list_enrollments(&groups, output),
+                Some(_) => list_devices(&groups, output),
+                None => list(&groups, output),
+            }?;
+            groups.iter().for_each(tell_unreached);
+            Ok(())
         }
     };
     client::run(node, strings, async |client| or_stopped(work(client), stop).await).await

@@ -13,7 +13,7 @@ const GROUPS: [(&str, &[&str]); 9] = [
     ("Exchange data with other systems", &["import", "export", "follow"]),
     ("Configure collections", &["apply", "collection", "index", "schema", "adopt"]),
     ("Control access", &["token", "rule", "invite", "revoke", "members"]),
-    ("Run a fleet", &["group", "enroll", "approve", "invitation"]),
+    ("Run a fleet", &["group", "enroll", "approve"]),
     ("Back up and recover", &["backup", "restore", "drop-ahead", "repair"]),
     ("Erase data and free space", &["erase", "compact", "take"]),
 ];

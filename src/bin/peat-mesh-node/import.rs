@@ -11,7 +11,6 @@ use bytes::Bytes;
 use clap::Args;
 use futures_util::{Stream, StreamExt, stream};
 use serde::Deserialize;
-use serde_json::Value;
 use tokio::time::timeout;
 
 use crate::client::{
@@ -110,12 +109,6 @@ pub(crate) async fn run(
     .await
 }
 
-/// Returns whether the lines that a node exports and imports have deadlines. Those of version 0.2 do not.
-pub(crate) async fn knows_deadlines(client: &Client) -> Result<bool, ClientError> {
-    let api: Value = client.get("/openapi.json").await?.good().await?.json().await?;
-    Ok(api.pointer("/components/schemas/Line/properties/expires_at").is_some())
-}
-
 pub(crate) fn has_extension(file: &Path, extension: &str) -> bool {
     file.extension().is_some_and(|found| found.eq_ignore_ascii_case(extension))
 }
@@ -193,7 +186,7 @@ fn tell(name: &str, report: &ImportReport) -> Result<(), ClientError> {
     if unnamed > 0 {
         say!("{name}: {unnamed} more lines failed");
     }
-    print(format!("{imported} documents imported, {failed} failed\n").as_bytes())?;
+    print(format!("{} imported, {failed} failed\n", counted(*imported, "document")).as_bytes())?;
     if *failed > 0 { Err(ClientError::Told) } else { Ok(()) }
 }
 

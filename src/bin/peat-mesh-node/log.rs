@@ -51,20 +51,6 @@ const QUIET: &str = "iroh=warn,iroh::socket::remote_map::remote_state=off,noq=wa
                      mdns_sd=off,netwatch=warn,iroh_relay=warn,iroh_blobs=warn,\
                      iroh_blobs::store::gc=off,automerge=warn";
 
-/// Targets of version 0.2, and the modules that write their lines now.
-const MOVED: [(&str, &str); 10] = [
-    ("peat_mesh::http::audit", "peat_mesh_http::auth::audit"),
-    ("peat_mesh::http::backup", "peat_mesh_http::routes::backup"),
-    ("peat_mesh::http::blobs", "peat_mesh_http::routes::blobs"),
-    ("peat_mesh::http::bulk", "peat_mesh_http::routes::bulk"),
-    ("peat_mesh::http::front", "peat_mesh_http::server::front"),
-    ("peat_mesh::http::tls", "peat_mesh_http::server::tls"),
-    ("peat_mesh::http::websocket", "peat_mesh_http::routes::websocket"),
-    ("peat_mesh::page_cache", "peat_mesh_runtime::files::page_cache"),
-    ("peat_mesh::runtime::fingerprints", "peat_mesh_runtime::store::redb::fingerprints"),
-    ("peat_mesh::runtime::lane", "peat_mesh_runtime::runtime::slow_writes"),
-];
-
 /// Checks the syntax of a log filter.
 ///
 /// # Errors
@@ -77,9 +63,11 @@ pub(crate) fn check_filter(filter: &str) -> Result<(), String> {
 ///
 /// A target is a prefix, so `peat_mesh` selects all crates of the node. `peat_mesh::…` names a module of one of them.
 fn env_filter(filter: &str) -> EnvFilter {
-    let filter = MOVED.iter().fold(filter.to_owned(), |filter, (old, new)| filter.replace(old, new));
-    let filter =
-        filter.replace("peat_mesh::http", "peat_mesh_http").replace("peat_mesh::", "peat_mesh_runtime::");
+    let filter = filter
+        // The manual names this target for the audit log.
+        .replace("peat_mesh::http::audit", "peat_mesh_http::auth::audit")
+        .replace("peat_mesh::http", "peat_mesh_http")
+        .replace("peat_mesh::", "peat_mesh_runtime::");
     // The debug lines of the last target have the password of the proxy.
     EnvFilter::new(format!("{QUIET},{filter},iroh_relay::client::tls=warn"))
 }

@@ -157,8 +157,6 @@ enum Command {
     Group(group::GroupArguments),
     #[command(flatten)]
     Enroll(enroll::EnrollCommand),
-    /// Print the current invitation of a leaf in a group, which it needs for a rollback to 0.4
-    Invitation,
     /// Generate a new formation secret, or manage the keys of former secrets
     Secret {
         #[command(subcommand)]
@@ -342,7 +340,6 @@ fn main() -> ExitCode {
         Command::Members(command) => until_signal(|stop| members::run(command, &Environment, stop)),
         Command::Group(arguments) => until_signal(|stop| group::run(arguments, &Environment, stop)),
         Command::Enroll(command) => until_signal(|stop| enroll::run(command, &Environment, stop)),
-        Command::Invitation => invitation(),
         Command::Secret { command: Some(command) } => {
             until_signal(|stop| secret::run(command, &Environment, stop))
         }
@@ -360,8 +357,7 @@ fn main() -> ExitCode {
 /// files.
 fn usage_status() -> u8 {
     let command = std::env::args_os().nth(1).unwrap_or_default();
-    let for_others =
-        ["run", "dev", "demo", "relay", "secret", "identity", "invitation", "relay-keys", "completion"];
+    let for_others = ["run", "dev", "demo", "relay", "secret", "identity", "relay-keys", "completion"];
     let is_known = Arguments::command().get_subcommands().any(|known| command == known.get_name());
     if is_known && !for_others.iter().any(|name| command == *name) {
         client::STATUS_USAGE
@@ -411,27 +407,6 @@ fn identity() -> ExitCode {
             )
         }
         Err(mistakes) => wrong_environment(&mistakes),
-    }
-}
-
-fn invitation() -> ExitCode {
-    let secret = match env::identity(&Environment) {
-        Ok((secret, _)) => secret,
-        Err(mistakes) => return wrong_environment(&mistakes),
-    };
-    let mut lines = secret.to_text();
-    if secret.can_sign() {
-        failed("this node has the formation secret, and no invitation")
-    } else if FormationSecret::parse(&lines).is_err() {
-        // Until a hub has answered, only the enrollment key has signed the record.
-        failed(
-            "this device has no invitation that fits into a secret file. If it is pending, approve it, and \
-             let it connect. Otherwise, its group has too many addresses: remove some of them, and let the \
-             device connect",
-        )
-    } else {
-        lines.push('\n');
-        printed(lines.as_bytes())
     }
 }
 

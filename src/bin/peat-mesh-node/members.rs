@@ -21,7 +21,7 @@ use crate::client::{
 };
 use crate::documents::document;
 use crate::env::{Strings, optional_secret};
-use crate::group::{group_name, joined, require_groups};
+use crate::group::{all_groups, group_name, joined};
 
 /// Most nodes that `revoke` names in one sentence.
 const NAMES_COUNT_MAX: usize = 20;
@@ -210,15 +210,7 @@ fn print_invitation(
         note!("It receives {read} and may write {write}.");
     }
     if rights.is_leaf() {
-        note!(
-            "It is a leaf: it connects to one hub (a node with the secret) at a time. If your hubs run 0.2 \
-             or older, upgrade them first."
-        );
-    } else if rights.has_prefixes() {
-        note!(
-            "Nodes of 0.2 or older reject it, because its permissions include a prefix. Upgrade its peers \
-             first."
-        );
+        note!("It is a leaf: it connects to one hub (a node with the secret) at a time.");
     }
     Ok(())
 }
@@ -308,7 +300,7 @@ fn tell_left_group<'a>(rows: impl Iterator<Item = &'a MemberRow>, name: &NodeNam
 
 /// Lets the node invite leaves into a group.
 async fn invite_into(client: &Client, group: &str, names: &[NodeName]) -> Result<(), ClientError> {
-    let groups = require_groups(client).await?;
+    let groups = all_groups(client).await?;
     let before = members(client).await?.members;
     for name in names {
         let body = json!({"name": name.as_str(), "group": group});
@@ -341,11 +333,10 @@ async fn invite_there(
 ) -> Result<(), ClientError> {
     let listed = members(client).await;
     for (name, rights) in invitees.names.iter().zip(rights) {
-        let mut body = json!({"name": name.as_str(), "read": [rights.read()], "write": [rights.write()], "peers": invitees.peers});
-        // Older nodes refuse this field.
-        if rights.is_leaf() || rights.has_prefixes() {
-            body["leaf"] = rights.is_leaf().into();
-        }
+        let body = json!({
+            "name": name.as_str(), "read": [rights.read()], "write": [rights.write()], "leaf": rights.is_leaf(),
+            "peers": invitees.peers,
+        });
         let InvitedRow { key, invitation } = match post(client, "/members/invite", body).await {
             Err(cause @ ClientError::NoNode { .. }) => {
                 let remedy =
@@ -387,13 +378,12 @@ async fn revoke(
         lines: Vec<String>,
         reachable: usize,
         unreachable: Vec<String>,
-        not_sent: Vec<String>,
         remaining: Vec<String>,
         #[serde(default)]
         enrollments: Vec<LineRow>,
     }
     let MemberRows { can_sign, members } = members(client).await?;
-    let Outcome { revoked, lines, reachable, unreachable, not_sent, remaining, enrollments } = match secret
+    let Outcome { revoked, lines, reachable, unreachable, remaining, enrollments } = match secret
         .filter(|_| !can_sign)
     {
         None => {
@@ -428,13 +418,6 @@ async fn revoke(
             "{sent} Not reachable: {names}. They learn of the revocation from the first node that they meet."
         ),
     });
-    if !not_sent.is_empty() {
-        text.push(format!(
-            "Not sent to {}: older versions do not pass on revocations. Upgrade the older nodes, or also \
-             run this command on a node behind them.",
-            some_of(not_sent)
-        ));
-    }
     let mut names: Vec<&str> = revoked.iter().map(|revoked| revoked.name.as_str()).collect();
     names.dedup();
     // This command would give all rights to the replacement of a leaf.

@@ -76,7 +76,7 @@ async fn status(client: &Client, output: Format) -> Result<(), ClientError> {
     // A node that is not ready answers with an error status and the same JSON.
     let ready: Value = client.get("/ready").await?.json().await?;
     let (sync, topology) = (read(client, "/sync").await?, read(client, "/topology").await?);
-    // An older node lacks the route. If the store fails, a check says so.
+    // If the store fails, a check says so.
     let space = read(client, "/space").await.unwrap_or_default();
     let is_ready = ready["ready"] == true;
     let formation = &topology["formation"];
@@ -149,7 +149,7 @@ async fn status(client: &Client, output: Format) -> Result<(), ClientError> {
     if is_ready { Ok(()) } else { Err(ClientError::Told) }
 }
 
-/// Prints when each peer that is not connected last synced. Older nodes report none.
+/// Prints when each peer that is not connected last synced.
 fn absent_peers(sync: &Value, output: Format) -> Result<(), ClientError> {
     if list(sync, "absent_peers").next().is_none() {
         return Ok(());
@@ -169,7 +169,7 @@ fn last_sync(peer: &Value) -> String {
     if parts.is_empty() { "unknown".to_owned() } else { parts.join(", ") }
 }
 
-/// Prints the blobs that are missing, or only on this node. Older nodes report none.
+/// Prints the blobs that are missing, or only on this node.
 fn blobs(risks: &Value, output: Format) -> Result<(), ClientError> {
     for (name, title) in
         [("missing", "missing on this node"), ("only_here", "that no other node is known to have")]

@@ -13,7 +13,7 @@ const INTRODUCTION: &str = "\
 `peat-mesh-node` runs a node, and is also the command-line client for a running node. This page
 lists all its commands. To read the same text in your terminal, run `peat-mesh-node COMMAND --help`.
 
-You configure the commands `run`, `relay`, `identity`, `invitation` and `relay-keys` with
+You configure the commands `run`, `relay`, `identity` and `relay-keys` with
 [environment variables](configuration.md).
 
 ## Selecting the node

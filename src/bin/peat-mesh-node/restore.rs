@@ -140,7 +140,7 @@ struct BackupSurvey {
     settings: Vec<BackupLine>,
     /// The blobs that the chosen documents reference.
     references: BTreeSet<String>,
-    /// Those that their conflicts name. Older versions have not kept them, so they can be missing.
+    /// Those that their conflicts name. Old backups can be missing them.
     of_conflicts: BTreeSet<String>,
     /// The chosen collections with documents that can be restored.
     collections: BTreeSet<String>,
@@ -178,8 +178,7 @@ impl Restore<'_> {
         let mut merger = self.settings(&settings, &collections).await?;
         self.erased = ErasedLines::find(client, &self.backup, &self.options).await?;
         let missing = &self.blobs(&references | &of_conflicts).await? & &references;
-        let plan =
-            if self.options.with_history { None } else { Some(EditPlan::new(client, &settings).await?) };
+        let plan = (!self.options.with_history).then(|| EditPlan::new(&settings));
         for entry in &self.backup.documents {
             let lines = self.backup.lines(entry)?;
             // Also with their history: no marker names it if a plain restore came before the erasure.
@@ -260,13 +259,7 @@ impl Restore<'_> {
         self.sender.done.tell_expired();
         markers::tell(&self.sender.done);
         self.erased.tell();
-        if let count @ 1.. = self.sender.shortened_count {
-            say!(
-                "warning: {count} documents without a deadline got the ttl of their collection; upgrade the node, \
-                 and restore them again"
-            );
-        }
-        print(format!("{imported} documents restored, {failed} failed\n").as_bytes())?;
+        print(format!("{} restored, {failed} failed\n", counted(imported, "document")).as_bytes())?;
         for hash in missing {
             say!("blob {hash} is referenced, but neither the backup nor the node has it");
         }

@@ -4,14 +4,14 @@ use std::process::ExitCode;
 
 use clap::{ArgGroup, Args, Subcommand};
 use peat_mesh::DocId;
-use peat_mesh::checks::Rule;
 use reqwest::Method;
 use serde_json::{Map, Value, json};
 
-use crate::client::{self, Client, ClientError, Format, GroupOptions, PrintedTable, or_stopped};
+use crate::client::{self, Client, ClientError, Format, GroupOptions, PrintedTable, or_stopped, query};
 use crate::collection::collection_name;
 use crate::documents::document;
 use crate::env::Strings;
+use crate::erase::force_parameter;
 
 /// The conditions that a rule can have.
 const CONDITIONS: [&str; 2] = ["read", "write"];
@@ -51,9 +51,8 @@ enum RuleCommand {
         /// condition [default: unchanged]
         #[arg(long, value_name = "EXPRESSION")]
         write: Option<String>,
-        /// Set the rule even if older nodes can't parse it. Those nodes then deny everything in the
-        /// collection
-        #[arg(long)]
+        /// Only passed on, because a node of 0.7 can still ask for it
+        #[arg(long, hide = true)]
         force: bool,
     },
     /// Delete a collection's rule, so that only a token's permissions decide about access
@@ -110,9 +109,8 @@ pub(crate) async fn run(
     client::run(node, strings, async |client| or_stopped(work(client), stop).await).await
 }
 
-/// Warns of a rule that the node reports as null, or that older nodes read differently.
+/// Warns of a rule that the node reports as null.
 fn warn(found: &Value) {
-    crate::schema::warn(found);
     if found["rule"].is_null() {
         say!(
             "warning: this node does not understand the rule of {}, so only admins have access; upgrade the node",
@@ -136,21 +134,6 @@ async fn show(client: &Client, collection: &str, output: Format) -> Result<(), C
     let found: Value = client.get(&format!("/rules/{collection}")).await?.good().await?.json().await?;
     warn(&found);
     client::print(output.text(&found, || format!("{:#}\n", found["rule"])).as_bytes())
-}
-
-/// Returns whether some released nodes cannot read a rule.
-pub(crate) fn needs_new_nodes(rule: &Value) -> bool {
-    Rule::new(rule).is_ok_and(|rule| rule.usage().needed.is_some())
-}
-
-/// Returns whether some released nodes may read a rule differently.
-pub(crate) fn may_differ(rule: &Value) -> bool {
-    Rule::new(rule).is_ok_and(|rule| !rule.usage().differences.is_empty())
-}
-
-/// Returns the query of a request that sets a rule. It is empty where possible, because older nodes refuse the parameter.
-fn force_query(rule: &Value, force: bool) -> &'static str {
-    if force && needs_new_nodes(rule) { "?force=true" } else { "" }
 }
 
 /// Keeps a condition that is not given. To drop it would give clients access that the user has not asked for.
@@ -186,12 +169,9 @@ async fn set(
     let described = described.join("; ");
     if is_same {
         unchanged!("{collection} has this rule already: {described}");
-        warn(&stored);
     } else {
-        let rule = rule.into();
-        let response = client.send_json(Method::PUT, &(path + force_query(&rule, force)), &rule).await?;
+        client.send_json(Method::PUT, &(path + &query([force_parameter(force)])), &rule.into()).await?;
         changed!("set the rule of {collection}: {described}");
-        warn(&response.json().await?);
     }
     Ok(())
 }

@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use clap::{Args, Subcommand};
-use peat_mesh::checks::{SchemaReview, repeated_key};
+use peat_mesh::checks::repeated_key;
 use peat_mesh::decode_text;
 use peat_mesh::tasks::spawn_blocking;
 use reqwest::Method;
@@ -14,6 +14,7 @@ use crate::apply::{YamlTree, file_content};
 use crate::client::{self, Client, ClientError, Format, GroupOptions, PrintedTable, or_stopped, query};
 use crate::collection::collection_name;
 use crate::env::Strings;
+use crate::erase::force_parameter;
 use crate::terminal::counted;
 
 /// The arguments of `schema`.
@@ -44,9 +45,8 @@ enum SchemaCommand {
         collection: String,
         /// JSON or YAML file with the schema, or `-` for standard input
         file: PathBuf,
-        /// Set the schema even if older nodes don't understand one of its patterns. Those nodes then ignore
-        /// the whole schema
-        #[arg(long)]
+        /// Only passed on, because a node of 0.7 can still ask for it
+        #[arg(long, hide = true)]
         force: bool,
     },
     /// Delete the schema of a collection
@@ -70,27 +70,22 @@ pub(crate) async fn run(
     stop: impl Future<Output = ()>,
 ) -> ExitCode {
     let SchemaArguments { options: GroupOptions { node, output }, command } = arguments;
-    let work = async |client: &Client| {
-        let too_old = || ClientError::Stopped("this node is too old for schemas; upgrade it".to_owned());
-        let all = client.find("/schemas").await?.ok_or_else(too_old)?;
-        match command {
-            SchemaCommand::List => list(&all, output),
-            SchemaCommand::Show { collection } => show(client, &collection, output).await,
-            SchemaCommand::Set { collection, file, force } => {
-                set(client, &collection, &read(file).await?, force).await
-            }
-            SchemaCommand::Rm { collection } => {
-                client
-                    .delete([(format!("/schemas/{collection}"), format!("the schema of {collection}"))])
-                    .await
-            }
-            SchemaCommand::Check { collection } => check(client, &collection, output).await,
+    let work = async |client: &Client| match command {
+        SchemaCommand::List => list(client, output).await,
+        SchemaCommand::Show { collection } => show(client, &collection, output).await,
+        SchemaCommand::Set { collection, file, force } => {
+            set(client, &collection, &read(file).await?, force).await
         }
+        SchemaCommand::Rm { collection } => {
+            client.delete([(format!("/schemas/{collection}"), format!("the schema of {collection}"))]).await
+        }
+        SchemaCommand::Check { collection } => check(client, &collection, output).await,
     };
     client::run(node, strings, async |client| or_stopped(work(client), stop).await).await
 }
 
-fn list(all: &Value, output: Format) -> Result<(), ClientError> {
+async fn list(client: &Client, output: Format) -> Result<(), ClientError> {
+    let all: Value = client.get("/schemas").await?.good().await?.json().await?;
     let mut table = PrintedTable::new(["collection", "schema"], output);
     for found in all["schemas"].as_array().into_iter().flatten() {
         table.row([found["collection"].clone(), found["schema"].clone()]);
@@ -126,10 +121,7 @@ async fn set(client: &Client, collection: &str, schema: &Value, force: bool) -> 
         warn(&stored);
         return Ok(());
     }
-    // Only where it is needed, because older nodes refuse the parameter.
-    let query =
-        if force && SchemaReview::new(schema).needed_version().is_some() { "?force=true" } else { "" };
-    let response = client.send_json(Method::PUT, &(path + query), schema).await?;
+    let response = client.send_json(Method::PUT, &(path + &query([force_parameter(force)])), schema).await?;
     changed!(
         "set the schema of {collection}; `peat-mesh-node schema check {collection}` checks stored documents"
     );
@@ -137,8 +129,8 @@ async fn set(client: &Client, collection: &str, schema: &Value, force: bool) -> 
     Ok(())
 }
 
-/// Prints the warnings of the node about a schema or a rule.
-pub(crate) fn warn(found: &Value) {
+/// Prints the warnings of the node about a schema.
+fn warn(found: &Value) {
     let warnings = found["warnings"].as_array().into_iter().flatten().filter_map(Value::as_str);
     warnings.for_each(|warning| say!("warning: {warning}"));
 }

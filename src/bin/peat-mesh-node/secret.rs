@@ -5,7 +5,7 @@ mod retire;
 use std::process::ExitCode;
 
 use clap::Subcommand;
-use reqwest::{Method, StatusCode};
+use reqwest::Method;
 use serde::Deserialize;
 use serde_json::json;
 
@@ -56,17 +56,8 @@ pub(crate) struct NodeSecrets {
 }
 
 impl NodeSecrets {
-    /// Returns `None` for a node before version 0.5.
-    pub(crate) async fn read(client: &Client) -> Result<Option<Self>, ClientError> {
-        match client.get("/former-keys").await? {
-            answer if answer.status == StatusCode::NOT_FOUND => Ok(None),
-            answer => answer.good().await?.json().await,
-        }
-    }
-
-    async fn require(client: &Client) -> Result<Self, ClientError> {
-        let too_old = || ClientError::Stopped("this command needs a node of version 0.5 or newer".to_owned());
-        Self::read(client).await?.ok_or_else(too_old)
+    pub(crate) async fn read(client: &Client) -> Result<Self, ClientError> {
+        client.get("/former-keys").await?.good().await?.json().await
     }
 }
 
@@ -98,7 +89,7 @@ pub(crate) async fn run(
 }
 
 async fn list(client: &Client, format: Format) -> Result<(), ClientError> {
-    let NodeSecrets { present, former, removed, .. } = NodeSecrets::require(client).await?;
+    let NodeSecrets { present, former, removed, .. } = NodeSecrets::read(client).await?;
     let mut table = PrintedTable::new(["id", "state"], format);
     for (keys, state) in [(present, "present"), (former, "former"), (removed, "removed")] {
         keys.iter().for_each(|key| table.row([secret_id(key).into(), state.into()]));
@@ -107,7 +98,7 @@ async fn list(client: &Client, format: Format) -> Result<(), ClientError> {
 }
 
 async fn remove(client: &Client, ids: &[String], all: bool) -> Result<(), ClientError> {
-    let NodeSecrets { present, mut former, removed, .. } = NodeSecrets::require(client).await?;
+    let NodeSecrets { present, mut former, removed, .. } = NodeSecrets::read(client).await?;
     for id in ids {
         let is_among = |keys: &[String]| keys.iter().any(|key| secret_id(key) == *id);
         if !is_among(&former) && !is_among(&removed) {

@@ -8,9 +8,9 @@ use std::time::{Duration, SystemTime};
 
 use clap::{Args, Subcommand};
 use peat_mesh::{Rights, Token};
-use reqwest::{Method, StatusCode, Url};
+use reqwest::{Method, Url};
 use serde::Deserialize;
-use serde_json::{Value, json};
+use serde_json::json;
 
 use crate::client::{self, Client, ClientError, NodeOption, or_stopped, print};
 use crate::env::{Strings, optional_secret};
@@ -163,27 +163,16 @@ async fn create(client: &Client, token: &Token, new: &New) -> Result<String, Cli
     struct Created {
         token: String,
     }
-    let body = json!({
+    let mut body = json!({
         "name": token.name(),
         "rights": token.rights().to_string(),
         "roles": token.roles(),
         "expires_secs": new.expires.map(|time| time.as_secs()),
     });
-    let post = async |body: &Value| -> Result<String, ClientError> {
-        Ok(client.send_json(Method::POST, "/tokens", body).await?.json::<Created>().await?.token)
-    };
-    let Some(limit) = new.renewal_limit() else { return post(&body).await };
-    let mut renewing = body.clone();
-    renewing["renew_for_secs"] = limit.as_secs().into();
-    match post(&renewing).await {
-        // An older node does not know the field, and makes links as it always has.
-        Err(ClientError::Refused { status: StatusCode::BAD_REQUEST, .. }) if new.renew_for.is_none() => {
-            let text = post(&body).await?;
-            say!("warning: the node is too old for links that renew, so this one does not expire");
-            Ok(text)
-        }
-        created => created,
+    if let Some(limit) = new.renewal_limit() {
+        body["renew_for_secs"] = limit.as_secs().into();
     }
+    Ok(client.send_json(Method::POST, "/tokens", &body).await?.json::<Created>().await?.token)
 }
 
 #[derive(Deserialize)]
@@ -191,11 +180,9 @@ struct TokenRow {
     name: String,
     rights: String,
     expires: Option<u64>,
-    #[serde(default)]
     renews: bool,
     revoked: bool,
-    /// Missing at older nodes, where each revocation blocks the name.
-    blocked: Option<bool>,
+    blocked: bool,
 }
 
 /// Returns the tokens that were created or used.

@@ -39,7 +39,7 @@ fn starting_node(ready_at: usize, peers: Value) -> SocketAddr {
             let is_ready = asked >= ready_at;
             let later = |list: &Value| if is_ready { list.clone() } else { json!([]) };
             let body = match route {
-                "node" => json!({"node_id": "n", "endpoint_id": "1"}),
+                "node" => json!({"node_id": "n", "endpoint_id": "1", "version": env!("CARGO_PKG_VERSION")}),
                 "ready" => json!({"checks": [{"name": "sync", "ok": is_ready, "detail": "starting"}]}),
                 "sync" => {
                     let connected = u8::from(peers[0]["state"] == "connected");

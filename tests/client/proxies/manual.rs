@@ -98,7 +98,7 @@ fn check_commands(shell: &Shell, url: &str) {
     fs::write(shell.folder.path().join("map"), &bytes).unwrap();
     run("blob put map").well();
     assert!(run(&format!("blob get {} -o -", hash(&bytes))).out == bytes);
-    assert!(run("backup all.tar").well().ends_with(" and 1 blobs saved\n"));
+    assert!(run("backup all.tar").well().ends_with(" and 1 blob saved\n"));
     let reader = run("token create --name anna --read notes");
     // The refusal arrives long before the end of this file.
     fs::File::create(shell.folder.path().join("large")).unwrap().set_len(300_000_000).unwrap();

@@ -83,7 +83,7 @@ fn backup_of_a_leaf_gives_a_restored_hub_what_it_has_lost() {
 
     let file = fleet.0.path().join("ahead.tar").display().to_string();
     check_refused(&hub, &format!("backup --ahead {file}"), "not a leaf");
-    assert_eq!(command(&truck, &format!("backup --ahead {file}")), "4 documents and 1 blobs saved");
+    assert_eq!(command(&truck, &format!("backup --ahead {file}")), "4 documents and 1 blob saved");
     check_refused(&hub, &format!("restore {file}"), "needs --with-history");
     command(&hub, &format!("restore --with-history {file}"));
     until_ahead(&hub, &truck, 0);

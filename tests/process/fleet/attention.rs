@@ -1,14 +1,12 @@
 //! Where a normal state of a device ends, and a reason for attention begins.
 
-use peat_mesh_testing::{FakeClock, Process, released_program};
+use peat_mesh_testing::{FakeClock, Process};
 use serde_json::{Value, json};
 
 use super::health::metrics;
 use super::managing::{refused, with_line};
 use super::{Fleet, command, in_sync, put};
 use crate::latest::check;
-
-const VERSION_0_6: &str = "94a8ccb";
 
 pub(super) fn has(device: &Value, field: &str, name: &str) -> bool {
     device[field].as_array().is_some_and(|names| names.contains(&json!(name)))
@@ -143,28 +141,4 @@ fn refusal_needs_no_attention_once_another_hub_has_taken_the_device() {
     full.until_answer("/api/v1/fleet/devices/truck", |page| page["in_sync"] == true);
     truck.stop();
     assert!(!is_urgent(&full, "truck", "refused"));
-}
-
-#[test]
-#[ignore = "extended: needs a released program"]
-fn replaced_write_of_version_0_6_needs_attention_even_after_its_upgrade() {
-    let Some(released) = released_program(VERSION_0_6) else { return };
-    let fleet = Fleet::new();
-    let hub = fleet.hub("hub").serve();
-    command(&hub, "collection set positions --history latest");
-    let setup = fleet.invite("van", "--own positions", &[&hub]);
-    let van = setup.clone().program(&released).listen();
-    in_sync(&van);
-    check(&van, "PUT network", r#"{"online":false}"#, 200);
-    van.until_answer("/api/v1/sync", |sync| sync["connected"] == 0);
-    put(&van, "positions/van?ttl=1s", &json!({}));
-    van.until_answer("/api/v1/sync", |sync| sync["expired_writes"] == 1);
-    put(&van, "positions/van?ttl=1h", &json!({}));
-    van.stop();
-    for (setup, is_new) in [(setup.clone().program(&released), false), (setup, true)] {
-        let van = setup.listen();
-        hub.until_answer("/api/v1/fleet/devices/van", |page| page["space_forecast"].is_object() == is_new);
-        assert!(is_urgent(&hub, "van", "reports:expired_writes"));
-        van.stop();
-    }
 }

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use flate2::{Decompress, FlushDecompress};
-use peat_mesh_testing::{Http, Process, Setup, released_program, until};
+use peat_mesh_testing::{Http, Process, Setup, until};
 use serde_json::{Value, json};
 
 use super::ahead::check_refused;
@@ -337,7 +337,7 @@ fn restore_leaves_out_what_was_erased_after_the_backup() {
     for option in [" --with-history", ""] {
         assert_eq!(
             command(&hub, &format!("restore {backup}{option}")).trim(),
-            "1 documents restored, 0 failed"
+            "1 document restored, 0 failed"
         );
         assert!(!histories_have(&hub, "SECRET-"));
         let blobs = check(&hub, "GET blobs", "", 200).to_string();
@@ -473,25 +473,4 @@ fn history_of_a_backup_does_not_undo_the_erasure_of_its_plain_restore() {
     command(&hub, "erase p/1 --yes");
     command(&hub, &format!("restore {backup} --with-history"));
     assert_eq!(hub.document("p/1"), None);
-}
-
-#[test]
-#[ignore = "extended: needs the released programs"]
-fn first_erasure_or_purge_needs_force_while_an_older_node_is_known() {
-    let Some(program) = released_program("89ddaa7") else { return };
-    let fleet = Fleet::new();
-    let hub = fleet.hub("hub").serve();
-    let old = fleet.hub("old").program(&program).peers(&[hub.entry()]).serve();
-    for doc in ["p/a", "p/b"] {
-        put(&hub, &format!("{doc}{ACKS}"), &json!({}));
-    }
-    until("the older node", || check(&hub, "GET retention/p", "", 200)["older_nodes"] == json!(["old"]));
-    for words in ["erase p/a --yes", "collection drop p --yes", "collection set p --purge-after 1d"] {
-        check_refused(&hub, words, "old; upgrade them");
-        check_refused(&old, words, "need a node of version 0.4");
-    }
-    command(&hub, "collection set p --delete-after 1d");
-    assert_eq!(ids(&hub, "p"), json!(["a", "b"]));
-    command(&hub, "erase p/a --yes --force");
-    assert_eq!(check(&hub, "POST documents/p/b/erase", "", 200)["older_nodes"], json!(["old"]));
 }

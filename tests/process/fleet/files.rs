@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 
 use super::{Fleet, command, in_sync, put};
 
-const VERSION_0_6: &str = "94a8ccb";
+const VERSION_0_7: &str = "d5082d9";
 const PHOTO_BYTES: usize = 50_000;
 
 fn upload(node: &Process, content: &[u8]) -> String {
@@ -160,8 +160,8 @@ fn files_add_nothing_to_the_idle_syncs_of_a_leaf() {
 
 #[test]
 #[ignore = "extended: needs a released program"]
-fn files_add_nothing_to_the_idle_syncs_with_a_hub_of_0_6() {
-    if let Some(released) = released_program(VERSION_0_6) {
+fn files_add_nothing_to_the_idle_syncs_with_a_hub_of_0_7() {
+    if let Some(released) = released_program(VERSION_0_7) {
         check_idle_syncs(released);
     }
 }
@@ -203,8 +203,8 @@ fn sleeping_leaf_sends_a_file_again_that_was_removed_while_the_hub_was_stopped()
 
 #[test]
 #[ignore = "extended: needs a released program"]
-fn hub_gets_lost_files_back_if_one_side_runs_0_6() {
-    let Some(released) = released_program(VERSION_0_6) else { return };
+fn hub_gets_lost_files_back_if_one_side_runs_0_7() {
+    let Some(released) = released_program(VERSION_0_7) else { return };
     check_loss_while_stopped([program(), released.clone()], |file| fs::remove_file(file).unwrap());
     let remove_all = |file: &Path| fs::remove_dir_all(file.ancestors().nth(2).unwrap()).unwrap();
     check_loss_while_stopped([released, program()], remove_all);

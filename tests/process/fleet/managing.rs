@@ -136,8 +136,6 @@ fn name_approves_no_device_that_may_be_a_thiefs() {
         .map(|(folder, name)| with_line(&fleet, folder, name, &line));
     let _devices = setups.each_ref().map(Setup::listen);
     let pending = until_pending(&hub, 5);
-    let print_invitation = || setups[0].clone().arguments(&["invitation"]).run();
-    assert!(print_invitation().err.contains("If it is pending"));
     let page = hub.get("/api/v1/fleet/devices/truck-1").1;
     assert_eq!([&page["state"], &page["group"]], ["pending", "trucks"]);
     assert_eq!(hub.get("/api/v1/fleet/devices/truck-known").1["state"], "invited");
@@ -150,7 +148,6 @@ fn name_approves_no_device_that_may_be_a_thiefs() {
     refused(&hub, "approve trucks truck-2 --yes", "several devices claim this name");
     command(&hub, &format!("approve trucks --key {} --yes", pending[2]["key"].as_str().unwrap()));
     assert_eq!(names(&until_group(&hub, 3, 1)["devices"]), ["truck-1", "truck-2", "truck-known"]);
-    assert!(print_invitation().out.starts_with("peat1:"));
 
     // The name selects the member, and not the spare device that waits for this name.
     command(&hub, "revoke truck-known");

@@ -66,8 +66,8 @@ fn usage_survives_restarts_reaches_all_hubs_and_only_warns_over_the_budget() {
     assert_eq!(listed["devices"][1].get("usage_month"), Some(&Value::Null));
     assert!(command(&other, "device truck-1").contains("data today    unknown"));
     assert!(metrics(&other).contains(r#"peat_fleet_budget_warning{device="truck-7",cause="over_budget"} 1"#));
-    let has_usage = |words| command(&other, words).contains("DATA THIS MONTH");
-    assert_eq!(["fleet", "fleet --usage", "fleet --order -usage_month"].map(has_usage), [false, true, true]);
+    let has_usage = |words| command(&other, words).lines().next().unwrap().ends_with("DATA THIS MONTH");
+    assert_eq!(["fleet", "fleet --usage", "fleet --order -usage_month"].map(has_usage), [true; 3]);
     assert!(command(&other, "fleet over_budget").contains("truck-7"));
     command(&other, "group set trucks --data-budget off");
     assert!(!needs_attention(&other.get(PAGE).1, "over_budget"));

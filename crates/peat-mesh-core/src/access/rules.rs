@@ -7,7 +7,7 @@ use serde_json::{Map, Value, json};
 use super::{Denial, Guard, Principal, Rights, TokenCutoff};
 use crate::document::parse_object;
 use crate::id::{DocId, NameError, check_collection};
-use crate::query::{ExpressionError, Filter, LanguageUsage, Variables, WriteCondition};
+use crate::query::{ExpressionError, Filter, Variables, WriteCondition};
 use crate::settings::SettingKind;
 use crate::store::{Store, StoreError, StoredDocument};
 
@@ -89,18 +89,6 @@ impl Rule {
             parsed.map_err(|error| RuleError::Condition { member: "write", error })?;
         }
         Ok(rule)
-    }
-
-    /// Returns what older nodes make of the rule.
-    #[must_use]
-    pub fn usage(&self) -> LanguageUsage {
-        let (anyone, mut usage) = (Principal::anonymous(Rights::default()), LanguageUsage::default());
-        for (text, is_for_writes, names) in
-            [(&self.read, false, &anyone.scope), (&self.write, true, &anyone.write_scope())]
-        {
-            text.iter().for_each(|text| usage.add(text, is_for_writes, Variables { names, now_ms: 0 }));
-        }
-        usage
     }
 
     /// Returns the rule as a client writes it.

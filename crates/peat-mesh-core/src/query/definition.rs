@@ -30,12 +30,11 @@ use crate::store::{Store, StoreError, StoredDocument};
 pub const DEFINITIONS: &str = SettingKind::Index.collection();
 /// The member of such a document that has the definition as text.
 const MEMBER: &str = "definition";
-/// Changes whenever a path through a list has other keys, so that the indexes that can have such a path are built again, also by an
-/// older version.
+/// Changes whenever a path through a list has other keys, so that the indexes that can have such a path are built again.
 const NESTED_VERSION: u32 = 1;
 /// Most keys that one document has because several of its fields are lists.
 const COMBINATIONS_COUNT_MAX: usize = 64;
-/// Changes whenever a document has other words, so that stored text indexes are built again, also by an older version.
+/// Changes whenever a document has other words, so that stored text indexes are built again.
 const TEXT_VERSION: u32 = 3;
 
 /// The definition of an index.

@@ -9,7 +9,6 @@ use super::expression::{Constant, Expression, Purpose, TextTest};
 use super::geo::{Area, Point};
 use super::parse::{ParsedExpression, Parser};
 use super::pattern::Pattern;
-use super::versions::{VERSION_0_5, VERSION_0_6};
 use super::words::Search;
 
 impl Parser<'_> {
@@ -46,8 +45,6 @@ impl Parser<'_> {
     }
 
     fn matches(&mut self, value: Expression, pattern: &Expression, at: usize) -> ParsedExpression {
-        self.usage.needs(VERSION_0_5);
-        self.usage.differences.insert("can give up on matches for an ordinary text, and then deny");
         let pattern = match text(pattern) {
             Some(text) => Pattern::new(text, &mut self.patterns).map_err(|reason| self.error(at, reason))?,
             // The caller of the rule lacks the value.
@@ -84,7 +81,6 @@ impl Parser<'_> {
             && constants.contains(&missing)
             && constants.iter().all(|value| value.known().is_some())
         {
-            self.usage.needs(VERSION_0_6);
             return Ok(missing);
         }
         let wrong = |usage: &str| Err(self.error(at, format!("expected {usage}")));
@@ -123,7 +119,7 @@ impl Parser<'_> {
                 }
             }
             ("within", _) => wrong("a position and 4 numbers, as in within(doc.position, 47, 6, 55, 15)"),
-            // Rules also reach older nodes, which do not know this form.
+            // Rules also reach nodes of 0.7, which reject this form in a rule.
             ("search", [words @ Expression::Constant(_)]) if !self.is_rule() => match search(words) {
                 Some(search) => Ok(Expression::SearchEverywhere(search)),
                 None => wrong("words, as in search('main airport')"),
@@ -144,17 +140,9 @@ impl Parser<'_> {
     }
 
     fn now(&mut self, at: usize) -> ParsedExpression {
-        match self.purpose {
-            Purpose::Order => {
-                return Err(self.error(
-                    at,
-                    "an order cannot use now(), which changes between pages; pass the time in args",
-                ));
-            }
-            Purpose::ReadRule => {
-                _ = self.usage.differences.insert("keep now() at the start of an open stream")
-            }
-            _ => {}
+        if self.purpose == Purpose::Order {
+            return Err(self
+                .error(at, "an order cannot use now(), which changes between pages; pass the time in args"));
         }
         Ok(match self.scope.now_ms {
             Variables::ANY_TIME_MS => Expression::Convert(Expression::unknown().into(), Conversion::Time),
@@ -180,9 +168,6 @@ impl Parser<'_> {
         let Ok([mut value]) = <[_; 1]>::try_from(arguments) else {
             return Err(self.error(at, format!("expected one value, as in {name}(doc.x)")));
         };
-        if conversion != Conversion::Time || (value.known().is_some() && text(&value).is_none()) {
-            self.usage.needs(VERSION_0_6);
-        }
         if let Conversion::Period(..) = conversion {
             value = self.converted(value, Conversion::Time, name, at)?;
         }

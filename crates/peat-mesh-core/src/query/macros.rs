@@ -4,7 +4,6 @@ use super::expression::Expression;
 use super::parse::{ParsedExpression, Parser};
 use super::path::FieldPath;
 use super::token::Lexeme;
-use super::versions::VERSION_0_5;
 
 /// Words of CEL that cannot name a variable.
 const KEYWORDS: [&str; 4] = ["true", "false", "null", "in"];
@@ -32,7 +31,6 @@ pub(super) enum MacroKind {
 impl Parser<'_> {
     /// Parses the arguments of a macro, after the opening parenthesis.
     pub(super) fn macro_call(&mut self, range: Expression, name: &str) -> ParsedExpression {
-        self.usage.needs(VERSION_0_5);
         let at = self.at();
         let variable = match self.take() {
             Lexeme::Name(variable) if !KEYWORDS.contains(&variable.as_str()) && self.accept(",") => variable,

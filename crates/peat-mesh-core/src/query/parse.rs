@@ -16,7 +16,6 @@ use super::limit::{BUDGET_STEPS_MAX, Limit};
 use super::path::{FieldPath, PathStep};
 use super::pattern::PatternUsage;
 use super::token::{self, Lexeme, Placed};
-use super::versions::{LanguageUsage, VERSION_0_5, VERSION_0_6};
 use super::{ExpressionError, Variables};
 use crate::limits::{
     DOCUMENT_DEPTH_LEVELS_MAX, EXPRESSION_CALCULATIONS_COUNT_MAX, EXPRESSION_LEVELS_MAX,
@@ -49,9 +48,6 @@ pub(super) struct Parser<'a> {
     folding: Limit<'static>,
     /// Whether the next token is within a `!`.
     is_negated: bool,
-    /// Whether `+` joins constants. Without that, a rule has the constants that nodes before version 0.6 see in it.
-    pub(super) joins_constants: bool,
-    pub(super) usage: LanguageUsage,
 }
 
 pub(super) type ParsedExpression = Result<Expression, ExpressionError>;
@@ -79,8 +75,6 @@ impl<'a> Parser<'a> {
             patterns: PatternUsage::new(purpose.is_rule()),
             folding: Limit::for_shortcut(),
             is_negated: false,
-            joins_constants: true,
-            usage: LanguageUsage::default(),
         })
     }
 
@@ -295,7 +289,6 @@ impl<'a> Parser<'a> {
             .iter()
             .any(|item| matches!(item, Expression::Constant(Constant::Duration(_))) || item.known().is_none())
         {
-            self.usage.needs(VERSION_0_6);
             return Ok(Expression::List(items));
         }
         let mut values = Vec::new();
@@ -362,7 +355,6 @@ impl<'a> Parser<'a> {
                         self.count_calculation(at)?;
                         // The caller of a rule can lack the key, as in `doc.members[auth.name]` without a token.
                         let is_missing = key == Expression::Constant(Constant::Missing);
-                        self.usage.needs(if is_missing { VERSION_0_6 } else { VERSION_0_5 });
                         value = match value {
                             Expression::Path(_) | Expression::Constant(_) if is_missing => key,
                             whole => Expression::Element(whole.into(), key.into()),
@@ -398,7 +390,6 @@ impl<'a> Parser<'a> {
                 Ok(Expression::Field(value.into(), FieldPath(vec![step])))
             }
             Expression::List(_) | Expression::Calculate(..) | Expression::If(_) => {
-                self.usage.needs(VERSION_0_6);
                 Ok(Expression::Field(value.into(), FieldPath(vec![step])))
             }
             Expression::Constant(Constant::Instants { passed, .. }) => {

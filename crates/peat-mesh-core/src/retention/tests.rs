@@ -133,7 +133,6 @@ fn settings_have_no_retention() {
     let stored = StoredRetention::new(
         "c",
         RetentionPolicy::default().purge_after(HOUR),
-        true,
         &Keyring::of_secret(&[1; 32]),
     );
     for address in ["_retention/c", "_retention/_rules"] {
@@ -145,8 +144,7 @@ fn settings_have_no_retention() {
 #[test]
 fn purge_after_needs_the_secret_and_outlasts_its_change() {
     let [old, new, thief] = [1, 2, 3].map(|byte| Keyring::of_secret(&[byte; 32]));
-    let stored =
-        |age, keys| StoredRetention::new("c", RetentionPolicy::default().purge_after(age), false, keys);
+    let stored = |age, keys| StoredRetention::new("c", RetentionPolicy::default().purge_after(age), keys);
     let mut walk = RetentionWalk::default();
     let genuine = stored(720 * HOUR, &old);
     assert!(!walk.is_sealed("c", &genuine, &new) && !walk.is_sealed("other", &genuine, &old));

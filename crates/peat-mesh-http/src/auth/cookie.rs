@@ -14,7 +14,7 @@ use flate2::bufread::{DeflateDecoder, DeflateEncoder};
 
 use crate::error::ApiError;
 
-/// The cookie with the token of a browser, for an address without a port. Older nodes use it for all addresses.
+/// The cookie with the token of a browser, for an address without a port. Old logins have it at any address.
 pub(crate) const COOKIE: &str = "peat_token";
 /// Largest cookie that browsers store, in bytes. They ignore larger ones.
 const COOKIE_BYTES_MAX: usize = 4096;
@@ -99,7 +99,7 @@ pub(crate) fn token_cookies(
     token: &str,
     more: &str,
 ) -> Result<HeaderMap, ApiError> {
-    // Older nodes read only plain tokens.
+    // A token that fits stays plain, which spares each request the decompression.
     let short = if cookie(name, token, more)?.len() > COOKIE_BYTES_MAX { compressed(token) } else { None };
     let parts: Vec<Cow<'_, str>> = match &short {
         Some(short) => short.as_bytes().chunks(PART_BYTES_MAX).map(String::from_utf8_lossy).collect(),

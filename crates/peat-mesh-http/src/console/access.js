@@ -35,7 +35,6 @@ function Tokens() {
   return html`<section aria-label="Tokens"><h2>Tokens for people and programs</h2><${Problem} error=${error} />
     <${Table} label="List of tokens" heads=${["name", "rights", "roles", "state", ""]} rows=${found?.tokens.map(row)} />
     ${revoked && html`<p role="status">The earlier tokens of ${revoked.name} are revoked. Tokens that you create from now on will work.</p>`}
-    ${revoked?.older_nodes.length > 0 && html`<p class="notice" role="alert">These older nodes still accept them: ${revoked.older_nodes.join(", ")}. Upgrade those nodes, or revoke the name permanently.</p>`}
     <${Form} submit="Create token" run=${create}><${Input} label="Name" required placeholder="anna" ...${field("name")} />
       <label><span>Admin</span><input type="checkbox" checked=${draft.isAdmin} onChange=${event => field("isAdmin").set(event.target.checked)} /></label>
       ${!draft.isAdmin && html`<${Input} label="Reads" placeholder="orders, _fleet, or * for all" ...${field("read")} /><${Input} label="Writes" placeholder="orders" ...${field("write")} />`}
@@ -54,17 +53,11 @@ function Rules() {
   const [draft, field, setDraft] = useDraft({ collection: "", read: "", write: "" });
   const body = Object.fromEntries(["read", "write"].filter(name => draft[name]).map(name => [name, draft[name]]));
   const save = async () => {
-    const path = `/rules/${encodeURIComponent(draft.collection)}`;
-    await call("PUT", path, body).catch(error => {
-      // Older nodes do not know a function of the rule.
-      if (error.status !== 409 || !confirm(`The node rejected the rule: ${error.message}. Force it anyway?`)) throw error;
-      return call("PUT", `${path}?force=true`, body);
-    });
+    await call("PUT", `/rules/${encodeURIComponent(draft.collection)}`, body);
     again();
   };
   return html`<section><h2>Rules</h2><${Problem} error=${error} />
-    ${found?.rules.map(({ collection, rule, warnings }) => html`<div class="rule" key=${collection}><h3>${collection}</h3><dl>${Object.entries(rule ?? {}).filter(([, text]) => text).map(([kind, text]) => html`<dt>${kind}</dt><dd><code>${text}</code></dd>`)}</dl>
-      ${warnings?.map(warning => html`<p class="notice" role="alert">${warning}</p>`)}
+    ${found?.rules.map(({ collection, rule }) => html`<div class="rule" key=${collection}><h3>${collection}</h3><dl>${Object.entries(rule ?? {}).filter(([, text]) => text).map(([kind, text]) => html`<dt>${kind}</dt><dd><code>${text}</code></dd>`)}</dl>
       <button onClick=${() => setDraft({ collection, read: rule?.read ?? "", write: rule?.write ?? "" })}>Edit</button>
       <${Action} class="danger" ask=${`Delete the rule of ${collection}? Access will then depend only on each token's permissions.`} run=${async () => { await call("DELETE", `/rules/${encodeURIComponent(collection)}`); again(); }}>Delete<//></div>`)}
     ${found?.rules.length === 0 && html`<p class="faint">No collection has a rule, so a token can access every document in the collections that its permissions cover.</p>`}

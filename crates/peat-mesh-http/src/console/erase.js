@@ -16,19 +16,17 @@ const retentionPath = collection => `/retention/${encodeURIComponent(collection)
 const unreachedText = unreached => (unreached ? ` ${count(unreached.devices.length, "device")} without permission to read it may still have a copy: ${unreached.remedy}.` : "");
 
 /**
- * Sends a request. If older nodes or absent hubs can be the cause of its refusal, asks whether to force it.
- * @template T
- * @param {string} collection
- * @param {(force: string) => Promise<T>} send
- * @param {boolean} waitsForHubs
+ * Sends an erasure. If the node rejects it because it has not caught up with the other hubs, asks whether to force it.
+ * @param {string} path
+ * @param {string} keep
  */
-async function despiteOlderNodes(collection, send, waitsForHubs = false) {
+async function sendErasure(path, keep) {
   try {
-    return await send("");
+    return await call("POST", path + query({ keep }));
   } catch (error) {
-    const canForce = error instanceof Failure && error.status === 409 && (waitsForHubs || (await call("GET", retentionPath(collection))).older_nodes.length > 0);
+    const canForce = keep !== "" && error instanceof Failure && error.status === 409;
     if (!canForce || !confirm(`The node rejected this: ${error.message}. Force it anyway?`)) throw error;
-    return send("true");
+    return call("POST", path + query({ keep, force: "true" }));
   }
 }
 
@@ -38,7 +36,7 @@ export function EraseDocument({ collection, id, exists, isLatest, done }) {
   const [result, setResult] = useState("");
   /** @param {string} keep */
   const erase = async keep => {
-    const { absent_hubs, other_ids, unreached } = await despiteOlderNodes(collection, force => call("POST", `${documentPath(collection, id)}/erase${query({ keep, force })}`), keep !== "");
+    const { absent_hubs, other_ids, unreached } = await sendErasure(`${documentPath(collection, id)}/erase`, keep);
     const warning = keep && absent_hubs.length ? ` These nodes are offline, so their unsent edits of this document will be discarded: ${absent_hubs.join(", ")}.` : "";
     const copies = other_ids?.length ? ` It was moved, so these ids have its content, too: ${other_ids.join(", ")}.` : "";
     setResult((keep ? `The earlier versions are erased.${warning}` : "The document is erased.") + copies + unreachedText(unreached));
@@ -55,7 +53,7 @@ function RetentionForm({ collection, stored, close }) {
   const [draft, field] = useDraft({ delete_after: stored.delete_after ?? "", purge_after: stored.purge_after ?? "" });
   const body = Object.fromEntries(Object.entries(draft).map(([name, age]) => [name, age.replace(/\s|never/g, "") || null]));
   const save = async () => {
-    await despiteOlderNodes(collection, force => call("PUT", retentionPath(collection) + query({ force }), body));
+    await call("PUT", retentionPath(collection), body);
     close();
   };
   return html`<${Form} submit="Save" isDangerous=${Object.values(body).some(Boolean)} run=${save} discard=${close}>
@@ -76,7 +74,7 @@ export function DropCollection({ collection, isLatest }) {
   const [name, setName] = useState("");
   const [result, setResult] = useState("");
   const drop = async () => {
-    const { erased, unreached } = await despiteOlderNodes(collection, force => call("DELETE", `/collections/${encodeURIComponent(collection)}${query({ confirm: name, force })}`));
+    const { erased, unreached } = await call("DELETE", `/collections/${encodeURIComponent(collection)}${query({ confirm: name })}`);
     setResult(`Erased ${count(erased, "document")}.${unreachedText(unreached)}`);
     setName("");
   };

@@ -12,7 +12,6 @@ import { Action, Copyable, Table, count, moment } from "./parts.js";
  * @property {string[]} lines
  * @property {number} reachable
  * @property {string[]} unreachable
- * @property {string[]} not_sent
  * @property {string[]} remaining
  * @property {EnrollmentKey[]} [enrollments]
  */
@@ -75,11 +74,10 @@ function enrollmentNotice({ key, revoked, latest }) {
 /** @param {{ result?: Revoked }} properties */
 export function RevokedNotice({ result }) {
   if (!result) return null;
-  const { name, kept, lines, reachable, unreachable, not_sent, remaining, enrollments = [] } = result;
+  const { name, kept, lines, reachable, unreachable, remaining, enrollments = [] } = result;
   const subject = kept.length + remaining.length > 0 ? `A key of ${name}` : name;
   return html`<div class="panel"><p class="notice" role="status">${subject} is revoked on this node${reachable > 0 && `, which is passing the revocation on to ${count(reachable, "connected node")}`}.
       ${unreachable.length > 0 && ` These nodes still accept it until they reconnect: ${some(unreachable)}.`}
-      ${not_sent.length > 0 && ` The revocation was not sent to ${some(not_sent)}, because older versions do not pass it on. Upgrade those nodes, or repeat the revocation on the nodes behind them.`}
       ${kept.length > 0 && html` <strong>Not locked out: it can still connect with key ${some(kept.map(key => key.slice(0, 10)))}.</strong>`}
       ${remaining.map(reason => html` <strong>Not locked out: ${reason}.</strong>`)}</p>
     ${enrollments.map(enrollmentNotice)}

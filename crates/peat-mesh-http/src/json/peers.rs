@@ -38,7 +38,7 @@ pub(crate) struct Peer {
     path: Option<SocketAddr>,
     /// `direct` or `relay`.
     path_kind: Option<&'static str>,
-    /// `near` or `far`. Null if the peer is not connected, or runs an older version.
+    /// `near` or `far`. Null if the peer is not connected.
     distance: Option<&'static str>,
     /// Null unless the peer is far.
     link: Option<FarLoad>,

@@ -203,13 +203,12 @@ struct PeerSync {
     bytes_to_send: u64,
     documents_to_receive: u64,
     documents_to_apply: u64,
-    /// Received documents that are not visible yet, because this node is waiting for their access rules.
+    /// Always 0. The field remains for programs written for version 0.7.
     documents_without_rules: u64,
-    /// Documents by which this leaf is ahead of the peer. Present only for a connected hub of version 0.4 or
-    /// newer.
+    /// Documents by which this leaf is ahead of the peer. Present only for a connected hub.
     #[serde(skip_serializing_if = "Option::is_none")]
     ahead: Option<u64>,
-    /// `near` or `far`. Null if the peer is not connected, or runs an older version.
+    /// `near` or `far`. Null if the peer is not connected.
     distance: Option<&'static str>,
     /// Null unless the peer is far.
     link: Option<FarLoad>,
@@ -277,7 +276,7 @@ impl PeerSync {
             bytes_to_send: peer.bytes_to_send,
             documents_to_receive: peer.documents_to_receive,
             documents_to_apply: peer.documents_to_apply,
-            documents_without_rules: peer.documents_without_rules,
+            documents_without_rules: 0,
             ahead: peer.ahead,
             distance: distance(peer.distance),
             link: peer.load.map(FarLoad::new),

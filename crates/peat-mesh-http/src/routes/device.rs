@@ -36,7 +36,7 @@ pub(crate) struct DevicePage {
     /// addresses restarts the node.
     uptime_secs: Option<u64>,
     /// The space used on the file system of the device's data folder. This field and the next two are null
-    /// unless the device and its hub run version 0.5 or later.
+    /// until the device has reported them.
     disk: Option<ListedSpace>,
     /// The space used by the device's document store.
     store: Option<ListedSpace>,
@@ -73,7 +73,7 @@ pub(super) fn removal_remedy(groups: impl IntoIterator<Item = impl Display>) -> 
         return "run `take --all --force` on the device".to_owned();
     }
     format!(
-        "{} removes the data that a hub also has, once the device connects with version 0.6 or later; on a \
+        "{} removes the data that a hub also has, once the device connects; on a \
          device without a group, run `take --all --force`",
         Vec::from_iter(orders).join(" and ")
     )

@@ -44,7 +44,7 @@ pub(crate) struct ListedPending {
 struct UnapprovedDevice {
     /// The name that the device claims. Anyone who has the enrollment line can claim any name.
     name: String,
-    /// The host name that the device reports, which is not verified either. Null for a device of version 0.5.
+    /// The host name that the device reports, which is not verified either.
     host: Option<String>,
     /// The IP address from which the device's last request came. Null if it came through a relay.
     address: Option<String>,

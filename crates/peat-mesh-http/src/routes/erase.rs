@@ -3,10 +3,10 @@
 use axum::Json;
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
-use peat_mesh_runtime::{Collection, Node, OlderNodes, WriteError};
+use peat_mesh_runtime::{Collection, Node, WriteError};
 use serde::Serialize;
 use serde_json::Value;
-use utoipa::{IntoParams, ToSchema};
+use utoipa::ToSchema;
 
 use super::collections::HistoryKind;
 use super::device::removal_remedy;
@@ -18,22 +18,6 @@ use crate::request::acks::WriteConcern;
 use crate::request::{CollectionInPath, DocumentInPath, Params, flag};
 use crate::response::annotations::Fails;
 
-#[derive(IntoParams)]
-#[into_params(parameter_in = Query)]
-pub(super) struct ForceParam {
-    /// Proceed even if nodes older than version 0.4 are known. They receive no more changes to the collection
-    /// until they are upgraded. With `keep=current`, this also proceeds if this node has not caught up with
-    /// the other hubs.
-    #[param(rename = "force", value_type = Option<bool>)]
-    pub(super) older: OlderNodes,
-}
-
-impl ForceParam {
-    pub(super) fn new(text: Option<String>) -> Result<Self, ApiError> {
-        Ok(Self { older: if flag("force", text)? { OlderNodes::CutOff } else { OlderNodes::Refuse } })
-    }
-}
-
 #[derive(Serialize, ToSchema)]
 struct ErasedDocument {
     collection: String,
@@ -44,7 +28,7 @@ struct ErasedDocument {
     /// Names of the nodes that are known to have the erasure on disk.
     nodes: Vec<String>,
     history: HistoryKind,
-    /// The known nodes older than version 0.4. They keep the content until they are upgraded.
+    /// Always empty. The field remains because programs written for version 0.7 require it.
     older_nodes: Vec<String>,
     /// The known nodes with unlimited permissions that this node cannot reach. Any of their edits that this
     /// node has not received are dropped.
@@ -64,7 +48,7 @@ struct DroppedCollection {
     /// Number of documents that this request has erased, including deleted and hidden ones.
     erased: u64,
     history: HistoryKind,
-    /// The known nodes older than version 0.4. They keep the content until they are upgraded.
+    /// Always empty. The field remains because programs written for version 0.7 require it.
     older_nodes: Vec<String>,
     /// The devices that have lost permission to read this content, but may still have a copy. Omitted if
     /// there are none.
@@ -95,10 +79,6 @@ fn unreached(
     Ok(Some(UnreachedDevices { devices: names.iter().map(ToString::to_string).collect(), remedy }))
 }
 
-pub(super) fn older_nodes(collection: &Collection) -> Result<Vec<String>, ApiError> {
-    Ok(collection.older_nodes()?.iter().map(ToString::to_string).collect())
-}
-
 pub(super) fn absent_hubs(collection: &Collection) -> Result<Vec<String>, ApiError> {
     Ok(collection.absent_hubs()?.iter().map(ToString::to_string).collect())
 }
@@ -113,7 +93,8 @@ pub(super) fn absent_hubs(collection: &Collection) -> Result<Vec<String>, ApiErr
 #[utoipa::path(
     post, path = "/api/v1/documents/{collection}/{id}/erase", tag = "Documents", operation_id = "erase_document",
     params(
-        DocumentInPath, WriteConcern, ForceParam,
+        DocumentInPath, WriteConcern,
+        ("force" = Option<bool>, Query, description = "With `keep=current`, proceed even if this node has not caught up with the other hubs"),
         ("keep" = Option<String>, Query, description = "With `current`, erase only the history and keep the current content", pattern = "^current$"),
         ("If-Match" = Option<String>, Header, description = "Erase only if this node has this version"),
     ),
@@ -132,9 +113,8 @@ pub(crate) async fn document(
     let [keep, force, acks, timeout_ms] = params.only(["keep", "force", "acks", "timeout_ms"])?;
     let acks = WriteConcern::new(acks.as_deref(), timeout_ms.as_deref())?;
     let collection = node.collection::<Value>(doc.collection())?;
-    let older = ForceParam::new(force)?.older;
-    let mut erase = collection.erase(doc.key()).older_nodes(older);
-    if older == OlderNodes::CutOff {
+    let mut erase = collection.erase(doc.key());
+    if flag("force", force)? {
         erase = erase.even_if_behind();
     }
     match keep.as_deref() {
@@ -168,7 +148,7 @@ pub(crate) async fn document(
         changed: receipt.changed,
         nodes: receipt.replicas.iter().map(ToString::to_string).collect(),
         history: collection.settings()?.history.into(),
-        older_nodes: older_nodes(&collection)?,
+        older_nodes: Vec::new(),
         absent_hubs: absent_hubs(&collection)?,
         other_ids,
         unreached: unreached(&node, &collection, Some(doc.key()))?,
@@ -181,7 +161,11 @@ pub(crate) async fn document(
 /// The rule and the other settings are kept. If the request is interrupted, repeat it.
 #[utoipa::path(
     delete, path = "/api/v1/collections/{collection}", tag = "Documents", operation_id = "drop_collection",
-    params(CollectionInPath, ForceParam, ("confirm" = String, Query, description = "The name of the collection, repeated as a confirmation")),
+    params(
+        CollectionInPath,
+        ("force" = Option<bool>, Query, deprecated, description = "Accepted, but has no effect"),
+        ("confirm" = String, Query, description = "The name of the collection, repeated as a confirmation"),
+    ),
     responses((status = 200, description = "All erasures are on disk", body = DroppedCollection), Fails<409, 422, 500, 507>),
 )]
 pub(crate) async fn collection(
@@ -196,13 +180,13 @@ pub(crate) async fn collection(
         )));
     }
     let collection = node.collection::<Value>(&name)?;
-    let older = ForceParam::new(force)?.older;
-    let erased = node.stopping().run_until_cancelled(collection.erase_all(older)).await;
+    flag("force", force)?;
+    let erased = node.stopping().run_until_cancelled(collection.erase_all()).await;
     let body = DroppedCollection {
         collection: name,
         erased: erased.ok_or(ApiError::Stopping)??,
         history: collection.settings()?.history.into(),
-        older_nodes: older_nodes(&collection)?,
+        older_nodes: Vec::new(),
         unreached: unreached(&node, &collection, None)?,
     };
     Ok(Json(body).into_response())

@@ -74,7 +74,7 @@ struct RenewalTicket {
     /// Whether the login is known to be an access token. An ID token can have other claims.
     #[serde(rename = "has_scope")]
     is_access_token: bool,
-    /// What the access token is bound to (RFC 8707); empty for nothing. Nodes of version 0.2 leave it out.
+    /// What the access token is bound to (RFC 8707); empty for nothing. `None` in old tickets that browsers still have.
     resource: Option<String>,
     expires_secs: Option<u64>,
     /// The time of the exchange. Renewals keep it, so a revocation of earlier tokens ends them.

@@ -104,8 +104,8 @@ pub(super) struct FleetDevice {
     name: String,
     /// The endpoint id.
     key: String,
-    /// The host name that the device reports, which is not verified. Present only if the device and its hub
-    /// run version 0.6 or later.
+    /// The host name that the device reports, which is not verified. Present only once the device has
+    /// reported one.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(required = false, nullable = false)]
     host: Option<String>,
@@ -150,7 +150,7 @@ pub(super) struct FleetDevice {
     /// UDP bytes that the hub has received over the last connection.
     bytes_received: u64,
     /// The device's data usage for the current day (UTC), by its own count as of its last report. Null if it
-    /// hasn't reported today, or if it or its hub runs version 0.6 or older.
+    /// hasn't reported today.
     usage_today: Option<UsedData>,
     /// Like `usage_today`, but for the current calendar month.
     usage_month: Option<UsedData>,
@@ -166,8 +166,8 @@ pub(super) struct FleetDevice {
     version: Option<String>,
     /// The device's system clock minus the hub's.
     clock_ahead_secs: Option<i64>,
-    /// Number of documents that are missing or older on the hub, and that the device cannot send. Null if the
-    /// device or its hub runs version 0.3.
+    /// Number of documents that are missing or older on the hub, and that the device cannot send. Null until
+    /// the two have compared their documents.
     ahead: Option<u64>,
     /// The collections that do not sync with the device because of `lost_settings`. Present only if there are
     /// any.

@@ -191,7 +191,7 @@ struct WantedGroup {
     /// The hubs that the leaves dial first: `name@host:port` or `name@relay`.
     peers: Option<Vec<String>>,
     /// Makes the leaves connect, sync and disconnect at roughly this interval, from `10s` to `12h`. With
-    /// `off`, they stay connected. Requires version 0.6 or later on the leaf and on its hub.
+    /// `off`, they stay connected.
     sync_interval: Option<String>,
     /// How much data each leaf may use in a calendar month before it needs attention, such as `100MB`. `off` removes the budget.
     /// A budget only warns, and never cuts a device off.
@@ -304,7 +304,7 @@ pub(crate) async fn read(
         GroupInPath,
         ("confirm" = Option<bool>, Query, description = "Confirm `remove_data`, or wider permissions for a group that \
             has leaves or an enrollment line"),
-        ("force" = Option<bool>, Query, description = "Proceed even if a hub is older than version 0.5, another hub does not sync \
+        ("force" = Option<bool>, Query, description = "Proceed even if another hub does not sync \
             a collection that the leaves write, or `refuse` could strand writes"),
         ("dry_run" = Option<bool>, Query, description = "Check the request without changing anything. A dry run needs no `confirm`"),
     ),
@@ -385,7 +385,7 @@ pub(crate) async fn remove(
     post, path = "/api/v1/groups/{group}/devices", tag = "Access", operation_id = "add_to_group", request_body = LeavesToAdd,
     params(
         GroupInPath,
-        ("force" = Option<bool>, Query, description = "Proceed even if a hub is older than version 0.5"),
+        ("force" = Option<bool>, Query, deprecated, description = "Accepted, but has no effect"),
         ("dry_run" = Option<bool>, Query, description = "List the leaves without changing anything"),
     ),
     responses(
@@ -401,7 +401,8 @@ pub(crate) async fn add(
     body: Body,
 ) -> Result<Json<PlacedDevices>, ApiError> {
     let [force, dry_run] = params.only(["force", "dry_run"])?;
-    let choice = DeviceChoice::default().force(flag("force", force)?).dry_run(flag("dry_run", dry_run)?);
+    flag("force", force)?;
+    let choice = DeviceChoice::default().dry_run(flag("dry_run", dry_run)?);
     let LeavesToAdd { names, keys, from } = read_json(&app, &headers, body, "names or keys").await?;
     Ok(Json(app.node.add_to_group(&group, choice.names(names).keys(keys).from_group(from)).await?.into()))
 }

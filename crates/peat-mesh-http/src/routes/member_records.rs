@@ -22,12 +22,12 @@ pub(crate) struct SavedRecords {
     records: Vec<String>,
 }
 
-/// The records of the member list that older versions cannot restore.
+/// The records of the member list that `GET /members/records` leaves out.
 #[derive(Serialize, ToSchema)]
 pub(crate) struct SavedNotes {
-    /// The lines that version 0.6 and later restore.
+    /// The lines with notes, such as the addresses that work for each leaf.
     records: Vec<String>,
-    /// The lines with the data budgets and silence limits of groups, which version 0.7 and later restore.
+    /// The lines with the data budgets and silence limits of groups.
     /// Present only if there are any.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[schema(required = false)]
@@ -68,7 +68,7 @@ pub(crate) async fn list(app: AppState, params: Params) -> Result<Json<SavedReco
     Ok(Json(SavedRecords { records: app.node.member_lines().await? }))
 }
 
-/// Returns the additional records of the member list that only version 0.6 and later can restore.
+/// Returns the records of the member list that `GET /members/records` leaves out. A backup needs both.
 #[utoipa::path(
     get, path = "/api/v1/members/notes", tag = "Access", operation_id = "save_member_notes",
     responses((status = 200, description = "The records", body = SavedNotes)),

@@ -162,8 +162,7 @@ struct MemberListChange {
     reachable: usize,
     /// The unreachable nodes, which receive the change from the first node that they meet.
     unreachable: BTreeSet<String>,
-    /// The reachable nodes that do not receive the change, because they run an older version or are behind a
-    /// node that does.
+    /// Always empty. The field remains because programs written for version 0.7 require it.
     not_sent: BTreeSet<String>,
     /// Why some keys with the selected names are still members. The selected nodes are locked out only if
     /// this is empty.
@@ -191,7 +190,7 @@ fn changed(
     let names = |is_wanted: fn(&MemberInfo) -> bool| -> BTreeSet<String> {
         others.iter().filter(|member| is_wanted(member)).map(|member| member.name.to_string()).collect()
     };
-    let (reachable, sent) = (names(|member| member.is_reachable), names(|member| member.gets_records));
+    let reachable = names(|member| member.is_reachable);
     MemberListChange {
         revoked: records
             .iter()
@@ -199,9 +198,9 @@ fn changed(
             .map(key)
             .collect(),
         lines: records.iter().map(ToString::to_string).collect(),
-        reachable: sent.len(),
+        reachable: reachable.len(),
         unreachable: &names(|_| true) - &reachable,
-        not_sent: &reachable - &sent,
+        not_sent: BTreeSet::new(),
         remaining: remaining.iter().map(ToString::to_string).collect(),
         enrollments: Vec::from_iter(enrollments.into_iter().map(|line| KeyOfLine {
             key: line.key.to_string(),

@@ -4,12 +4,11 @@ use axum::Json;
 use axum::body::Body;
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
-use peat_mesh_runtime::{Collection, OlderNodes, RetentionPolicy};
+use peat_mesh_runtime::RetentionPolicy;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use utoipa::ToSchema;
 
-use super::erase::{ForceParam, older_nodes};
 use crate::auth::Caller;
 use crate::error::ApiError;
 use crate::headers::CHANGED;
@@ -36,8 +35,7 @@ struct CollectionRetention {
     delete_after: Option<String>,
     /// How long after its delete a document loses its history. Null means never.
     purge_after: Option<String>,
-    /// The known nodes older than version 0.4. After the first purge or erasure, they receive no more changes
-    /// to the collection.
+    /// Always empty. The field remains because programs written for version 0.7 require it.
     older_nodes: Vec<String>,
 }
 
@@ -46,13 +44,13 @@ struct RetentionList {
     collections: Vec<CollectionRetention>,
 }
 
-fn describe(collection: &Collection, policy: RetentionPolicy) -> Result<CollectionRetention, ApiError> {
-    Ok(CollectionRetention {
-        collection: collection.name().to_owned(),
+fn describe(collection: String, policy: RetentionPolicy) -> CollectionRetention {
+    CollectionRetention {
+        collection,
         delete_after: policy.delete_after.map(print_ttl),
         purge_after: policy.purge_after.map(print_ttl),
-        older_nodes: older_nodes(collection)?,
-    })
+        older_nodes: Vec::new(),
+    }
 }
 
 /// Lists the collections that have a retention policy.
@@ -62,10 +60,8 @@ fn describe(collection: &Collection, policy: RetentionPolicy) -> Result<Collecti
 )]
 pub(crate) async fn list(Caller(node): Caller, params: Params) -> Result<Response, ApiError> {
     let [] = params.only([])?;
-    let mut collections = Vec::new();
-    for (name, policy) in node.retention_policies().await? {
-        collections.push(describe(&node.collection(&name)?, policy)?);
-    }
+    let policies = node.retention_policies().await?;
+    let collections = policies.into_iter().map(|(name, policy)| describe(name, policy)).collect();
     Ok(Json(RetentionList { collections }).into_response())
 }
 
@@ -81,14 +77,18 @@ pub(crate) async fn read(
 ) -> Result<Response, ApiError> {
     let [] = params.only([])?;
     let collection = node.collection::<Value>(&name)?;
-    Ok(Json(describe(&collection, collection.retention().await?)?).into_response())
+    Ok(Json(describe(name, collection.retention().await?)).into_response())
 }
 
 /// Sets when the documents of a collection with history are deleted and purged. The policy also applies to
 /// existing documents.
 #[utoipa::path(
     put, path = "/api/v1/retention/{collection}", tag = "Documents", operation_id = "put_retention",
-    params(CollectionInPath, ForceParam, ("dry_run" = Option<bool>, Query, description = "Check the request without changing anything")),
+    params(
+        CollectionInPath,
+        ("force" = Option<bool>, Query, deprecated, description = "Accepted, but has no effect"),
+        ("dry_run" = Option<bool>, Query, description = "Check the request without changing anything"),
+    ),
     request_body = WantedRetention,
     responses(
         (status = 200, description = "The collection now has this retention policy", body = CollectionRetention),
@@ -103,7 +103,7 @@ pub(crate) async fn write(
     body: Body,
 ) -> Result<Response, ApiError> {
     let [force, dry_run] = params.only(["force", "dry_run"])?;
-    let older = ForceParam::new(force)?.older;
+    flag("force", force)?;
     let example = r#"a retention such as {"delete_after":"365d","purge_after":"30d"}"#;
     let WantedRetention { delete_after, purge_after } = read_json(&app, &headers, body, example).await?;
     let policy = RetentionPolicy::default()
@@ -111,13 +111,13 @@ pub(crate) async fn write(
         .purge_after(purge_after.map(|text| parse_age("purge_after", &text)).transpose()?);
     let collection = app.node.collection::<Value>(&name)?;
     let is_changed = if flag("dry_run", dry_run)? {
-        collection.check_retention(policy, older).await?;
+        collection.check_retention(policy)?;
         false
     } else {
-        collection.set_retention(policy, older).await?
+        collection.set_retention(policy).await?
     };
     let unchanged = (!is_changed).then_some([(CHANGED, "false")]);
-    Ok((unchanged, Json(describe(&collection, policy)?)).into_response())
+    Ok((unchanged, Json(describe(name, policy))).into_response())
 }
 
 /// Removes a collection's retention policy, so that the collection keeps everything from now on.
@@ -132,6 +132,6 @@ pub(crate) async fn delete(
     params: Params,
 ) -> Result<StatusCode, ApiError> {
     let [] = params.only([])?;
-    node.collection::<Value>(&name)?.set_retention(RetentionPolicy::default(), OlderNodes::Refuse).await?;
+    node.collection::<Value>(&name)?.set_retention(RetentionPolicy::default()).await?;
     Ok(StatusCode::NO_CONTENT)
 }

@@ -4,7 +4,7 @@ use axum::Json;
 use axum::body::Body;
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
-use peat_mesh_runtime::{Node, Principal, Rights};
+use peat_mesh_runtime::{Principal, Rights};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 use utoipa::ToSchema;
@@ -32,19 +32,6 @@ struct CollectionRule<'a> {
     /// The rule, or null if this version does not understand it. In that case, only admins have access.
     #[schema(value_type = Option<RuleBody>)]
     rule: Value,
-    /// The older nodes that may read the rule differently. Omitted if there are none.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    warnings: Vec<String>,
-}
-
-impl<'a> CollectionRule<'a> {
-    fn new(node: &Node, collection: &'a str, rule: Value) -> Self {
-        let warning = node
-            .collection::<Value>(collection)
-            .ok()
-            .and_then(|documents| documents.rule_warning(&rule).ok()?);
-        Self { collection, rule, warnings: Vec::from_iter(warning) }
-    }
 }
 
 #[derive(Serialize, ToSchema)]
@@ -115,7 +102,7 @@ pub(crate) async fn list(Caller(node): Caller, params: Params) -> Result<Respons
     let [] = params.only([])?;
     let rules = node.rules()?;
     let rules =
-        rules.iter().map(|(collection, rule)| CollectionRule::new(&node, collection, rule.clone())).collect();
+        rules.iter().map(|(collection, rule)| CollectionRule { collection, rule: rule.clone() }).collect();
     Ok(Json(RuleList { rules }).into_response())
 }
 
@@ -132,7 +119,7 @@ pub(crate) async fn read(
     let [] = params.only([])?;
     let rule = node.collection::<Value>(&collection)?.rule()?;
     let rule = rule.ok_or_else(|| ApiError::NoRule(collection.clone()))?;
-    Ok(Json(CollectionRule::new(&node, &collection, rule)).into_response())
+    Ok(Json(CollectionRule { collection: &collection, rule }).into_response())
 }
 
 /// Sets the rule of a collection on all nodes.
@@ -140,8 +127,7 @@ pub(crate) async fn read(
     put, path = "/api/v1/rules/{collection}", tag = "Access", operation_id = "put_rule",
     params(
         CollectionInPath,
-        ("force" = Option<bool>, Query, description = "Set the rule even if known nodes are too old to understand it. Until they \
-            are upgraded, they allow only admins to access the collection"),
+        ("force" = Option<bool>, Query, deprecated, description = "Accepted, but has no effect"),
         ("dry_run" = Option<bool>, Query, description = "Check the request without changing anything"),
     ),
     request_body = RuleBody,
@@ -158,17 +144,16 @@ pub(crate) async fn write(
     body: Body,
 ) -> Result<Response, ApiError> {
     let [force, dry_run] = params.only(["force", "dry_run"])?;
-    let (is_forced, is_dry_run) = (flag("force", force)?, flag("dry_run", dry_run)?);
+    flag("force", force)?;
+    let is_dry_run = flag("dry_run", dry_run)?;
     let rule: Value = read_json(&app, &headers, body, "a rule").await?;
     let documents = app.node.collection::<Value>(&collection)?;
-    match documents.check_rule(&rule) {
-        Err(peat_mesh_runtime::WriteError::RuleTooNew { .. }) if is_forced => {}
-        checked => checked?,
+    if is_dry_run {
+        documents.check_rule(&rule)?;
+    } else {
+        documents.set_rule(&rule).await?;
     }
-    if !is_dry_run {
-        documents.set_rule_by_force(&rule).await?;
-    }
-    Ok(Json(CollectionRule::new(&app.node, &collection, rule)).into_response())
+    Ok(Json(CollectionRule { collection: &collection, rule }).into_response())
 }
 
 /// Deletes a collection's rule, so that permissions alone decide.

@@ -140,8 +140,7 @@ pub(crate) async fn read(
     put, path = "/api/v1/schemas/{collection}", tag = "Schemas", operation_id = "put_schema",
     params(
         CollectionInPath,
-        ("force" = Option<bool>, Query, description = "Set the schema even if older nodes do not support one of its patterns. \
-            Until they are upgraded, they ignore the whole schema"),
+        ("force" = Option<bool>, Query, deprecated, description = "Accepted, but has no effect"),
         ("lenient" = Option<bool>, Query, description = "Interpret the schema as version 0.4 did, for example when restoring a backup"),
         ("dry_run" = Option<bool>, Query, description = "Check the request without changing anything"),
     ),
@@ -159,11 +158,9 @@ pub(crate) async fn write(
     body: Body,
 ) -> Result<Response, ApiError> {
     let [force, lenient, dry_run] = params.only(["force", "lenient", "dry_run"])?;
-    let choices = SchemaChoices {
-        is_forced: flag("force", force)?,
-        is_lenient: flag("lenient", lenient)?,
-        is_dry_run: flag("dry_run", dry_run)?,
-    };
+    flag("force", force)?;
+    let choices =
+        SchemaChoices { is_lenient: flag("lenient", lenient)?, is_dry_run: flag("dry_run", dry_run)? };
     let incoming = read_text(&app, &headers, body).await?;
     let schema = json_value(&incoming.text)
         .map_err(|error| ApiError::Malformed(format!("expected a JSON Schema: {error}")))?;

@@ -88,7 +88,7 @@ struct Tokens {
 #[derive(Serialize, ToSchema)]
 struct RevokedTokens {
     name: String,
-    /// The known nodes that keep accepting these tokens until they are upgraded.
+    /// Always empty. The field remains because programs written for version 0.7 require it.
     older_nodes: Vec<String>,
     /// Whether the name was revoked permanently before, so that no new token can have it.
     blocked: bool,
@@ -190,8 +190,8 @@ pub(crate) async fn revoke(
         }
         Some("now") => {
             let done = node.revoke_earlier_tokens(&name).await?;
-            let older_nodes = done.older_nodes.iter().map(ToString::to_string).collect();
-            Ok((reach, Json(RevokedTokens { name, older_nodes, blocked: done.is_blocked })).into_response())
+            Ok((reach, Json(RevokedTokens { name, older_nodes: Vec::new(), blocked: done.is_blocked }))
+                .into_response())
         }
         Some(other) => Err(ApiError::Malformed(format!("before must be now, not {other:?}"))),
     }

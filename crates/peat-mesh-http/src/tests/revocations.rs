@@ -46,9 +46,7 @@ async fn earlier_tokens_end_and_the_next_one_works_at_once() {
         let token = create(&rig, "anna").await;
         assert_eq!(status(&rig, &token).await, 200);
         earlier.push(token);
-        // The peers of the rig publish no features, and the second one is unreachable.
-        let older = ["alpha/peat-mesh-1", "beta/lost"];
-        assert_eq!(revoke(&rig).await, json!({"name": "anna", "older_nodes": older, "blocked": false}));
+        assert_eq!(revoke(&rig).await, json!({"name": "anna", "older_nodes": [], "blocked": false}));
         for token in &earlier {
             assert_eq!(status(&rig, token).await, 401);
         }

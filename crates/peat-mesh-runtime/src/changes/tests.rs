@@ -199,7 +199,7 @@ async fn events_that_wait_for_their_reader_have_no_erased_content() {
     for live in [&mut present, &mut snapshot] {
         live.next().await.unwrap();
     }
-    collection.erase("x").older_nodes(crate::OlderNodes::CutOff).await.unwrap();
+    collection.erase("x").await.unwrap();
 
     assert!(matches!(next(&mut changes).await, Change::Put(..)));
     assert_eq!(changes.document().await.unwrap(), None);

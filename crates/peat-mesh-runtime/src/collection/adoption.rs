@@ -41,7 +41,7 @@ impl<T> Collection<T> {
     /// Makes the collection's [hidden documents](Self::aside_count) visible, by copying each one whose id the
     /// collection does not use yet.
     ///
-    /// The hidden originals are kept for older nodes.
+    /// The hidden originals are kept.
     ///
     /// # Errors
     /// Fails if the caller is not an admin, or the store fails.
@@ -132,7 +132,7 @@ impl Node {
         let has_sent_all = |peer: &PeerView| {
             let is_idle = peer.sync.documents_to_receive + peer.documents_to_merge == 0;
             let is_unknown = peer.verdict_since(now_ms) == SyncVerdict::Unknown(WhyUnknown::OneWay);
-            // A collection that waits for a lost setting or an upgrade holds up no other one.
+            // A collection that waits for a lost setting holds up no other one.
             let is_rest_in_sync = peer.sync.in_sync && peer.has_paused();
             peer.in_sync
                 || is_rest_in_sync

@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use peat_mesh_core::EndpointId;
 use peat_mesh_core::sync::io::WaitFor;
-use peat_mesh_core::sync::{PeerState, ReplicaState};
+use peat_mesh_core::sync::{PeerState, PeerView, ReplicaState};
 use peat_mesh_core::write::drop_ahead;
 use tracing::info;
 
@@ -27,13 +27,8 @@ pub enum AheadError {
     /// The leaf is not in sync with a hub. The string describes the cause.
     #[error("this leaf has not compared its documents with a hub: {0}; try again when it is in sync")]
     NotCompared(String),
-    /// The hub of the leaf runs version 0.3.
-    #[error("the hub of this leaf is too old to show what the leaf is ahead by; upgrade it to version 0.4")]
-    OlderHub,
     /// This node is not a hub, or [`Node::fleet`] does not show a count for this key.
-    #[error(
-        "this node does not know what {0} is ahead by; see `peat-mesh-node fleet` on a hub of version 0.4"
-    )]
+    #[error("this node does not know what {0} is ahead by; see `peat-mesh-node fleet` on a hub")]
     NotReported(EndpointId),
     /// The leaf has reported this number of documents, which is not the number that the caller expected.
     #[error("the number of documents by which the device is ahead is {0} now; check them, and try again")]
@@ -52,7 +47,7 @@ impl Node {
     ///
     /// # Errors
     /// Fails if the caller is not an admin, or this node is not a leaf. It also fails unless the leaf gets in
-    /// sync with a hub of version 0.4 or later within 10 seconds and a few round trips.
+    /// sync with a hub within 10 seconds and a few round trips.
     pub async fn backup_ahead(&self) -> Result<Backup, AheadError> {
         self.check_admin().map_err(ReadError::from)?;
         if !self.shared().members.rights.is_leaf() {
@@ -65,8 +60,7 @@ impl Node {
             reply.ok_or_else(|| AheadError::NotCompared("it is stopping, or a write is stuck".to_owned()))?;
         let hubs = reply.peers.into_iter().filter(|(view, _)| view.state == PeerState::Connected);
         let documents = match hubs.max_by_key(|(_, state)| *state == ReplicaState::Yes) {
-            Some((view, ReplicaState::Yes)) => view.ahead_documents.ok_or(AheadError::OlderHub),
-            Some((view, _)) if view.ahead_documents.is_none() => Err(AheadError::OlderHub),
+            Some((PeerView { ahead_documents: Some(documents), .. }, ReplicaState::Yes)) => Ok(documents),
             Some((view, _)) => Err(AheadError::NotCompared(self.lag(&view).to_string())),
             None => Err(AheadError::NotCompared("no hub is connected".to_owned())),
         }?;

@@ -123,7 +123,7 @@ impl Node {
     /// were signed by a secret that this node never had.
     ///
     /// **The markers erase data on all nodes.** Use this method only for a backup of this formation that was
-    /// made by a node of version 0.4 or later.
+    /// made by a node of version 0.4 or later, because earlier backups can contain forged markers.
     ///
     /// # Errors
     /// Fails if the caller is not an admin, or the node has stopped.

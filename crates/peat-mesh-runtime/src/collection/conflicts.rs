@@ -27,8 +27,8 @@ pub struct FieldConflict {
     pub json: String,
     /// The node that wrote the value, or `None` if this node has never heard of it.
     pub node: Option<NodeName>,
-    /// The name of the [principal](crate::Node::on_behalf_of) that wrote, or `None` if there was none, or its
-    /// node was too old.
+    /// The name of the [principal](crate::Node::on_behalf_of) that wrote, or `None` if there was none, or the
+    /// stored change names none.
     pub by: Option<String>,
     /// When the value was written, in seconds, by the clock of the node that wrote it.
     pub at: SystemTime,

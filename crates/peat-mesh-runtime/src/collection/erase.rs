@@ -23,18 +23,6 @@ const PAGE_DOCUMENTS_COUNT_MAX: usize = 256;
 /// Size of the histories after which a commit takes no further document, in bytes.
 const PAGE_BYTES_TARGET: usize = 1024 * 1024;
 
-/// What the first erasure or purge in a collection does if the formation has a known node older than version
-/// 0.4.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub enum OlderNodes {
-    /// Fails with [`WriteError::OlderNodes`].
-    #[default]
-    Refuse,
-    /// Proceeds anyway. Until they are upgraded, the older nodes keep their copy of the collection, and
-    /// receive no more changes to it.
-    CutOff,
-}
-
 /// A prepared erasure. Await it to run it. See [`Collection::erase`].
 #[derive(Debug)]
 #[must_use = "nothing is erased until this is awaited"]
@@ -44,7 +32,6 @@ pub struct Erase {
     shown: Result<DocId, WriteError>,
     keeps_current: bool,
     waits_for_hubs: bool,
-    older: OlderNodes,
     condition: Option<Condition>,
     replicas: usize,
     timeout: Duration,
@@ -70,7 +57,6 @@ impl<T> Collection<T> {
             shown,
             keeps_current: false,
             waits_for_hubs: true,
-            older: OlderNodes::Refuse,
             condition: None,
             replicas: 1,
             timeout: Duration::from_millis(REPLICAS_MS_DEFAULT),
@@ -86,12 +72,11 @@ impl<T> Collection<T> {
     /// # Errors
     /// Fails for the same reasons as `erase`. Some documents may already be erased by then, so call this
     /// again to erase the rest.
-    pub async fn erase_all(&self, older: OlderNodes) -> Result<u64, WriteError> {
+    pub async fn erase_all(&self) -> Result<u64, WriteError> {
         self.check_eraser()?;
         self.node.writable(&self.name)?;
-        let mut eraser = Eraser::new(&self.node, older, "Dropped a collection", self.name.clone());
+        let mut eraser = Eraser::new(&self.node, "Dropped a collection", self.name.clone());
         let mut refusal = None;
-        // Histories first, because older nodes can be a reason to refuse them.
         for keyspace in [self.name.clone(), row_keyspace(&self.name)] {
             let mut after = format!("{keyspace}/");
             loop {
@@ -109,16 +94,6 @@ impl<T> Collection<T> {
             }
         }
         refusal.map_or_else(|| Ok(eraser.finish()), Err)
-    }
-
-    /// Returns the known nodes older than version 0.4 that may have this collection. An erasure reaches them
-    /// only after they are upgraded.
-    ///
-    /// # Errors
-    /// Fails if the caller is not an admin.
-    pub fn older_nodes(&self) -> Result<Vec<NodeName>, ReadError> {
-        self.node.check_admin()?;
-        Ok(self.node.nodes_without_markers(&self.name))
     }
 
     /// Returns the known nodes with unlimited permissions that this node cannot reach. An erasure drops any
@@ -168,11 +143,6 @@ impl Erase {
         Self { waits_for_hubs: false, ..self }
     }
 
-    /// Sets what happens if nodes older than version 0.4 are known. The default is [`OlderNodes::Refuse`].
-    pub fn older_nodes(self, older: OlderNodes) -> Self {
-        Self { older, ..self }
-    }
-
     /// Erases the document only if it has this version on this node. Call this several times to accept any of
     /// several versions.
     pub fn if_version(mut self, version: Version) -> Self {
@@ -195,7 +165,7 @@ impl Erase {
     }
 
     async fn run(self) -> Result<Receipt, WriteError> {
-        let Self { node, shown, keeps_current, waits_for_hubs, older, condition, replicas, timeout } = self;
+        let Self { node, shown, keeps_current, waits_for_hubs, condition, replicas, timeout } = self;
         let shown = shown?;
         if keeps_current && waits_for_hubs && !shown.is_row() {
             node.until_caught_up_with_hubs(shown.collection()).await?;
@@ -217,10 +187,7 @@ impl Erase {
         }
 
         let message = if keeps_current { "Erased the history of a document" } else { "Erased a document" };
-        let mut eraser = Eraser::new(&node, older, message, public.to_string());
-        if has_hidden {
-            eraser.check(&hidden)?;
-        }
+        let mut eraser = Eraser::new(&node, message, public.to_string());
         let author = node.principal().and_then(|caller| Author::new(caller.name()?));
         let options = WriteOptions { author, condition, ..WriteOptions::default() };
         if keeps_current && shown.is_row() {
@@ -285,7 +252,6 @@ fn page(store: &dyn Store, keyspace: &str, after: &str) -> Result<Vec<DocId>, St
 /// Writes the erasures of one call. Logs them when it ends, also by an error or because its caller has left.
 struct Eraser<'a> {
     node: &'a Node,
-    older: OlderNodes,
     message: &'static str,
     /// The document or the collection.
     name: String,
@@ -296,18 +262,12 @@ struct Eraser<'a> {
 }
 
 impl<'a> Eraser<'a> {
-    fn new(node: &'a Node, older: OlderNodes, message: &'static str, name: String) -> Self {
-        Self { node, older, message, name, erased_count: 0, is_writing: false, is_complete: false }
-    }
-
-    fn check(&self, doc: &DocId) -> Result<(), WriteError> {
-        let is_free = doc.is_row() || self.older == OlderNodes::CutOff;
-        if is_free { Ok(()) } else { self.node.check_older_nodes(doc.collection()) }
+    fn new(node: &'a Node, message: &'static str, name: String) -> Self {
+        Self { node, message, name, erased_count: 0, is_writing: false, is_complete: false }
     }
 
     /// Commits requests for one keyspace. Returns the first error after all others are done.
     async fn write(&mut self, requests: Vec<WriteRequest>) -> Result<(), WriteError> {
-        requests.first().map_or(Ok(()), |first| self.check(&first.doc))?;
         let rows = Vec::from_iter(requests.iter().map(|request| request.doc.clone()).filter(DocId::is_row));
         let with_files = |store: &dyn Store, doc: DocId| -> Result<_, StoreError> {
             let files =

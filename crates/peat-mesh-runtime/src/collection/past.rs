@@ -26,8 +26,8 @@ pub struct HistoryEntry {
     pub version: Version,
     /// The node where the change was made, or `None` if this node has never heard of it.
     pub node: Option<NodeName>,
-    /// The name of the [principal](crate::Node::on_behalf_of) that wrote, or `None` if there was none, or its
-    /// node was too old.
+    /// The name of the [principal](crate::Node::on_behalf_of) that wrote, or `None` if there was none, or the
+    /// stored change names none.
     pub by: Option<String>,
     /// When the change was made, in seconds, by the clock of the node that made it.
     pub at: SystemTime,

@@ -7,7 +7,6 @@ use peat_mesh_core::retention::{RETENTION, RetentionPolicy, StoredRetention};
 use peat_mesh_core::write::{WriteOp, WriteRequest};
 
 use super::Collection;
-use super::erase::OlderNodes;
 use crate::error::{ReadError, WriteError};
 use crate::node::Node;
 
@@ -41,12 +40,8 @@ impl<T> Collection<T> {
     /// # Errors
     /// Fails with [`WriteError::NoRetention`] if the collection has no history, and otherwise for the same
     /// reasons as [`erase`](Self::erase).
-    pub async fn set_retention(
-        &self,
-        policy: RetentionPolicy,
-        older: OlderNodes,
-    ) -> Result<bool, WriteError> {
-        let request = self.retention_request(policy, older).await?;
+    pub async fn set_retention(&self, policy: RetentionPolicy) -> Result<bool, WriteError> {
+        let request = self.retention_request(policy)?;
         if policy == RetentionPolicy::default()
             && self.node.read_for_write(StoredRetention::load_all).await?.contains_key(&self.name)
         {
@@ -62,19 +57,11 @@ impl<T> Collection<T> {
 
     /// Fails if [`set_retention`](Self::set_retention) would refuse a policy.
     #[doc(hidden)]
-    pub async fn check_retention(
-        &self,
-        policy: RetentionPolicy,
-        older: OlderNodes,
-    ) -> Result<(), WriteError> {
-        self.retention_request(policy, older).await.map(drop)
+    pub fn check_retention(&self, policy: RetentionPolicy) -> Result<(), WriteError> {
+        self.retention_request(policy).map(drop)
     }
 
-    async fn retention_request(
-        &self,
-        policy: RetentionPolicy,
-        older: OlderNodes,
-    ) -> Result<WriteRequest, WriteError> {
+    fn retention_request(&self, policy: RetentionPolicy) -> Result<WriteRequest, WriteError> {
         self.check_eraser()?;
         let doc = DocId::new(RETENTION, &self.name)?;
         if policy == RetentionPolicy::default() {
@@ -83,15 +70,7 @@ impl<T> Collection<T> {
         if self.has_rows() {
             return Err(WriteError::NoRetention(self.name.clone()));
         }
-        let before = self.node.read_for_write(StoredRetention::load_all).await?.remove(&self.name);
-        let purges = policy.purge_after.is_some();
-        let is_forced =
-            purges && (older == OlderNodes::CutOff || before.is_some_and(|before| before.is_forced));
-        if purges && !is_forced {
-            self.node.check_older_nodes(&self.name)?;
-        }
-        let stored =
-            StoredRetention::new(&self.name, policy, is_forced, self.node.shared().members.secret.keyring());
+        let stored = StoredRetention::new(&self.name, policy, self.node.shared().members.secret.keyring());
         Ok(WriteRequest::of_client(doc, WriteOp::Put(stored.to_document())))
     }
 }

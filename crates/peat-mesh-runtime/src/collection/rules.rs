@@ -1,13 +1,12 @@
 //! The access rule of a collection.
 
 use peat_mesh_core::access::{Principal, Rule};
-use peat_mesh_core::query::LanguageUsage;
 use peat_mesh_core::required::RequiredSetting;
 use peat_mesh_core::write::{WriteOp, WriteRequest};
 use serde_json::Value;
 
 use super::Collection;
-use crate::error::{ReadError, WriteError, first_names};
+use crate::error::{ReadError, WriteError};
 
 /// Whether a principal may read or write a document, and what decided that.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -29,11 +28,13 @@ impl<T> Collection<T> {
     /// principal.
     ///
     /// # Errors
-    /// Fails if the rule is not valid or cannot be written. The error is [`WriteError::RuleTooNew`] if a
-    /// known node is too old to understand the rule.
+    /// Fails if the rule is not valid or cannot be written.
     pub async fn set_rule(&self, rule: &Value) -> Result<bool, WriteError> {
-        self.check_rule(rule)?;
-        self.set_rule_by_force(rule).await
+        self.node.check_admin()?;
+        let doc = Rule::address(&self.name)?;
+        let work = WriteOp::Put(Rule::new(rule)?.to_document());
+        let committed = self.node.write(WriteRequest::of_client(doc, work)).await?;
+        Ok(committed.seq.is_some())
     }
 
     /// Fails if [`set_rule`](Self::set_rule) would refuse a rule.
@@ -41,55 +42,8 @@ impl<T> Collection<T> {
     pub fn check_rule(&self, rule: &Value) -> Result<(), WriteError> {
         self.node.check_admin()?;
         Rule::address(&self.name)?;
-        let settings = self.node.shared().changes.current_settings();
-        let present = settings.rules().get(&self.name).and_then(Option::as_ref);
-        let Some(needed) = Rule::new(rule)?.usage().needed else { return Ok(()) };
-        // Nodes that cannot parse the present rule deny everything already.
-        let nodes = self.node.nodes_between(present.and_then(|rule| rule.usage().needed), needed, &self.name);
-        if nodes.is_empty() {
-            Ok(())
-        } else {
-            Err(WriteError::RuleTooNew { collection: self.name.clone(), nodes })
-        }
-    }
-
-    /// Returns a warning that names the known nodes that run an older version and may interpret a rule
-    /// differently.
-    ///
-    /// The warning is meant for people, and its wording can change. It is `None` if there are no such nodes,
-    /// or the rule is not valid.
-    ///
-    /// # Errors
-    /// Fails if the caller is not an admin.
-    pub fn rule_warning(&self, rule: &Value) -> Result<Option<String>, ReadError> {
-        self.node.check_admin()?;
-        let usage = Rule::new(rule).map(|rule| rule.usage()).unwrap_or_default();
-        if usage.differences.is_empty() {
-            return Ok(None);
-        }
-        let nodes = self.node.nodes_between(usage.needed, LanguageUsage::CORRECTED, &self.name);
-        let ([major, minor], differences) =
-            (LanguageUsage::CORRECTED, Vec::from_iter(usage.differences).join(", and "));
-        Ok((!nodes.is_empty()).then(|| {
-            format!(
-                "nodes before version {major}.{minor} may read the rule of {} differently, because they {differences}; upgrade {}",
-                self.name,
-                first_names(&nodes)
-            )
-        }))
-    }
-
-    /// Works like [`set_rule`](Self::set_rule), even if older nodes cannot understand the rule. Until they
-    /// are upgraded, those nodes allow only admins to access this collection.
-    ///
-    /// # Errors
-    /// Fails if the rule is not valid, or cannot be written.
-    pub async fn set_rule_by_force(&self, rule: &Value) -> Result<bool, WriteError> {
-        self.node.check_admin()?;
-        let doc = Rule::address(&self.name)?;
-        let work = WriteOp::Put(Rule::new(rule)?.to_document());
-        let committed = self.node.write(WriteRequest::of_client(doc, work)).await?;
-        Ok(committed.seq.is_some())
+        Rule::new(rule)?;
+        Ok(())
     }
 
     /// Deletes the rule, so that permissions alone decide. On a hub, you can also delete a rule that only its

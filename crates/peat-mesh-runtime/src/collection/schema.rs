@@ -48,8 +48,6 @@ pub struct UnfitPage {
 /// How a schema is set.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct SchemaChoices {
-    /// Whether older nodes may ignore it.
-    pub is_forced: bool,
     /// Whether it keeps its meaning from version 0.4, as a restore or a copy needs.
     pub is_lenient: bool,
     /// Whether it is only checked.
@@ -64,23 +62,9 @@ impl<T> Collection<T> {
     /// kept, and changes from peers are never rejected.
     ///
     /// # Errors
-    /// Fails if the caller is not an admin, or the schema is not valid or cannot be written. The error is
-    /// [`WriteError::SchemaTooNew`] if a known node is too old for one of the patterns: lookahead and
-    /// lookbehind need version 0.5, and loose syntax such as `[\w-.]` needs 0.6.
+    /// Fails if the caller is not an admin, or the schema is not valid or cannot be written.
     pub async fn set_schema(&self, schema: &Value) -> Result<bool, WriteError> {
         Ok(self.set_schema_with(schema, SchemaChoices::default()).await?.0)
-    }
-
-    /// Works like [`set_schema`](Self::set_schema), even if older nodes do not support one of the schema's
-    /// patterns. Until they are upgraded, those nodes ignore the whole schema.
-    ///
-    /// # Errors
-    /// Fails if the caller is not an admin, or the schema is not valid or cannot be written.
-    pub async fn set_schema_by_force(&self, schema: &Value) -> Result<bool, WriteError> {
-        Ok(self
-            .set_schema_with(schema, SchemaChoices { is_forced: true, ..SchemaChoices::default() })
-            .await?
-            .0)
     }
 
     /// Returns whether the schema has changed, and its review.
@@ -93,24 +77,9 @@ impl<T> Collection<T> {
         let doc = self.schema_address()?;
         let mut schema = schema.clone();
         normalize(&mut schema).map_err(|error| WriteError::Type(serde::ser::Error::custom(error)))?;
-        let (copy, present) = (schema.clone(), self.node.shared().changes.schemas.get(&self.name));
-        let reviewed = spawn_blocking(move || {
-            CompiledSchema::new(&copy)?;
-            let needed_before =
-                present.and_then(|present| SchemaReview::new(&present.to_json()).needed_version());
-            Ok::<_, WriteError>((SchemaReview::new(&copy), needed_before))
-        });
-        let (review, needed_before) = reviewed.await.map_err(|_| WriteError::Stopped)??;
-        // Nodes that ignore the present schema lose nothing.
-        if let Some(needed) = review.needed_version()
-            && Some(needed) > needed_before
-            && !choices.is_forced
-        {
-            let nodes = self.node.nodes_before(needed, &self.name);
-            if !nodes.is_empty() {
-                return Err(WriteError::SchemaTooNew { collection: self.name.clone(), nodes });
-            }
-        }
+        let copy = schema.clone();
+        let reviewed = spawn_blocking(move || CompiledSchema::new(&copy).map(|_| SchemaReview::new(&copy)));
+        let review = reviewed.await.map_err(|_| WriteError::Stopped)??;
         if choices.is_dry_run {
             return Ok((false, review));
         }

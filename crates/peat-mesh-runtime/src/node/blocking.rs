@@ -4,18 +4,17 @@
 
 use std::time::{Duration, Instant};
 
+use peat_mesh_core::DocId;
 use peat_mesh_core::access::{BLOCKED, BLOCKED_NAME, BY_PERSON, Principal, TokenCutoff, for_each_setting};
 use peat_mesh_core::settings::SettingKind;
 use peat_mesh_core::store::{Store, StoreError, StoredDocument};
 use peat_mesh_core::sync::io::WaitFor;
-use peat_mesh_core::{DocId, NodeName};
 use serde_json::{Map, Value};
 
 use super::tokens::{known_tokens, put_request};
 use crate::error::WriteError;
 use crate::identity::can_be_blocked;
 use crate::node::Node;
-use crate::tokens::CUTOFF_FEATURE;
 
 /// The collection with a document for each person who has logged in.
 const LOGINS: &str = SettingKind::Login.collection();
@@ -30,8 +29,6 @@ const PEERS_WAIT_MAX: Duration = Duration::from_secs(1);
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct EarlierRevocation {
-    /// The known nodes that still accept the tokens, until they are upgraded.
-    pub older_nodes: Vec<NodeName>,
     /// Whether the name is also blocked permanently, so that no new token can use it.
     pub is_blocked: bool,
 }
@@ -89,7 +86,7 @@ impl Node {
         for person in &persons {
             blocks.push((DocId::new(BLOCKED, person)?, Map::new()));
         }
-        // Older versions know only the name. A second block must not weaken the first one.
+        // The name is blocked, too, so that nobody else can use it. A second block must not weaken the first one.
         let wanted = doc.clone();
         if self.read_for_write(move |store| store.document(&wanted)).await?.is_none() {
             content.extend((!persons.is_empty()).then(|| (BY_PERSON.to_owned(), true.into())));
@@ -104,8 +101,7 @@ impl Node {
     /// Revokes all tokens and logins issued for a name so far, including their renewals. Tokens issued later
     /// still work.
     ///
-    /// Within a second, all connected nodes reject the earlier tokens and end their requests, except for the
-    /// older nodes that the result lists.
+    /// Within a second, all connected nodes reject the earlier tokens and end their requests.
     ///
     /// # Errors
     /// Fails if the caller is not an admin, the name has characters that are not allowed, or the change
@@ -123,15 +119,12 @@ impl Node {
             settings.first_valid_ms(names.iter().map(String::as_str), self.now_ms().unsigned_abs());
         let (doc, content) = TokenCutoff::new(until_ms, known_ms).to_document(&names)?;
         let Some(heads) = self.put_setting(doc.clone(), content).await? else {
-            return Ok(EarlierRevocation { older_nodes: Vec::new(), is_blocked: settings.is_blocked(name) });
+            return Ok(EarlierRevocation { is_blocked: settings.is_blocked(name) });
         };
         // A peer whose clock is behind needs the cutoff before it signs the replacement.
         self.query(WaitFor::Document { doc, heads }, None, Instant::now() + self.patience(PEERS_WAIT_MAX))
             .await;
-        Ok(EarlierRevocation {
-            older_nodes: self.nodes_without(CUTOFF_FEATURE, |_| true),
-            is_blocked: settings.is_blocked(name),
-        })
+        Ok(EarlierRevocation { is_blocked: settings.is_blocked(name) })
     }
 
     /// Returns the ids of the persons that an admin means by a name.

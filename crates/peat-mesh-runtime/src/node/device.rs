@@ -8,7 +8,6 @@ use peat_mesh_core::{DocId, NodeName};
 use tokio::sync::oneshot;
 use tokio::time::{sleep, timeout};
 
-use super::older_nodes::is_before;
 use super::{LeafStatus, Node, WriterCommand};
 use crate::error::ReadError;
 use crate::tasks::spawn_blocking;
@@ -35,7 +34,7 @@ pub struct DeviceStatus {
     /// How long the device's process had been running at the last contact.
     pub uptime: Option<Duration>,
     /// The space used on the file system of the device's data folder. This field and the next two are `None`
-    /// until the device has connected to a hub with both running version 0.5 or later.
+    /// until the device has connected to a hub.
     pub disk: Option<SpaceUse>,
     /// The space used by the device's document store.
     pub store: Option<SpaceUse>,
@@ -92,21 +91,17 @@ impl DeviceConnection {
     }
 }
 
-/// A leaf of version 0.6 doesn't report its own setting, so without one of its group, the length of its last sleep stands in.
+/// Returns the interval that is set on the device, or else that of its group.
 pub(super) fn sync_interval(
     list: &MemberList,
     leaf: &LeafStatus,
     report: Option<&LeafReport>,
 ) -> Option<Duration> {
-    if leaf.version.as_deref().is_some_and(|version| is_before(version, [0, 6])) {
-        return None;
-    }
     let health = report.and_then(LeafReport::health);
     if let Some(own_ms) = health.and_then(|health| health.own_interval_ms) {
         return (own_ms > 0).then(|| Duration::from_millis(own_ms));
     }
-    let last_sleep = report.filter(|_| leaf.data_usage.is_none()).and_then(LeafReport::sleep_ms);
-    leaf.group.as_ref().and_then(|group| list.sync_interval(group)).or(last_sleep.map(Duration::from_millis))
+    leaf.group.as_ref().and_then(|group| list.sync_interval(group))
 }
 
 impl Node {

@@ -160,11 +160,11 @@ pub struct LeafStatus {
     pub name: NodeName,
     /// The endpoint id of the device.
     pub key: EndpointId,
-    /// The host name that the device reports, which is not verified. It is `None` unless the device and its
-    /// hub run version 0.6 or later.
+    /// The host name that the device reports, which is not verified. It is `None` until the device has
+    /// reported one.
     pub host: Option<String>,
-    /// The address from which the device last connected. It is `None` if the device used a relay, the hub
-    /// runs version 0.5, or the caller is not an admin.
+    /// The address from which the device last connected. It is `None` if the device used a relay, or the
+    /// caller is not an admin.
     pub address: Option<IpAddr>,
     /// The device's group. For a pending device, this is the group of its enrollment line.
     pub group: Option<NodeName>,
@@ -178,7 +178,7 @@ pub struct LeafStatus {
     pub hub: Option<NodeName>,
     /// Whether the device is connected to that hub.
     pub is_connected: bool,
-    /// How long that connection has lasted. `None` if it is not connected, or its hub runs version 0.4.
+    /// How long that connection has lasted. `None` if it is not connected.
     pub connected_for: Option<Duration>,
     /// Whether the device is connected, and the device and its hub each have everything that they may receive
     /// from the other.
@@ -206,7 +206,7 @@ pub struct LeafStatus {
     /// this hub has waiting for it.
     pub documents_waiting: u64,
     /// Number of documents that are missing or older on the hub, and that the device cannot send. It is
-    /// `None` until both run version 0.4 or later and have compared their documents.
+    /// `None` until both have compared their documents.
     pub ahead: Option<u64>,
     /// Up to 16 settings that the device has, but the hubs have lost. The device holds back its documents in
     /// the affected collections.
@@ -216,18 +216,17 @@ pub struct LeafStatus {
     /// Bytes that the hub has received over the last connection, in UDP datagrams.
     pub bytes_received: u64,
     /// The data that the device has sent and received, by its own count as of its last report. It is `None`
-    /// unless the device and its hub run version 0.7 or later.
+    /// until the device has reported it.
     pub data_usage: Option<DataUsage>,
     /// The monthly data budget of its group, in bytes.
     pub data_budget: Option<u64>,
     /// The version of the device's software.
     pub version: Option<String>,
-    /// The features that the device reports, as words that follow its version number. Older versions report
-    /// none.
+    /// The features that the device reports, as words that follow its version number.
     pub features: Vec<String>,
     /// The device's system clock minus the hub's, in seconds.
     pub clock_ahead_secs: Option<i64>,
-    /// How long that clock had been wrong at the last contact. `None` if it was right, or if its hub runs version 0.6.
+    /// How long that clock had been wrong at the last contact. `None` if it was right.
     pub clock_wrong_for: Option<Duration>,
     /// The conditions that need an operator's attention.
     pub warnings: Vec<LeafWarning>,

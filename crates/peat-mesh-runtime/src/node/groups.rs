@@ -24,7 +24,6 @@ pub use self::records::RestoredMembers;
 pub use self::retiring::SecretRetirement;
 pub use self::revoking::{AffectedEnrollment, RevokeOptions, enrollment_name};
 use super::{MemberError, Node};
-use crate::error::first_names;
 use crate::tasks::spawn_blocking;
 
 /// Most records in one input of the engine, which checks each signature while its peers wait.
@@ -216,16 +215,5 @@ impl Node {
             result = self.add_records(records.to_vec()).await;
         }
         result
-    }
-
-    /// Refuses while a hub is known that enforces no group.
-    fn check_hubs_know_groups(&self) -> Result<(), MemberError> {
-        match &self.hubs_before_0_5()[..] {
-            [] => Ok(()),
-            older => Err(MemberError::NeedsForce(format!(
-                "hubs before version 0.5 do not enforce groups, so upgrade these first: {}",
-                first_names(older)
-            ))),
-        }
     }
 }

@@ -91,7 +91,7 @@ pub struct MemberInfo {
     pub key: EndpointId,
     /// Whether the node has the secret, has an invitation, or is revoked.
     ///
-    /// It is `None` if this node cannot tell, because a node with an older version or a different secret lies
+    /// It is `None` if this node cannot tell, because a node with a different secret lies
     /// between the two.
     pub kind: Option<MemberKind>,
     /// The collections that the node receives and may write. A leaf in a group has the group's permissions.
@@ -103,9 +103,6 @@ pub struct MemberInfo {
     pub enrollment: Option<EndpointId>,
     /// Whether a chain of links leads to the node.
     pub is_reachable: bool,
-    /// Whether the node receives this node's member list, which requires a chain of links that includes no
-    /// node with an older version.
-    pub gets_records: bool,
     /// The [ids](FormationSecret::ids) of the node's secrets, as far as this node knows them.
     ///
     /// For an invited key, this is the secret that signed the invitation. For a leaf in a group, it is the
@@ -309,7 +306,6 @@ impl Node {
         let (list, topology, mut members) = (self.member_list(), self.topology(), BTreeMap::new());
         let mut reachable = reached(&topology, |node| !list.is_revoked(node.node));
         reachable.extend(self.reported_fleet().iter().filter(|leaf| leaf.is_connected).map(|leaf| leaf.key));
-        let informed = reached(&topology, |node| !list.is_revoked(node.node) && !node.is_old);
         let member = |name: &NodeName, key, kind, rights, secrets| MemberInfo {
             name: name.clone(),
             key,
@@ -318,7 +314,6 @@ impl Node {
             group: list.place(key).map(|place| place.group.clone()),
             enrollment: list.place(key).and_then(|place| Some(place.enrolled?.0)),
             is_reachable: reachable.contains(&key),
-            gets_records: informed.contains(&key),
             secrets,
             revocations: Vec::new(),
         };

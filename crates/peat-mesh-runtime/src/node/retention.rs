@@ -149,8 +149,7 @@ impl Node {
     /// During a change of the secret, seals with the new one what the old one has sealed.
     async fn seal_again(&self) -> Result<(), WriteError> {
         let keys = self.shared.members.secret.keyring();
-        // An older hub deletes a policy without emptying it, so a concurrent seal would bring it back.
-        if keys.secrets().count() < 2 || !self.may_walk() || !self.hubs_before_0_5().is_empty() {
+        if keys.secrets().count() < 2 || !self.may_walk() {
             return Ok(());
         }
         for (name, stored) in self.read_for_write(StoredRetention::load_all).await? {
@@ -174,40 +173,24 @@ impl Node {
         store: &dyn Store,
         walk: &mut RetentionWalk,
     ) -> Result<Vec<RetentionJob>, StoreError> {
-        walk.jobs(store, self.shared.members.secret.keyring(), |job, stored, is_sealed| {
+        walk.jobs(store, self.shared.members.secret.keyring(), |job, is_sealed| {
             let name = &job.collection;
             self.check_taken(name).is_ok()
                 && !self.shared.changes.has_rows(name)
-                && (job.after == Action::Put || self.may_purge(name, stored, is_sealed))
+                && (job.after == Action::Put || self.may_purge(name, is_sealed))
         })
     }
 
-    fn may_purge(&self, collection: &str, stored: &StoredRetention, is_sealed: bool) -> bool {
-        // An older node can have joined since the policy was set.
-        let cause = match self.check_older_nodes(collection) {
-            _ if !is_sealed => {
-                "purge_after was not set with the current secret; check it, and run `collection set` again"
-                    .to_owned()
-            }
-            Err(cause) if !stored.is_forced => cause.to_string(),
-            _ => return true,
-        };
-        let mut told = self.shared.retention.told.lock().unwrap_or_else(PoisonError::into_inner);
-        if told.insert(collection.to_owned()) {
-            warn!(collection, "This node purges nothing yet: {cause}");
+    fn may_purge(&self, collection: &str, is_sealed: bool) -> bool {
+        let told = || self.shared.retention.told.lock().unwrap_or_else(PoisonError::into_inner);
+        if !is_sealed && told().insert(collection.to_owned()) {
+            warn!(
+                collection,
+                "This node purges nothing yet: purge_after was not set with the current secret; check it, and \
+                 run `collection set` again"
+            );
         }
-        false
-    }
-
-    /// Checks that a marker cuts no further node off from a collection.
-    pub(crate) fn check_older_nodes(&self, collection: &str) -> Result<(), WriteError> {
-        if self.shared.changes.erasures.has_markers(collection) {
-            return Ok(());
-        }
-        match self.nodes_without_markers(collection) {
-            nodes if nodes.is_empty() => Ok(()),
-            nodes => Err(WriteError::OlderNodes { collection: collection.to_owned(), nodes }),
-        }
+        is_sealed
     }
 
     /// Returns whether this node would hear of an edit, or of another policy.

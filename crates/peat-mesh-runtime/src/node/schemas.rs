@@ -17,7 +17,7 @@ use crate::error::WriteError;
 use crate::tasks::spawn_blocking;
 
 /// The member that is true if the schema has today's meaning. Only a schema for which that differs from version 0.4 has it, so that
-/// setting any other one again changes nothing. Version 0.4 ignores the member, and removes it when it sets a schema.
+/// setting any other one again changes nothing.
 pub(crate) const STRICT_MEMBER: &str = "strict";
 
 /// Returns whether a document of the collection with the schemas has today's meaning, where version 0.4 has another.
@@ -95,7 +95,7 @@ impl StoredSchema {
         is_strict_schema(&serde_json::from_str(&self.document).unwrap_or_default())
     }
 
-    /// Returns `None` for a schema that only a newer version can use. This node ignores it, as older ones ignore all schemas.
+    /// Returns `None` for a schema that only a newer version can use. This node ignores it.
     pub(crate) async fn compiled(&self, collection: &str) -> Result<Option<Arc<ActiveSchema>>, JoinError> {
         let compile = || async move {
             let (schema, is_strict) = (self.to_json(), self.is_strict());

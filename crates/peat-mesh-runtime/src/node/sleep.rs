@@ -43,9 +43,7 @@ impl Node {
             next_sync: view.next_ms.map(|at_ms| Duration::from_millis(at_ms.saturating_sub(now_ms))),
             is_on_time: view.overdue_ms.is_some_and(|at_ms| now_ms < at_ms) && self.is_online(),
             unfinished: view.unfinished.and_then(|hub| match Lag::of(&hub, now_ms) {
-                lag @ (Lag::LostSetting { .. } | Lag::NeedsUpgrade { .. } | Lag::OverShare) => {
-                    Some(lag.to_string())
-                }
+                lag @ (Lag::LostSetting { .. } | Lag::OverShare) => Some(lag.to_string()),
                 _ => hub.last_error.clone(),
             }),
         })

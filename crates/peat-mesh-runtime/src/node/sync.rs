@@ -97,7 +97,7 @@ impl Node {
         let of_conflicts = conflict_files::stored(&*self.shared.store()?, doc)?;
         let mut hashes = Vec::new();
         for hash in of_conflicts {
-            // An older version can have deleted it everywhere, and no write may wait for it then.
+            // The file of a conflict in old data can be gone everywhere, and no write may wait for it then.
             if let Some(blobs) = &self.shared.blob_store
                 && blobs.has_whole(BlobHash(hash)).await
             {

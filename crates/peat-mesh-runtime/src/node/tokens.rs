@@ -41,7 +41,7 @@ pub(super) fn known_tokens(store: &dyn Store) -> Result<Vec<Token>, StoreError> 
     let mut tokens = Vec::new();
     for_each_setting(store, TOKENS, |stored| tokens.extend(described(&stored)))?;
     tokens.extend(local_settings(store, TOKENS)?.iter().filter_map(described));
-    // An older node describes a token and each of its renewals again, without the claims that it does not know.
+    // Old data can describe a token and each of its renewals again, without `issued_ms`.
     let common = |token: &Token| {
         (token.name.clone(), token.created_secs, token.rights().to_string(), token.roles().to_vec())
     };
@@ -120,7 +120,7 @@ impl Node {
         let description = serde_json::to_string(&token.claims()).map_err(WriteError::Type)?;
         let digest = blake3::hash(description.as_bytes()).to_hex();
         let doc = DocId::new(TOKENS, &format!("{},{}", token.name, &digest[..16]))?;
-        // Older versions use the name as the id.
+        // In old data, the id is only the name.
         let ids = [doc.clone(), DocId::new(TOKENS, token.name())?];
         let stored = self
             .read_for_write(move |store| Ok([store.document(&ids[0])?, store.document(&ids[1])?]))

@@ -41,12 +41,6 @@ pub enum Lag {
         /// The first such setting.
         setting: RequiredSetting,
     },
-    /// The peer is older than version 0.4, so it receives nothing from collections in which documents were
-    /// erased or purged.
-    NeedsUpgrade {
-        /// These collections, sorted by name.
-        collections: Vec<String>,
-    },
     /// Changes are on their way.
     Transfer {
         /// Documents that this node still has to send.
@@ -71,11 +65,6 @@ pub enum Lag {
     OverShare,
     /// Another connection carries the documents between the sites of both nodes.
     Standby,
-    /// Documents of the peer, which runs an older version, wait until this node has their access rules.
-    Rules {
-        /// The number of waiting documents.
-        documents: u64,
-    },
     /// The peer was asked whether it has the same documents, and does not answer.
     NoAnswer {
         /// How long ago it was asked.
@@ -140,12 +129,6 @@ impl Lag {
         }
         if let Some(setting) = view.lost_settings.first() {
             return Self::LostSetting { setting: setting.clone() };
-        }
-        if !view.withheld.is_empty() {
-            return Self::NeedsUpgrade { collections: view.withheld.to_vec() };
-        }
-        if view.documents_without_rules > 0 {
-            return Self::Rules { documents: view.documents_without_rules };
         }
         if view.warnings.has(LeafWarning::OverShare) {
             return Self::OverShare;
@@ -232,11 +215,6 @@ impl fmt::Display for Lag {
                 "the hub has lost {setting}, so the documents of this collection wait on the device; {}",
                 setting.remedy()
             ),
-            Self::NeedsUpgrade { collections } => write!(
-                f,
-                "the peer cannot erase documents, so it gets no changes of {}; upgrade it to version 0.4 or later",
-                collections.join(", ")
-),
             Self::OverShare => f.write_str(
                 "writes wait on the device, because they do not fit into its share of the hub; delete or erase some of its \
                  documents, or raise PEAT_LEAF_STORE_MAX_BYTES at the hubs",
@@ -244,11 +222,6 @@ impl fmt::Display for Lag {
             Self::Standby => {
                 f.write_str("on standby: another connection carries the documents between both sites")
             }
-            Self::Rules { documents } => write!(
-                f,
-                "{} not visible yet: this node first gets the access rules of their collections from the peer",
-                count(*documents, "received document")
-            ),
             Self::NoAnswer { time } => {
                 write!(f, "no answer to a reconciliation that started {} ago", Span(*time))
             }

@@ -29,7 +29,6 @@ fn model_of_pydantic_is_checked() {
         "size": [1, 2], "ship": {"kind": "post", "zip": "01067"}});
     let wrong = json!({"id": "7", "price": "-.", "tax": ".", "note": 1, "size": [1], "ship": {"kind": "post"}, "parts": [{}]});
     check(&schema, &good, &wrong);
-    assert!(SchemaReview::new(&schema).needs_version_0_5);
 
     let compiled = CompiledSchema::new(&schema).unwrap();
     let describe = |field: &crate::SchemaField| {

@@ -38,13 +38,6 @@ fn both_spellings_of_a_pattern_for_names_apply() {
 }
 
 #[test]
-fn only_patterns_that_version_0_5_refuses_need_version_0_6() {
-    for (pattern, wanted) in [(r"[\w-.]", true), (r"[\w.-]", false), ("a]", false)] {
-        assert_eq!(SchemaReview::new(&json!({ "pattern": pattern })).needs_version_0_6, wanted, "{pattern}");
-    }
-}
-
-#[test]
 fn refusal_of_a_pattern_names_its_cause() {
     for (pattern, wanted) in [
         (r"[\w-.](", "unclosed group"),

@@ -21,7 +21,7 @@ impl World {
     /// Sets the retention of a collection, at a node with the secret.
     pub fn set_retention(&mut self, site: Site, collection: &str, policy: RetentionPolicy) -> Op {
         let (keyring, _) = self.machine(site).secret.as_ref().expect("only the secret seals a policy");
-        let stored = StoredRetention::new(collection, policy, true, keyring);
+        let stored = StoredRetention::new(collection, policy, keyring);
         self.put(site, &format!("{RETENTION}/{collection}"), stored.to_document().into())
     }
 
@@ -56,7 +56,7 @@ impl World {
         else {
             return;
         };
-        let may_run = |job: &RetentionJob, _: &_, _| process.taken.has(&job.collection);
+        let may_run = |job: &RetentionJob, _| process.taken.has(&job.collection);
         let jobs = process.walk.jobs(store, keyring, may_run).expect("a store in memory can be read");
         let page = process.walk.next_page(store, &jobs).expect("a store in memory can be read");
         let Some((requests, progress)) = page.filter(|_| may_continue) else {

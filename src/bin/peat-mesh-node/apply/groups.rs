@@ -28,10 +28,9 @@ pub(super) struct WrittenGroup {
     write: WrittenList,
     #[serde(default, deserialize_with = "named")]
     peers: WrittenList,
-    /// Left out if the file does not name it, because a node of version 0.5 refuses the field.
+    /// This field and the next two are left out if the file does not name them. Otherwise, the stored hash of the file would change.
     #[serde(default, deserialize_with = "interval", skip_serializing_if = "Option::is_none")]
     sync_interval: Option<String>,
-    /// Left out in the same way, because a node of version 0.6 rejects the field.
     #[serde(default, deserialize_with = "budget", skip_serializing_if = "Option::is_none")]
     data_budget: Option<String>,
     #[serde(default, deserialize_with = "silence", skip_serializing_if = "Option::is_none")]

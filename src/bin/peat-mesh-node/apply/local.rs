@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::error::Error;
 
-use peat_mesh::checks::{SchemaChoices, SettingKind, parse_duration};
-use peat_mesh::{CollectionGap, CollectionSettings, Node, OlderNodes, ReadError, RetentionPolicy};
+use peat_mesh::checks::{SettingKind, parse_duration};
+use peat_mesh::{CollectionGap, CollectionSettings, Node, ReadError, RetentionPolicy};
 use serde_json::Value;
 
 use super::file::{Declarations, DeclaredHistory};
@@ -42,9 +42,7 @@ impl LocalTarget<'_> {
                 };
                 collection(name)?.configure(settings).await?
             }
-            ChangedSetting::Retention(name) => {
-                collection(name)?.set_retention(policy(body), OlderNodes::Refuse).await?
-            }
+            ChangedSetting::Retention(name) => collection(name)?.set_retention(policy(body)).await?,
         };
         Ok(())
     }
@@ -60,7 +58,7 @@ impl LocalTarget<'_> {
                 collection(name)?.configure(CollectionSettings::default()).await?;
             }
             ChangedSetting::Retention(name) => {
-                collection(name)?.set_retention(RetentionPolicy::default(), OlderNodes::Refuse).await?;
+                collection(name)?.set_retention(RetentionPolicy::default()).await?;
             }
         }
         Ok(())
@@ -96,30 +94,8 @@ impl ApplyTarget for LocalTarget<'_> {
     type Error = LocalError;
 
     async fn retention_refusal(&self, name: &str, body: &Value) -> Result<Option<String>, LocalError> {
-        let checked =
-            self.node.collection::<Value>(name)?.check_retention(policy(body), OlderNodes::Refuse).await;
+        let checked = self.node.collection::<Value>(name)?.check_retention(policy(body));
         Ok(checked.err().map(|error| error.to_string()))
-    }
-
-    async fn version_refusal(
-        &self,
-        setting: &ChangedSetting,
-        body: &Value,
-        _: bool,
-    ) -> Result<Option<String>, LocalError> {
-        let checked = match setting {
-            ChangedSetting::Rule(name) => self.node.collection::<Value>(name)?.check_rule(body),
-            ChangedSetting::Schema(name) => {
-                let choices = SchemaChoices { is_dry_run: true, ..SchemaChoices::default() };
-                self.node.collection::<Value>(name)?.set_schema_with(body, choices).await.map(drop)
-            }
-            _ => Ok(()),
-        };
-        Ok(checked.err().map(|error| format!("{error} with `peat-mesh-node apply --force`")))
-    }
-
-    async fn rule_warnings(&self, name: &str, rule: &Value) -> Result<Vec<String>, LocalError> {
-        Ok(Vec::from_iter(self.node.collection::<Value>(name)?.rule_warning(rule)?))
     }
 
     async fn group_difference(

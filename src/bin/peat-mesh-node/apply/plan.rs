@@ -10,7 +10,6 @@ use super::file::{Declared, DeclaredFile, DeclaredHistory};
 use super::state::{self, ApplyTarget, Leeway};
 use crate::collection::describe;
 use crate::collection::retention::NEVER;
-use crate::rule::{may_differ, needs_new_nodes};
 
 /// The flags of `apply` that change its plan.
 #[derive(Clone, Copy, Default)]
@@ -62,15 +61,6 @@ pub(super) enum ChangedSetting {
 }
 
 impl ChangedSetting {
-    /// Returns whether this body is a rule under which older nodes deny everything, or a schema that they ignore.
-    fn needs_new_nodes(&self, body: &Value) -> bool {
-        match self {
-            Self::Rule(_) => needs_new_nodes(body),
-            Self::Schema(_) => SchemaReview::new(body).needed_version().is_some(),
-            _ => false,
-        }
-    }
-
     /// Returns the keys that lead to the setting in a file.
     pub(super) fn keys(&self) -> Vec<&str> {
         match self {
@@ -136,11 +126,6 @@ impl ApplyPlan {
         self.refusals.push((setting.clone(), format!("{setting} cannot change: {cause}")));
     }
 
-    /// Returns whether a step sets a group, or a rule or a schema that older nodes do not know.
-    pub(super) fn needs_new_nodes(&self) -> bool {
-        self.steps.iter().any(|step| step.stage == ApplyStage::Group || step.needs_new_nodes())
-    }
-
     /// Returns whether a collection would stay without any rule, although the file names one.
     pub(super) fn leaves_unprotected(&self) -> bool {
         self.steps.iter().any(|step| step.is_rule() && step.is_new && self.blocked.contains(&step.setting))
@@ -151,11 +136,6 @@ impl ApplyStep {
     /// Returns whether the step sets a rule.
     fn is_rule(&self) -> bool {
         self.stage == ApplyStage::Rule
-    }
-
-    /// Returns whether the step sets a rule or a schema that older nodes do not know.
-    pub(super) fn needs_new_nodes(&self) -> bool {
-        self.body.as_ref().is_some_and(|body| self.setting.needs_new_nodes(body))
     }
 
     /// Returns a verb whose past tense adds a "d".
@@ -186,24 +166,12 @@ pub(super) async fn make<T: ApplyTarget>(
         for ((setting, stages), old, new) in
             [(rule, &old.rule, &new.rule), (schema, &old.schema, &new.schema)]
         {
-            if let Some(body) = new.as_ref().filter(|body| new != old && setting.needs_new_nodes(body))
-                && let Some(cause) = node.version_refusal(&setting, body, force).await?
-            {
-                planner.plan.block(&setting, &cause);
-            }
             planner.compare(stages, setting, old.as_ref(), new.as_ref());
-        }
-        if let Some(rule) = new.rule.as_ref().filter(|rule| may_differ(rule)) {
-            planner.plan.warnings.extend(node.rule_warnings(name, rule).await?);
         }
         // It stays so, because the chart runs `apply` in each upgrade, which must not make a node refuse more.
         let unchanged = new.schema.as_ref().filter(|_| new.schema == old.schema && !old.has_strict_schema);
         if unchanged.is_some_and(|schema| SchemaReview::new(schema).has_become_stricter) {
             planner.plan.notes.push(format!("warning: {name}: {}", SchemaReview::LENIENT));
-        }
-        if new.schema.is_some() && !node.knows_schemas().await? {
-            let text = format!("this node is too old for the schema of {name}; upgrade it");
-            planner.plan.refusals.push((ChangedSetting::Schema(name.clone()), text));
         }
         for index in BTreeSet::from_iter(new.indexes.keys().chain(old.indexes.keys())) {
             let setting = ChangedSetting::Index(name.clone(), index.clone());

@@ -4,16 +4,14 @@ use std::collections::BTreeMap;
 
 use peat_mesh::check_ttl;
 use peat_mesh::checks::{SettingKind, is_strict_schema};
-use reqwest::{Method, StatusCode};
+use reqwest::Method;
 use serde::Deserialize;
 use serde_json::Value;
 
 use super::file::{Declarations, DeclaredHistory};
-use super::plan::ChangedSetting;
 use crate::client::{Client, ClientError};
 use crate::collection::retention;
-use crate::erase::check_version;
-use crate::group::{GroupDifference, require_groups};
+use crate::group::GroupDifference;
 
 /// Whether the settings of a collection can change.
 pub(super) enum Leeway {
@@ -54,17 +52,6 @@ pub(super) trait ApplyTarget {
     /// Returns why the node would refuse this retention for a collection.
     async fn retention_refusal(&self, name: &str, body: &Value) -> Result<Option<String>, Self::Error>;
 
-    /// Returns why the node would refuse a rule or a schema that needs version 0.5.
-    async fn version_refusal(
-        &self,
-        setting: &ChangedSetting,
-        body: &Value,
-        force: bool,
-    ) -> Result<Option<String>, Self::Error>;
-
-    /// Returns the warnings about older nodes that may read a rule differently.
-    async fn rule_warnings(&self, name: &str, rule: &Value) -> Result<Vec<String>, Self::Error>;
-
     /// Returns what a body would change in a group, or why the node would refuse it.
     async fn group_difference(
         &self,
@@ -75,10 +62,6 @@ pub(super) trait ApplyTarget {
 
     /// Returns the rules by collection.
     async fn rules(&self) -> Result<BTreeMap<String, Value>, Self::Error>;
-
-    async fn knows_schemas(&self) -> Result<bool, Self::Error> {
-        Ok(true)
-    }
 
     /// Returns the documents of a collection with settings, each with `id` and `document`.
     async fn settings(&self, collection: &'static str) -> Result<Vec<Value>, Self::Error>;
@@ -134,42 +117,7 @@ impl ApplyTarget for Client {
     type Error = ClientError;
 
     async fn retention_refusal(&self, name: &str, body: &Value) -> Result<Option<String>, ClientError> {
-        check_version(self).await?;
         match self.send_json(Method::PUT, &format!("/retention/{name}?dry_run=true"), body).await {
-            Err(error) if error.is_refusal() => Ok(Some(error.to_string())),
-            answer => answer.map(|_| None),
-        }
-    }
-
-    async fn rule_warnings(&self, name: &str, rule: &Value) -> Result<Vec<String>, ClientError> {
-        let mut answer: Value = match self
-            .send_json(Method::PUT, &format!("/rules/{name}?dry_run=true&force=true"), rule)
-            .await
-        {
-            // An older node does not know the parameters.
-            Err(error) if error.is_refusal() => return Ok(Vec::new()),
-            answer => answer?.json().await?,
-        };
-        Ok(answer
-            .get_mut("warnings")
-            .and_then(|all| serde_json::from_value(all.take()).ok())
-            .unwrap_or_default())
-    }
-
-    async fn version_refusal(
-        &self,
-        setting: &ChangedSetting,
-        body: &Value,
-        force: bool,
-    ) -> Result<Option<String>, ClientError> {
-        match self
-            .send_json(Method::PUT, &format!("{}?dry_run=true&force={force}", setting.path()), body)
-            .await
-        {
-            // The body is valid, so the node does not know the parameters.
-            Err(ClientError::Refused { status: StatusCode::BAD_REQUEST, .. }) => {
-                Ok(Some("this node is too old for its functions or patterns; upgrade it".to_owned()))
-            }
             Err(error) if error.is_refusal() => Ok(Some(error.to_string())),
             answer => answer.map(|_| None),
         }
@@ -181,7 +129,6 @@ impl ApplyTarget for Client {
         body: &Value,
         force: bool,
     ) -> Result<Result<GroupDifference, String>, ClientError> {
-        require_groups(self).await?;
         match self.send_json(Method::PUT, &format!("/groups/{name}?dry_run=true&force={force}"), body).await {
             Err(error) if error.is_refusal() => Ok(Err(error.to_string())),
             answer => Ok(Ok(answer?.json().await?)),
@@ -194,21 +141,12 @@ impl ApplyTarget for Client {
         Ok(rules.map(|found| (text(&found["collection"]), found["rule"].clone())).collect())
     }
 
-    async fn knows_schemas(&self) -> Result<bool, ClientError> {
-        Ok(self.find("/schemas").await?.is_some())
-    }
-
     async fn settings(&self, collection: &'static str) -> Result<Vec<Value>, ClientError> {
         self.documents(collection).await
     }
 
     async fn leeway(&self, name: &str, is_for_history: bool) -> Result<Leeway, ClientError> {
         let response = self.get(&format!("/collections/{name}/sync")).await?;
-        if response.status == StatusCode::NOT_FOUND {
-            return Ok(Leeway::Unknown(
-                "this node is too old to tell whether peers have documents".to_owned(),
-            ));
-        }
         match response.good().await {
             Ok(response) => Ok(response.json::<CollectionUse>().await?.leeway(is_for_history)),
             Err(error) if error.is_refusal() => Ok(Leeway::Unknown(error.to_string())),

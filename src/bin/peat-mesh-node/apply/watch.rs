@@ -6,7 +6,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use peat_mesh::tasks::spawn_blocking;
-use peat_mesh::{CheckName, Node, PeerState};
+use peat_mesh::{CheckName, Node};
 use tokio::time::{Instant, sleep};
 use tracing::{info, warn};
 
@@ -200,8 +200,6 @@ impl FileApplier<'_> {
                 differences = plan.steps.len(),
                 "The formation has applied {file} before, so later changes to its settings are kept"
             );
-        } else if is_first && plan.needs_new_nodes() && !knows_peer_versions(node) && !self.has_waited() {
-            return Ok(ApplyAttempt::Starting);
         } else if plan.leaves_unprotected() {
             // Like an invalid file, so that a starting node lets no client in.
             return Err(plan.refusal_texts().join("; ").into());
@@ -231,13 +229,6 @@ impl FileApplier<'_> {
         self.applied = Some((hash, BTreeSet::new()));
         Ok(ApplyAttempt::Done)
     }
-}
-
-/// Returns whether the records of all connected peers have arrived. A node can catch up before that.
-fn knows_peer_versions(node: &Node) -> bool {
-    let topology = node.topology();
-    let mut connected = node.peers().into_iter().filter(|peer| peer.state == PeerState::Connected);
-    connected.all(|peer| topology.nodes.iter().any(|known| known.node == peer.endpoint_id))
 }
 
 fn one_line(text: &str) -> String {

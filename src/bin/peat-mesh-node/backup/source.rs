@@ -1,10 +1,7 @@
 //! What a backup records about its node: the member list, and why the node may lack documents of the formation.
-//!
-//! All of it comes from routes that older nodes have, too.
 
 use std::time::{Duration, Instant};
 
-use reqwest::StatusCode;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
@@ -26,7 +23,7 @@ const ANY_COLLECTION: &str = "any";
 pub(crate) struct RevokedDevice {
     pub(crate) name: String,
     pub(crate) key: String,
-    /// The signed revocations. Nodes of version 0.2 do not show them.
+    /// The signed revocations. Empty in backups of nodes of version 0.2.
     pub(crate) records: Vec<String>,
 }
 
@@ -79,7 +76,7 @@ impl SourceMembers {
     }
 }
 
-#[derive(Default, Deserialize)]
+#[derive(Deserialize)]
 struct SourceTake {
     collections: Option<Vec<String>>,
 }
@@ -125,7 +122,7 @@ impl SourcePeer {
         for written in &device.write {
             let name = written.split('/').next().filter(|name| *name != "*").unwrap_or(ANY_COLLECTION);
             let answer = client.get(&format!("/collections/{name}/sync")).await?;
-            // An older node has no verdict, and a collection that the node does not take is a gap of its own.
+            // A collection that the node does not take is a gap of its own.
             if answer.status.is_success() && !answer.json::<SourceCollection>().await?.complete {
                 return Ok(true);
             }
@@ -152,13 +149,13 @@ impl SourceSync {
 
 impl BackupSource {
     pub(super) async fn read(client: &Client) -> Result<Self, ClientError> {
-        let node: NodeNames = client.get("/node").await?.good().await?.json().await?;
+        let node: NodeNames = fetch(client, "/node").await?;
         // This also refuses a token that is no admin, before anything waits.
-        let take: SourceTake = or_default(client, "/take").await?;
+        let take: SourceTake = fetch(client, "/take").await?;
         let mut gaps = Vec::from_iter(take.collections.map(|names| format!("it takes {}", only(&names))));
         let lags = wait_for_peers(client).await;
         // Revocations can arrive during the wait. The documents are worth a backup even without the members.
-        let members = or_default::<SourceMembers>(client, "/members").await;
+        let members = fetch::<SourceMembers>(client, "/members").await;
         gaps.extend(members.as_ref().err().map(|error| format!("it has not listed its members: {error}")));
         let is_listed = members.is_ok();
         let members = members.unwrap_or_default();
@@ -172,8 +169,8 @@ impl BackupSource {
             key,
             records: revocations,
         });
-        let saved = or_default::<SourceRecords>(client, "/members/records").await;
-        let notes = or_default::<SourceRecords>(client, "/members/notes").await;
+        let saved = fetch::<SourceRecords>(client, "/members/records").await;
+        let notes = fetch::<SourceRecords>(client, "/members/notes").await;
         let unsaved = saved.as_ref().and(notes.as_ref()).err().filter(|_| is_listed);
         gaps.extend(unsaved.map(|error| format!("it has not sent its member list: {error}")));
         let [saved, notes] = [saved, notes].map(Result::unwrap_or_default);
@@ -188,12 +185,8 @@ impl BackupSource {
     }
 }
 
-/// Reads a route that version 0.1 does not have.
-async fn or_default<T: DeserializeOwned + Default>(client: &Client, path: &str) -> Result<T, ClientError> {
-    match client.get(path).await? {
-        answer if answer.status == StatusCode::NOT_FOUND => Ok(T::default()),
-        answer => answer.good().await?.json().await,
-    }
+async fn fetch<T: DeserializeOwned>(client: &Client, path: &str) -> Result<T, ClientError> {
+    client.get(path).await?.good().await?.json().await
 }
 
 fn only(collections: &[String]) -> String {
@@ -226,7 +219,7 @@ async fn wait_for_peers(client: &Client) -> Result<Vec<String>, ClientError> {
         sync = SourceSync::read(client, "").await?;
     }
     // Without the list, each peer counts as one that can be ahead.
-    let members: SourceMembers = or_default(client, "/members").await.unwrap_or_default();
+    let members: SourceMembers = fetch(client, "/members").await.unwrap_or_default();
     // A node that is cut off does not get its time twice.
     let wait = if sync.connected > 0 { CATCH_UP_MAX } else { CATCH_UP_MAX.saturating_sub(begun.elapsed()) };
     if obstacle.is_none() && (sync.is_behind(client, &members).await? || !sync.quarantined.is_empty()) {

@@ -1,18 +1,19 @@
 //! Requests to the API of one node: their token, their timeouts, and their errors as the commands print them.
 
-use std::sync::atomic::{AtomicI64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 use std::sync::{Arc, Once};
 use std::time::{Duration, UNIX_EPOCH};
 
 use bytes::Bytes;
 use peat_mesh::{Token, TokenKey};
-use reqwest::header::{CONTENT_TYPE, HeaderName};
+use reqwest::header::{ACCEPT, CONTENT_TYPE, HeaderName};
 use reqwest::{Body, Method, StatusCode, redirect};
 use serde_json::Value;
 
 use super::address::NodeUrl;
 use super::error::{ClientError, first_cause};
 use super::response::{NodeResponse, SILENCE_SECS_MAX};
+use super::version;
 
 /// Timeout for connecting, in seconds.
 const CONNECT_SECS_MAX: u64 = 10;
@@ -61,6 +62,8 @@ pub(crate) struct Client {
     warned: Once,
     /// The time of the node minus the system clock here, in seconds. 0 until the node has refused a token and told its time.
     offset_secs: AtomicI64,
+    /// Whether the version of the node needs no further check.
+    is_version_checked: AtomicBool,
 }
 
 /// Prepares a client that trusts the same certificates as other programs on this machine, and those in `SSL_CERT_FILE`.
@@ -87,15 +90,50 @@ impl Client {
         // The token is for this node only. A busy node closes idle connections, which would fail the next request.
         let http = http_builder(address.is_https).no_proxy().pool_max_idle_per_host(0);
         match http.build() {
-            Ok(http) => {
-                Ok(Self { http, address, credential, warned: Once::new(), offset_secs: AtomicI64::new(0) })
-            }
+            Ok(http) => Ok(Self {
+                http,
+                address,
+                credential,
+                warned: Once::new(),
+                offset_secs: AtomicI64::new(0),
+                is_version_checked: AtomicBool::new(false),
+            }),
             Err(error) => Err(ClientError::NoNode { address, reason: first_cause(&error) }),
         }
     }
 
+    /// Reads JSON. The response usually shows that the node is recent enough, which spares the request for its version.
     pub(crate) async fn get(&self, path: &str) -> Result<NodeResponse, ClientError> {
-        self.soon(self.send(Method::GET, path, &[], Body::default())).await
+        let headers = [(ACCEPT, version::ACCEPT_WITH_ID.to_owned())];
+        let answer = self.soon(self.send_unchecked(Method::GET, path, &headers, Body::default())).await?;
+        if version::repeats_id(&answer) {
+            self.is_version_checked.store(true, Ordering::Relaxed);
+        }
+        // A probe never repeats the id, and its commands go on with other requests.
+        if path != "/ready"
+            && let Err(error @ ClientError::OldNode { .. }) = self.check_version().await
+        {
+            return Err(error);
+        }
+        Ok(answer)
+    }
+
+    /// Asks for the version of the node, unless it is known. Fails if the node is too old, or cannot answer now.
+    async fn check_version(&self) -> Result<(), ClientError> {
+        if self.is_version_checked.load(Ordering::Relaxed) {
+            return Ok(());
+        }
+        let read =
+            async { self.send_unchecked(Method::GET, "/node", &[], Body::default()).await?.good().await };
+        match self.soon(read).await {
+            Ok(answer) => version::check(answer, &self.address).await?,
+            // A proxy can block this route, and the node can reject a token here that works on the routes for a lockout.
+            Err(ClientError::Unavailable { status, .. } | ClientError::Refused { status, .. })
+                if !status.is_server_error() => {}
+            Err(error) => return Err(error),
+        }
+        self.is_version_checked.store(true, Ordering::Relaxed);
+        Ok(())
     }
 
     /// Returns the JSON at a path; `None` if nothing is there.
@@ -181,7 +219,7 @@ impl Client {
     }
 
     /// Sends a request for a path under `/api/v1`. Returns before the content of a successful response has arrived. Fails if
-    /// the response is not a node's, so callers can rely on its status.
+    /// the response is not a node's, so callers can rely on its status. Sends nothing to a node that is too old.
     pub(crate) async fn send(
         &self,
         method: Method,
@@ -189,14 +227,26 @@ impl Client {
         headers: &[(HeaderName, String)],
         body: Body,
     ) -> Result<NodeResponse, ClientError> {
-        let Some(Credential::Key(_)) = self.credential else {
+        if matches!(self.credential, Some(Credential::Key(_))) && body.as_bytes().is_none() {
+            // A stream cannot be sent again with the time of the node, so a small request that needs a token goes first.
+            self.get("/take").await?;
+        }
+        self.check_version().await?;
+        self.send_unchecked(method, path, headers, body).await
+    }
+
+    /// Repeats the request once if the node has rejected the time in its token.
+    async fn send_unchecked(
+        &self,
+        method: Method,
+        path: &str,
+        headers: &[(HeaderName, String)],
+        body: Body,
+    ) -> Result<NodeResponse, ClientError> {
+        let (Some(Credential::Key(_)), Some(bytes)) = (&self.credential, body.as_bytes()) else {
             return self.send_once(method, path, headers, body).await;
         };
-        let Some(bytes) = body.as_bytes().map(Bytes::copy_from_slice) else {
-            // A stream cannot be sent again, so a small request that needs a token goes first.
-            self.take_time(&self.soon(self.send_once(Method::GET, "/take", &[], Body::default())).await?);
-            return self.send_once(method, path, headers, body).await;
-        };
+        let bytes = Bytes::copy_from_slice(bytes);
         let answer = self.send_once(method.clone(), path, headers, body).await?;
         if self.take_time(&answer) {
             self.send_once(method, path, headers, bytes.into()).await

@@ -6,7 +6,7 @@ use reqwest::{Body, Method};
 
 use super::{Client, ClientError, NodeResponse};
 
-/// The header that requests the mark. Nodes before version 0.4 ignore it, and the others repeat it.
+/// The header that requests the mark. The node repeats it, unless a proxy has dropped it.
 const END: HeaderName = HeaderName::from_static("peat-end");
 /// What follows the last line of a complete download.
 const END_MARK: &[u8] = b"#peat-mesh-end";

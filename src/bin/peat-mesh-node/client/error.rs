@@ -33,6 +33,11 @@ pub(crate) enum ClientError {
     HeadTooLarge { address: NodeUrl, status: StatusCode },
     #[error("unexpected response from {address} ({status}); is this the HTTP API of a peat-mesh-node?")]
     NotANode { address: NodeUrl, status: StatusCode },
+    #[error(
+        "the node at {address} runs version {version}, which this command does not support; upgrade the node \
+         to 0.7 or later, or use the node's own peat-mesh-node binary"
+    )]
+    OldNode { address: NodeUrl, version: String },
     #[error("{}: {problem}", path.display())]
     File { path: PathBuf, problem: String },
     #[error("received data does not match the hash {hash} and was discarded")]

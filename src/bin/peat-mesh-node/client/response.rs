@@ -1,6 +1,6 @@
 //! The response of a node, and what tells it from that of a proxy.
 //!
-//! Its shape decides, because older nodes have no header of their own, and proxies can drop headers.
+//! Its shape decides, because proxies can drop headers.
 
 use std::time::Duration;
 

@@ -137,7 +137,7 @@ fn read(source: UploadFile, pieces: &mpsc::Sender<io::Result<Bytes>>) -> io::Res
 mod tests {
     use std::time::Duration;
 
-    use tokio::io::AsyncReadExt;
+    use tokio::io::{AsyncReadExt, AsyncWriteExt};
     use tokio::net::TcpListener;
 
     use super::*;
@@ -148,6 +148,11 @@ mod tests {
         let client =
             Client::new(format!("http://{}", listener.local_addr().unwrap()).parse().unwrap(), None).unwrap();
         let node = tokio::spawn(async move {
+            let (mut first, _) = listener.accept().await.unwrap();
+            first.readable().await.unwrap();
+            let version = "HTTP/1.1 200 OK\r\ncontent-type: application/json\r\n\r\n{\"version\":\"0.7.0\"}";
+            first.write_all(version.as_bytes()).await.unwrap();
+            first.shutdown().await.unwrap();
             let (mut stream, _) = listener.accept().await.unwrap();
             let mut read = Vec::new();
             // Ends when the client closes the connection.

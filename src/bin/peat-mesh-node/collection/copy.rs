@@ -12,7 +12,6 @@ use serde_json::value::RawValue;
 use serde_json::{Value, json};
 
 use crate::client::{Client, ClientError, LINES_TYPE, LinesDownload, NodeResponse, print, query};
-use crate::import::knows_deadlines;
 use crate::terminal::counted;
 
 /// Wait before a broken stream of changes is opened again.
@@ -278,14 +277,12 @@ impl CollectionCopy<'_> {
         if self.get(&format!("/collections/{from}")).await?["history"] != "latest" {
             return Ok(false);
         }
-        let reason = if self.get(&format!("/collections/{to}")).await?["history"] != "latest" {
-            format!("{to} keeps history, so its documents cannot expire")
-        } else if knows_deadlines(self.client).await? {
+        if self.get(&format!("/collections/{to}")).await?["history"] == "latest" {
             return Ok(true);
-        } else {
-            "this node is too old to copy them, so upgrade it".to_owned()
-        };
-        say!("warning: the deadlines in {from} are not copied: {reason}");
+        }
+        say!(
+            "warning: the deadlines in {from} are not copied: {to} keeps history, so its documents cannot expire"
+        );
         Ok(false)
     }
 
@@ -293,7 +290,7 @@ impl CollectionCopy<'_> {
         Ok(self.get(&format!("/collections/{collection}")).await?["ttl"].is_string())
     }
 
-    /// Warns once. In version 0.2, the same command made copies that stay, and scripts use it for archives.
+    /// Warns once, because a script may use the command to make an archive.
     fn warn_of_expiry(&mut self) {
         if !std::mem::replace(&mut self.is_expiry_known, true) {
             let CopyArguments { from, to, .. } = &self.arguments;

@@ -7,7 +7,7 @@ use reqwest::header::HeaderName;
 use serde_json::{Value, json};
 
 use crate::client::{Client, ClientError, query};
-use crate::erase::{check_version, force_parameter, tell_limits};
+use crate::erase::force_parameter;
 
 /// The members of a retention in the HTTP API.
 pub(crate) const AGES: [&str; 2] = ["delete_after", "purge_after"];
@@ -24,8 +24,8 @@ pub(super) struct RetentionOptions {
     /// such as 30d, or never [default: unchanged]
     #[arg(long, value_name = "TIME", value_parser = age, conflicts_with = "ttl")]
     purge_after: Option<String>,
-    /// Set --purge-after even if nodes older than 0.4 then stop receiving the collection's changes
-    #[arg(long)]
+    /// Only passed on, because a node of 0.7 can still ask for it
+    #[arg(long, hide = true)]
     force: bool,
 }
 
@@ -44,7 +44,6 @@ impl RetentionOptions {
         if self.delete_after.is_none() && self.purge_after.is_none() {
             return Ok(());
         }
-        check_version(client).await?;
         let old: Value = client.get(&format!("/retention/{name}")).await?.good().await?.json().await?;
         let mut body = json!({});
         for (member, wanted) in AGES.into_iter().zip([&self.delete_after, &self.purge_after]) {
@@ -52,15 +51,12 @@ impl RetentionOptions {
         }
         let path = format!("/retention/{name}{}", query([force_parameter(self.force)]));
         let response = client.send_json(Method::PUT, &path, &body).await?;
-        // With the same ages, a new secret or `--force` can still change the setting.
+        // With the same ages, a new secret can still change the setting.
         let is_unchanged = response.header(HeaderName::from_static("peat-changed")) == Some("false");
         let new: Value = response.json().await?;
         match [&old, &new].map(describe) {
             [_, new] if is_unchanged => unchanged!("{name} has {new} already"),
             [old, new] => changed!("{name} has {new} (before: {old})"),
-        }
-        if new["purge_after"].is_string() {
-            tell_limits(name, &new);
         }
         Ok(())
     }

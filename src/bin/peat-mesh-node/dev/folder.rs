@@ -87,11 +87,9 @@ impl DevFolder {
     /// When a node uses the data, for example because `PEAT_DATA_DIR` has led `run` there.
     pub(super) fn clear(&self) -> Result<(), String> {
         let data = self.data();
-        // A node locks the store's folder. Before 0.7, it locks only the database in that folder.
+        // A node locks the store's folder.
         let store = data.join(STORE_FOLDER);
-        let files = fs::read_dir(&store).into_iter().flatten().flatten().map(|file| file.path());
-        let paths = files.chain(store.exists().then(|| store.clone()));
-        let _locks = paths.map(|path| lock(&path)).collect::<Result<Vec<_>, _>>()?;
+        let _lock = store.exists().then(|| lock(&store)).transpose()?;
         let unless_missing = |result: io::Result<()>| match result {
             Err(error) if error.kind() != ErrorKind::NotFound => Err(at(&data)(error)),
             _ => Ok(()),

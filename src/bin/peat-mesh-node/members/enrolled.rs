@@ -40,9 +40,8 @@ impl EnrollmentOptions {
         struct Planned {
             revoked: Vec<DeviceRow>,
         }
-        // Older nodes refuse further fields.
         let mut body = json!({"name": selection.name, "key": selection.key});
-        if self.keep_enrollment && client.find("/groups").await?.is_some() {
+        if self.keep_enrollment {
             body["keep_enrollment"] = true.into();
         }
         if let Some(time) = &self.enrolled_since {

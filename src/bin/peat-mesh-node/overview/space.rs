@@ -15,9 +15,9 @@ fn size(value: &Value, name: &str) -> String {
     DecimalBytes(value[name].as_u64().unwrap_or_default()).to_string()
 }
 
-/// Says how much of a resource is in use. Nodes up to version 0.6 name no unit, and count only bytes.
+/// Says how much of a resource is in use.
 fn amounts(resource: &Value) -> String {
-    if resource["unit"].as_str().is_some_and(|unit| unit != "bytes") {
+    if resource["unit"] != "bytes" {
         return format!("{} of {}", resource["bytes"], resource["bytes_max"]);
     }
     let used = format!("{} of {}", size(resource, "bytes"), size(resource, "bytes_max"));

@@ -89,10 +89,8 @@ impl ErasedLines {
                 Vec::from_iter(lines.iter().take(LOOKUP_COUNT_MAX).map(|line| json!({ "id": line.id })));
             let body = json!({"collection": first.collection, "filter": "false", "documents": ids});
             let response = match client.send_json(Method::POST, "/lookup", &body).await {
-                // The node is too old to have erasures, or does not take the collection.
-                Err(ClientError::Refused {
-                    status: StatusCode::NOT_FOUND | StatusCode::CONFLICT, ..
-                }) => break,
+                // The node does not take the collection.
+                Err(ClientError::Refused { status: StatusCode::CONFLICT, .. }) => break,
                 response => response?,
             };
             let strange = response.strange();

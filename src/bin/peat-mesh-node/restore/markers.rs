@@ -9,7 +9,7 @@ use serde_json::json;
 use crate::backup::BackupSummary;
 use crate::client::{Client, ClientError, ProgressLine};
 use crate::import::ImportReport;
-use crate::secret::{NodeSecrets, secret_id};
+use crate::secret::secret_id;
 use crate::terminal::counted;
 
 /// How a restore sends the lines with `verified`.
@@ -19,8 +19,6 @@ pub(super) enum MarkerTrust {
     Checked,
     /// With the field, and with `trust_markers`.
     Trusted,
-    /// With the field alone, to a node of version 0.4. It believes the field, and counts no erasures.
-    TrustedByOlder,
 }
 
 #[derive(Deserialize)]
@@ -37,11 +35,6 @@ impl MarkerTrust {
         summary: &BackupSummary,
         is_ordered: bool,
     ) -> Result<Self, ClientError> {
-        if NodeSecrets::read(client).await?.is_none() {
-            // Nodes before version 0.4 refuse the field. They lack this route, too.
-            let is_trusted = is_ordered && client.find("/schemas").await?.is_some();
-            return Ok(if is_trusted { Self::TrustedByOlder } else { Self::Checked });
-        }
         let is_of_device =
             summary.only_ahead || summary.marker_keys.as_ref().is_some_and(|keys| keys.trusted.is_empty());
         let mut is_trusted = is_ordered;

@@ -25,9 +25,7 @@ pub(super) async fn restore(
 ) -> Result<(), ClientError> {
     let mut lines =
         Vec::from_iter(backup.members.iter().filter(|line| has_revocations || !line.starts_with("revoked:")));
-    if !backup.member_notes.is_empty() && reads_notes(client).await? {
-        lines.extend(&backup.member_notes);
-    }
+    lines.extend(backup.member_notes.iter().chain(&backup.member_budgets));
     let (mut added, mut lost_groups) = (0, 0);
     for records in lines.chunks(REQUEST_RECORDS_COUNT_MAX) {
         match client.send_json(Method::POST, "/members/records", &json!({ "records": records })).await {
@@ -39,7 +37,7 @@ pub(super) async fn restore(
                 // Invitations come back with their devices, as they did before backups had them.
                 if lines.iter().any(|line| line.starts_with("group:")) {
                     say!(
-                        "warning: the groups were not restored: {error}. Repeat the restore as an admin of a hub with version 0.5 or newer"
+                        "warning: the groups were not restored: {error}. Repeat the restore as an admin of a hub"
                     );
                 }
                 return Ok(());
@@ -47,7 +45,6 @@ pub(super) async fn restore(
             Err(error) => return Err(error),
         }
     }
-    added += restore_budgets(client, &backup.member_budgets).await?;
     if lost_groups > 0 {
         say!(
             "warning: the groups in the backup belong to a secret that this node does not know. After a \
@@ -59,30 +56,4 @@ pub(super) async fn restore(
         print(format!("Restored {} of the member list.\n", counted(added, "record")).as_bytes())?;
     }
     Ok(())
-}
-
-/// Returns how many records were new. Budgets and silence limits have their own requests, because a node of version 0.6 rejects them.
-async fn restore_budgets(client: &Client, lines: &[String]) -> Result<u64, ClientError> {
-    let mut added = 0;
-    for records in lines.chunks(REQUEST_RECORDS_COUNT_MAX) {
-        match client.send_json(Method::POST, "/members/records", &json!({ "records": records })).await {
-            Ok(answer) => added += answer.json::<MergedRecords>().await?.added,
-            Err(ClientError::Refused { .. }) => {
-                say!(
-                    "warning: the data budgets and silence limits of groups were not restored, because they need a hub with version 0.7 or newer"
-                );
-                break;
-            }
-            Err(error) => return Err(error),
-        }
-    }
-    Ok(added)
-}
-
-/// A node of version 0.5 would refuse a whole request for one note.
-async fn reads_notes(client: &Client) -> Result<bool, ClientError> {
-    match client.find("/members/notes").await {
-        Err(ClientError::Refused { .. }) => Ok(false),
-        found => Ok(found?.is_some()),
-    }
 }

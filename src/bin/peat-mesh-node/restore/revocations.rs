@@ -30,34 +30,23 @@ pub(super) async fn revoke_devices(
         );
         return Ok(());
     };
-    let mut not_sent = Value::Null;
     for device in devices {
         let shown =
             format!("{} (key {:.10})", device.name.escape_debug(), device.key.escape_debug().to_string());
         match revoke_device(client, device, &shown).await {
-            Ok(mut change) => {
-                not_sent = change["not_sent"].take();
-                print(format!("Revoked {shown} for good.\n").as_bytes())?;
-            }
+            Ok(()) => print(format!("Revoked {shown} for good.\n").as_bytes())?,
             Err(error @ ClientError::Refused { .. }) => warn(&format!(
                 "the revocation of {shown} was not applied: {error}. Repeat the restore as an admin of a node that has the secret"
             )),
             Err(error) => return Err(error),
         }
     }
-    if not_sent.as_array().is_some_and(|names| !names.is_empty()) {
-        warn(&format!(
-            "older versions do not pass on revocations, so these nodes did not get them: {not_sent}"
-        ));
-    }
     Ok(())
 }
 
 /// Sends the signed revocations. If there are none that the node trusts, lets the node sign new ones.
-async fn revoke_device(client: &Client, device: &RevokedDevice, shown: &str) -> Result<Value, ClientError> {
-    let post = async |path: &str, body: Value| -> Result<Value, ClientError> {
-        client.send_json(Method::POST, path, &body).await?.json().await
-    };
+async fn revoke_device(client: &Client, device: &RevokedDevice, shown: &str) -> Result<(), ClientError> {
+    let post = async |path: &str, body: Value| client.send_json(Method::POST, path, &body).await.map(drop);
     if !device.records.is_empty() {
         match post("/members", json!({ "records": device.records })).await {
             Err(ClientError::Refused { status: reqwest::StatusCode::BAD_REQUEST, .. }) => {
@@ -65,15 +54,11 @@ async fn revoke_device(client: &Client, device: &RevokedDevice, shown: &str) -> 
                     "the revocation of {shown} is from another formation secret, so it needs a new signature"
                 ));
             }
-            change => return change,
+            sent => return sent,
         }
     }
-    let mut body = json!({ "name": device.name, "key": device.key });
-    // The backup lists an enrollment key if it was revoked. Older nodes refuse the field.
-    if client.find("/groups").await?.is_some() {
-        body["keep_enrollment"] = true.into();
-    }
-    post("/members/revoke", body).await
+    // The backup lists an enrollment key separately if it was revoked.
+    post("/members/revoke", json!({ "name": device.name, "key": device.key, "keep_enrollment": true })).await
 }
 
 /// Returns the name that a document of [`BLOCKED`] revokes.

@@ -1,18 +1,17 @@
 //! Sends the documents of a backup to a node, as histories or as new edits, and counts the results.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::time::SystemTime;
+use std::collections::BTreeSet;
 
 use peat_mesh::checks::SettingKind;
 use peat_mesh::{History, print_moment};
 use reqwest::Method;
-use serde_json::{Value, json};
+use serde_json::json;
 
 use super::STORING_SECS_MAX;
 use super::archive::BackupLine;
 use super::markers::MarkerTrust;
-use crate::client::{Client, ClientError, ProgressLine, query};
-use crate::import::{ImportReport, LineError, knows_deadlines};
+use crate::client::{Client, ClientError, ProgressLine};
+use crate::import::{ImportReport, LineError};
 
 /// Largest request with histories, in bytes. The node accepts no more at once.
 const MERGE_BYTES_MAX: usize = 48 * 1024 * 1024;
@@ -24,37 +23,20 @@ pub(super) struct DocumentSender<'a> {
     pub(super) progress: ProgressLine,
     pub(super) done: ImportReport,
     pub(super) trust: MarkerTrust,
-    /// Number of documents without a deadline to which an older node has given the `ttl` of their collection.
-    pub(super) shortened_count: u64,
 }
 
 /// What decides how documents become new edits.
 pub(super) struct EditPlan {
     /// The collections that had no history when the backup was made.
     latest: BTreeSet<String>,
-    /// For a node that cannot read deadlines in lines, its collections with a `ttl`.
-    older: Option<BTreeSet<String>>,
-    /// Whether the node checks schemas. Documents that do not fit must come back, too.
-    knows_schemas: bool,
 }
 
 impl EditPlan {
-    /// Call this after the settings are restored.
-    pub(super) async fn new(client: &Client, settings: &[BackupLine]) -> Result<Self, ClientError> {
+    pub(super) fn new(settings: &[BackupLine]) -> Self {
         let latest = settings
             .iter()
             .filter(|line| line.kind() == Some(SettingKind::Latest) && line.document.is_some());
-        let latest = latest.map(|line| line.id.clone()).collect();
-        if knows_deadlines(client).await? {
-            let knows_schemas = client.find("/schemas").await?.is_some();
-            return Ok(Self { latest, older: None, knows_schemas });
-        }
-        // Version 0.1 answers with an error, and has no such collections.
-        let listed: Value = client.get("/collections").await?.json().await?;
-        let expiring =
-            listed["collections"].as_array().into_iter().flatten().filter(|it| !it["ttl"].is_null());
-        let older = expiring.filter_map(|it| it["name"].as_str().map(str::to_owned)).collect();
-        Ok(Self { latest, older: Some(older), knows_schemas: false })
+        Self { latest: latest.map(|line| line.id.clone()).collect() }
     }
 }
 
@@ -75,13 +57,7 @@ impl RequestLines {
 
 impl<'a> DocumentSender<'a> {
     pub(super) fn new(client: &'a Client, progress: ProgressLine) -> Self {
-        Self {
-            client,
-            progress,
-            done: ImportReport::default(),
-            trust: MarkerTrust::Checked,
-            shortened_count: 0,
-        }
+        Self { client, progress, done: ImportReport::default(), trust: MarkerTrust::Checked }
     }
 
     pub(super) fn fail(&mut self, line: &BackupLine, cause: &str) {
@@ -110,9 +86,7 @@ impl<'a> DocumentSender<'a> {
 
     /// Writes the documents that clients could see, with their deadlines.
     pub(super) async fn edit(&mut self, lines: &[&BackupLine], plan: &EditPlan) -> Result<(), ClientError> {
-        let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
-        // An older node takes only one deadline for each request.
-        let mut requests: BTreeMap<Option<String>, RequestLines> = BTreeMap::new();
+        let mut request = RequestLines::default();
         for line in lines {
             let Some(document) = &line.document else { continue };
             let Some(saved) = line.decode() else {
@@ -124,28 +98,14 @@ impl<'a> DocumentSender<'a> {
                 continue;
             }
             let deadline = saved.deadline_ms().map(|ms| print_moment(ms as i64));
-            let (member, parameter) = match &plan.older {
-                None => (format!(",\"expires_at\":{}", json!(deadline)), None),
-                Some(_) if saved.deadline_ms().is_some_and(|ms| u128::from(ms) <= now.as_millis()) => {
-                    self.done.expired += 1;
-                    continue;
-                }
-                Some(expiring) => {
-                    self.shortened_count +=
-                        u64::from(deadline.is_none() && expiring.contains(&line.collection));
-                    (String::new(), deadline)
-                }
-            };
-            let (collection, id) = (json!(line.collection), json!(line.id));
-            let text = format!("{{\"collection\":{collection},\"id\":{id},\"document\":{document}{member}}}");
-            requests.entry(parameter).or_default().push(line, &text);
+            let (collection, id, deadline) = (json!(line.collection), json!(line.id), json!(deadline));
+            let text = format!(
+                r#"{{"collection":{collection},"id":{id},"document":{document},"expires_at":{deadline}}}"#
+            );
+            request.push(line, &text);
         }
-        for (deadline, request) in requests {
-            let ignores = plan.knows_schemas.then(|| true.to_string());
-            let query = query([("expires_at", deadline), ("ignore_schema", ignores)]);
-            self.send(&format!("/import{query}"), request).await?;
-        }
-        Ok(())
+        // Documents that do not match their schema must come back, too.
+        self.send("/import?ignore_schema=true", request).await
     }
 
     async fn send(&mut self, route: &str, request: RequestLines) -> Result<(), ClientError> {

@@ -174,12 +174,10 @@ async fn exists(client: &Client, line: &BackupLine, route: &str) -> Result<bool,
 }
 
 /// Returns whether a line has a schema from version 0.4 that would refuse more if the node set it in the usual way.
-async fn is_lenient(client: &Client, line: &BackupLine, body: &str) -> Result<bool, ClientError> {
+fn is_lenient(line: &BackupLine, body: &str) -> bool {
     let is_stricter = |schema| SchemaReview::new(&schema).has_become_stricter;
     let is_old = line.kind() == Some(SettingKind::Schema) && !is_strict_schema(&line.content());
-    // Nodes without this route have only the old meaning, and refuse the parameter.
-    let fields = format!("/schemas/{}/fields", line.id);
-    Ok(is_old && serde_json::from_str(body).is_ok_and(is_stricter) && client.find(&fields).await?.is_some())
+    is_old && serde_json::from_str(body).is_ok_and(is_stricter)
 }
 
 /// Writes a setting as a new edit. Only a rule is so important that the restore ends without it.
@@ -190,7 +188,7 @@ async fn write(
     body: String,
 ) -> Result<(), ClientError> {
     let headers = [(CONTENT_TYPE, "application/json".to_owned())];
-    let query = if is_lenient(sender.client, line, &body).await? { "?lenient=true" } else { "" };
+    let query = if is_lenient(line, &body) { "?lenient=true" } else { "" };
     let route = format!("{route}{query}");
     let sent = sender.client.send(Method::PUT, &route, &headers, body.into());
     match sender.client.soon(sent).await?.good().await {

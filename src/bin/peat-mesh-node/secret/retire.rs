@@ -3,7 +3,7 @@
 use serde::Deserialize;
 
 use crate::client::{Client, ClientError, confirm, print, query};
-use crate::group::{DeviceRow, require_groups};
+use crate::group::DeviceRow;
 use crate::terminal::counted;
 
 #[derive(Deserialize)]
@@ -16,7 +16,6 @@ struct RetirementRows {
 }
 
 pub(super) async fn retire(client: &Client, id: &str, yes: bool) -> Result<(), ClientError> {
-    require_groups(client).await?;
     let path = format!("/members/retirement{}", query([("secret", Some(id.to_owned()))]));
     let RetirementRows { present, renewed, carried_over, cut_off, lines } =
         client.get(&path).await?.good().await?.json().await?;

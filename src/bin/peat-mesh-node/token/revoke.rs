@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use reqwest::header::HeaderName;
-use reqwest::{Body, Method, StatusCode};
+use reqwest::{Body, Method};
 use serde::Deserialize;
 use serde_json::Value;
 use strsim::damerau_levenshtein;
@@ -72,34 +72,17 @@ pub(super) async fn run(client: &Client, name: &str, only_earlier: bool) -> Resu
 async fn revoke_earlier(client: &Client, path: &str, name: &str) -> Result<(), ClientError> {
     #[derive(Deserialize)]
     struct Revoked {
-        older_nodes: Vec<String>,
         blocked: bool,
     }
     let path = format!("{path}?before=now");
-    let answer =
-        match client.soon(client.send(Method::DELETE, &path, &[], Body::default())).await?.good().await {
-            Err(cause @ ClientError::Refused { status: StatusCode::BAD_REQUEST, .. }) => {
-                let remedy =
-                    "nothing was revoked; --before needs a valid name, and a node of version 0.3 or newer"
-                        .to_owned();
-                return Err(ClientError::Incomplete { cause: Box::new(cause), remedy });
-            }
-            answer => answer?,
-        };
+    let answer = client.soon(client.send(Method::DELETE, &path, &[], Body::default())).await?.good().await?;
     note_if_local(&answer);
-    let Revoked { older_nodes, blocked } = answer.json().await?;
+    let Revoked { blocked } = answer.json().await?;
     if blocked {
         unchanged!("the name {name:?} was already revoked permanently");
         return Ok(());
     }
     changed!("revoked the earlier tokens and logins of {name:?}; new ones work");
-    if !older_nodes.is_empty() {
-        say!(
-            "warning: these older nodes still accept them: {}. Upgrade those nodes, or revoke the name \
-             permanently",
-            older_nodes.join(", ")
-        );
-    }
     Ok(())
 }
 
@@ -135,8 +118,7 @@ async fn known_names(client: &Client) -> Result<BTreeMap<String, NameOwner>, Cli
         known.extend(names.map(|name| (name.replace('\t', " "), NameOwner::Login)));
     }
     for token in super::all(client).await? {
-        let is_blocked = token.blocked.unwrap_or(token.revoked);
-        known.insert(token.name, if is_blocked { NameOwner::RevokedToken } else { NameOwner::Token });
+        known.insert(token.name, if token.blocked { NameOwner::RevokedToken } else { NameOwner::Token });
     }
     Ok(known)
 }

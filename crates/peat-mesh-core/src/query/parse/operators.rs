@@ -101,15 +101,8 @@ impl Parser<'_> {
         self.take();
         self.count_calculation(at)?;
         let other = parse(self)?;
-        if operator == Operator::Add && !one.is_quantity() && !other.is_quantity() {
-            self.usage.differences.insert("cannot join strings or lists with +");
-        }
-        let (Expression::Constant(left), Expression::Constant(right)) = (&one, &other) else {
+        if !matches!((&one, &other), (Expression::Constant(_), Expression::Constant(_))) {
             return Ok(Expression::Calculate(one.into(), operator, other.into()));
-        };
-        let is_missing = matches!(calculate(left.datum(), operator, right.datum()), Datum::Missing);
-        if is_missing && !self.joins_constants {
-            return Ok(Expression::Constant(Constant::Missing));
         }
         let reason = "this calculation has no result; it needs numbers, times or durations without an overflow, and only + joins two texts or two lists";
         self.precomputed(Expression::Calculate(one.into(), operator, other.into()), at, reason)
@@ -120,7 +113,7 @@ impl Parser<'_> {
             let was_negated = std::mem::replace(&mut self.is_negated, true);
             let operand = self.nested(Self::single)?;
             self.is_negated = was_negated;
-            return Ok(self.negation(operand));
+            return Ok(operand.negated());
         }
         let at = self.at();
         if self.accept("-") {
@@ -140,17 +133,10 @@ impl Parser<'_> {
         self.members(value)
     }
 
-    fn negation(&mut self, operand: Expression) -> Expression {
-        if !operand.is_condition() {
-            self.usage.differences.insert("treat ! of any string, number, list or object as true");
-        }
-        operand.negated()
-    }
-
     /// Returns a value for the place of a condition. Within `!`, it gets the check of `!` by two more of them. Otherwise,
     /// `!(doc.a || doc.b)` would be true for all texts.
-    pub(in crate::query) fn tested(&mut self, value: Expression) -> Expression {
-        if self.is_negated && !value.is_condition() { self.negation(value).negated() } else { value }
+    pub(in crate::query) fn tested(&self, value: Expression) -> Expression {
+        if self.is_negated && !value.is_condition() { value.negated().negated() } else { value }
     }
 }
 

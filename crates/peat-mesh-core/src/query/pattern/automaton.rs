@@ -43,7 +43,7 @@ impl PatternAutomaton {
         let parsed = syntax::parse(&source.text).map_err(PatternRefusal::Syntax)?;
         let (alphabet, reduced) = PatternAlphabet::reduce(&parsed);
         if source.is_rule {
-            // Version 0.5 compiles the pattern as it is, and denies everything under a rule that is too large that way.
+            // A node of 0.7 measures the unreduced pattern, and denies everything under a rule that is too large that way.
             let counted_bytes = compile(&parsed, Some(source.bytes_max))?.memory_usage();
             return Ok(Self { alphabet, nfa: compile(&reduced, None)?, counted_bytes });
         }

@@ -1,7 +1,6 @@
 //! Macros, patterns, and searches in lists.
 
 use super::*;
-use crate::access::Rule;
 use crate::index::Index;
 
 fn order() -> Value {
@@ -201,21 +200,6 @@ fn rule_is_decided_early_where_a_macro_reads_no_new_content() {
     let write = WriteCondition::parse(text, Variables { names: &caller(), now_ms: 0 }).unwrap();
     assert!(write.may_allow(Some("7"), Some(json!({"editors": ["anna"]}))));
     assert!(!write.may_allow(Some("7"), Some(json!({"editors": ["ben"]}))));
-}
-
-#[test]
-fn rule_needs_the_new_version_also_for_a_part_that_decides_nothing() {
-    for (rule, wanted) in [
-        (
-            json!({"read": "timestamp(doc.at) < now() && search(doc.exists, 'matches') && doc.tags[0] == 1"}),
-            false,
-        ),
-        (json!({"read": "true || auth.roles.exists(role, role == 'a')"}), true),
-        (json!({"read": "doc.open[prefix]"}), true),
-        (json!({"read": "true", "write": "new.code.matches(auth.claims.pattern)"}), true),
-    ] {
-        assert_eq!(Rule::new(&rule).unwrap().usage().needed.is_some(), wanted, "{rule}");
-    }
 }
 
 #[test]

@@ -195,26 +195,6 @@ fn conversions_read_texts_and_fail_for_what_is_no_number() {
 }
 
 #[test]
-fn rule_tells_which_nodes_cannot_parse_it_or_read_it_differently() {
-    for (text, needed, may_differ) in [
-        ("!has(doc.a) && !(doc.n + 1 > 2 || 'a' in auth.roles)", None, false),
-        ("!doc.closed", None, true),
-        ("true || !(auth.claims.a || doc.b == 1)", None, true),
-        ("doc.a in ['user:' + auth.name]", None, true),
-        ("doc.until > now()", None, true),
-        ("doc.a.matches('^' + auth.name)", Some([0, 5]), true),
-        ("doc.members[auth.name] == 1", Some([0, 6]), false),
-        ("auth.name in [doc.from, doc.to]", Some([0, 6]), false),
-        ("double(doc.a) > 1", Some([0, 6]), false),
-        ("doc.a < timestamp(auth.claims.until)", Some([0, 6]), false),
-        ("doc['a' + 'b'] == 1", Some([0, 6]), true),
-    ] {
-        let usage = Rule::new(&json!({ "read": text })).unwrap().usage();
-        assert_eq!((usage.needed, !usage.differences.is_empty()), (needed, may_differ), "{text}");
-    }
-}
-
-#[test]
 fn search_finds_parts_of_words_and_integers_but_not_in_rules() {
     let mut rig = Rig::new();
     let document =

@@ -56,7 +56,7 @@ fn low_space(leaf: &LeafStatus) -> Option<bool> {
     (is_low || is_urgent).then_some(is_urgent)
 }
 
-/// Returns each name once, and whether it needs attention. Where a hub cannot tell, for example with an older device, it does.
+/// Returns each name once, and whether it needs attention. Where a hub cannot tell, it does.
 pub(super) fn findings(leaf: &LeafStatus) -> impl Iterator<Item = (String, bool)> {
     let is_off = leaf.state() == LeafState::Off;
     let is_silent = is_off && leaf.last_contact >= Some(silence_limit(leaf));

@@ -85,7 +85,7 @@ impl<S: Send + Sync> FromRequestParts<S> for SocketRequest {
     type Rejection = ApiError;
 
     /// Checks the opening handshake (RFC 6455, section 4.2.1). The check of tungstenite is stricter about the key, so it
-    /// would reject clients that released nodes accept.
+    /// would reject clients that work with 0.7.
     async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, ApiError> {
         let rejected = |reason: &str| ApiError::NotAWebSocket(reason.to_owned());
         let lowercase = |name| {

@@ -7,7 +7,7 @@ use rand::{RngExt, SeedableRng};
 use serde_json::{Value, json};
 
 use crate::rig::{Rig, within};
-use crate::{Collection, CollectionSettings, Cursor, Filter, Live, LiveEvent, OlderNodes, Token};
+use crate::{Collection, CollectionSettings, Cursor, Filter, Live, LiveEvent, Token};
 
 const BY_FIELD: &str = "doc.driver == auth.name";
 const LARGE_BYTES: usize = 6_000;
@@ -26,7 +26,7 @@ impl Depot {
         if has_rows {
             all.configure(CollectionSettings::latest()).await.unwrap();
         }
-        all.set_rule_by_force(&json!({ "read": rule })).await.unwrap();
+        all.set_rule(&json!({ "read": rule })).await.unwrap();
         let anna = Token::new("anna", "read=*".parse().unwrap()).unwrap().principal();
         let own = rig.node().on_behalf_of(anna.into()).collection("orders").unwrap();
         Self { _rig: rig, all, own }
@@ -121,7 +121,7 @@ async fn id_decides_without_any_note() {
     depot.put("ben:1", "", 0, 1).await;
     let cursor = depot.all.changes().await.unwrap().cursor();
     depot.put("ben:2", "", 0, 1).await;
-    depot.all.erase("ben:1").older_nodes(OlderNodes::CutOff).await.unwrap();
+    depot.all.erase("ben:1").await.unwrap();
     depot.all.delete("anna:1").await.unwrap();
     assert_eq!(depot.resume(cursor).await, ["leave anna:1"]);
 }

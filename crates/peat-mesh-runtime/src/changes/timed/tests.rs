@@ -6,7 +6,7 @@ use std::time::Duration;
 use serde_json::{Value, json};
 
 use crate::rig::Rig;
-use crate::{Collection, CollectionSettings, Cursor, Live, LiveEvent, LiveRequest, OlderNodes, Token};
+use crate::{Collection, CollectionSettings, Cursor, Live, LiveEvent, LiveRequest, Token};
 
 const RULE: &str =
     "doc.customer == auth.name && timestamp(doc.from) <= now() && now() < timestamp(doc.until)";
@@ -26,7 +26,7 @@ impl Trips {
     async fn new(rule: &str) -> Self {
         let rig = Rig::stopped_at(MIDNIGHT_MS);
         let all = rig.node().collection::<Value>("trips").unwrap();
-        all.set_rule_by_force(&json!({ "read": rule })).await.unwrap();
+        all.set_rule(&json!({ "read": rule })).await.unwrap();
         let anna = Token::new("anna", "read=*".parse().unwrap()).unwrap().principal();
         let own = rig.node().on_behalf_of(anna.into()).collection("trips").unwrap();
         Self { rig, all, own, note_bytes: 1 }
@@ -111,7 +111,7 @@ async fn change_is_judged_at_its_own_time_and_names_no_hidden_id() {
         let mut list = TripReader::open(trips.own.watch().limit(5), &["+ends", "live"]).await;
         trips.set_hour(1);
         trips.put("never", 8..9).await;
-        trips.all.erase("never").older_nodes(OlderNodes::CutOff).await.unwrap();
+        trips.all.erase("never").await.unwrap();
         trips.put("ends", 0..1).await;
         trips.put("ends", 0..1).await;
         trips.put("begins", 1..9).await;
@@ -166,7 +166,7 @@ async fn documents_enter_and_leave_by_time_alone_without_a_new_snapshot() {
         trips.set_hour(1);
         // Other settings are no reason for a snapshot, either.
         let other = trips.rig.node().collection::<Value>("other").unwrap();
-        other.set_rule_by_force(&json!({ "read": "false" })).await.unwrap();
+        other.set_rule(&json!({ "read": "false" })).await.unwrap();
         pass_15_minutes().await;
         list.gets(&["-a", "-e", "+c", "live"]).await;
         let [mut one, mut other] = readers;

@@ -8,7 +8,7 @@ use rand::{RngExt, SeedableRng};
 use serde_json::{Value, json};
 
 use crate::rig::{Rig, secret, within};
-use crate::{Collection, CollectionSettings, Cursor, Live, LiveEvent, Node, OlderNodes, Token};
+use crate::{Collection, CollectionSettings, Cursor, Live, LiveEvent, Node, Token};
 
 /// What a client makes of the events.
 struct Reader {
@@ -88,7 +88,7 @@ async fn documents_push_each_other_out_and_move_up() {
     rig.delete("c/c").await;
     assert_eq!(reader.group().await, ["c leaves", "b at 1", "ready"]);
     // Only the erased document gets the flag, also if it is outside the window.
-    collection.erase("a").older_nodes(OlderNodes::CutOff).await.unwrap();
+    collection.erase("a").await.unwrap();
     assert_eq!(reader.next().await, "a erased");
     rig.put("c/e", 5).await;
     assert_eq!(reader.group().await, ["b leaves", "e at 1", "ready"]);
@@ -114,7 +114,7 @@ async fn change_behind_the_window_causes_no_read() {
     let before = window(&reader);
     rig.put("c/a", 0).await;
     rig.put("c/z", 2).await;
-    collection.erase("a").older_nodes(OlderNodes::CutOff).await.unwrap();
+    collection.erase("a").await.unwrap();
     assert_eq!(reader.next().await, "a erased");
     assert_eq!(window(&reader), before);
 }
@@ -163,7 +163,7 @@ async fn change(all: &Collection<Value>, has_rows: bool, random: &mut StdRng) {
     let exists = all.get(&id).await.unwrap().is_some();
     match random.random_range(0..24) {
         0..3 if exists => _ = all.delete(&id).await.unwrap(),
-        3 if exists => _ = all.erase(&id).older_nodes(OlderNodes::CutOff).await.unwrap(),
+        3 if exists => _ = all.erase(&id).await.unwrap(),
         4 => {
             let rule = ["doc.driver == auth.name", "prefix == 'a'", "true"][random.random_range(0..3)];
             all.set_rule(&json!({ "read": rule })).await.unwrap();

@@ -8,7 +8,6 @@ use peat_mesh_core::membership::{Group, GroupEdit, GroupError, HubAddress, Membe
 use super::{GroupSettings, known_group, places_in};
 use crate::discovery::static_list::StaticPeer;
 use crate::error::first_names;
-use crate::node::older_nodes::is_before;
 use crate::node::sleep::ttl_warning;
 use crate::node::{MemberError, Node};
 
@@ -57,8 +56,6 @@ impl GroupChange {
 
     /// Sets how often the leaves [sync](crate::NodeBuilder::sync_interval), unless a device has its own
     /// setting. With `None`, they stay connected.
-    ///
-    /// A leaf also stays connected if it or its hub is older than version 0.6.
     pub fn sync_interval(mut self, interval: Option<Duration>) -> Self {
         self.edit.sync_interval = Some(interval);
         self
@@ -81,7 +78,7 @@ impl GroupChange {
     /// hub proves that it has them.
     ///
     /// This also applies to permissions that earlier changes took away, and requires
-    /// [confirmation](Self::confirm). Leaves older than version 0.6 remove nothing.
+    /// [confirmation](Self::confirm).
     pub fn remove_data(mut self, removes_data: bool) -> Self {
         self.edit.removes_data = removes_data;
         self
@@ -292,15 +289,9 @@ impl Node {
         let wider = if list.is_in_use(&group.name) { gained(&old, &after) } else { Vec::new() };
         let mut preview = GroupPreview { before, after, devices_count, wider, warnings: Vec::new() };
         preview.warnings = warnings(list, &group, &preview, edit.removes_data);
-        preview.warnings.extend(edit.removes_data.then(|| self.unable_to_remove(list, name)).flatten());
         preview.warnings.extend(self.new_write_only(&old, &preview.after));
         if old.sync_interval != preview.after.sync_interval {
-            preview.warnings.extend(self.sleep_warnings(list, name, &preview.after));
-        }
-        if preview.after.data_budget.is_some() && old.data_budget != preview.after.data_budget {
-            preview.warnings.extend(self.older_leaves(list, name, [0, 7]).map(|names| {
-                format!("these devices don't report their data usage until they have version 0.7: {names}")
-            }));
+            preview.warnings.extend(self.sleep_warnings(&preview.after));
         }
         let pauses = |it: &GroupSettings| it.silence_limit.zip(it.sync_interval);
         if pauses(&old) != pauses(&preview.after)
@@ -328,7 +319,6 @@ impl Node {
         list.set_group(name, &edit, 0)?;
         let checks = [
             self.check_taken_by_hubs(list, [&old, &preview.after]),
-            self.check_hubs_know_groups(),
             edit.refuse.as_ref().map_or(Ok(()), |_| self.check_handed_in(list, &group)),
         ];
         // One force gets past all reasons, so the admin must see all.
@@ -346,33 +336,13 @@ impl Node {
     }
 
     /// Returns what an admin should know about a new sync interval.
-    fn sleep_warnings(&self, list: &MemberList, group: &str, after: &GroupSettings) -> Vec<String> {
+    fn sleep_warnings(&self, after: &GroupSettings) -> Vec<String> {
         let Some(interval_ms) = after.sync_interval.map(|interval| interval.as_millis() as u64) else {
             return Vec::new();
         };
         let rights = after.own.iter().chain(&after.read).chain(&after.write);
         let is_used = |name: &str| rights.clone().any(|right| ["*", name].contains(&collection_in(right)));
-        let short = self.short_ttls(interval_ms, is_used).into_iter();
-        let older = self
-            .older_leaves(list, group, [0, 6])
-            .map(|names| format!("these devices stay connected until they have version 0.6: {names}"));
-        short.map(|it| ttl_warning(it, interval_ms)).chain(older).collect()
-    }
-
-    /// Returns a warning about the leaves of a group that are too old to remove data.
-    fn unable_to_remove(&self, list: &MemberList, group: &str) -> Option<String> {
-        self.older_leaves(list, group, [0, 6])
-            .map(|names| format!("these devices do not remove any data until they have version 0.6: {names}"))
-    }
-
-    /// Returns the first names of the leaves of a group that are older than a version.
-    fn older_leaves(&self, list: &MemberList, group: &str, version: [u32; 2]) -> Option<String> {
-        let known = self.shared.fleet.borrow().known.clone();
-        let reports = places_in(list, group).filter_map(|place| known.report(place.key));
-        let older = BTreeSet::from_iter(
-            reports.filter(|it| is_before(it.version.as_str(), version)).map(|it| &it.name),
-        );
-        (!older.is_empty()).then(|| first_names(older))
+        self.short_ttls(interval_ms, is_used).into_iter().map(|it| ttl_warning(it, interval_ms)).collect()
     }
 
     /// A hub turns away each leaf that may write what the hub does not take. Only what a change adds is checked.

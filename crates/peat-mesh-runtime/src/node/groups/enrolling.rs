@@ -36,8 +36,7 @@ impl fmt::Debug for NewEnrollment {
 pub struct PendingLeaf {
     /// The name that the device claims. Anyone who has the enrollment line can claim any name.
     pub name: NodeName,
-    /// The host name that the device reports, which is not verified either. It is `None` for a device of
-    /// version 0.5.
+    /// The host name that the device reports, which is not verified either.
     pub host: Option<String>,
     /// The address from which the device's last request came, or `None` if it came through a relay.
     pub address: Option<IpAddr>,

@@ -17,7 +17,6 @@ pub struct DeviceChoice {
     keys: Vec<String>,
     from: Option<String>,
     pub(super) is_dry_run: bool,
-    is_forced: bool,
 }
 
 impl DeviceChoice {
@@ -41,11 +40,6 @@ impl DeviceChoice {
     /// Sets whether the operation only reports what it would do.
     pub fn dry_run(self, is_dry_run: bool) -> Self {
         Self { is_dry_run, ..self }
-    }
-
-    /// Sets whether to run an operation that would otherwise fail with [`MemberError::NeedsForce`].
-    pub fn force(self, is_forced: bool) -> Self {
-        Self { is_forced, ..self }
     }
 
     /// Returns the chosen devices, ordered by name, each with whether its key was given. Each name and key must match.
@@ -186,9 +180,6 @@ impl Node {
     ) -> Result<(Placement, Vec<ListRecord>), MemberError> {
         known_group(list, group)?;
         choice.from.as_deref().map(|from| known_group(list, from)).transpose()?;
-        if !choice.is_forced {
-            self.check_hubs_know_groups()?;
-        }
         let known = self.shared.fleet.borrow().known.clone();
         let whole_keys =
             Vec::from_iter(choice.keys.iter().filter_map(|digits| digits.parse::<EndpointId>().ok()));

@@ -45,7 +45,7 @@ impl Node {
         .await
     }
 
-    /// Returns the additional lines of the member list that only version 0.6 and later can restore, such as
+    /// Returns the lines of the member list that [`Node::member_lines`] leaves out, such as
     /// the addresses that work for each leaf.
     ///
     /// # Errors
@@ -54,7 +54,7 @@ impl Node {
         self.lines_that_need(Capabilities::GROUP_NOTES).await
     }
 
-    /// Returns the lines of the member list with the data budgets and silence limits of groups, which only version 0.7 and later restore.
+    /// Returns the lines of the member list with the data budgets and silence limits of groups.
     ///
     /// # Errors
     /// Fails if the caller is not an admin.

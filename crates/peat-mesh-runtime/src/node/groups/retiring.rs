@@ -6,7 +6,6 @@ use peat_mesh_core::membership::{MemberKind, MemberList};
 
 use super::ChosenDevice;
 use crate::node::fleet::former_leaves;
-use crate::node::older_nodes::is_before;
 use crate::node::{MemberError, Node};
 
 /// How retiring a secret affects the members. Each list is sorted by name.
@@ -71,9 +70,8 @@ impl Node {
             let device =
                 |note: Option<&str>| ChosenDevice::new(&member.name, member.key, note.map(str::to_owned));
             let has_newer = member.secrets.iter().any(|it| newer.contains(it));
-            let is_older = known.report(member.key).is_some_and(|it| is_before(it.version.as_str(), [0, 5]));
             let is_connected = known.leaf(member.key).is_some_and(|leaf| moment.is_connected(leaf));
-            let obstacle = ending.filter(|_| !is_older).and_then(|ending| {
+            let obstacle = ending.and_then(|ending| {
                 Some(
                     list.return_obstacle(member.key, ending, is_connected, self.shared.members.has_relays)?
                         .to_string(),
@@ -86,12 +84,9 @@ impl Node {
                     result.renewed.push(device(None));
                     continue;
                 }
-                _ if member.group.is_some() && !is_older => {
+                _ if member.group.is_some() => {
                     result.carried_over.push(device(None));
                     continue;
-                }
-                _ if member.group.is_some() => {
-                    "it runs a version older than 0.5, and can reconnect once you upgrade it"
                 }
                 _ if has_newer || !member.secrets.iter().any(|it| it == id) => continue,
                 _ if member.rights.is_leaf() => "it has no group; to keep it, run `peat-mesh-node group add`",

@@ -1,4 +1,4 @@
-//! The file `data-usage`, which holds the ledger of a leaf. Older versions ignore it.
+//! The file `data-usage`, which holds the ledger of a leaf.
 //!
 //! ```text
 //! two slots of 4,096 bytes, each: CRC-32 of the rest: u32, number of the save: u64, size: u16, ledger, zeros

@@ -218,7 +218,7 @@ async fn renewal_names_the_resource_of_its_login() {
 }
 
 #[tokio::test]
-async fn renewal_of_an_older_node_finds_its_resource() {
+async fn renewal_of_an_old_ticket_finds_its_resource() {
     for has_scope in [true, false] {
         let rig = Rig::new();
         let (provider, node, _) = exchanged(&rig).await;
