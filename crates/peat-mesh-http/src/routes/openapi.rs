@@ -32,7 +32,7 @@ const CAUSES: [(u16, &str); 18] = [
     (408, "The request body did not arrive in time"),
     (
         409,
-        "The request conflicts with the node's state. The node does not store the collection or is missing this version of the document, the blob is being fetched, the upload is at a different offset, the name was revoked, an erasure or retention policy needs the secret or would cut off older nodes, or the documents by which a leaf is ahead are unknown or have changed",
+        "The request conflicts with the node's state. The node does not store the collection or is missing this version of the document, the blob is being fetched, the upload is at a different offset, the name was revoked, an erasure or retention policy needs the secret, or the documents by which a leaf is ahead are unknown or have changed",
     ),
     (410, "The edit's base could bring erased content back"),
     (

@@ -22,7 +22,7 @@ use crate::discovery::is_dialable;
 
 /// The version of the TXT record.
 pub(super) const VERSION: &str = "1";
-/// The keys of the formation tags. Older versions read only the first one.
+/// The keys of the formation tags.
 const TAG_KEYS: [&str; SECRETS_COUNT_MAX] = ["f", "g", "h"];
 /// Longest name of a service instance, in bytes. Names of this program have 54.
 const INSTANCE_BYTES_MAX: usize = 255;
