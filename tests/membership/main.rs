@@ -12,3 +12,4 @@ mod liars;
 mod members;
 mod raw;
 mod strangers;
+mod too_old;

@@ -6,7 +6,7 @@ use peat_mesh_core::heads::Heads;
 use peat_mesh_core::index::fingerprints::{Fingerprint, IdHash, Prefix, Summary};
 use peat_mesh_core::wire::{ChangesFrame, Digest, Frame, RangeItems, Want, WantStage};
 
-use crate::raw::{ALPNS, BROKEN_RULE, HANDSHAKE_PATIENCE, Honest, Raw, closed, hello, secret};
+use crate::raw::{BROKEN_RULE, HANDSHAKE_PATIENCE, Honest, Raw, closed, hello, secret};
 
 fn doc(text: &str) -> DocId {
     text.parse().unwrap()
@@ -55,11 +55,10 @@ fn broken() -> Vec<(&'static str, Vec<u8>, &'static str)> {
 async fn violation_closes_the_connection_with_the_reason() {
     let mut honest = Honest::start();
     honest.check_they_go_on();
-    let cases = ALPNS.into_iter().flat_map(|alpn| broken().into_iter().map(move |case| (alpn, case)));
-    for (number, (alpn, (what, bytes, words))) in cases.enumerate() {
+    for (number, (what, bytes, words)) in broken().into_iter().enumerate() {
         // Repeated violations lead to a backoff, so each one comes from another member.
         let who = format!("mallory-{number}");
-        let mallory = Raw::member(&secret(1), &who).await.speaking(alpn);
+        let mallory = Raw::member(&secret(1), &who).await;
         let seen = honest.victim.lines_count();
         let mut speaker = mallory.join(&honest.victim, &who).await;
         // A frame in each direction shows that the connection works.
@@ -100,15 +99,9 @@ async fn incomplete_frame_delays_no_other_peer() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn ten_thousand_unrequested_frames_do_no_harm() {
-    for alpn in ALPNS {
-        send_unrequested_frames(alpn).await;
-    }
-}
-
-async fn send_unrequested_frames(alpn: &'static [u8]) {
     let mut honest = Honest::start();
     honest.check_they_go_on();
-    let mallory = Raw::member(&secret(1), "mallory").await.speaking(alpn);
+    let mallory = Raw::member(&secret(1), "mallory").await;
     let mut speaker = mallory.join(&honest.victim, "mallory").await;
     let nonsense = Summary { count: 12, fingerprint: Fingerprint([9; 12]) };
     for number in 0..2_000_u32 {
@@ -142,18 +135,13 @@ async fn send_unrequested_frames(alpn: &'static [u8]) {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn member_with_a_false_name_is_refused() {
     let mut honest = Honest::start();
-    for (number, alpn) in ALPNS.into_iter().enumerate() {
-        let mallory = Raw::member(&secret(1), &format!("mallory-{number}")).await.speaking(alpn);
-        let mut speaker = mallory.prove(&honest.victim).await;
-        speaker.say(&hello("bob")).await;
-        let (code, reason) = closed(&speaker.connection, HANDSHAKE_PATIENCE).await;
-        assert_eq!((code, &*reason), (BROKEN_RULE, "broken handshake"));
-        if number == 0 {
-            // The log has a limit for refused handshakes.
-            let line = honest.victim.line_with("the key does not match the name bob");
-            assert!(line.contains(&mallory.id().short().to_string()), "{line}");
-        }
-    }
+    let mallory = Raw::member(&secret(1), "mallory").await;
+    let mut speaker = mallory.prove(&honest.victim).await;
+    speaker.say(&hello("bob")).await;
+    let (code, reason) = closed(&speaker.connection, HANDSHAKE_PATIENCE).await;
+    assert_eq!((code, &*reason), (BROKEN_RULE, "broken handshake"));
+    let line = honest.victim.line_with("the key does not match the name bob");
+    assert!(line.contains(&mallory.id().short().to_string()), "{line}");
     honest.check_they_go_on();
     honest.check_clean_end();
 }
@@ -165,8 +153,8 @@ async fn invalid_hello_frames_are_refused() {
     let other_kind = Frame::InStep { round: 1 }.encode().to_vec();
     let bad_name = frame(1, b"\x03a b\x00\x00\x00\x00\x00\x00\x00\x00");
     let all = [too_long, other_kind, bad_name, vec![8, 0, 0xff, 0xff, 0xff, 0xff]];
-    for (alpn, bytes) in ALPNS.into_iter().flat_map(|alpn| all.clone().map(|bytes| (alpn, bytes))) {
-        let mallory = Raw::member(&secret(1), "mallory").await.speaking(alpn);
+    for bytes in all {
+        let mallory = Raw::member(&secret(1), "mallory").await;
         let mut speaker = mallory.prove(&honest.victim).await;
         let _ = speaker.send.write_all(&bytes).await;
         let (code, reason) = closed(&speaker.connection, HANDSHAKE_PATIENCE).await;

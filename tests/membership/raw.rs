@@ -7,8 +7,7 @@ use iroh::endpoint::{Connection, ConnectionError, RecvStream, SendStream, preset
 use iroh::{Endpoint, EndpointAddr, RelayMode, SecretKey, TransportAddr};
 use peat_mesh::FormationSecret;
 use peat_mesh_core::membership::{
-    EXPORTER_BYTES, EXPORTER_LABEL, GREETING_HEADER_BYTES, Greeting, Keyring, MemberList, MemberRights,
-    NodeKeys, OPENING_BYTES, ProofInput, Role,
+    GREETING_HEADER_BYTES, Greeting, Keyring, MemberList, MemberRights, NodeKeys,
 };
 use peat_mesh_core::wire::{ALPN, Frame, HEADER_BYTES, Hello};
 use peat_mesh_core::{EndpointId, NodeName};
@@ -18,14 +17,11 @@ use serde_json::json;
 /// Close codes of the protocol.
 pub const BROKEN_RULE: u64 = 3;
 pub const NO_MEMBER: u64 = 4;
+pub const OTHER_VERSION: u64 = 5;
 /// Time limit for a handshake that fails, with some reserve for a busy machine. Less than the idle timeout.
 pub const HANDSHAKE_PATIENCE: Duration = Duration::from_secs(10);
 
-/// The name of today's protocol.
-const ALPN_TODAY: &[u8] = b"cap/automerge/3";
-/// Today's protocol, and that of version 0.1, which has another handshake.
-pub const ALPNS: [&[u8]; 2] = [ALPN_TODAY, ALPN];
-/// Size of the position that ends today's handshake, in bytes.
+/// Size of the position that ends the handshake, in bytes.
 const POSITION_BYTES: usize = 25;
 
 pub fn secret(byte: u8) -> FormationSecret {
@@ -88,9 +84,7 @@ pub fn address(node: &Process) -> EndpointAddr {
 pub struct Raw {
     pub endpoint: Endpoint,
     /// Empty for a stranger.
-    greeting: Vec<u8>,
-    /// The protocol of [`Raw::prove`] and [`Raw::join`]. A stranger has no record for a greeting, and so speaks that of 0.1.
-    alpn: &'static [u8],
+    pub greeting: Vec<u8>,
 }
 
 impl Raw {
@@ -106,7 +100,7 @@ impl Raw {
             .clear_ip_transports()
             .bind_addr("127.0.0.1:0")
             .unwrap();
-        Self { endpoint: builder.bind().await.unwrap(), greeting: Vec::new(), alpn: ALPN }
+        Self { endpoint: builder.bind().await.unwrap(), greeting: Vec::new() }
     }
 
     /// An endpoint with a random key.
@@ -134,12 +128,7 @@ impl Raw {
         let keyring = Arc::new(Keyring::parse(lines).unwrap());
         let keys = NodeKeys::new(&keyring, &name(who));
         let greeting = keys.greeting(&MemberList::new(&keyring)).encode();
-        Self { greeting, alpn: ALPN_TODAY, ..Self::bind(SecretKey::from_bytes(&keys.private_key())).await }
-    }
-
-    /// Selects one of [`ALPNS`].
-    pub fn speaking(self, alpn: &'static [u8]) -> Self {
-        Self { alpn, ..self }
+        Self { greeting, ..Self::bind(SecretKey::from_bytes(&keys.private_key())).await }
     }
 
     pub fn id(&self) -> EndpointId {
@@ -156,30 +145,14 @@ impl Raw {
         self.dial_with(node, ALPN).await.unwrap()
     }
 
-    /// Returns the session that proves knowledge of the secret `with`, for a connection that this endpoint dialed.
-    pub fn session(&self, connection: &Connection, with: &FormationSecret) -> ProofInput {
-        let mut exporter = [0; EXPORTER_BYTES];
-        connection.export_keying_material(&mut exporter, EXPORTER_LABEL, b"").unwrap();
-        let acceptor = EndpointId(*connection.remote_id().as_bytes());
-        ProofInput::new(with.proof_key(), exporter, self.id(), acceptor)
-    }
-
     /// Connects and proves its membership, but does not send a name yet.
     pub async fn prove(&self, node: &Process) -> Speaker {
-        let connection = self.dial_with(node, self.alpn).await.unwrap();
+        let connection = self.dial(node).await;
         let (mut send, mut recv) = connection.open_bi().await.unwrap();
-        if self.alpn == ALPN {
-            let session = self.session(&connection, &secret(1));
-            send.write_all(&session.opening(Role::Dialer)).await.unwrap();
-            let mut opening = [0; OPENING_BYTES];
-            recv.read_exact(&mut opening).await.unwrap();
-            session.verify(Role::Acceptor, &opening).unwrap();
-        } else {
-            send.write_all(&self.greeting).await.unwrap();
-            let mut header = [0; GREETING_HEADER_BYTES];
-            recv.read_exact(&mut header).await.unwrap();
-            recv.read_exact(&mut vec![0; Greeting::body_bytes(&header).unwrap()]).await.unwrap();
-        }
+        send.write_all(&self.greeting).await.unwrap();
+        let mut header = [0; GREETING_HEADER_BYTES];
+        recv.read_exact(&mut header).await.unwrap();
+        recv.read_exact(&mut vec![0; Greeting::body_bytes(&header).unwrap()]).await.unwrap();
         Speaker { connection, send, recv }
     }
 
@@ -188,12 +161,10 @@ impl Raw {
         let mut speaker = self.prove(node).await;
         speaker.say(&hello(who)).await;
         assert!(matches!(speaker.hear().await, Frame::Hello(hello) if hello.name == name(&node.name)));
-        if self.alpn != ALPN {
-            // With the position of the node, this end is near.
-            let mut position = [0; POSITION_BYTES];
-            speaker.recv.read_exact(&mut position).await.unwrap();
-            speaker.send.write_all(&position).await.unwrap();
-        }
+        // With the position of the node, this end is near.
+        let mut position = [0; POSITION_BYTES];
+        speaker.recv.read_exact(&mut position).await.unwrap();
+        speaker.send.write_all(&position).await.unwrap();
         speaker
     }
 }

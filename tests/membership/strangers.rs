@@ -2,7 +2,6 @@
 
 use std::time::Instant;
 
-use peat_mesh_core::membership::Role;
 use peat_mesh_core::wire::ALPN;
 use peat_mesh_testing::{PATIENCE, Pair, secret_text};
 use tokio::sync::mpsc;
@@ -16,11 +15,10 @@ const SILENT_CONNECTIONS_COUNT: usize = 300;
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn peer_with_another_secret_is_refused_and_logged() {
     let mut honest = Honest::start();
-    let stranger = Raw::stranger().await;
+    let stranger = Raw::member(&secret(2), "carol").await;
     let connection = stranger.dial(&honest.victim).await;
-    let opening = stranger.session(&connection, &secret(2)).opening(Role::Dialer);
     let (mut send, mut recv) = connection.open_bi().await.unwrap();
-    send.write_all(&opening).await.unwrap();
+    send.write_all(&stranger.greeting).await.unwrap();
     let mut byte = [0; 1];
     assert!(!matches!(recv.read(&mut byte).await, Ok(Some(_))), "an unauthenticated peer got data");
     let (code, reason) = closed(&connection, HANDSHAKE_PATIENCE).await;
@@ -42,19 +40,20 @@ async fn member_of_another_formation_with_a_known_name_is_refused() {
     let stranger = Raw::member(&secret(2), "bob").await;
     let connection = stranger.dial(&honest.victim).await;
     let (mut send, _recv) = connection.open_bi().await.unwrap();
-    send.write_all(&stranger.session(&connection, &secret(2)).opening(Role::Dialer)).await.unwrap();
+    send.write_all(&stranger.greeting).await.unwrap();
     assert_eq!(closed(&connection, HANDSHAKE_PATIENCE).await.0, NO_MEMBER);
     honest.check_they_go_on();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn proof_from_another_connection_is_refused() {
+async fn greeting_of_another_key_is_refused() {
     let mut honest = Honest::start();
     let member = Raw::member(&secret(1), "carol").await;
-    let [first, second] = [member.dial(&honest.victim).await, member.dial(&honest.victim).await];
-    let (mut send, _recv) = second.open_bi().await.unwrap();
-    send.write_all(&member.session(&first, &secret(1)).opening(Role::Dialer)).await.unwrap();
-    let (code, reason) = closed(&second, HANDSHAKE_PATIENCE).await;
+    let thief = Raw::stranger().await;
+    let connection = thief.dial(&honest.victim).await;
+    let (mut send, _recv) = connection.open_bi().await.unwrap();
+    send.write_all(&member.greeting).await.unwrap();
+    let (code, reason) = closed(&connection, HANDSHAKE_PATIENCE).await;
     assert_eq!((code, &*reason), (NO_MEMBER, "not a member"));
     honest.check_they_go_on();
 }
@@ -81,20 +80,19 @@ async fn garbage_from_an_unauthenticated_peer_closes_the_connection() {
 #[ignore = "extended: misbehaving peers"]
 async fn stalled_handshakes_time_out_while_peers_sync() {
     let mut honest = Honest::start();
-    let strangers =
-        [Raw::stranger().await, Raw::stranger().await, Raw::stranger().await, Raw::stranger().await];
+    let strangers = [Raw::stranger().await, Raw::stranger().await, Raw::stranger().await];
+    let member = Raw::member(&secret(1), "carol").await;
     let started = Instant::now();
     let silent = strangers[0].dial(&honest.victim).await;
 
     let half = strangers[1].dial(&honest.victim).await;
     let (mut half_send, _half_recv) = half.open_bi().await.unwrap();
-    let opening = strangers[1].session(&half, &secret(1)).opening(Role::Dialer);
-    half_send.write_all(&opening[..20]).await.unwrap();
+    half_send.write_all(&member.greeting[..20]).await.unwrap();
 
     // This endpoint proves the secret, but never sends its name.
-    let nameless = strangers[2].prove(&honest.victim).await;
+    let nameless = member.prove(&honest.victim).await;
 
-    let opener = strangers[3].dial(&honest.victim).await;
+    let opener = strangers[2].dial(&honest.victim).await;
     let opening = opener.clone();
     let opening = tokio::spawn(async move {
         let mut streams = Vec::new();

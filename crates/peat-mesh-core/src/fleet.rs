@@ -25,6 +25,7 @@ pub use self::waiting::WaitingDocuments;
 use crate::id::EndpointId;
 use crate::index::fingerprints::{Section, SectionState};
 use crate::limits;
+use crate::membership::{TOO_OLD_REASON, is_too_old};
 pub use crate::shards::ShardedMap;
 use crate::wire::{LeafReport, SectionReceipt};
 
@@ -47,8 +48,19 @@ pub struct KnownFleet {
 pub struct RefusedLeaf {
     /// When, on the engine's clock.
     pub at_ms: u64,
-    /// The cause, for people.
-    pub reason: String,
+    /// The cause.
+    pub reason: RefusalCause,
+}
+
+/// The cause of a refusal.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum RefusalCause {
+    /// The leaf needs an upgrade.
+    #[error("{TOO_OLD_REASON}")]
+    TooOld,
+    /// This hub cannot serve the leaf now. The text is for people.
+    #[error("{0}")]
+    Unavailable(String),
 }
 
 /// A leaf as this hub knows it.
@@ -105,14 +117,27 @@ impl KnownFleet {
         self.refusals.get(&key.0).map(Arc::as_ref)
     }
 
+    /// Returns whether a leaf is too old for this hub. Its last report says so even before its next dial, after a restart of this hub,
+    /// and on the other hubs. A leaf without a report is only known by its refusal.
+    #[must_use]
+    pub fn needs_upgrade(&self, key: EndpointId) -> bool {
+        let leaf = self.leaf(key);
+        let is_current = |refusal: &&RefusedLeaf| leaf.is_none_or(|leaf| leaf.learned_ms <= refusal.at_ms);
+        leaf.is_some_and(|leaf| is_too_old(leaf.report.version.as_str()))
+            || self
+                .refusal(key)
+                .filter(is_current)
+                .is_some_and(|refusal| refusal.reason == RefusalCause::TooOld)
+    }
+
     /// Records that this hub has refused a leaf for this reason, or has accepted it.
-    pub(crate) fn note_refusal(&mut self, now_ms: u64, key: EndpointId, reason: Option<&String>) {
-        let is_repeated = self
-            .refusal(key)
-            .is_some_and(|last| Some(&last.reason) == reason && now_ms < last.at_ms + REFUSAL_EVERY_MS);
+    pub(crate) fn note_refusal(&mut self, now_ms: u64, key: EndpointId, reason: Option<RefusalCause>) {
+        let is_repeated = self.refusal(key).is_some_and(|last| {
+            Some(&last.reason) == reason.as_ref() && now_ms < last.at_ms + REFUSAL_EVERY_MS
+        });
         match reason {
             Some(reason) if !is_repeated && self.refusals.count() < limits::LEAF_REPORTS_COUNT_MAX => {
-                self.refusals.insert(key.0, Arc::new(RefusedLeaf { at_ms: now_ms, reason: reason.clone() }));
+                self.refusals.insert(key.0, Arc::new(RefusedLeaf { at_ms: now_ms, reason }));
                 self.version += 1;
             }
             None if self.refusal(key).is_some() => {

@@ -4,7 +4,7 @@
 //! - `record`, `list`: what a secret has signed about keys, with their `rights`. `signatures` verifies them.
 //! - `group`, `group_record`, `group_note`, `succession`, `enrollment`: what lets hubs manage leaves. A leaf asks its `question`, and has `kept` the answer.
 //!   In a `trial`, it finds out which addresses of its group work.
-//! - `greeting`: how nodes prove their membership, and name their `capabilities`. `proof`: how nodes without invitations prove it.
+//! - `greeting`: how nodes prove their membership, and name their `capabilities`.
 
 mod capabilities;
 mod enrollment;
@@ -20,7 +20,6 @@ mod kept;
 mod keyring;
 mod list;
 mod pending;
-mod proof;
 mod question;
 mod record;
 mod rights;
@@ -32,9 +31,9 @@ mod tests;
 mod text;
 mod trial;
 
-pub use capabilities::Capabilities;
+pub use capabilities::{Capabilities, TOO_OLD_REASON, is_too_old};
 pub use enrollment::{EnrollmentLine, derived_name};
-pub use greeting::{Admission, GREETING_HEADER_BYTES, Greeting, NodeKeys};
+pub use greeting::{Admission, GREETING_HEADER_BYTES, Greeting, NodeKeys, ProofError};
 pub use group::{GROUP_HUBS_COUNT_MAX, Group, GroupEdit, GroupError, HubAddress};
 pub use group_note::GroupNote;
 pub use group_record::{
@@ -51,7 +50,6 @@ pub use pending::{
     PENDING_COUNT_MAX, PENDING_PER_ORIGIN_COUNT_MAX, PendingDevice, PendingDevices, PendingReason,
     PendingVisits,
 };
-pub use proof::{EXPORTER_BYTES, EXPORTER_LABEL, OPENING_BYTES, ProofError, ProofInput, Role};
 pub use question::{ANSWER_BYTES_MAX, LeafRefusal, QUESTION_BYTES_MAX};
 pub use record::{MemberKind, MemberRecord};
 pub use rights::MemberRights;

@@ -57,10 +57,7 @@ use crate::presence::{NodeRecord, RecordVersion};
 use crate::scope::Scope;
 
 /// The ALPN protocol name of the connections that carry frames.
-pub const ALPN: &[u8] = b"cap/automerge/1";
-/// The version of the frames and the handshake. Version 2 added kinds 9 to 11, version 3 kinds 12 and 13. Version 4 has other
-/// fingerprints.
-pub const PROTOCOL_VERSION: u8 = 4;
+pub const ALPN: &[u8] = b"cap/automerge/3";
 /// Size of the header of a frame, in bytes.
 pub const HEADER_BYTES: usize = 6;
 /// Largest record in a [`Frame::Members`], in bytes. Only a peer that knows groups gets one that is larger than an invitation.

@@ -175,12 +175,6 @@ impl FormationSecret {
         self.0.endpoint_of(name)
     }
 
-    /// Returns the key with which a node proves to older versions that it has the secret.
-    #[must_use]
-    pub fn proof_key(&self) -> Zeroizing<[u8; 32]> {
-        self.0.oldest().proof_key()
-    }
-
     /// Returns 16 bytes that identify the formation on a LAN. They do not reveal the secret.
     #[must_use]
     pub fn lan_tag(&self) -> [u8; 16] {

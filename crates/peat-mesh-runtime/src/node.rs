@@ -36,6 +36,7 @@ mod stored_identity;
 mod sync;
 pub(crate) mod take;
 mod tokens;
+mod too_old;
 pub(crate) mod usage;
 
 use std::fmt;

@@ -227,7 +227,7 @@ impl Machine {
         let me = LocalNode {
             name: self.name.clone(),
             role: label("node"),
-            version: label("0.0.0"),
+            version: label("1.0.0"),
             epoch: (BEGINNING_MS + now_ms).saturating_add_signed(self.clock_error_ms),
             incarnation,
             started_ms: now_ms,

@@ -63,7 +63,7 @@ impl PendingCause {
             Self::NoSpace => {
                 "the device cannot store the document, because its disk or store is full or failing"
             }
-            Self::NeedsUpgrade => "the device gets some collections only after an upgrade",
+            Self::NeedsUpgrade => "the device syncs again after an upgrade",
             Self::Off => "the device is not connected",
             Self::OverShare => {
                 "the device is over its share, so the hubs cannot confirm deliveries where its writes wait"
@@ -114,7 +114,7 @@ impl KnownFleet {
             ),
             (PendingCause::NoSpace, lacks_document && report.warnings.has(LeafWarning::RefusesWrites)),
             (PendingCause::NoSpace, file.is_some_and(|(health, bytes)| bytes > room_bytes(health))),
-            (PendingCause::NeedsUpgrade, lacks_document && report.warnings.has(LeafWarning::NeedsUpgrade)),
+            (PendingCause::NeedsUpgrade, !is_connected && self.needs_upgrade(device.key())),
             (PendingCause::Off, !is_connected),
             (PendingCause::OverShare, lacks_document && report.warnings.has(LeafWarning::OverShare)),
             (PendingCause::FileMissing, !lacks_document),

@@ -1,22 +1,18 @@
-//! The greeting: the first message in each direction of a connection between nodes that know invitations.
+//! The greeting: the first message in each direction of a connection between nodes.
 //!
 //! ```text
 //! "PEAT" │ 5 │ size of the rest: u16 │ n: u8, n × { size: u16, record } │ m: u8, m × { id of a secret: 8, hash of its list: 16 }
 //!        │ capabilities: u64
 //! ```
 //!
-//! Nodes of version 0.2 send and get no capabilities.
 //! The records are about the sender's key. TLS has proved that the sender has this key, so a copied greeting is useless.
 
 use ed25519_dalek::SigningKey;
 use zeroize::Zeroizing;
 
 use super::fields::{UnreadFields, put_sized};
-use super::proof::MAGIC;
 use super::root::endpoint_id;
-use super::{
-    Capabilities, Keyring, ListHash, MemberKind, MemberList, MemberRecord, MemberRights, ProofError, SecretId,
-};
+use super::{Capabilities, Keyring, ListHash, MemberKind, MemberList, MemberRecord, MemberRights, SecretId};
 use crate::id::{EndpointId, NodeName};
 use crate::limits::{MEMBER_RECORD_BYTES_MAX, SECRETS_COUNT_MAX};
 
@@ -26,7 +22,40 @@ pub const GREETING_HEADER_BYTES: usize = 7;
 const BODY_BYTES_MAX: usize = 2 * MEMBER_RECORD_BYTES_MAX;
 /// The part of it that the records may have, in bytes.
 const RECORDS_BYTES_MAX: usize = BODY_BYTES_MAX - 96;
+const MAGIC: &[u8; 4] = b"PEAT";
 const VERSION: u8 = 5;
+
+/// Why a greeting is refused.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum ProofError {
+    /// The message does not start with the magic bytes.
+    #[error("peer does not speak the peat-mesh protocol")]
+    NotPeat,
+    /// The peer uses another version of the protocol.
+    #[error("peer uses protocol version {theirs}, which this node does not expect")]
+    Version {
+        /// The protocol version of the peer.
+        theirs: u8,
+    },
+    /// No trusted secret has signed a record of the peer's key.
+    #[error("peer does not hold this formation's secret")]
+    Secret,
+    /// The invitation of the peer is revoked.
+    #[error("the key of {name} is revoked")]
+    Revoked {
+        /// The name in the invitation.
+        name: NodeName,
+    },
+    /// The peer is a member, but lacks some of the [baseline](Capabilities::BASELINE).
+    #[error("{name} runs version 0.6 or earlier; upgrade it through 0.7")]
+    TooOld {
+        /// The name in the peer's record.
+        name: NodeName,
+        /// Whether the peer is a leaf.
+        is_leaf: bool,
+    },
+}
 
 /// The key of one node, and the records that make it a member.
 #[derive(Debug, Clone)]
@@ -92,17 +121,17 @@ impl NodeKeys {
     /// Returns the greeting for a protocol that has only these capabilities.
     #[must_use]
     pub fn greeting_with(&self, list: &MemberList, capabilities: Capabilities) -> Greeting {
-        Greeting {
-            records: self.records.clone(),
-            lists: list.hashes_for(capabilities).to_vec(),
-            capabilities,
-        }
+        Greeting { records: self.records.clone(), lists: list.hashes().to_vec(), capabilities }
     }
 
     /// Returns the greeting for a peer that has turned out to be a leaf.
     #[must_use]
-    pub fn greeting_to_leaf(&self, list: &MemberList, capabilities: Capabilities) -> Greeting {
-        Greeting { records: self.records.clone(), lists: without_hashes(list), capabilities }
+    pub fn greeting_to_leaf(&self, list: &MemberList) -> Greeting {
+        Greeting {
+            records: self.records.clone(),
+            lists: without_hashes(list),
+            capabilities: Capabilities::ALL,
+        }
     }
 }
 
@@ -120,7 +149,7 @@ pub struct Greeting {
     capabilities: Capabilities,
 }
 
-/// The result of a handshake with greetings.
+/// The result of a handshake.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Admission {
     /// The record that makes the peer a member.
@@ -143,9 +172,7 @@ impl Greeting {
         self.records.iter().for_each(|record| put_sized(&mut body, record.bytes()));
         body.push(self.lists.len() as u8);
         body.extend(self.lists.iter().flat_map(|(secret, hash)| secret.0.iter().chain(hash)));
-        if self.capabilities != Capabilities::NONE {
-            body.extend(self.capabilities.0.to_be_bytes());
-        }
+        body.extend(self.capabilities.0.to_be_bytes());
         let mut out = [&MAGIC[..], &[VERSION]].concat();
         put_sized(&mut out, &body);
         out
@@ -172,36 +199,28 @@ impl Greeting {
         let records = fields.list(SECRETS_COUNT_MAX + 1, |fields| MemberRecord::decode(fields.sized()?))?;
         let lists =
             fields.list(SECRETS_COUNT_MAX, |fields| Some((SecretId(fields.array()?), fields.array()?)))?;
-        let capabilities = match fields.0 {
-            [] => Capabilities::NONE,
-            _ => Some(Capabilities(u64::from_be_bytes(fields.array()?)))
-                .filter(|it| *it != Capabilities::NONE)?,
-        };
+        let capabilities = Capabilities(u64::from_be_bytes(fields.array()?));
         fields.0.is_empty().then_some(Self { records, lists, capabilities })
-    }
-
-    /// Removes the capabilities that this end has not named in its own greeting.
-    #[must_use]
-    pub fn within(self, own: Capabilities) -> Self {
-        Self { capabilities: self.capabilities.and(own), ..self }
     }
 
     /// Checks the greeting of a peer that has proved `key`. `list` must be the one from which this node's greeting is made.
     ///
     /// # Errors
-    /// When no trusted secret has signed a record of this key, or the key is revoked.
+    /// When no trusted secret has signed a record of this key, the key is revoked, or the peer is too old.
     pub fn admit(self, key: EndpointId, list: &MemberList) -> Result<Admission, ProofError> {
         let is_valid = |record: &MemberRecord| record.key() == key && list.keyring().trusts(record);
         let record = self.records.into_iter().find(is_valid).ok_or(ProofError::Secret)?;
         if record.kind() == MemberKind::Revoked || list.is_revoked(key) {
             return Err(ProofError::Revoked { name: record.name().clone() });
         }
+        if !self.capabilities.has(Capabilities::BASELINE) {
+            return Err(ProofError::TooOld {
+                name: record.name().clone(),
+                is_leaf: record.rights().is_leaf(),
+            });
+        }
         let capabilities = self.capabilities.and(Capabilities::ALL);
-        let mut lists = if record.rights().is_leaf() {
-            without_hashes(list)
-        } else {
-            list.hashes_for(capabilities).to_vec()
-        };
+        let mut lists = if record.rights().is_leaf() { without_hashes(list) } else { list.hashes().to_vec() };
         lists.retain(|(secret, _)| self.lists.iter().any(|(theirs, _)| theirs == secret));
         let are_equal = lists.iter().all(|own| self.lists.contains(own));
         Ok(Admission { allowed: list.allowed(&record), record, capabilities, lists, are_equal })

@@ -77,9 +77,8 @@ impl RootSecret {
         endpoint_id(&self.node_key(name))
     }
 
-    /// Returns the key for a [`ProofInput`](super::ProofInput).
-    #[must_use]
-    pub fn proof_key(&self) -> Zeroizing<[u8; 32]> {
+    /// Returns the key from which the seal of a retention is derived. Stored retentions depend on its label.
+    pub(crate) fn proof_key(&self) -> Zeroizing<[u8; 32]> {
         self.derive(&[b"peat-mesh/1 formation proof"])
     }
 

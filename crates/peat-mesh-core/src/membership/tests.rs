@@ -140,22 +140,31 @@ fn greeting_with_one_secret_is_small() {
 }
 
 #[test]
-fn older_peer_gets_no_capabilities_and_no_hash_of_a_leaf() {
-    let (ring, mut list) = (keyring(&secret(1)), MemberList::new(&keyring(&secret(1))));
-    let (keys, empty) = (NodeKeys::new(&ring, &name("hub")), list.clone());
-    let rights = MemberRights::none().own("orders", &name("v7")).unwrap();
-    assert!(list.add(ring.invite(&[7; 32], &name("v7"), rights, Vec::new()).unwrap().record()));
-    let older = keys.greeting_with(&empty, Capabilities::NONE);
-    assert_eq!(keys.greeting_with(&list, Capabilities::NONE).encode(), older.encode());
-    assert_eq!(keys.greeting(&list).encode().len(), older.encode().len() + 8);
-    let admit = |greeting: Greeting| {
-        let greeting = Greeting::decode(&greeting.encode()[GREETING_HEADER_BYTES..]).unwrap();
-        let admission = greeting.admit(keys.endpoint_id(), &list).unwrap();
-        (admission.capabilities, admission.are_equal)
+fn greeting_has_all_the_capabilities_of_version_0_7() {
+    // Version 0.7 turns off each feature whose bit is missing, although our code no longer looks at single bits.
+    let ring = keyring(&secret(1));
+    let (keys, list) = (NodeKeys::new(&ring, &name("hub")), MemberList::new(&ring));
+    for greeting in [keys.greeting(&list), keys.greeting_to_leaf(&list)] {
+        assert_eq!(u64::from_be_bytes(*greeting.encode().last_chunk().unwrap()) & 0x1e5f_f71f, 0x1e5f_f71f);
+    }
+}
+
+#[test]
+fn member_without_a_capability_of_version_0_7_is_too_old() {
+    let ring = keyring(&secret(1));
+    let (keys, list) = (NodeKeys::new(&ring, &name("hub")), MemberList::new(&ring));
+    let admit = |capabilities: u64, list: &MemberList| {
+        let mut bytes = keys.greeting(&MemberList::new(&ring)).encode();
+        *bytes.last_chunk_mut().unwrap() = capabilities.to_be_bytes();
+        let greeting = Greeting::decode(&bytes[GREETING_HEADER_BYTES..]).unwrap();
+        greeting.admit(keys.endpoint_id(), list).map(|admission| admission.capabilities)
     };
-    assert_eq!(admit(older), (Capabilities::NONE, true));
-    assert_eq!(admit(keys.greeting(&empty)), (Capabilities::ALL, false));
-    assert_eq!(admit(keys.greeting_with(&list, Capabilities(u64::MAX))), (Capabilities::ALL, true));
+    assert_eq!(admit(u64::MAX, &list), Ok(Capabilities::ALL));
+    for bit in (0..64).map(|bit| 1 << bit).filter(|bit| Capabilities::BASELINE.0 & bit != 0) {
+        assert_eq!(admit(!bit, &list), Err(ProofError::TooOld { name: name("hub"), is_leaf: false }));
+    }
+    // A stranger learns nothing, and cannot get into the fleet view.
+    assert_eq!(admit(0, &MemberList::new(&keyring(&secret(2)))), Err(ProofError::Secret));
 }
 
 #[test]
@@ -166,7 +175,7 @@ fn rights_survive_their_record() {
     {
         let invitation = keyring(&secret(1)).invite(&[7; 32], &name("v7"), rights.clone(), Vec::new());
         let record = MemberRecord::decode(invitation.unwrap().record().bytes()).unwrap();
-        assert_eq!((record.rights(), rights.needs()), (&rights, Capabilities::LEAVES));
+        assert_eq!(record.rights(), &rights);
     }
 }
 
@@ -190,10 +199,10 @@ fn own_prefix_allows_only_the_ids_of_the_device() {
 fn greeting_to_a_leaf_names_the_secrets_but_depends_on_no_record() {
     let (ring, mut list) = (keyring(&secret(1)), MemberList::new(&keyring(&secret(1))));
     let hub = NodeKeys::new(&ring, &name("hub"));
-    let before = hub.greeting_to_leaf(&list, Capabilities::ALL);
+    let before = hub.greeting_to_leaf(&list);
     let invitation = ring.invite(&[7; 32], &name("v7"), MemberRights::ALL.leaf(true), Vec::new()).unwrap();
     assert!(list.add(invitation.record()));
-    assert_eq!(hub.greeting_to_leaf(&list, Capabilities::ALL), before);
+    assert_eq!(hub.greeting_to_leaf(&list), before);
     let of_leaf = MemberList::new(&keyring(&invitation.to_text()));
     assert_eq!(before.admit(hub.endpoint_id(), &of_leaf).unwrap().lists.len(), 1);
 }

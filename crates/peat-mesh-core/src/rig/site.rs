@@ -63,7 +63,7 @@ impl Site {
         let me = LocalNode {
             name: hello.name.clone(),
             role: Label::new("node").unwrap(),
-            version: Label::new("0.0.0").unwrap(),
+            version: Label::new("1.0.0").unwrap(),
             epoch: BEGINNING_MS + now_ms,
             incarnation: hello.incarnation,
             started_ms: now_ms,

@@ -53,6 +53,7 @@ use rand::SeedableRng;
 use rand::rngs::StdRng;
 
 use crate::fleet::HubConfirmation;
+use crate::fleet::RefusalCause;
 use crate::id::{ConnId, EndpointId};
 use crate::index::fingerprints::Fingerprints;
 use crate::presence::LocalNode;
@@ -241,6 +242,7 @@ impl Engine {
             }
             Input::Forgotten { peer } => self.peers.gone(peer),
             Input::Dismissed { peer } => self.peers.dismiss(peer),
+            Input::LeafTooOld(key) => self.fleet.known.note_refusal(now_ms, key, Some(RefusalCause::TooOld)),
             Input::AddressLost => self.peers.address_lost(now_ms),
             Input::DialFailed { peer, error } => {
                 let is_lost = error != DialError::InUse && self.peers.conn(peer).is_none();

@@ -80,6 +80,8 @@ pub enum Input {
         /// The cause.
         error: DialError,
     },
+    /// The handshake has refused the leaf with this key, because its version is too old.
+    LeafTooOld(EndpointId),
     /// An admin has given these records to this node.
     Members(Vec<ListRecord>),
     /// A leaf asks this node, or the question of this node has ended.

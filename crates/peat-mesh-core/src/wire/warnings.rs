@@ -9,7 +9,7 @@ pub enum LeafWarning {
     Duplicate = 1,
     /// The device has used up its quota on the hub.
     OverShare = 2,
-    /// The device's software is too old for some of its documents.
+    /// The device's software is too old, so this hub refuses it.
     NeedsUpgrade = 4,
     /// The device has no group, and the secret that signed its invitation has been retired, or is about to
     /// be.
@@ -66,7 +66,7 @@ impl LeafWarning {
         match self {
             Self::Duplicate => "two processes run with its invitation; revoke it, and invite each device",
             Self::OverShare => "its writes wait, because it has used up its share of the hub",
-            Self::NeedsUpgrade => "some collections do not sync with it until it is upgraded",
+            Self::NeedsUpgrade => "its version is too old to sync with this hub; upgrade it to 0.7 or later",
             Self::NeedsInvitation => {
                 "the secret has changed; add it to a group, invite it again, or revoke it"
             }

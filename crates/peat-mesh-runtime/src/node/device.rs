@@ -144,7 +144,7 @@ impl Node {
             files: health.map(|health| health.files),
             problems: health.map(|health| health.problems.clone()).unwrap_or_default(),
             connections: sessions.map(|session| DeviceConnection::new(session, &leaf, now_ms)).collect(),
-            refusal: known.refusal(leaf.key).map(|it| (self.time_since(it.at_ms), it.reason.clone())),
+            refusal: known.refusal(leaf.key).map(|it| (self.time_since(it.at_ms), it.reason.to_string())),
             files_share: self.shared.blob_store.as_ref().map(|blobs| blobs.share_use(&leaf.name)),
             store_share: timeout(SHARE_WAIT, self.store_share(&leaf.name)).await.ok().flatten(),
             leaf,

@@ -529,6 +529,9 @@ impl Node {
                     .is_some_and(|(contact, refusal)| contact < refusal),
                 is_inactive_key: false,
             };
+            if known.needs_upgrade(key) && !row.warnings.contains(&LeafWarning::NeedsUpgrade) {
+                row.warnings.push(LeafWarning::NeedsUpgrade);
+            }
             if let Some(report) = report {
                 row.harmless_problem_kinds = harmless_kinds(&list, &row, report, &ttls);
             }

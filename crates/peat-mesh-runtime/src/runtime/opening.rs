@@ -108,7 +108,14 @@ pub(super) fn open(
         sync_interval_ms: config.own_interval_ms(),
         interval_note: kept.map(|_| super::interval_file::read(folder)).unwrap_or_default(),
         take: config.take.clone(),
-        catch_up: Some((0, StartOptions { start_alone: config.start_alone, is_pod: config.is_pod() })),
+        catch_up: Some((
+            0,
+            StartOptions {
+                start_alone: config.start_alone,
+                is_pod: config.is_pod(),
+                is_ephemeral: config.is_ephemeral,
+            },
+        )),
         cache_bytes: config.cache_bytes,
         ..NodeSetup::new(node, rand::random())
     };

@@ -258,6 +258,7 @@ pub(super) async fn start(
     node.add_server(node.clone().remember_peers());
     node.add_server(node.clone().note_first_hub());
     node.add_server(node.clone().watch_space());
+    node.add_server(node.clone().warn_of_old_nodes());
     node.add_server(node.clone().keep_retention());
     node.add_server(node.clone().log_dropped_writes());
     node.add_server(node.clone().share_revoked_names());

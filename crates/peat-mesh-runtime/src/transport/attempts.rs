@@ -14,7 +14,7 @@ use tokio::time::{Instant, sleep, sleep_until, timeout};
 use super::congestion::{Attempt, Shaper};
 use super::detours::{self, Outlet};
 use super::endpoint::{self, FAR_HINT};
-use super::handshake::{self, ALPN_WITH_CAPABILITIES, ALPN_WITH_DISTANCE};
+use super::handshake;
 use super::{DIAL_MS_MAX, TransportState, handshake_timeout, knock, n0_chain};
 
 /// How long a brief dial or a single knock waits for an answer. That is two round trips over a satellite.
@@ -135,21 +135,20 @@ impl<'a> DialAttempts<'a> {
 
     async fn connect(&self, outlet: Outlet, attempt: Arc<Attempt>) -> Result<Connection, DialError> {
         let mut config = endpoint::transport(1, self.shaper);
-        let mut alpns = vec![ALPN_WITH_DISTANCE.to_vec(), ALPN.to_vec()];
         if self.is_far {
             config = endpoint::far(config);
             if self.is_leaf() {
                 config = config.initial_rtt(endpoint::LEAF_RTT);
             }
-            alpns.push(FAR_HINT.to_vec());
             if !outlet.is_detour() {
                 self.shared.far_attempts.add(&attempt);
             }
         }
         let config = config.congestion_controller_factory(Arc::<Attempt>::clone(&attempt));
-        let options =
-            ConnectOptions::new().with_transport_config(config.build()).with_additional_alpns(alpns);
-        let connecting = outlet.connect(self.address, ALPN_WITH_CAPABILITIES, options).await;
+        let options = ConnectOptions::new()
+            .with_transport_config(config.build())
+            .with_additional_alpns(further_alpns(self.is_far));
+        let connecting = outlet.connect(self.address, ALPN, options).await;
         let connecting = connecting.map_err(|error| DialError::Other(n0_chain(&error)))?;
         let connected = connecting.await.inspect(|connection| outlet.keep_for(connection));
         connected.inspect_err(|_| attempt.failed()).map_err(|error| handshake::connecting_error(&error))
@@ -197,5 +196,21 @@ impl<'a> DialAttempts<'a> {
     /// Waits until a knock is answered within [`FREE_RTT_MAX`], and returns its round-trip time.
     async fn until_link_is_free(&self) -> Duration {
         knock::until_answered_within(self.shared, &self.addresses, FREE_RTT_MAX).await
+    }
+}
+
+/// Returns what a dial offers beside the ALPN of the frames.
+fn further_alpns(is_far: bool) -> Vec<Vec<u8>> {
+    handshake::FORMER_ALPNS.into_iter().chain(is_far.then_some(FAR_HINT)).map(<[u8]>::to_vec).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn far_dial_offers_the_alpn_beside_which_version_0_7_honors_the_hint() {
+        let offered = further_alpns(true);
+        assert!(offered.contains(&b"peat/far".to_vec()) && offered.contains(&b"cap/automerge/2".to_vec()));
     }
 }

@@ -66,7 +66,8 @@ impl Locality {
         self.bandwidths.iter().find(|(peers, _)| peers.applies_to(name)).map(|(_, rate)| *rate)
     }
 
-    fn is_local(
+    /// Returns whether a peer is in the same network or cluster as this node.
+    pub(super) fn is_local(
         &self,
         me: &NodeName,
         peer: EndpointId,
@@ -115,13 +116,12 @@ impl Position {
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Terms {
     pub(super) mine: Position,
-    /// `None` for a peer of the first protocol.
-    pub(super) theirs: Option<Position>,
+    pub(super) theirs: Position,
 }
 
 impl Terms {
     pub(super) fn distance(&self) -> Distance {
-        let Some(theirs) = self.theirs else { return Distance::Unknown };
+        let theirs = self.theirs;
         // Both ends must see a local path: behind a proxy or a NodePort, a far peer has a local address.
         let is_local = self.mine.is_local && theirs.is_local;
         let is_one_site = self.mine.site == theirs.site && (theirs.site != NO_SITE || is_local);
@@ -130,12 +130,12 @@ impl Terms {
 
     /// Returns the lower one of the limits of both ends.
     pub(super) fn bytes_per_second_max(&self) -> Option<u64> {
-        self.theirs.iter().chain([&self.mine]).filter_map(|position| position.bytes_per_second_max).min()
+        [self.mine, self.theirs].iter().filter_map(|position| position.bytes_per_second_max).min()
     }
 
     /// Returns whether a new handshake can have another distance, if `mine` is the position of this end now.
     pub(super) fn are_outdated(&self, mine: Position) -> bool {
-        let theirs = self.theirs.map(|theirs| Position { is_local: mine.is_local, ..theirs });
+        let theirs = Position { is_local: mine.is_local, ..self.theirs };
         mine != self.mine && Self { mine, theirs }.distance() != self.distance()
     }
 }
@@ -184,8 +184,8 @@ mod tests {
     }
 
     fn agreed(one: Position, other: Position) -> Distance {
-        let distance = Terms { mine: one, theirs: Some(other) }.distance();
-        assert_eq!(Terms { mine: other, theirs: Some(one) }.distance(), distance);
+        let distance = Terms { mine: one, theirs: other }.distance();
+        assert_eq!(Terms { mine: other, theirs: one }.distance(), distance);
         distance
     }
 
@@ -225,7 +225,7 @@ mod tests {
     #[test]
     fn new_path_outdates_terms_only_if_the_distance_can_change() {
         let outdates = |site, [mine, theirs, new]: [&str; 3]| {
-            Terms { mine: at(site, mine), theirs: Some(at(site, theirs)) }.are_outdated(at(site, new))
+            Terms { mine: at(site, mine), theirs: at(site, theirs) }.are_outdated(at(site, new))
         };
         assert!(outdates(None, [RELAY, RELAY, LOCAL]));
         assert!(outdates(None, [LOCAL, LOCAL, RELAY]));

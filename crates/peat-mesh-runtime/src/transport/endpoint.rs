@@ -135,7 +135,7 @@ pub(super) struct OfferedAlpns {
     pub(super) is_empty: bool,
     /// Whether one of the protocols carries frames.
     pub(super) has_frames: bool,
-    has_distance: bool,
+    is_question: bool,
     has_far_hint: bool,
     has_slow_hint: bool,
 }
@@ -148,7 +148,7 @@ impl OfferedAlpns {
         Self {
             is_empty: offered.is_empty(),
             has_frames: handshake::ALPNS.into_iter().any(offers),
-            has_distance: offers(handshake::ALPN_WITH_DISTANCE) || offers(super::question::ALPN),
+            is_question: offers(super::question::ALPN),
             has_far_hint: offers(FAR_HINT),
             has_slow_hint: offers(SLOW_HINT),
         }
@@ -179,7 +179,8 @@ impl Reception {
         if self.far_failures.0.elapsed() > 9 * FAR_RTT {
             self.far_failures = (Instant::now(), 0);
         }
-        let expects_far = offer.has_far_hint && offer.has_distance || offer.has_slow_hint;
+        let expects_far =
+            offer.has_far_hint && (offer.has_frames || offer.is_question) || offer.has_slow_hint;
         let is_far = expects_far && self.far_failures.1 < FAR_FAILURES_COUNT_MAX;
         // Parts of a blob that take turns end together. The link is then idle until the next requests arrive.
         // iroh 1.7 says that this setting has no effect, but passes it on to noq, which still obeys it. Its successor,

@@ -11,7 +11,7 @@
 //!   | position                     ------->  |
 //! ```
 //!
-//! With the first protocol, a proof of the secret replaces the greeting. There are no positions, and the dialer sends its Hello last.
+//! A node of version 0.6 or earlier is refused. Its greeting lacks some capabilities, or it only knows a [former ALPN](FORMER_ALPNS).
 
 use std::error::Error;
 use std::sync::Arc;
@@ -20,10 +20,9 @@ use iroh::endpoint::{
     ConnectingError, Connection, ConnectionError, RecvStream, SendStream, TransportErrorCode,
 };
 use peat_mesh_core::membership::{
-    Admission, Capabilities, EXPORTER_BYTES, EXPORTER_LABEL, GREETING_HEADER_BYTES, Greeting, MemberList,
-    OPENING_BYTES, ProofError, ProofInput, Role,
+    Admission, GREETING_HEADER_BYTES, Greeting, MemberList, ProofError, TOO_OLD_REASON,
 };
-use peat_mesh_core::sync::io::DialError;
+use peat_mesh_core::sync::io::{DialError, Input};
 use peat_mesh_core::wire::{ALPN, Decoder, Frame, HEADER_BYTES, Hello, WireError};
 use peat_mesh_core::{EndpointId, NodeName};
 
@@ -32,12 +31,11 @@ use super::distance::{POSITION_BYTES, Position, Terms};
 use super::slots::Slot;
 use super::{TransportState, liveness, n0_chain, peer};
 
-/// The name of the protocol in which both ends show their records and agree on their distance.
-pub(super) const ALPN_WITH_DISTANCE: &[u8] = b"cap/automerge/2";
-/// The name of the same protocol with capabilities in the greetings. Later versions add capabilities instead of names.
-pub(super) const ALPN_WITH_CAPABILITIES: &[u8] = b"cap/automerge/3";
-/// The protocols that carry frames, the preferred one first.
-pub(super) const ALPNS: [&[u8]; 3] = [ALPN_WITH_CAPABILITIES, ALPN_WITH_DISTANCE, ALPN];
+/// The ALPNs of versions 0.2 and 0.1. We still accept and offer them, because a TLS alert could not say why such a node is refused.
+/// Version 0.7 also needs the first one, because it only honors the hint for a far dialer beside it.
+pub(super) const FORMER_ALPNS: [&[u8]; 2] = [b"cap/automerge/2", b"cap/automerge/1"];
+/// The ALPNs that lead to this handshake, the preferred one first.
+pub(super) const ALPNS: [&[u8]; 3] = [ALPN, FORMER_ALPNS[0], FORMER_ALPNS[1]];
 /// The TLS alert `unknown_ca`, which an endpoint sends when the other side does not have the expected key.
 const TLS_UNKNOWN_CA: u8 = 48;
 /// Longest first frame of a peer, in bytes.
@@ -48,8 +46,7 @@ const HELLO_BYTES_MAX: usize = 512;
 pub(super) struct Authenticated {
     pub(super) peer: EndpointId,
     pub(super) hello: Hello,
-    /// `None` with the first protocol.
-    pub(super) admission: Option<Box<Admission>>,
+    pub(super) admission: Box<Admission>,
     pub(super) terms: Terms,
     pub(super) shaper: Arc<Shaper>,
     pub(super) send: SendStream,
@@ -65,8 +62,8 @@ pub(super) enum HandshakeError {
     Hello(#[from] WireError),
     #[error("the key does not match the name {said}")]
     Name { said: String },
-    #[error("{peer} has an older version without {lacks}; upgrade it")]
-    Older { peer: String, lacks: &'static str },
+    #[error("{} runs version 0.6 or earlier; upgrade it through 0.7", name.as_ref().map_or("the peer", NodeName::as_str))]
+    TooOld { name: Option<NodeName>, is_near: bool },
     #[error("no proof of membership in time")]
     TooSlow,
     #[error("no authenticated connection from this peer")]
@@ -82,7 +79,7 @@ pub(super) enum HandshakeError {
 impl HandshakeError {
     pub(super) fn close_code(&self) -> u32 {
         match self {
-            Self::Proof(ProofError::Version { .. }) | Self::Older { .. } => super::peer::OTHER_VERSION,
+            Self::Proof(ProofError::Version { .. }) | Self::TooOld { .. } => super::peer::OTHER_VERSION,
             Self::Proof(ProofError::Revoked { .. }) => super::peer::REVOKED,
             Self::Proof(_) | Self::NotAdmitted => super::peer::NO_MEMBER,
             Self::TooMany | Self::NoSlot => super::peer::TOO_MANY,
@@ -100,7 +97,7 @@ impl HandshakeError {
     pub(super) fn close_reason(&self) -> &'static str {
         match self {
             Self::Proof(ProofError::Version { .. }) => "another protocol version",
-            Self::Older { .. } => "the peer has an invitation; upgrade this node",
+            Self::TooOld { .. } => TOO_OLD_REASON,
             Self::Proof(_) | Self::NotAdmitted => "not a member",
             Self::TooMany | Self::NoSlot => "too many connections",
             _ => "broken handshake",
@@ -113,9 +110,9 @@ impl From<HandshakeError> for DialError {
         match error {
             HandshakeError::Transport(error) => error,
             HandshakeError::Proof(ProofError::Version { .. })
-            | HandshakeError::Older { .. }
             | HandshakeError::Hello(_)
             | HandshakeError::Name { .. } => Self::Unsuitable(error.to_string()),
+            HandshakeError::TooOld { is_near, .. } => Self::TooOld { is_near },
             HandshakeError::Proof(ProofError::Revoked { .. }) => Self::RevokedPeer,
             HandshakeError::Proof(_) => Self::OtherFormation,
             _ => Self::Other(error.to_string()),
@@ -179,71 +176,6 @@ fn transport(error: impl Error + 'static) -> HandshakeError {
     HandshakeError::Transport(DialError::Other(n0_chain(&error)))
 }
 
-/// How both ends of a connection prove their membership.
-enum Evidence {
-    /// With records, which this member list judges.
-    Records(Arc<MemberList>, Capabilities),
-    /// With the secret, in the first protocol.
-    Secret(ProofInput),
-}
-
-impl Evidence {
-    fn new(
-        shared: &TransportState,
-        connection: &Connection,
-        me: Role,
-        peer: Option<&NodeName>,
-    ) -> Result<Self, HandshakeError> {
-        let older = |lacks| HandshakeError::Older {
-            peer: peer.map_or("the peer", NodeName::as_str).to_owned(),
-            lacks,
-        };
-        let own =
-            if connection.alpn() == ALPN_WITH_CAPABILITIES { Capabilities::ALL } else { Capabilities::NONE };
-        if !own.has(shared.identity.keys.rights().needs()) {
-            // The peer would take the record of this node for a forgery.
-            Err(older("leaves and prefixes"))
-        } else if connection.alpn() != ALPN {
-            Ok(Self::Records(Arc::clone(&shared.members.borrow()), own))
-        } else if shared.identity.secret().can_sign() {
-            session(shared, connection, me).map(Self::Secret)
-        } else {
-            Err(older("invitations"))
-        }
-    }
-
-    fn own(&self, shared: &TransportState, me: Role, is_to_leaf: bool) -> Vec<u8> {
-        match self {
-            Self::Records(list, own) if is_to_leaf => {
-                shared.identity.keys.greeting_to_leaf(list, *own).encode()
-            }
-            Self::Records(list, own) => shared.identity.keys.greeting_with(list, *own).encode(),
-            Self::Secret(session) => session.opening(me).to_vec(),
-        }
-    }
-
-    /// Reads and checks the first message of the other end.
-    async fn check(
-        &self,
-        connection: &Connection,
-        other: Role,
-        recv: &mut RecvStream,
-    ) -> Result<Option<Box<Admission>>, HandshakeError> {
-        match self {
-            Self::Records(list, own) => {
-                let mut body = vec![0; Greeting::body_bytes(&read::<GREETING_HEADER_BYTES>(recv).await?)?];
-                recv.read_exact(&mut body).await.map_err(transport)?;
-                let greeting = Greeting::decode(&body).ok_or(ProofError::NotPeat)?.within(*own);
-                Ok(Some(Box::new(greeting.admit(EndpointId(*connection.remote_id().as_bytes()), list)?)))
-            }
-            Self::Secret(session) => {
-                session.verify(other, &read::<OPENING_BYTES>(recv).await?)?;
-                Ok(None)
-            }
-        }
-    }
-}
-
 /// Runs the handshake as the dialer. With `name`, refuses a member that has another one.
 pub(super) async fn dial(
     shared: &TransportState,
@@ -255,23 +187,31 @@ pub(super) async fn dial(
         // The hub would log a device that is still enrolling as a stranger. The refusal makes the device ask.
         return Err(HandshakeError::Transport(DialError::OtherFormation));
     }
-    let evidence = Evidence::new(shared, connection, Role::Dialer, name)?;
-    let has_positions = connection.alpn() != ALPN;
-    let (mut send, mut recv) = connection.open_bi().await.map_err(transport)?;
-    let mut first = evidence.own(shared, Role::Dialer, false);
-    if has_positions {
-        first.extend(own_hello(shared));
+    if connection.alpn() != ALPN {
+        return Err(too_old(shared, connection, name.cloned()));
     }
+    let list = Arc::clone(&shared.members.borrow());
+    let (mut send, mut recv) = connection.open_bi().await.map_err(transport)?;
+    let first = [&shared.identity.keys.greeting(&list).encode()[..], &own_hello(shared)].concat();
     send.write_all(&first).await.map_err(transport)?;
-    let admission = evidence.check(connection, Role::Acceptor, &mut recv).await?;
-    let (peer, hello, mine) = read_hello(shared, connection, admission.as_deref(), &mut recv).await?;
+    let admission = match read_greeting(connection, &list, &mut recv).await {
+        Err(HandshakeError::Proof(ProofError::TooOld { name, .. })) => {
+            // The old node only logs why a connection was closed if its side of the handshake was complete.
+            let position = own_position(shared, connection, &name).encode();
+            if send.write_all(&position).await.is_ok() && send.finish().is_ok() {
+                let _ = send.stopped().await;
+            }
+            return Err(too_old(shared, connection, Some(name)));
+        }
+        admission => admission?,
+    };
+    let hello = read_hello(&admission, &mut recv).await?;
     if name.is_some_and(|name| *name != hello.name) {
         return Err(HandshakeError::Transport(DialError::OtherFormation));
     }
-    let last = if has_positions { mine.encode() } else { own_hello(shared).to_vec() };
-    send.write_all(&last).await.map_err(transport)?;
-    let theirs = if has_positions { Some(read_position(&mut recv).await?) } else { None };
-    Ok(Authenticated { peer, hello, admission, terms: Terms { mine, theirs }, shaper, send, recv })
+    let terms =
+        exchange_positions(own_position(shared, connection, &hello.name), &mut send, &mut recv).await?;
+    Ok(Authenticated { peer: key_of(connection), hello, admission, terms, shaper, send, recv })
 }
 
 pub(super) async fn accept(
@@ -280,36 +220,59 @@ pub(super) async fn accept(
     slot: &Slot,
     shaper: Arc<Shaper>,
 ) -> Result<Authenticated, HandshakeError> {
-    let evidence = Evidence::new(shared, connection, Role::Acceptor, None)?;
+    let list = Arc::clone(&shared.members.borrow());
+    // Waiting for the stream also lets the dialer finish its TLS handshake. Before that, QUIC would hide our reason from it.
     let (mut send, mut recv) = connection.accept_bi().await.map_err(transport)?;
+    let admission = match connection.alpn() == ALPN {
+        true => read_greeting(connection, &list, &mut recv).await,
+        false => Err(too_old(shared, connection, None)),
+    };
+    let admission = match admission {
+        Err(HandshakeError::Proof(ProofError::TooOld { name, is_leaf })) => {
+            if is_leaf {
+                // Fails only when the node is shutting down.
+                let _ = shared.events.send(Input::LeafTooOld(key_of(connection)).into()).await;
+            }
+            Err(too_old(shared, connection, Some(name)))
+        }
+        other => other,
+    };
     // The end of the dropped stream could arrive before the close code, which has the cause.
-    let refuse = |error: &HandshakeError| peer::close(connection, error.close_code(), error.close_reason());
-    let admission = evidence.check(connection, Role::Dialer, &mut recv).await.inspect_err(refuse)?;
+    let admission =
+        admission.inspect_err(|error| peer::close(connection, error.close_code(), error.close_reason()))?;
     slot.has_proved();
-    let is_leaf = admission.as_ref().is_some_and(|admission| admission.record.rights().is_leaf());
-    let both = [&evidence.own(shared, Role::Acceptor, is_leaf)[..], &own_hello(shared)].concat();
-    send.write_all(&both).await.map_err(transport)?;
-    let (peer, hello, mine) = read_hello(shared, connection, admission.as_deref(), &mut recv).await?;
-    let mut terms = Terms { mine, theirs: None };
-    if connection.alpn() != ALPN {
-        send.write_all(&mine.encode()).await.map_err(transport)?;
-        terms.theirs = Some(read_position(&mut recv).await?);
-    }
-    Ok(Authenticated { peer, hello, admission, terms, shaper, send, recv })
+    let greeting = match admission.record.rights().is_leaf() {
+        true => shared.identity.keys.greeting_to_leaf(&list),
+        false => shared.identity.keys.greeting(&list),
+    };
+    send.write_all(&[&greeting.encode()[..], &own_hello(shared)].concat()).await.map_err(transport)?;
+    let hello = read_hello(&admission, &mut recv).await?;
+    let terms =
+        exchange_positions(own_position(shared, connection, &hello.name), &mut send, &mut recv).await?;
+    Ok(Authenticated { peer: key_of(connection), hello, admission, terms, shaper, send, recv })
 }
 
-fn session(shared: &TransportState, connection: &Connection, me: Role) -> Result<ProofInput, HandshakeError> {
-    let mut exporter = [0; EXPORTER_BYTES];
-    connection.export_keying_material(&mut exporter, EXPORTER_LABEL, b"").map_err(|_| {
-        HandshakeError::Transport(DialError::Other("cannot export TLS keying material".to_owned()))
-    })?;
-    let own = shared.identity.endpoint_id();
-    let other = EndpointId(*connection.remote_id().as_bytes());
-    let (dialer, acceptor) = match me {
-        Role::Dialer => (own, other),
-        Role::Acceptor => (other, own),
-    };
-    Ok(ProofInput::new(shared.identity.secret().proof_key(), exporter, dialer, acceptor))
+fn key_of(connection: &Connection) -> EndpointId {
+    EndpointId(*connection.remote_id().as_bytes())
+}
+
+fn too_old(shared: &TransportState, connection: &Connection, name: Option<NodeName>) -> HandshakeError {
+    let address = liveness::path(connection).address;
+    let is_near = shared.locality.is_local(
+        shared.identity.name(),
+        key_of(connection),
+        name.as_ref(),
+        address.as_slice(),
+    );
+    HandshakeError::TooOld { name, is_near }
+}
+
+fn own_position(shared: &TransportState, connection: &Connection, peer: &NodeName) -> Position {
+    shared.locality.position(
+        shared.identity.name(),
+        (key_of(connection), peer),
+        liveness::path(connection).address,
+    )
 }
 
 fn own_hello(shared: &TransportState) -> bytes::Bytes {
@@ -323,29 +286,37 @@ async fn read<const BYTES: usize>(recv: &mut RecvStream) -> Result<[u8; BYTES], 
     Ok(bytes)
 }
 
-async fn read_position(recv: &mut RecvStream) -> Result<Position, HandshakeError> {
-    read::<POSITION_BYTES>(recv).await.map(Position::decode)
+/// Reads and checks the greeting of the peer. `list` is the one from which this node's greeting is made.
+async fn read_greeting(
+    connection: &Connection,
+    list: &MemberList,
+    recv: &mut RecvStream,
+) -> Result<Box<Admission>, HandshakeError> {
+    let mut body = vec![0; Greeting::body_bytes(&read::<GREETING_HEADER_BYTES>(recv).await?)?];
+    recv.read_exact(&mut body).await.map_err(transport)?;
+    let greeting = Greeting::decode(&body).ok_or(ProofError::NotPeat)?;
+    Ok(Box::new(greeting.admit(key_of(connection), list)?))
 }
 
-/// Reads and checks the Hello of the peer. Also returns the position of this node towards that peer.
-async fn read_hello(
-    shared: &TransportState,
-    connection: &Connection,
-    admission: Option<&Admission>,
-    recv: &mut RecvStream,
-) -> Result<(EndpointId, Hello, Position), HandshakeError> {
+/// Reads the Hello of the peer, which must have the name in its record.
+async fn read_hello(admission: &Admission, recv: &mut RecvStream) -> Result<Hello, HandshakeError> {
     let header = read::<HEADER_BYTES>(recv).await?;
     let mut body = vec![0; Decoder::with_limit(HELLO_BYTES_MAX).body_bytes(&header)?];
     recv.read_exact(&mut body).await.map_err(transport)?;
     let Frame::Hello(hello) = Frame::decode(header[0], body.into())? else {
         return Err(WireError::UnknownKind { kind: header[0] }.into());
     };
-    let peer = EndpointId(*connection.remote_id().as_bytes());
-    let is_derived = || shared.identity.secret().keyring().secret_of(&hello.name, peer).is_some();
-    if !admission.map_or_else(is_derived, |admission| *admission.record.name() == hello.name) {
+    if *admission.record.name() != hello.name {
         return Err(HandshakeError::Name { said: hello.name.to_string() });
     }
-    let address = liveness::path(connection).address;
-    let position = shared.locality.position(shared.identity.name(), (peer, &hello.name), address);
-    Ok((peer, hello, position))
+    Ok(hello)
+}
+
+async fn exchange_positions(
+    mine: Position,
+    send: &mut SendStream,
+    recv: &mut RecvStream,
+) -> Result<Terms, HandshakeError> {
+    send.write_all(&mine.encode()).await.map_err(transport)?;
+    Ok(Terms { mine, theirs: Position::decode(read::<POSITION_BYTES>(recv).await?) })
 }

@@ -65,8 +65,7 @@ pub(super) async fn run(
 ) {
     let Authenticated { peer, hello, admission, terms, shaper, send, recv } = proven;
     let (outbox, frames) = mpsc::channel(OUTBOX_FRAMES_MAX);
-    let rights = admission.as_ref().map(|admission| &admission.allowed);
-    let leaf = rights
+    let leaf = Some(&admission.allowed)
         .filter(|rights| rights.is_leaf())
         .map(|rights| ConnectedLeaf { name: hello.name.clone(), rights: rights.clone() });
     let pace = match leaf {
@@ -85,10 +84,8 @@ pub(super) async fn run(
         // The network was switched off during the handshake.
         close(&connection, OFFLINE, GONE_OFFLINE);
     }
-    if let Some(admission) = admission {
-        // Fails only when the node is shutting down.
-        let _ = shared.events.send(Input::Admitted { conn, admission }.into()).await;
-    }
+    // Fails only when the node is shutting down.
+    let _ = shared.events.send(Input::Admitted { conn, admission }.into()).await;
     let admitted = Input::Connected { conn, peer, hello, dialed, address, distance };
     if shared.events.send(admitted.into()).await.is_ok() {
         let signals = Signals::default();

@@ -176,7 +176,7 @@ impl HubAsker {
             let connecting = connecting.map_err(|error| DialError::Other(n0_chain(&error)))?;
             let connected = connecting.await.inspect(|connection| outlet.keep_for(connection));
             connected.map_err(|error| match handshake::connecting_error(&error) {
-                // An older hub does not know the protocol. The failed handshake has said all that there is.
+                // The program at this address does not know the protocol. The failed handshake has said all that there is.
                 DialError::Unsuitable(reason) => DialError::Other(reason),
                 other => other,
             })

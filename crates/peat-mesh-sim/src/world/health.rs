@@ -63,7 +63,7 @@ impl World {
     /// Returns why a running hub has refused the last attempt of a leaf.
     #[must_use]
     pub fn refusal(&self, hub: Site, leaf: Site) -> Option<String> {
-        Some(self.known_fleet(hub)?.refusal(self.machine(leaf).id)?.reason.clone())
+        Some(self.known_fleet(hub)?.refusal(self.machine(leaf).id)?.reason.to_string())
     }
 
     /// Returns why a hub calls a document pending for a leaf, if each of its files has this size.

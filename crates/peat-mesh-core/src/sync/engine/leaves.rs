@@ -3,6 +3,7 @@
 use std::net::SocketAddr;
 
 use super::Engine;
+use crate::fleet::RefusalCause;
 use crate::id::{ConnId, EndpointId, NodeName};
 use crate::membership::Capabilities;
 use crate::presence::Label;
@@ -43,7 +44,7 @@ impl Engine {
         let written =
             self.roster.as_ref().and_then(|it| Some(it.list.present_writes(&it.admitted.get(&conn)?.record)));
         let refusal = written.and_then(|written| self.why_not_hub(now_ms, (&name, peer), &written));
-        self.fleet.known.note_refusal(now_ms, peer, refusal.as_ref());
+        self.fleet.known.note_refusal(now_ms, peer, refusal.clone().map(RefusalCause::Unavailable));
         if let Some(reason) = refusal {
             let is_starting = (self.catch_up.is_some() || self.awaits_apply)
                 && self.roster.as_ref().is_some_and(|roster| roster.has_own_secret())

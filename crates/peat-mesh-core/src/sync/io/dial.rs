@@ -24,7 +24,13 @@ pub enum DialError {
     /// The peer has refused to begin a handshake.
     #[error("the peer is busy with other connections, or is stopping")]
     Busy,
-    /// The peer answers, but the two cannot work together, for example because of their versions.
+    /// This node has refused the peer because of its version.
+    #[error("the peer runs version 0.6 or earlier, which is not supported; upgrade it through 0.7")]
+    TooOld {
+        /// Whether the peer is in the same network or cluster as this node.
+        is_near: bool,
+    },
+    /// The peer answers, but the two cannot work together, for example because another program has its address.
     #[error("{0}")]
     Unsuitable(String),
     /// Any other cause.
@@ -49,6 +55,13 @@ impl From<LeafRefusal> for DialError {
 impl DialError {
     /// Returns whether the peer has answered, and every dial will end in the same way until an operator acts.
     pub(crate) fn is_lasting(&self) -> bool {
-        matches!(self, Self::OtherFormation | Self::Revoked | Self::RevokedPeer | Self::Unsuitable(_))
+        matches!(
+            self,
+            Self::OtherFormation
+                | Self::Revoked
+                | Self::RevokedPeer
+                | Self::TooOld { .. }
+                | Self::Unsuitable(_)
+        )
     }
 }

@@ -12,6 +12,9 @@
 //!
 //! A pod is also not ready while its peers refuse its secret. So a rollback to an old secret stops at the first pod.
 //!
+//! An empty pod or an ephemeral node is not ready while a near peer is too old to sync, even if it may start alone. Otherwise, a rolling
+//! update would go on to replace the only pods that have the data.
+//!
 //! A ready node stays ready, even if its connections break later.
 //!
 //! `state` has the states, and `rule` finds the state from this node's own peers. This file adds what these peers wait for.
@@ -41,6 +44,8 @@ pub struct StartOptions {
     pub start_alone: bool,
     /// Whether the node runs in Kubernetes.
     pub is_pod: bool,
+    /// Whether the data folder is lost together with the node.
+    pub is_ephemeral: bool,
 }
 
 /// How far a node has caught up since its start.

@@ -103,7 +103,7 @@ fn run(cost: Duration, dialers: &[Dialer]) -> Outcome {
         failed.extend(std::iter::from_fn(|| backlog.refuse(start + now, &table)));
         assert!(backlog.len() <= WAITING_COUNT_MAX);
         for index in failed {
-            // Members return as soon as those of version 0.3 do, and strangers at once.
+            // Members return after a short backoff, and strangers at once.
             let pause_ms = if dialers[index].delay.is_some() { 1_500 + index * 617 % 1_000 } else { 20 };
             packets.insert((now + pause_ms as u32 * MS, Packet::First(index)));
         }

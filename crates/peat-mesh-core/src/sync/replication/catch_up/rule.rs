@@ -39,6 +39,8 @@ pub(super) struct PeerHistory {
     pub(super) needs_peers: bool,
     /// Whether this node is unready while its peers refuse its secret, even with documents.
     needs_acceptance: bool,
+    /// Whether this node may have replaced one whose data only its near peers still have.
+    is_replacement: bool,
     pub(super) is_leaf: bool,
     started_ms: u64,
     /// When [`PeerHistory::record`] was last called.
@@ -66,7 +68,8 @@ impl PeerHistory {
     pub(super) fn new(now_ms: u64, options: StartOptions, is_empty: bool, is_leaf: bool) -> Self {
         let needs_peers = is_empty && !options.start_alone;
         let needs_acceptance = options.is_pod && !options.start_alone;
-        Self { needs_peers, needs_acceptance, is_leaf, started_ms: now_ms, ..Self::default() }
+        let is_replacement = options.is_ephemeral || options.is_pod && is_empty;
+        Self { needs_peers, needs_acceptance, is_replacement, is_leaf, started_ms: now_ms, ..Self::default() }
     }
 
     /// Returns whether a peer can send all that this node can get from anywhere.
@@ -81,7 +84,12 @@ impl PeerHistory {
 
     /// Returns the state of this node. `is_listed`: whether discovery has listed all peers that it knows.
     pub(super) fn state(&self, clock: &mut StartClock, views: &[PeerView], is_listed: bool) -> StartState {
+        let is_too_old = |view: &&PeerView| {
+            view.is_discovered && view.dial_error == Some(DialError::TooOld { is_near: true })
+        };
+        let too_old: Vec<String> = views.iter().filter(is_too_old).map(PeerView::display_name).collect();
         match self.lacks_source(views) {
+            _ if self.is_replacement && !too_old.is_empty() => StartState::Blocked(Blocked::TooOld(too_old)),
             true => self.state_if_empty(clock, views, is_listed),
             false => self.state_with_documents(clock, views, is_listed),
         }
@@ -255,15 +263,16 @@ fn why_missing(missing: &[&PeerView]) -> Option<Blocked> {
     let dialed = |view: &&PeerView| view.state != PeerState::Idle || view.dial_error.is_some();
     let missing: Vec<&PeerView> = missing.iter().copied().filter(dialed).collect();
     let errors: Vec<DialError> = missing.iter().map(|view| error(view)).collect::<Option<_>>()?;
-    let strangers: Vec<&PeerView> = missing
-        .iter()
-        .zip(&errors)
-        .filter(|(_, error)| **error == DialError::OtherFormation)
-        .map(|(view, _)| *view)
-        .collect();
-    match (strangers.is_empty(), errors.first()) {
-        (false, _) => Some(Blocked::OtherFormation(names(&strangers))),
-        (true, error) => Some(Blocked::Unreachable(names(&missing), error?.to_string())),
+    let failing_with = |is_cause: fn(&DialError) -> bool| {
+        let failing = missing.iter().zip(&errors).filter(|(_, error)| is_cause(error));
+        Some(Vec::from_iter(failing.map(|(view, _)| view.display_name()))).filter(|names| !names.is_empty())
+    };
+    if let Some(peers) = failing_with(|error| matches!(error, DialError::TooOld { .. })) {
+        Some(Blocked::TooOld(peers))
+    } else if let Some(peers) = failing_with(|error| *error == DialError::OtherFormation) {
+        Some(Blocked::OtherFormation(peers))
+    } else {
+        Some(Blocked::Unreachable(names(&missing), errors.first()?.to_string()))
     }
 }
 

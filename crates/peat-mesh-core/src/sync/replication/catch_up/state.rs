@@ -81,6 +81,8 @@ pub(super) enum Blocked {
     OtherFormation(Vec<String>),
     /// This pod has documents, and all peers that answer have another formation secret.
     Refused(Vec<String>),
+    /// This node has refused these peers because of their version.
+    TooOld(Vec<String>),
     /// These peers cannot be reached, and why the first one cannot.
     Unreachable(Vec<String>, String),
     /// No source of discovery has listed its peers yet.
@@ -104,6 +106,15 @@ impl fmt::Display for Blocked {
                  secret of its peers",
                 listed(peers)
             )?,
+            // Starting alone is no remedy here, because a rolling update would then replace the pods that have the data.
+            Self::TooOld(peers) => {
+                return write!(
+                    f,
+                    "this node cannot get the data of {}, because version 0.6 and earlier are not supported. Keep the old nodes \
+                     running, and upgrade through 0.7, as docs/guides/upgrade.md describes",
+                    listed(peers)
+                );
+            }
             Self::Unreachable(peers, reason) => {
                 write!(
                     f,

@@ -552,7 +552,7 @@ fn part_of_the_documents_of_a_gateway_is_not_enough() {
 
 #[test]
 fn pod_with_documents_is_unready_while_its_secret_is_refused() {
-    let pod = StartOptions { is_pod: true, start_alone: false };
+    let pod = StartOptions { is_pod: true, ..StartOptions::default() };
     let mut start = StartingNode { catch_up: CatchUp::new(0, pod, false, false), ..StartingNode::found() };
     start.dial_failed(0, DialError::OtherFormation);
     assert_eq!(start.look(0), None);
@@ -562,4 +562,27 @@ fn pod_with_documents_is_unready_while_its_secret_is_refused() {
     start.admitted(DAY_MS);
     start.in_sync(DAY_MS);
     assert!(matches!(start.look(DAY_MS), Some(StartReport::Ready(_))));
+}
+
+#[test]
+fn replacement_is_unready_beside_a_near_peer_that_is_too_old() {
+    let is_blocked = |options, is_empty, is_near| {
+        let mut start =
+            StartingNode { catch_up: CatchUp::new(0, options, is_empty, false), ..StartingNode::found() };
+        start.dial_failed(0, DialError::TooOld { is_near });
+        start.look(0);
+        let Some(StartReport::Blocked(reason)) = start.look(DAY_MS) else { return false };
+        assert!(reason.contains("upgrade through 0.7") && !reason.contains("START_ALONE"), "{reason}");
+        true
+    };
+    let pod = StartOptions { is_pod: true, ..StartOptions::default() };
+    let (alone, ephemeral) =
+        (StartOptions { start_alone: true, ..pod }, StartOptions { is_ephemeral: true, ..pod });
+    assert!(is_blocked(StartOptions::default(), true, false));
+    assert!(is_blocked(alone, true, true));
+    // A client has written to the unready pod, and its container has restarted.
+    assert!(is_blocked(ephemeral, false, true));
+    // A pod with a volume can upgrade directly, and another site holds up no restart.
+    assert!(!is_blocked(pod, false, true));
+    assert!(!is_blocked(ephemeral, false, false));
 }
