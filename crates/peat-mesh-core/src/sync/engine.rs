@@ -223,7 +223,6 @@ impl Engine {
     pub fn handle(&mut self, now_ms: u64, input: Input) -> Vec<Effect> {
         self.drain.note(now_ms);
         self.leaves.wake_for(&input, &mut self.sessions);
-        self.review_older_peers(now_ms);
         let input = self.screen(now_ms, input);
         self.neighbors.note(&input);
         self.ask_if_refused(now_ms, &input);

@@ -262,7 +262,7 @@ pub enum WaitFor {
     },
     /// All connected peers are in sync, see [`Engine::is_in_step`](crate::sync::Engine::is_in_step).
     Sync,
-    /// Like `Sync`, but without the collections that wait for a setting which the hub of this leaf has lost, or for an upgrade.
+    /// Like `Sync`, but without the collections that wait for a setting which the hub of this leaf has lost.
     Comparison,
 }
 

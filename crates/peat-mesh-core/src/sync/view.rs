@@ -115,8 +115,6 @@ pub struct PeerView {
     pub ahead_documents: Option<Arc<BTreeSet<DocId>>>,
     /// Between a hub and a leaf: the settings of which only the leaf knows. Their collections do not sync.
     pub lost_settings: Arc<[RequiredSetting]>,
-    /// The collections that the peer gets only after its upgrade, because they have purge markers.
-    pub withheld: Arc<[String]>,
     /// At a hub: what the fleet view says about this leaf.
     pub warnings: LeafWarnings,
     /// What can keep the connected peer different from this node.
@@ -186,10 +184,10 @@ impl PeerView {
         }
     }
 
-    /// Returns whether a collection waits for a lost setting, or for an upgrade of the peer.
+    /// Returns whether a collection waits for a lost setting.
     #[must_use]
     pub fn has_paused(&self) -> bool {
-        !self.lost_settings.is_empty() || !self.withheld.is_empty()
+        !self.lost_settings.is_empty()
     }
 
     /// Returns the name of the peer, or the start of its id until the name is known.
@@ -224,7 +222,6 @@ impl PeerView {
             ahead: None,
             ahead_documents: None,
             lost_settings: Arc::default(),
-            withheld: Arc::default(),
             warnings: LeafWarnings::default(),
             why_unknown: None,
             has_dropped_settings: false,

@@ -36,11 +36,6 @@ impl Section {
         let (keyspace, prefix) = self.split();
         keyspace == doc.keyspace() && prefix.is_none_or(|prefix| prefix == doc.prefix())
     }
-
-    pub(crate) fn is_in(&self, set: &Collections) -> bool {
-        let (keyspace, prefix) = self.split();
-        set.has_collection(keyspace) || set.prefixes(keyspace).any(|listed| Some(listed) == prefix)
-    }
 }
 
 /// Returns `None` for a section without documents.

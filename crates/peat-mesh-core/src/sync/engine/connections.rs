@@ -163,9 +163,7 @@ impl Engine {
             allowed = roster.narrow(conn, allowed);
         }
         session.returnable = allowed.as_ref().map_or(Collections::All, |scope| scope.receive.clone());
-        if let Some(scope) = self.narrow_for_markers(conn, self.evictions.narrow(allowed))
-            && let Some(session) = self.sessions.get_mut(&conn)
-        {
+        if let Some(scope) = self.evictions.narrow(allowed) {
             session.scope = AgreedScope::Asked(scope.clone());
             self.say(now_ms, conn, &Frame::Scope(scope));
         }
@@ -191,7 +189,7 @@ impl Engine {
                     self.presence.connections_changed(now_ms);
                 }
                 let has_own_limits = self.roster.as_ref().is_some_and(Roster::has_own_limits);
-                session.agree_on_markers(theirs, has_own_limits);
+                session.agree_on_markers(has_own_limits);
                 let has_mirror = session.begin_mirror(&mut self.fingerprints, has_own_limits);
                 if let Some(mine) = answer {
                     self.say(now_ms, conn, &Frame::Scope(mine));

@@ -289,7 +289,6 @@ impl Engine {
                 _ => pushes.push((source, vec![(doc, written.new)])),
             }
         }
-        self.review_older_peers(now_ms);
         if has_keys {
             self.intake.retry_unverified(None);
         }

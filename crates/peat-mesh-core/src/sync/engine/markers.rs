@@ -1,4 +1,4 @@
-//! Connects purge markers to the engine: keeps them from older peers and from gossip, and returns them against one-way rights.
+//! Connects purge markers to the engine: keeps them out of gossip, and returns them against one-way rights.
 
 use bytes::Bytes;
 
@@ -8,12 +8,8 @@ use crate::heads::Heads;
 use crate::id::{ConnId, DocId, NodeTag};
 use crate::limits;
 use crate::read::ReadReply;
-use crate::scope::Scope;
-use crate::sync::io::Disconnect;
 use crate::sync::replication::markers::KnownMarkers;
 use crate::sync::replication::{evictions, fanout};
-use crate::sync::session::Session;
-use crate::sync::session::markers::OlderPeer;
 use crate::sync::session::pieces::PieceStep;
 use crate::wire::ChangesFrame;
 use crate::write::Committed;
@@ -28,50 +24,15 @@ pub(super) fn refuses_ack(markers: &KnownMarkers, id: u64, doc: &DocId, heads: &
 }
 
 impl Engine {
-    /// Returns what is left of the scope for a new session. `None` means no limits.
-    pub(super) fn narrow_for_markers(&mut self, conn: ConnId, scope: Option<Scope>) -> Option<Scope> {
-        let Some(session) = self.sessions.get_mut(&conn).filter(|session| !session.knows_markers()) else {
-            return scope;
-        };
-        let allowed = scope.clone().unwrap_or(Scope::ALL);
-        let narrowed = self.markers.narrow(&allowed, session.capabilities, &self.fingerprints);
-        let scope = narrowed.as_ref().map(|narrowed| narrowed.scope.clone()).or(scope);
-        session.markers.older = Some(Box::new(OlderPeer { allowed, narrowed }));
-        scope
-    }
-
-    /// Closes the sessions of older peers that need another scope, because each has one for all its life.
-    pub(super) fn review_older_peers(&mut self, now_ms: u64) {
-        if !std::mem::take(&mut self.markers.has_news) {
-            return;
-        }
-        self.leaves.wake_all(&mut self.sessions);
-        for conn in self.conns() {
-            if self.sessions.get(&conn).is_some_and(|session| self.has_outdated_scope(session)) {
-                self.closed(now_ms, conn, Disconnect::OtherCollections);
-                self.close(conn, Disconnect::OtherCollections);
-            }
-        }
-    }
-
-    fn has_outdated_scope(&self, session: &Session) -> bool {
-        session.markers.older.as_ref().is_some_and(|older| {
-            older.narrowed != self.markers.narrow(&older.allowed, session.capabilities, &self.fingerprints)
-        })
-    }
-
-    /// Returns whether the markers in a frame need no check. Gossip and older nodes pass on those of others unchecked.
-    pub(super) fn is_authority(&self, conn: ConnId, session: &Session, changes: &ChangesFrame) -> bool {
-        session.knows_markers()
-            && !changes.audience.contains(&NodeTag::OVERLAY)
+    /// Returns whether the markers in a frame need no check. Nodes forward gossip before they parse it, so even a neighbor
+    /// with the secret can deliver a forged marker that way.
+    pub(super) fn is_authority(&self, conn: ConnId, changes: &ChangesFrame) -> bool {
+        !changes.audience.contains(&NodeTag::OVERLAY)
             && self.roster.as_ref().is_some_and(|roster| roster.has_secret(conn))
     }
 
     /// Must be called for each result of a commit, before the fingerprints have it.
     pub(super) fn note_markers(&mut self, now_ms: u64, doc: &DocId, written: &Committed) {
-        if !self.markers.is_empty() && written.seq.is_some() {
-            self.markers.has_news |= !self.fingerprints.has_collection(doc.keyspace());
-        }
         let Some(purge) = &written.purge else { return };
         if purge.has_new_marker {
             self.markers.add(doc.collection());
@@ -104,7 +65,7 @@ impl Engine {
         }
     }
 
-    /// Removes the new changes with markers, and returns those to push. Gossip would pass them to older nodes.
+    /// Removes the new changes with markers, and returns those to push. Gossip must not carry them, see [`Self::is_authority`].
     pub(super) fn take_marked(
         &mut self,
         now_ms: u64,
@@ -126,16 +87,10 @@ impl Engine {
         small
     }
 
-    /// Must see each read first. Can close the session.
+    /// Queues the markers that a read has found for the peer.
     pub(super) fn markers_read(&mut self, now_ms: u64, conn: ConnId, answer: &ReadReply) {
         let Some(session) = self.sessions.get_mut(&conn) else { return };
-        if !session.knows_markers() {
-            // A read can see a commit before the engine does.
-            for (doc, _) in answer.changes.iter().filter(|(_, chunks)| !Marks::of(chunks).is_empty()) {
-                self.markers.add(doc.collection());
-            }
-            self.review_older_peers(now_ms);
-        } else if !answer.markers.is_empty() && session.outbox.total_bytes() < limits::SEND_WINDOW_BYTES {
+        if !answer.markers.is_empty() && session.outbox.total_bytes() < limits::SEND_WINDOW_BYTES {
             for frame in fanout::pack_to(FRAME_BYTES_TARGET, &[], answer.markers.clone(), true, &[]) {
                 session.credits.sent(now_ms, &frame);
                 session.outbox.wait((&frame).into());

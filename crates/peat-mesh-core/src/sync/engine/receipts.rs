@@ -4,7 +4,6 @@ use super::Engine;
 use crate::fleet::ReceiptDraft;
 use crate::id::{ConnId, DocId};
 use crate::index::fingerprints::{Fingerprints, Section};
-use crate::membership::Capabilities;
 use crate::sync::io::Effect;
 use crate::sync::replication::receipts::ReceiptCause;
 use crate::wire::{DeliveryReceipt, Frame, SectionReceipt};
@@ -18,11 +17,7 @@ impl Engine {
     pub(super) fn begin_receipts(&mut self, now_ms: u64, conn: ConnId) {
         let rights = self.roster.as_ref().and_then(|roster| roster.leaf_rights(conn));
         self.fingerprints.add_prefixes(rights.map(|rights| &rights.read));
-        if self
-            .sessions
-            .get(&conn)
-            .is_some_and(|it| !it.is_with_leaf() && it.capabilities.has(Capabilities::RECEIPTS))
-        {
+        if self.sessions.get(&conn).is_some_and(|it| !it.is_with_leaf()) {
             self.receipts.connected(now_ms, conn);
         }
     }
@@ -89,32 +84,5 @@ impl Engine {
             (known, false) => *known = Some(receipt),
         }
         reporter.hurry(now_ms, conn);
-    }
-
-    /// Makes the receipt of each leaf of version 0.3 that a reconciliation has just found equal. It says nothing about files.
-    pub(super) fn infer_receipts(&mut self) {
-        let Some((roster, reporter)) = self.roster.as_ref().zip(self.reporter.as_mut()) else { return };
-        let sessions = self.sessions.iter();
-        for (conn, session) in
-            sessions.filter(|(_, it)| it.is_with_leaf() && !it.capabilities.has(Capabilities::RECEIPTS))
-        {
-            let watch = reporter.watch(*conn);
-            let equal_ms = session.reconciler.equal_at_ms();
-            if std::mem::replace(&mut watch.equal_ms, equal_ms) != equal_ms
-                && session.reconciler.is_equal_with(session.summary(&self.fingerprints))
-                && let Some(rights) = roster.leaf_rights(*conn)
-            {
-                let sent = session.scope.sent();
-                // A mirror has the version of the hub where the leaf has more, and can show other values.
-                let has_mirror = session.one_way.peer_has_mirror;
-                let exact = session.scope.compared_without(false, has_mirror);
-                let sections = self.fingerprints.sections(&rights.read);
-                let sections = sections.filter(|section| section.is_in(&sent) && section.is_in(exact));
-                let sections = sections.filter_map(|section| section_receipt(&self.fingerprints, section));
-                let mut receipt = DeliveryReceipt::new(sections);
-                receipt.is_truncated |= has_mirror;
-                watch.receipt = Some(receipt);
-            }
-        }
     }
 }

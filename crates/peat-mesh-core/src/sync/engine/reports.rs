@@ -106,7 +106,6 @@ impl Engine {
         if self.leaves.is_empty() {
             return;
         }
-        self.infer_receipts();
         let Some(reporter) = &mut self.reporter else { return };
         for (conn, _) in self.sessions.iter().filter(|(_, session)| session.is_with_leaf()) {
             reporter.touch(now_ms, *conn);

@@ -97,7 +97,7 @@ impl Engine {
         {
             let from = session.hello.name.clone();
             let met = Arc::clone(&session.rows.shared);
-            let is_authority = self.is_authority(conn, session, &changes);
+            let is_authority = self.is_authority(conn, &changes);
             let one_way = session.marked_one_way(&changes.documents);
             self.effects.push(Effect::Merge { conn, from, met, is_authority, one_way, changes, may_wait });
             if !may_wait {

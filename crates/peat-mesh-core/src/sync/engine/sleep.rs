@@ -186,9 +186,7 @@ impl Engine {
         let complaint =
             session.full_store.complaint().or_else(|| session.refusal_complaint()).or_else(unstored);
         view.last_error = complaint.filter(|_| !view.in_sync);
-        let waits = !view.lost_settings.is_empty()
-            || !view.withheld.is_empty()
-            || view.warnings.has(LeafWarning::OverShare);
+        let waits = !view.lost_settings.is_empty() || view.warnings.has(LeafWarning::OverShare);
         (waits || view.last_error.is_some()).then_some(view)
     }
 

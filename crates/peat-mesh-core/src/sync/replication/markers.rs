@@ -5,14 +5,11 @@ use std::collections::{BTreeSet, HashMap, HashSet};
 use bytes::Bytes;
 
 use crate::heads::{ChangeHash, Heads};
-use crate::id::{DocId, collection_of};
+use crate::id::DocId;
 use crate::index::fingerprints::{Fingerprints, IdHash};
 use crate::limits;
-use crate::membership::Capabilities;
 use crate::read::split_cuts;
-use crate::scope::{Collections, Scope};
 use crate::sync::session::Session;
-use crate::sync::session::markers::NarrowedScope;
 use crate::write::are_markers;
 
 /// Most obsolete heads that a node remembers. A peer sends the changes of a forgotten one again.
@@ -23,8 +20,6 @@ const LOST_PER_MERGE_COUNT_MAX: usize = 1_024;
 #[derive(Debug, Default)]
 pub(crate) struct KnownMarkers {
     collections: BTreeSet<String>,
-    /// Whether an older peer may need another scope.
-    pub(crate) has_news: bool,
     /// A marker names writes by their numbers, and peers name them by their hashes. Only a merge sees both.
     obsolete: HashSet<(IdHash, ChangeHash)>,
     /// The removed changes that no marker had seen. They get no acks, and a wait for their acks fails.
@@ -47,12 +42,11 @@ impl KnownMarkers {
     }
 
     pub(crate) fn add(&mut self, collection: &str) {
-        self.has_news |= self.collections.insert(collection.to_owned());
+        self.collections.insert(collection.to_owned());
     }
 
     pub(crate) fn add_stored(&mut self, collections: BTreeSet<String>) {
         self.collections.extend(collections);
-        self.has_news = !self.is_empty();
     }
 
     /// Records the received `heads` that a merge has removed, and the changes that it has found `lost`.
@@ -133,44 +127,5 @@ impl KnownMarkers {
     /// Returns whether markers are known to remove all of these heads.
     pub(crate) fn removes(&self, doc: &DocId, heads: &Heads) -> bool {
         !self.obsolete.is_empty() && self.unpurged(doc, heads).is_some_and(|others| others.is_empty())
-    }
-
-    /// Returns the scope for an older peer; `None` if the allowed one sends no collection with a marker.
-    ///
-    /// A frame cannot say "all but these", so the scope lists what this node has. It receives as before, or it would never get a collection
-    /// that begins at the peer. That needs mirrors: without them, the peer would send the purged documents again and again.
-    pub(crate) fn narrow(
-        &self,
-        allowed: &Scope,
-        capabilities: Capabilities,
-        fingerprints: &Fingerprints,
-    ) -> Option<NarrowedScope> {
-        let marked = self.collections.iter().filter(|name| allowed.send.has_part(name));
-        let mut left_out: BTreeSet<String> = marked.cloned().collect();
-        if left_out.is_empty() {
-            return None;
-        }
-        let mut narrow = |set: &Collections| {
-            if *set != Collections::All {
-                return set.listed_without(&self.collections);
-            }
-            let mut names = self.unmarked(fingerprints).into_iter();
-            let listed = names.by_ref().take(limits::SCOPE_COLLECTIONS_COUNT_MAX).collect();
-            left_out.extend(names);
-            Collections::Only(listed)
-        };
-        let send = narrow(&allowed.send);
-        let has_mirrors = capabilities.has(Capabilities::MIRRORS);
-        let receive = if has_mirrors { allowed.receive.clone() } else { narrow(&allowed.receive) };
-        Some(NarrowedScope { scope: Scope { send, receive }, left_out })
-    }
-
-    /// Returns the collections without markers, also those whose rows have all ended.
-    fn unmarked(&self, fingerprints: &Fingerprints) -> BTreeSet<String> {
-        let latest = fingerprints.of(&Collections::All).latest_keyspaces();
-        let keyspaces =
-            fingerprints.counts().map(|(keyspace, _)| keyspace).chain(latest.iter().map(String::as_str));
-        let names = keyspaces.map(collection_of).filter(|name| !name.starts_with('_') && !self.has(name));
-        names.map(str::to_owned).collect()
     }
 }

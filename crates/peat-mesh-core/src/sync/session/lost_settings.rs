@@ -10,7 +10,6 @@ use super::Session;
 use crate::id::DocId;
 use crate::required::{REQUIRED_SETTINGS_COUNT_MAX, RequiredSetting};
 use crate::sync::view::PeerView;
-use crate::wire::LeafWarning;
 
 /// Has only settings of collections that the leaf may write.
 #[derive(Debug, Default)]
@@ -41,23 +40,20 @@ impl SessionSettings {
 }
 
 impl Session {
-    /// Returns whether a collection waits for a lost setting, or for an upgrade of the peer.
+    /// Returns whether a collection waits for a lost setting.
     pub(crate) fn has_paused(&self) -> bool {
-        !self.settings.lost.is_empty() || !self.markers.withheld.is_empty()
+        !self.settings.lost.is_empty()
     }
 
     pub(super) fn describe_paused(&self, view: &mut PeerView) {
         view.in_sync &= !self.has_paused();
         view.lost_settings = self.settings.lost.clone();
-        view.withheld = self.markers.withheld.clone();
-        view.warnings.set(LeafWarning::NeedsUpgrade, !view.withheld.is_empty());
     }
 
     /// Returns whether the peer is not meant to get a document. One of a paused collection merely waits.
     pub(crate) fn excludes(&self, doc: &DocId) -> bool {
         self.scope.is_settled()
             && !self.may_send(doc)
-            && !self.markers.withholds(doc.collection())
             && self.settings.lost.iter().all(|setting| setting.collection() != doc.collection())
     }
 }

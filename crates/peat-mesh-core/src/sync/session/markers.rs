@@ -1,7 +1,6 @@
-//! What one session knows about purge markers: what an older peer does not get, and whether markers cross against a scope.
+//! What one session knows about purge markers: whether they cross against a scope.
 
-use std::collections::{BTreeSet, HashSet};
-use std::sync::Arc;
+use std::collections::HashSet;
 
 use bytes::Bytes;
 
@@ -12,16 +11,10 @@ use crate::heads::Heads;
 use crate::id::DocId;
 use crate::index::fingerprints::IdHash;
 use crate::limits;
-use crate::membership::Capabilities;
-use crate::scope::Scope;
 use crate::write::are_markers;
 
 #[derive(Debug, Default)]
 pub(crate) struct SessionMarkers {
-    /// `None` if the peer applies markers.
-    pub(crate) older: Option<Box<OlderPeer>>,
-    /// The collections that the peer takes, and gets only after its upgrade.
-    pub(crate) withheld: Arc<[String]>,
     /// Whether this node takes markers for documents that it only sends: as a hub from its leaf, or as a limited device.
     pub(crate) takes_back: bool,
     /// Whether this node is such a device, and so takes its kept parts with the markers.
@@ -31,27 +24,7 @@ pub(crate) struct SessionMarkers {
     returned: HashSet<IdHash>,
 }
 
-/// A peer that would keep purged writes, and merge them into a reused id.
-#[derive(Debug)]
-pub(crate) struct OlderPeer {
-    /// The scope that it would get without markers.
-    pub(crate) allowed: Scope,
-    /// `None` if that scope sends no collection with a marker.
-    pub(crate) narrowed: Option<NarrowedScope>,
-}
-
-/// The scope for an older peer, and the collections that it leaves out.
-#[derive(Debug, PartialEq, Eq)]
-pub(crate) struct NarrowedScope {
-    pub(crate) scope: Scope,
-    pub(crate) left_out: BTreeSet<String>,
-}
-
 impl SessionMarkers {
-    pub(crate) fn withholds(&self, collection: &str) -> bool {
-        self.withheld.iter().any(|name| name == collection)
-    }
-
     /// Removes the offers that get markers for the first time. Usually, these remove all that the peer would send.
     pub(crate) fn postpone(&mut self, offers: &mut Vec<(DocId, Heads, bool)>, markers: &[(DocId, Bytes)]) {
         if self.returned.len() >= limits::SCOPE_ASKED_COUNT_MAX {
@@ -64,10 +37,6 @@ impl SessionMarkers {
 }
 
 impl Session {
-    pub(crate) fn knows_markers(&self) -> bool {
-        self.capabilities.has(Capabilities::PURGE)
-    }
-
     /// Frees what only a running reconciliation needs.
     pub(super) fn free_pieces(&mut self) {
         let markers = &mut self.markers;
@@ -76,14 +45,11 @@ impl Session {
         }
     }
 
-    /// Must be called with the scope of the peer.
-    pub(crate) fn agree_on_markers(&mut self, theirs: &Scope, has_own_limits: bool) {
-        let narrowed = self.markers.older.iter().flat_map(|older| &older.narrowed);
-        let left_out = narrowed.flat_map(|narrowed| &narrowed.left_out);
-        self.markers.withheld = left_out.filter(|name| theirs.receive.has_part(name)).cloned().collect();
+    /// Must be called when both ends have agreed on the scope.
+    pub(crate) fn agree_on_markers(&mut self, has_own_limits: bool) {
         let is_device = has_own_limits && !self.one_way.is_peer_limited;
-        self.markers.takes_back = self.knows_markers() && (self.is_with_leaf() || is_device);
-        self.markers.takes_kept = is_device && self.capabilities.has(Capabilities::KEPT);
+        self.markers.takes_back = self.is_with_leaf() || is_device;
+        self.markers.takes_kept = is_device;
     }
 
     /// Returns the received documents with markers, if the peer is a device that may not read them.

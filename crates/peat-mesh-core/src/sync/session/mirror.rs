@@ -298,7 +298,7 @@ impl Session {
         let scope = self.scope.hash().map(|hash| hash ^ version);
         let mirrors = &mut fingerprints.mirrors;
         if mirrors.get(&self.peer).is_none_or(|mirror| mirror.scope != scope) {
-            let gets_markers = self.knows_markers() && !has_own_limits;
+            let gets_markers = !has_own_limits;
             let groups_count = mirrors.get(&self.peer).map_or(0, |mirror| mirror.groups_count);
             mirrors.insert(self.peer, Mirror { scope, gets_markers, groups_count, ..Mirror::default() });
         }

@@ -1,7 +1,7 @@
 //! Joins the pieces of a long history whose beginning a purge marker names.
 //!
 //! The writer drops the first piece, so it cannot apply the later ones, which may have the edit that keeps all of them. The sender cannot
-//! avoid that: an older one, or one behind a one-way scope, never gets the marker.
+//! avoid that: one behind a one-way scope never gets the marker.
 
 use std::collections::BTreeMap;
 

@@ -54,8 +54,6 @@ pub(crate) struct LeafWatch {
     pub(crate) health: Option<Arc<LeafHealth>>,
     /// For how long the leaf is about to hang up.
     pub(crate) sleep_secs: Option<u64>,
-    /// For a leaf that sends no receipts: the last reconciliation that was checked for one.
-    pub(crate) equal_ms: Option<u64>,
     due_ms: Option<u64>,
     reported_ms: Option<u64>,
     was_in_sync: bool,
