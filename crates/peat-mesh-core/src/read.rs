@@ -94,8 +94,8 @@ pub enum ReadRequest {
         needed: Heads,
         /// Whether the peer gets the markers that it lacks. Until it has them, its heads count as not on disk.
         gets_markers: bool,
-        /// The name of the peer, if it also gets what cuts have kept for it.
-        keeper: Option<NodeName>,
+        /// The name of the peer, which also gets what cuts have kept for it.
+        keeper: NodeName,
     },
 }
 
@@ -239,7 +239,7 @@ pub fn answer(store: &dyn Store, requests: Vec<ReadRequest>) -> ReadReply {
             }
             ReadRequest::Offered { doc, heads, needed, gets_markers, keeper } => {
                 let held = holds(store, doc, needed).and_then(|is_held| {
-                    let offer = markers::OfferedVersion { heads, needed, is_held, keeper: keeper.as_ref() };
+                    let offer = markers::OfferedVersion { heads, needed, is_held, keeper };
                     Ok(!(*gets_markers && markers::answer_offer(store, doc, &offer, &mut answer)?) && is_held)
                 });
                 // After an error, the document is requested, and its merge reports the cause.

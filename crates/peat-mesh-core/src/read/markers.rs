@@ -31,8 +31,8 @@ pub(super) struct OfferedVersion<'a> {
     pub(super) needed: &'a Heads,
     /// Whether this node has each of the heads, or knows that a marker removes it.
     pub(super) is_held: bool,
-    /// The name of the device, if it takes what cuts have kept for it.
-    pub(super) keeper: Option<&'a NodeName>,
+    /// The name of the device, which takes what cuts have kept for it.
+    pub(super) keeper: &'a NodeName,
 }
 
 /// Adds the markers and the kept parts to the reply, unless the offer shows that the device has all. Returns whether it can lack any.
@@ -46,8 +46,7 @@ pub(super) fn answer_offer(
 ) -> Result<bool, AnswerError> {
     let Some(op_set) = marked(&store.chunks(doc)?)? else { return Ok(false) };
     let (all, markers) = op_set.markers();
-    let (parts, kept) =
-        offer.keeper.map_or_else(|| (Heads::none(), Bytes::new()), |name| op_set.kept_for(name));
+    let (parts, kept) = op_set.kept_for(offer.keeper);
     let have = &[offer.heads.as_slice(), offer.needed.as_slice()].concat()[..];
     // With all markers, such a device has a later cut that this node has lost. That cut drops the earlier parts.
     let has_unstored = offer.is_held && !offer.heads.as_slice().iter().all(|head| op_set.knows(head));

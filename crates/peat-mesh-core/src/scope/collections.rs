@@ -117,13 +117,6 @@ impl Collections {
         Some(self.list()?.iter().map(|name| collection_in(name)).collect())
     }
 
-    /// Returns the set with all settings, and with the collections of its partitions where `other` has them as a whole.
-    pub(crate) fn widened_in(&self, other: &Self) -> Self {
-        let Some(names) = self.list() else { return Self::All };
-        let whole = names.iter().map(|name| collection_in(name)).filter(|name| other.has_collection(name));
-        Self::of(whole.map(str::to_owned).chain(names.iter().cloned()).collect())
-    }
-
     /// Returns the documents that are in both sets, with all settings.
     #[must_use]
     pub fn and(&self, other: &Self) -> Self {
@@ -221,7 +214,6 @@ mod tests {
         assert_eq!(some("a").or(&Collections::All), Collections::All);
         assert_eq!(some(""), Collections::none());
         assert_eq!(some("a,b/x,c/x,d/x").and(&some("a/y,b,c/x,d/y")), some("a/y,b/x,c/x"));
-        assert_eq!(some("a/x,b/x").widened_in(&some("a,b/x,b/y,c")), some("a,b/x"));
         assert_eq!(some("a/x,b/x").or(&some("a,b/y")).to_string(), "a,b/x,b/y");
     }
 

@@ -55,7 +55,6 @@ use self::supply::Supply;
 use crate::id::{ConnId, Distance, DocId, EndpointId, collection_of};
 use crate::index::fingerprints::{Fingerprints, Prefix, ScopedFingerprints, Summary};
 use crate::limits;
-use crate::membership::Capabilities;
 use crate::read::{ReadRequest, RuleCopy};
 use crate::scope::Collections;
 use crate::sync::patience::patience_ms;
@@ -70,13 +69,11 @@ pub(crate) struct Session {
     pub(crate) hello: Hello,
     pub(crate) dialed: bool,
     pub(crate) distance: Distance,
-    /// What both ends can do.
-    pub(crate) capabilities: Capabilities,
     pub(crate) role: SessionRole,
     pub(crate) one_way: OneWay,
-    /// `None` unless this node is a leaf that [lets its hub decide](Session::lets_hub_decide).
+    /// `None` unless this node is a leaf.
     pub(crate) ahead: Option<Box<KeptVersions>>,
-    /// What such a leaf has last reported to be ahead by, at both ends.
+    /// What the leaf has last reported to be ahead by, at both ends.
     pub(crate) told_ahead: Option<Summary>,
     pub(crate) backlog: SessionBacklog,
     pub(crate) lineage: SessionLineage,
@@ -140,7 +137,6 @@ impl Session {
             hello,
             dialed,
             distance,
-            capabilities: Capabilities::NONE,
             role: SessionRole::Peers,
             one_way: OneWay::default(),
             ahead: None,
@@ -172,18 +168,13 @@ impl Session {
         }
     }
 
-    /// Sets what both ends can do, before the first frame.
-    pub(crate) fn agree(&mut self, capabilities: Capabilities, role: SessionRole) {
-        (self.capabilities, self.role) = (capabilities, role);
-        if let Some(far) = self.far.as_mut().filter(|_| capabilities.has(Capabilities::DICTIONARIES)) {
-            far.use_dictionaries();
-        }
-        if role != SessionRole::Peers {
+    /// Sets what the ends are to each other, before the first frame.
+    pub(crate) fn set_role(&mut self, role: SessionRole) {
+        self.role = role;
+        if self.lets_hub_decide() {
             // Such a session is never on standby, and waits for no report.
             self.site.theirs = Some(Default::default());
             self.reconciler.is_thrifty = true;
-        }
-        if self.lets_hub_decide() {
             self.told_ahead = Some(Summary::EMPTY);
             self.ahead = (role == SessionRole::ToHub).then(Box::default);
             self.lineage.is_awaited = role == SessionRole::ToHub;
@@ -237,13 +228,6 @@ impl Session {
             .then(|| (Violation::NotAnswering, format!("no answer to a reconciliation for {secs} s")))
     }
 
-    /// Returns whether the fingerprints of both ends become equal when each has all that it may get.
-    fn can_become_equal(&self) -> bool {
-        let is_one_way = self.scope.has_only_received() || self.scope.has_only_sent();
-        self.capabilities.has(Capabilities::HUBS_DECIDE)
-            || (!is_one_way || self.capabilities.has(Capabilities::MIRRORS)) && !self.scope.is_mixed()
-    }
-
     /// Returns when both ends were last found equal. `None` while that leaves out a paused collection.
     pub(crate) fn wholly_equal_at_ms(&self) -> Option<u64> {
         self.reconciler.equal_at_ms().filter(|_| !self.has_paused())
@@ -259,10 +243,7 @@ impl Session {
         view.has_failed_commit = self.full_store.has_failed;
         view.in_step_at_ms = self.reconciler.equal_at_ms();
         view.last_in_step_ms = view.last_in_step_ms.max(self.wholly_equal_at_ms());
-        view.why_unknown = match self.can_become_equal() {
-            true => self.is_standby().then_some(WhyUnknown::Standby),
-            false => Some(WhyUnknown::OneWay),
-        };
+        view.why_unknown = self.is_standby().then_some(WhyUnknown::Standby);
         [view.documents_to_send, view.documents_received, view.documents_repaired] = self.repairs.counts();
         view.bytes_sent = self.outbox.sent_bytes();
         view.bytes_unsent = self.outbox.total_bytes() as u64;

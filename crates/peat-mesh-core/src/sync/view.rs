@@ -60,7 +60,7 @@ pub enum WhyUnknown {
     NotReceived,
     /// Another connection carries the documents, so this one repairs no difference.
     Standby,
-    /// Documents cross in one direction only, and the two ends cannot leave out what the receiver has beyond them.
+    /// Documents cross in one direction only, because the leaf keeps the writes that do not fit into its share of the hub.
     OneWay,
 }
 
@@ -108,8 +108,8 @@ pub struct PeerView {
     pub last_in_step_ms: Option<u64>,
     /// Whether the peer has been connected at any time since the start.
     pub was_connected: bool,
-    /// Between a hub and a leaf of version 0.4: the documents of which the leaf has more, and which it cannot send. Complete while
-    /// the two are in sync.
+    /// Between a hub and a leaf: the documents of which the leaf has more, and which it cannot send. Complete while the two
+    /// are in sync.
     pub ahead: Option<Summary>,
     /// At that leaf: the addresses of these documents.
     pub ahead_documents: Option<Arc<BTreeSet<DocId>>>,

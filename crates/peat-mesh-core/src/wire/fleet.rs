@@ -88,22 +88,6 @@ impl LeafReport {
         self.optional_fields().contains(&true)
     }
 
-    /// Returns whether the report has something that version 0.5 cannot read.
-    pub(crate) fn needs_version_0_6(&self) -> bool {
-        self.address().is_some() || self.health().is_some_and(|health| health.host.is_some())
-    }
-
-    /// Returns whether the report has something that version 0.6 cannot read.
-    pub(crate) fn needs_version_0_7(&self) -> bool {
-        let is_newer = |it: &LeafHealth| {
-            it.usage.is_some()
-                || it.own_interval_ms.is_some()
-                || it.forecast.is_some()
-                || it.are_expired_writes_replaced
-        };
-        self.health().is_some_and(is_newer) || self.wrong_clock_ms().or(self.missing_files_ms()).is_some()
-    }
-
     fn optional_fields(&self) -> [bool; 5] {
         [
             self.ahead.is_some(),

@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use peat_mesh_core::membership::{Admission, Capabilities, Keyring, MemberList, MemberRecord, MemberRights};
+use peat_mesh_core::membership::{Admission, Keyring, MemberList, MemberRecord, MemberRights};
 use peat_mesh_core::sync::LaneReader;
 use peat_mesh_core::sync::io::{DialError, Effect, Input};
 use peat_mesh_core::wire::{FarFrame, Frame};
@@ -102,7 +102,7 @@ impl World {
                 key: keys.endpoint_id(),
                 rights: keys.rights(),
                 admission: admission.filter(|_| are_admitted),
-                lanes: keys.rights().are_limited().then(|| Box::new(LaneReader::new(Capabilities::ALL))),
+                lanes: keys.rights().are_limited().then(Box::<LaneReader>::default),
                 list: (!has_leaf).then(|| Arc::clone(list)),
                 dialed,
             });

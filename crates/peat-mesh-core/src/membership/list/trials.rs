@@ -59,28 +59,6 @@ impl MemberList {
         self.sign_edit(GroupFact::Note(GroupNote::Trial(key, result)), now_ms).ok()
     }
 
-    /// Returns what it proves that a leaf of version 0.5, which makes no trial, has connected to a hub. The hub cannot see which address
-    /// the leaf has dialed, so that counts only if the group has all addresses of this hub that the leaf can know.
-    pub(crate) fn assumed_trial(
-        &self,
-        key: EndpointId,
-        hub: &NodeName,
-        is_direct: bool,
-    ) -> Option<TrialResult> {
-        let (group, mut result) = self.untried(key)?;
-        for (position, address) in group.hubs.iter().enumerate().filter(|(_, it)| it.name == *hub) {
-            if !is_direct {
-                result.is_relayed = true;
-            } else if self.dropped_for(key).all(|dropped| dropped.hub != AddressHash::of(address).hub) {
-                match address.is_relay() {
-                    true => result.is_relayed = true,
-                    false => result.note(position, true),
-                }
-            }
-        }
-        Some(result)
-    }
-
     /// Returns the addresses that the group of a leaf has dropped since the leaf has joined it.
     fn dropped_for(&self, key: EndpointId) -> impl Iterator<Item = AddressHash> {
         let placed = self.winner((PLACE, key.0)).map_or(0, GroupRecord::version);

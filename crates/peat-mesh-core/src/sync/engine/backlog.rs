@@ -7,7 +7,6 @@ use crate::fleet::HubConfirmation;
 use crate::heads::Heads;
 use crate::id::ConnId;
 use crate::latest::SKEW_MS_MAX;
-use crate::membership::Capabilities;
 use crate::read::{BacklogRange, BacklogRead, ReadRequest};
 use crate::store::{Store, StoreError};
 use crate::sync::io::Effect;
@@ -40,7 +39,7 @@ impl Engine {
     pub(super) fn count_backlog(&mut self, conn: ConnId) {
         let count_min = self.backlog_count_min;
         let Some((session, after_seq)) = self.sessions.get_mut(&conn).zip(self.sent_seq) else { return };
-        if session.capabilities.has(Capabilities::BACKLOG) && self.fleet.seq >= after_seq + count_min {
+        if self.fleet.seq >= after_seq + count_min {
             let (last_seq, sent, clock_ms) = (self.fleet.seq, session.scope.sent(), self.clocks.now_ms());
             let range = BacklogRange { after_seq, last_seq, sent, keyspaces: None, count_min, clock_ms };
             let requests = vec![ReadRequest::Backlog(Box::new(range.clone()))];

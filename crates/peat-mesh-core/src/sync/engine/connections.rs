@@ -2,7 +2,6 @@
 
 use super::Engine;
 use crate::id::{ConnId, Distance};
-use crate::membership::Capabilities;
 use crate::presence::PathStats;
 use crate::scope::{Collections, Scope};
 use crate::sync::io::{DialError, Disconnect, Effect, Event};
@@ -93,7 +92,7 @@ impl Engine {
     /// Completes a session with what the greetings have shown.
     fn new_session(&self, conn: ConnId, mut session: Session) -> Session {
         if let Some(roster) = &self.roster {
-            session.agree(roster.capabilities(conn), roster.role(conn));
+            session.set_role(roster.role(conn));
             session.one_way.is_peer_limited = roster.is_limited(conn);
         }
         session.peer_store.is_doubted = self.hub_search.is_doubted(session.peer);
@@ -153,10 +152,8 @@ impl Engine {
     pub(super) fn say_scope(&mut self, now_ms: u64, conn: ConnId) {
         self.say_settings(now_ms, conn);
         let Some(session) = self.sessions.get_mut(&conn) else { return };
-        if session.capabilities.has(Capabilities::UNVERIFIED) {
-            // The answer can have been lost with the last connection.
-            self.intake.retry_unverified(Some(&session.hello.name));
-        }
+        // The answer can have been lost with the last connection.
+        self.intake.retry_unverified(Some(&session.hello.name));
         let kept = (session.gossip.is_kept && self.peers.keeps_neighbors()).then_some(Scope::ALL);
         let mut allowed = self.scopes.of(&session.hello.name).cloned().or(kept);
         if let Some(roster) = &self.roster {
@@ -173,10 +170,9 @@ impl Engine {
     pub(super) fn scope_said(&mut self, now_ms: u64, conn: ConnId, theirs: &Scope) {
         let Some(session) = self.sessions.get_mut(&conn) else { return };
         let rights = self.roster.as_ref().and_then(|roster| roster.leaf_rights(conn));
-        let settings = rights.map(|rights| settings_of(rights, session.capabilities));
-        let role = session.capabilities.has(Capabilities::HUBS_DECIDE).then_some(session.role);
+        let settings = rights.map(settings_of);
         let paused = session.settings.agree();
-        match session.scope.agree(now_ms, theirs, settings, &paused, role) {
+        match session.scope.agree(now_ms, theirs, settings, &paused, session.role) {
             Err(reason) => self.close_broken(now_ms, conn, Violation::Opening, reason),
             Ok(answer) => {
                 self.standby.review_now();

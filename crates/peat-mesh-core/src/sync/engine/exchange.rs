@@ -105,8 +105,9 @@ impl Engine {
         let rules = if has_rules { Vec::new() } else { answer.rules };
         let mut frames = fanout::pack(&rules, answer.changes, true, &[]);
         // A leaf learns from a request of its hub that it has more.
-        let is_deciding = session.is_with_leaf() && session.lets_hub_decide();
-        wants.retain(|want| is_deciding || session.scope.may_receive(&want.doc) || session.offers(&want.doc));
+        wants.retain(|want| {
+            session.is_with_leaf() || session.scope.may_receive(&want.doc) || session.offers(&want.doc)
+        });
         // A request that is not sent must not count as one when the pause ends.
         for want in wants.extract_if(.., |want| self.unstored.rests(now_ms, &session.hello.name, &want.doc)) {
             session.scope.forget_request(&want.doc);

@@ -38,15 +38,8 @@ fn reports(rig: &Rig, at: usize) -> Vec<LeafReport> {
 }
 
 #[test]
-fn hub_takes_reports_only_from_peers_that_know_leaves() {
-    let cases = [
-        (PEER, RigLink::Near, 2),
-        (PEER, RigLink::Far, 2),
-        (PEER, RigLink::Release(Release::V0_3), 2),
-        (PEER, RigLink::Release(Release::V0_2), 1),
-        (PEER, RigLink::Release(Release::V0_1), 1),
-        (LEAF, RigLink::Near, 1),
-    ];
+fn hub_takes_reports_from_other_hubs_but_not_from_leaves() {
+    let cases = [(PEER, RigLink::Near, 2), (PEER, RigLink::Far, 2), (LEAF, RigLink::Near, 1)];
     for (from, link, count) in cases {
         let mut rig = fleet(link.clone());
         let invented = LeafReport { key: EndpointId([7; 32]), ..reports(&rig, HUB).remove(0) };

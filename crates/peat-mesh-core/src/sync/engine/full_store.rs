@@ -1,13 +1,10 @@
 //! Tells the other end of a hub or a leaf whether this node's store has space, and makes a leaf look for a hub that has.
 
-use std::collections::BTreeSet;
-
 use super::Engine;
-use crate::id::{ConnId, DocId, NodeName};
-use crate::membership::Capabilities;
+use crate::id::{ConnId, DocId};
 use crate::store::StoreError;
 use crate::sync::session::role::SessionRole;
-use crate::wire::{FarFrame, Frame, ShareState, SiteReport};
+use crate::wire::{FarFrame, Frame, SiteReport};
 
 /// What the engine knows about the space in this node's store.
 #[derive(Debug, Default)]
@@ -16,8 +13,6 @@ pub(super) struct StoreSpace {
     pub(super) is_full: bool,
     /// Whether the last failed commit has only run out of space. Deletes still work then, so a hub keeps accepting leaves.
     pub(super) has_only_run_out: bool,
-    /// The leaves before version 0.7 whose writes wait for space.
-    older_leaves: BTreeSet<NodeName>,
 }
 
 impl Engine {
@@ -25,7 +20,6 @@ impl Engine {
         self.space.is_full = is_full;
         self.leaves.wake_all(&mut self.sessions);
         if !is_full {
-            self.space.older_leaves.clear();
             self.end_pauses();
         }
         for conn in self.conns() {
@@ -47,14 +41,7 @@ impl Engine {
             SessionRole::Peers => {}
             SessionRole::ToHub => self.report_stall(now_ms, conn, is_full),
             SessionRole::ToLeaf => {
-                // An older leaf would leave this hub even if it has nothing to send, so it is told only after a rejection.
-                let waits =
-                    session.full_store.has_failed || self.space.older_leaves.contains(&session.hello.name);
-                if session.capabilities.has(Capabilities::FULL_STORES) {
-                    self.say(now_ms, conn, &Frame::Full(is_full));
-                } else if is_full && waits {
-                    self.set_waiting(now_ms, conn, true);
-                }
+                self.say(now_ms, conn, &Frame::Full(is_full));
                 if !is_full {
                     self.set_waiting(now_ms, conn, false);
                     self.report_stall(now_ms, conn, false);
@@ -73,18 +60,6 @@ impl Engine {
         }
         session.wait_for_store(now_ms, waits);
         self.full_shares.note_limited(session);
-        if !session.capabilities.has(Capabilities::FULL_STORES) {
-            match waits {
-                true => self.space.older_leaves.insert(session.hello.name.clone()),
-                false => self.space.older_leaves.remove(&session.hello.name),
-            };
-            // Only a used-up share makes such a leaf keep its writes, and only a stall makes it try other hubs.
-            let state = if waits { ShareState::Full } else { session.share.state };
-            if session.capabilities.has(Capabilities::SHARES) {
-                self.say(now_ms, conn, &Frame::Share(state));
-            }
-            self.report_stall(now_ms, conn, waits);
-        }
     }
 
     /// Records that the store has failed to take a change of a peer.
@@ -104,17 +79,12 @@ impl Engine {
         if repair && (error.is_full() || self.space.is_full) && !session.share.waits_for_store {
             session.full_store.refused(now_ms, || error.to_string());
         }
-        if !session.capabilities.has(Capabilities::FULL_STORES) {
-            self.set_waiting(now_ms, conn, true);
-        }
     }
 
     /// Tells a leaf whether the disk has refused its last change. The leaf then looks for another hub.
     pub(super) fn tell_stall(&mut self, now_ms: u64, conn: ConnId, is_stalled: bool) {
-        if let Some(session) = self.sessions.get(&conn).filter(|session| session.is_with_leaf()) {
-            let is_told_so =
-                session.share.waits_for_store && !session.capabilities.has(Capabilities::FULL_STORES);
-            self.report_stall(now_ms, conn, is_stalled || is_told_so);
+        if self.sessions.get(&conn).is_some_and(|session| session.is_with_leaf()) {
+            self.report_stall(now_ms, conn, is_stalled);
         }
     }
 

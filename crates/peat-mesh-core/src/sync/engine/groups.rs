@@ -10,9 +10,7 @@ use bytes::Bytes;
 use super::Engine;
 use super::trials::TrialState;
 use crate::id::{ConnId, EndpointId, NodeName};
-use crate::membership::{
-    Asker, Capabilities, Enrolling, LeafRefusal, LeafStanding, ListHash, PendingDevices,
-};
+use crate::membership::{Asker, Enrolling, LeafRefusal, LeafStanding, ListHash, PendingDevices};
 use crate::sync::io::{DialError, Disconnect, Effect, GroupInput, Input};
 use crate::sync::topology::invitation_refresh::InvitationRefresh;
 use crate::sync::topology::peers::Peers;
@@ -192,8 +190,7 @@ impl Engine {
 
     /// Tells a hub that has accepted this leaf which records it has.
     pub(super) fn tell_standing(&mut self, now_ms: u64, conn: ConnId) {
-        let is_known = self.sessions.get(&conn).is_some_and(|it| it.capabilities.has(Capabilities::GROUPS));
-        if let Some(hash) = self.groups.refresh.as_ref().filter(|_| is_known).map(|it| it.standing.hash) {
+        if let Some(hash) = self.groups.refresh.as_ref().map(|it| it.standing.hash) {
             self.say(now_ms, conn, &Frame::Standing(hash));
         }
     }

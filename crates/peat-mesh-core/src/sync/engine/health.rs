@@ -5,7 +5,6 @@ use std::sync::Arc;
 use super::Engine;
 use crate::fleet::HubConfirmation;
 use crate::id::ConnId;
-use crate::membership::Capabilities;
 use crate::sync::io::Effect;
 use crate::sync::replication::reach::HubLink;
 use crate::sync::session::role::SessionRole;
@@ -16,13 +15,6 @@ impl Engine {
     #[must_use]
     pub fn hub_confirmation(&self) -> Option<&Arc<HubConfirmation>> {
         self.confirmation.as_ref().map(|(_, confirmation)| confirmation)
-    }
-
-    /// Prepares the session of this leaf with its hub.
-    pub(super) fn begin_health(&mut self, conn: ConnId) {
-        if self.sessions.get(&conn).is_some_and(|session| session.capabilities.has(Capabilities::HEALTH)) {
-            self.health.connected(conn);
-        }
     }
 
     pub(super) fn run_health(&mut self, now_ms: u64) {
@@ -36,9 +28,7 @@ impl Engine {
 
     /// Lets a new count of the data usage share a packet with the frames that this input has sent to the hub.
     pub(super) fn send_usage_along(&mut self, now_ms: u64) {
-        if let Some(conn) = self.health.take_ride()
-            && self.sessions.get(&conn).is_some_and(|it| it.capabilities.has(Capabilities::USAGE))
-        {
+        if self.health.take_ride().is_some() {
             self.health.offer_ride(now_ms);
             self.send_health(now_ms);
         }
@@ -46,14 +36,6 @@ impl Engine {
 
     fn send_health(&mut self, now_ms: u64) {
         if let Some((conn, health)) = self.health.take_due(now_ms) {
-            let capabilities = self.sessions.get(&conn).map(|it| it.capabilities).unwrap_or_default();
-            let health = if capabilities.has(Capabilities::USAGE) {
-                health
-            } else if capabilities.has(Capabilities::HOSTS) {
-                Arc::new(health.for_version_0_6())
-            } else {
-                Arc::new(health.for_version_0_5())
-            };
             self.say(now_ms, conn, &Frame::Hubs(HubFrame::Health(health)));
             self.health.take_ride();
         }

@@ -5,7 +5,6 @@ use std::sync::Arc;
 use super::Engine;
 use crate::id::ConnId;
 use crate::index::fingerprints::HeadsHash;
-use crate::membership::Capabilities;
 use crate::read::{HubVersion, Surplus, SurplusFate};
 use crate::sync::io::Effect;
 use crate::sync::replication::anchors;
@@ -17,7 +16,7 @@ use crate::write::{Source, WriteOp, WriteOptions, WriteRequest, drop_id};
 impl Engine {
     /// Returns the role of a session that carries [`HubFrame`]s.
     fn hub_role(&self, conn: ConnId) -> Option<SessionRole> {
-        let session = self.sessions.get(&conn).filter(|it| it.capabilities.has(Capabilities::HUBS_DECIDE))?;
+        let session = self.sessions.get(&conn)?;
         let is_trusted = session.lets_hub_decide() || shares_reports(self.roster.as_ref(), conn, session);
         is_trusted.then_some(session.role)
     }

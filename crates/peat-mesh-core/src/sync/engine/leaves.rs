@@ -5,7 +5,6 @@ use std::net::SocketAddr;
 use super::Engine;
 use crate::fleet::RefusalCause;
 use crate::id::{ConnId, EndpointId, NodeName};
-use crate::membership::Capabilities;
 use crate::presence::Label;
 use crate::scope::Collections;
 use crate::sync::io::{Disconnect, Event};
@@ -47,8 +46,7 @@ impl Engine {
         self.fleet.known.note_refusal(now_ms, peer, refusal.clone().map(RefusalCause::Unavailable));
         if let Some(reason) = refusal {
             let is_starting = (self.catch_up.is_some() || self.awaits_apply)
-                && self.roster.as_ref().is_some_and(|roster| roster.has_own_secret())
-                && session.capabilities.has(Capabilities::STARTING);
+                && self.roster.as_ref().is_some_and(|roster| roster.has_own_secret());
             let why =
                 if is_starting { Disconnect::Starting(reason) } else { Disconnect::Unavailable(reason) };
             return self.close(conn, why);
@@ -108,7 +106,7 @@ impl Engine {
             self.hub_found(now_ms, conn);
             self.show_interval(now_ms, conn);
             self.tell_standing(now_ms, conn);
-            self.begin_health(conn);
+            self.health.connected(conn);
             self.count_backlog(conn);
         }
         if self.space.is_full {
@@ -118,6 +116,6 @@ impl Engine {
             self.say(now_ms, conn, &Frame::Presence(vec![record]));
         }
         self.begin_receipts(now_ms, conn);
-        self.begin_withdrawals(now_ms, conn);
+        self.tell_withdrawn(now_ms, conn);
     }
 }

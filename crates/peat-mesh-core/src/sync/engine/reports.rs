@@ -7,7 +7,6 @@ use crate::fleet::{KnownFleet, ShardedMap};
 use crate::id::{ConnId, Distance, NodeName};
 use crate::index::fingerprints::SectionState;
 use crate::limits;
-use crate::membership::Capabilities;
 use crate::sync::io::{Disconnect, MissingFiles};
 use crate::sync::session::Session;
 use crate::sync::topology::reporter::{LeafSighting, Reporter};
@@ -96,7 +95,6 @@ impl Engine {
             run: session.hello.incarnation,
             frame_ms,
             started_ms: self.leaves.started_ms(conn),
-            tells_health: session.capabilities.has(Capabilities::HEALTH),
             end: None,
         })
     }
@@ -170,7 +168,6 @@ impl Engine {
         let lost = reporter.missing_files.as_ref().and_then(|leaves| leaves.get(&session.hello.name));
         if let Some(lost) = lost.filter(|lost| !lost.is_empty())
             && session.scope.is_settled()
-            && session.capabilities.has(Capabilities::LOST_FILES)
         {
             let frame = Frame::Hubs(HubFrame::LostFiles(lost.clone()));
             self.say(now_ms, conn, &frame);
@@ -270,19 +267,8 @@ impl Engine {
             if queued_bytes >= limits::SEND_WINDOW_BYTES / 4 {
                 return None;
             }
-            let copy = if session.capabilities.has(Capabilities::USAGE) {
-                LeafReport::clone
-            } else if session.capabilities.has(Capabilities::HOSTS) {
-                LeafReport::for_version_0_6
-            } else if session.capabilities.has(Capabilities::HEALTH) {
-                LeafReport::for_version_0_5
-            } else if session.capabilities.has(Capabilities::RECEIPTS) {
-                LeafReport::for_version_0_4
-            } else {
-                LeafReport::for_version_0_3
-            };
             let reports = std::iter::from_fn(|| keys.pop_first()).filter_map(|key| known.report(key));
-            let reports = Vec::from_iter(reports.take(SENT_REPORTS_COUNT_MAX).map(copy));
+            let reports = Vec::from_iter(reports.take(SENT_REPORTS_COUNT_MAX).cloned());
             (!reports.is_empty()).then_some((*conn, reports))
         })
     }

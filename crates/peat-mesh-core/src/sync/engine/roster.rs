@@ -103,7 +103,7 @@ impl Engine {
             // The group can have changed during the handshake.
             self.review_leaf(now_ms, conn, false);
         } else if admission.are_equal {
-            let hashes = roster.list.hashes_for(admission.capabilities);
+            let hashes = roster.list.hashes();
             let is_current = admission.lists.iter().all(|sent| hashes.contains(sent));
             let frames = if is_current { Vec::new() } else { roster.missing(conn, &[]) };
             self.send_members(now_ms, conn, &frames);

@@ -5,7 +5,6 @@ use std::collections::BTreeSet;
 use super::Engine;
 use crate::document::Marks;
 use crate::id::{ConnId, DocId, NodeName};
-use crate::membership::Capabilities;
 use crate::shares::ShareNews;
 use crate::sync::session::Session;
 use crate::sync::session::reconcile::ReconcileReply;
@@ -71,12 +70,7 @@ impl Engine {
         if session.is_with_leaf() && session.scope.is_settled() && session.share.state != state {
             session.set_share(now_ms, state);
             self.full_shares.note_limited(session);
-            // An older leaf that waits for the store must go on believing that its share is used up.
-            let is_told_full =
-                session.share.waits_for_store && !session.capabilities.has(Capabilities::FULL_STORES);
-            if session.capabilities.has(Capabilities::SHARES) && !is_told_full {
-                self.say(now_ms, conn, &Frame::Share(state));
-            }
+            self.say(now_ms, conn, &Frame::Share(state));
         }
     }
 

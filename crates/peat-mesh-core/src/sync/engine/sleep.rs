@@ -8,7 +8,7 @@ use bytes::Bytes;
 use super::Engine;
 use crate::id::{ConnId, DocId, EndpointId};
 use crate::latest::Lifetime;
-use crate::membership::{Capabilities, GroupRecord, ListRecord};
+use crate::membership::{GroupRecord, ListRecord};
 use crate::sync::io::{Disconnect, Effect};
 use crate::sync::session::Session;
 use crate::sync::session::full_store::waiting_complaint;
@@ -21,7 +21,7 @@ use crate::sync::view::PeerView;
 use crate::wire::{Frame, HubFrame, LeafWarning};
 use crate::write::Committed;
 
-/// A hub of version 0.5 shows this as the cause.
+/// The cause with which a leaf closes its connection when it hangs up.
 pub(super) const HANG_UP_REASON: &str = "the leaf sleeps until its next sync";
 
 fn is_searching(session: &Session) -> bool {
@@ -157,12 +157,12 @@ impl Engine {
             }
             PartingOrder::Announce => {
                 let sleep_ms = self.sleep.plan(self.sleep.interval_ms().unwrap_or_default(), &mut self.rng);
-                self.tell_sleep(now_ms, conn, sleep_ms.div_ceil(1_000));
+                self.say(now_ms, conn, &Frame::Hubs(HubFrame::Sleep(sleep_ms.div_ceil(1_000))));
                 if let Some(session) = self.sessions.get_mut(&conn) {
                     session.confirm_parting(now_ms, sleep_ms);
                 }
             }
-            PartingOrder::Stay => self.tell_sleep(now_ms, conn, 0),
+            PartingOrder::Stay => self.say(now_ms, conn, &Frame::Hubs(HubFrame::Sleep(0))),
             PartingOrder::HangUp(sleep_ms) => {
                 self.sleep.unfinished = self.unfinished(conn).map(Arc::new);
                 let why = Disconnect::Unavailable(HANG_UP_REASON.to_owned());
@@ -190,20 +190,9 @@ impl Engine {
         (waits || view.last_error.is_some()).then_some(view)
     }
 
-    fn tell_sleep(&mut self, now_ms: u64, conn: ConnId, secs: u64) {
-        if self.knows_sleep(conn) {
-            self.say(now_ms, conn, &Frame::Hubs(HubFrame::Sleep(secs)));
-        }
-    }
-
-    fn knows_sleep(&self, conn: ConnId) -> bool {
-        let session = self.sessions.get(&conn).or_else(|| self.leaves.parked(conn));
-        session.is_some_and(|session| session.capabilities.has(Capabilities::SLEEP))
-    }
-
     /// Shows a hub that has accepted this leaf the note with its interval. A hub from a backup can lack that.
     pub(super) fn show_interval(&mut self, now_ms: u64, conn: ConnId) {
-        if let Some(note) = self.sleep.note.as_ref().filter(|_| self.knows_sleep(conn)) {
+        if let Some(note) = &self.sleep.note {
             self.say(now_ms, conn, &Frame::Hubs(HubFrame::Interval(note.bytes().clone())));
         }
     }
@@ -229,7 +218,7 @@ impl Engine {
     pub(super) fn tell_interval(&mut self, now_ms: u64, conn: ConnId, leaf: EndpointId) {
         let note = self.members().and_then(|list| list.interval_note(&list.place(leaf)?.group));
         let body = note.map_or(&[][..], GroupRecord::body);
-        if body != self.groups.intervals.get(&conn).map_or(&[][..], |known| known) && self.knows_sleep(conn) {
+        if body != self.groups.intervals.get(&conn).map_or(&[][..], |known| known) {
             let frame = HubFrame::Interval(note.map(GroupRecord::bytes).cloned().unwrap_or_default());
             let body = Bytes::copy_from_slice(body);
             self.groups.intervals.insert(conn, body);

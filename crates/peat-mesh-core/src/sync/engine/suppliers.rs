@@ -12,7 +12,6 @@ use rand::RngExt;
 use super::Engine;
 use crate::id::{ConnId, NodeTag};
 use crate::index::fingerprints::IdHash;
-use crate::membership::Capabilities;
 use crate::sync::session::Session;
 use crate::sync::session::reconcile::{self, ReconcileReply};
 use crate::wire::Frame;
@@ -105,9 +104,7 @@ impl Engine {
             return None;
         }
         let mut declined = ReconcileReply::frame(Frame::Declined);
-        if self.sessions.get(&conn).is_some_and(|session| session.capabilities.has(Capabilities::TURNS)) {
-            declined.frames.push(Frame::Later { wants_newest: false });
-        }
+        declined.frames.push(Frame::Later { wants_newest: false });
         Some(declined)
     }
 
@@ -158,7 +155,6 @@ impl Engine {
     fn superfluous(&self, supplier: NodeTag, yields: impl Fn(&Session) -> bool) -> Vec<ConnId> {
         let is_superfluous = |session: &Session| {
             session.supply.is_asked
-                && session.capabilities.has(Capabilities::TURNS)
                 && !session.outbox.is_full()
                 && yields(session)
                 && self.is_linked(session, supplier)
@@ -168,12 +164,7 @@ impl Engine {
 
     /// Tells the near peers from which far node a backlog is arriving, so that they do not fetch it as well.
     fn tell_fetching(&mut self, now_ms: u64, source: NodeTag) {
-        let is_told = |it: &Session| {
-            it.far.is_none()
-                && it.takes_turns()
-                && it.capabilities.has(Capabilities::TURNS)
-                && !it.outbox.is_full()
-        };
+        let is_told = |it: &Session| it.far.is_none() && it.takes_turns() && !it.outbox.is_full();
         let near: Vec<ConnId> =
             self.sessions.iter().filter(|(_, it)| is_told(it)).map(|(conn, _)| *conn).collect();
         for conn in near {
@@ -255,7 +246,6 @@ impl Engine {
         if wait.is_some_and(|wait| now_ms >= wait.since_ms + session.patience_ms(NEWEST_AFTER_MS))
             && session.far.is_some()
             && session.reconciler.equal_at_ms().is_none()
-            && session.capabilities.has(Capabilities::TURNS)
             && !std::mem::replace(&mut session.supply.has_asked_newest, true)
         {
             self.say(now_ms, conn, &Frame::Later { wants_newest: true });

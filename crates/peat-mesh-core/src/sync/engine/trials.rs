@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use super::Engine;
 use crate::id::{ConnId, EndpointId};
-use crate::membership::{Capabilities, ListHash, TrialOrder, TrialResult};
+use crate::membership::{ListHash, TrialOrder, TrialResult};
 use crate::sync::io::Effect;
 use crate::sync::topology::trying::Trying;
 use crate::wire::Frame;
@@ -21,7 +21,7 @@ pub(super) struct TrialState {
 impl Engine {
     /// Lets a leaf that has the present addresses of its group try them. Returns whether its first result is still missing.
     pub(super) fn order_trial(&mut self, now_ms: u64, conn: ConnId, standing: ListHash) -> bool {
-        let Some((roster, name)) = self.roster.as_ref().zip(self.groups.name.as_ref()) else { return false };
+        let Some(roster) = self.roster.as_ref().filter(|_| self.groups.name.is_some()) else { return false };
         let (Some(admission), list) = (roster.admitted.get(&conn), &roster.list) else { return false };
         let key = admission.record.key();
         let known = list.trial(key);
@@ -30,14 +30,6 @@ impl Engine {
         // The note of another hub can replace a result, and a leaf that is done reports only on order.
         let is_lost = earlier.flatten().is_some_and(|had| known.is_none_or(|it| it.joined(had) != it));
         let is_new = earlier.is_none() || is_lost;
-        if !admission.capabilities.has(Capabilities::GROUP_NOTES) {
-            // A session that the leaf has since left for a relay proves nothing.
-            let is_doubted = earlier.is_some() && known.is_some_and(|it| it.is_relayed);
-            if !is_doubted && let Some(result) = list.assumed_trial(key, name, self.leaves.is_direct(conn)) {
-                self.note_trial(now_ms, key, result);
-            }
-            return false;
-        }
         let Some(order) = list.trial_order(key) else { return false };
         let is_missing = known.is_none();
         if is_new {
@@ -58,14 +50,10 @@ impl Engine {
     pub(super) fn trial_reported(&mut self, now_ms: u64, conn: ConnId, bytes: &[u8]) {
         let key = self.sessions.get(&conn).filter(|it| it.is_with_leaf()).map(|session| session.peer);
         if let Some((key, result)) = key.zip(TrialResult::decode(bytes)) {
-            self.note_trial(now_ms, key, result);
+            let note = self.members().and_then(|list| list.note_trial(key, result, self.clocks.now_ms()));
+            self.learn(now_ms, None, Vec::from_iter(note.map(Into::into)));
             self.review_leaf(now_ms, conn, true);
         }
-    }
-
-    fn note_trial(&mut self, now_ms: u64, key: EndpointId, result: TrialResult) {
-        let note = self.members().and_then(|list| list.note_trial(key, result, self.clocks.now_ms()));
-        self.learn(now_ms, None, Vec::from_iter(note.map(Into::into)));
     }
 }
 
@@ -98,8 +86,6 @@ impl Engine {
     }
 
     fn hub_for_trials(&self) -> Option<ConnId> {
-        let mut all = self.sessions.iter();
-        all.find(|(_, it)| it.scope.is_settled() && it.capabilities.has(Capabilities::GROUP_NOTES))
-            .map(|(conn, _)| *conn)
+        self.sessions.iter().find(|(_, it)| it.scope.is_settled()).map(|(conn, _)| *conn)
     }
 }

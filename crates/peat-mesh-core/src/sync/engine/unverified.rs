@@ -9,7 +9,6 @@ use crate::document::UnverifiedMarkers;
 use crate::id::{ConnId, DocId};
 use crate::index::fingerprints::IdHash;
 use crate::limits;
-use crate::membership::Capabilities;
 use crate::sync::io::Effect;
 use crate::sync::view::PeerState;
 use crate::wire::{Frame, UNVERIFIED_COUNT_MAX};
@@ -30,8 +29,7 @@ impl Engine {
         let misses_hub = self.misses_hub();
         let Some(session) = self.sessions.get_mut(&conn) else { return };
         // Until this node has caught up, a peer can still bring the key or the marker.
-        let decides = roster.has_own_secret() && self.catch_up.is_none();
-        if !decides || !session.capabilities.has(Capabilities::UNVERIFIED) {
+        if !roster.has_own_secret() || self.catch_up.is_some() {
             return;
         }
         if session.outbox.is_full() {

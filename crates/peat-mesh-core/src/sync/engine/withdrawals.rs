@@ -6,12 +6,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::Engine;
 use crate::id::{ConnId, DocId, EndpointId, row_keyspace};
 use crate::latest::{Lineage, SETTINGS};
-use crate::membership::{Capabilities, MemberRights};
+use crate::membership::MemberRights;
 use crate::read::WithdrawalRead;
 use crate::scope::Collections;
 use crate::sync::io::Effect;
 use crate::sync::replication::withdrawals::{WithdrawalStep, Withdrawals};
-use crate::sync::session::Session;
 use crate::sync::session::role::SessionRole;
 use crate::take::Eviction;
 use crate::wire::{Frame, WithdrawalFrame};
@@ -29,22 +28,6 @@ pub(super) struct LeafWithdrawals {
 }
 
 impl Engine {
-    /// Returns the role of a session that carries [`WithdrawalFrame`]s.
-    fn withdrawal_role(&self, conn: ConnId) -> Option<SessionRole> {
-        let session = self.sessions.get(&conn).or_else(|| self.leaves.parked(conn))?;
-        session.capabilities.has(Capabilities::WITHDRAWAL).then_some(session.role)
-    }
-
-    /// Must be called when a hub and a leaf have agreed on their scope.
-    pub(super) fn begin_withdrawals(&mut self, now_ms: u64, conn: ConnId) {
-        let can_renew = |it: &Session| it.is_with_leaf() && it.capabilities.has(Capabilities::GROUPS);
-        match self.withdrawal_role(conn) {
-            Some(SessionRole::ToHub) => self.tell_withdrawn(now_ms, conn),
-            None if self.sessions.get(&conn).is_some_and(can_renew) => self.note_copies(now_ms, conn),
-            _ => {}
-        }
-    }
-
     pub(super) fn end_withdrawals(&mut self, conn: ConnId) {
         self.withdrawals.disconnected(conn);
         self.leaf_withdrawals.told.remove(&conn);
@@ -52,8 +35,8 @@ impl Engine {
     }
 
     pub(super) fn withdrawal_frame(&mut self, now_ms: u64, conn: ConnId, frame: WithdrawalFrame) {
-        let Some((role, session)) = self.withdrawal_role(conn).zip(self.sessions.get(&conn)) else { return };
-        match (frame, role) {
+        let Some(session) = self.sessions.get(&conn) else { return };
+        match (frame, session.role) {
             (WithdrawalFrame::Withdrawn(named), SessionRole::ToLeaf) => {
                 // The set only shrinks during a session, so that a leaf cannot make all hubs store one record after the other.
                 let heard = self.leaf_withdrawals.heard.entry(conn).or_insert(Collections::All);
@@ -118,7 +101,7 @@ impl Engine {
         }
         // The proof for a changed row needs an anchor, and the right can end before the next reconciliation.
         let keyspace = row_keyspace(doc.key());
-        for session in self.sessions.values_mut().filter(|it| it.capabilities.has(Capabilities::WITHDRAWAL)) {
+        for session in self.sessions.values_mut() {
             if !session.lineage.heard.contains_key(&keyspace) {
                 session.reconciler.compare_at_once(now_ms);
             }
@@ -134,9 +117,9 @@ impl Engine {
         }
     }
 
-    fn tell_withdrawn(&mut self, now_ms: u64, conn: ConnId) {
-        let is_settled = self.sessions.get(&conn).is_some_and(|session| session.scope.is_settled());
-        if is_settled && self.withdrawal_role(conn) == Some(SessionRole::ToHub) {
+    /// Tells a hub that has accepted this leaf in which collections the leaf has withdrawn documents.
+    pub(super) fn tell_withdrawn(&mut self, now_ms: u64, conn: ConnId) {
+        if self.sessions.get(&conn).is_some_and(|it| it.role == SessionRole::ToHub && it.scope.is_settled()) {
             let frame = WithdrawalFrame::Withdrawn(self.withdrawals.collections());
             self.say(now_ms, conn, &Frame::Withdrawal(frame));
         }
@@ -196,7 +179,7 @@ impl Engine {
         let spared =
             self.members().and_then(|list| list.spared_from_removal(leaf)).unwrap_or(Collections::All);
         let told = self.leaf_withdrawals.told.get(&conn).unwrap_or(&Collections::All);
-        if spared != *told && self.withdrawal_role(conn) == Some(SessionRole::ToLeaf) {
+        if spared != *told && self.leaves.conn(leaf) == Some(conn) {
             self.leaf_withdrawals.told.insert(conn, spared.clone());
             self.leaves.wake_key(leaf, &mut self.sessions);
             self.say(now_ms, conn, &Frame::Withdrawal(WithdrawalFrame::Order(spared)));

@@ -270,8 +270,7 @@ impl RowSync {
             answer.changes.retain(|(doc, _)| !doc.is_row());
         }
         // A leaf needs the row even so, to compare it in the place of its own.
-        let is_needed =
-            session.is_with_leaf() && session.lets_hub_decide() && !session.rows.clock.is_skewed();
+        let is_needed = session.is_with_leaf() && !session.rows.clock.is_skewed();
         if let Some(their_ms) = session.rows.clock.ended_ms(clocks.reading).filter(|_| !is_needed) {
             // The peer would ignore these. After a weekend, they can be far more than `SentRows` remembers. A delete still counts
             // against a version that the peer has.

@@ -15,7 +15,6 @@ use crate::heads::Heads;
 use crate::id::DocId;
 use crate::index::fingerprints::{Fingerprints, HeadsHash, ScopedFingerprints, Section, Summary};
 use crate::latest::{Lifetime, heads_of};
-use crate::membership::Capabilities;
 use crate::read::{HubVersion, ReadRequest, Surplus, SurplusFate};
 use crate::store::Action;
 use crate::wire::{ChangesFrame, SectionReceipt, Want, WantStage};
@@ -109,12 +108,12 @@ impl KeptVersions {
 }
 
 impl Session {
-    /// Returns whether one end is a leaf that takes the hub's version of what it may only read.
+    /// Returns whether one end is a leaf, which takes the hub's version of what it may only read.
     pub(crate) fn lets_hub_decide(&self) -> bool {
-        self.role != SessionRole::Peers && self.capabilities.has(Capabilities::HUBS_DECIDE)
+        self.role != SessionRole::Peers
     }
 
-    /// Returns whether this node is such a leaf, and may only read a document.
+    /// Returns whether this node is a leaf, and may only read a document.
     pub(crate) fn follows(&self, doc: &DocId) -> bool {
         self.ahead.is_some() && self.scope.may_receive(doc) && (doc.is_setting() || !self.scope.may_send(doc))
     }

@@ -100,11 +100,6 @@ impl FarLink {
         }
     }
 
-    /// Compresses with dictionaries. Both ends must call this before their first piece.
-    pub(crate) fn use_dictionaries(&mut self) {
-        (self.lanes.has_dictionaries, self.inbound.lanes.has_dictionaries) = (true, true);
-    }
-
     pub(crate) fn push(&mut self, LanePlace(lane, flow): LanePlace, frame: Bytes) {
         self.lanes.push(lane, flow, frame);
     }

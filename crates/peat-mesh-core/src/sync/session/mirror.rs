@@ -4,7 +4,7 @@
 //! - The mirror for a device with limited rights begins empty, and outlasts its connections. So the device never hears of the
 //!   documents of others. Where the device names the fingerprint of all that this node has in a range, the mirror gets that range. So
 //!   a device that is the only writer of its prefix lists next to nothing for a new mirror.
-//! - A leaf has none if its hub knows [`ahead`](super::ahead).
+//! - A leaf needs none, see [`ahead`](super::ahead).
 //! - Any other mirror begins as a copy of the receiver's fingerprints, when the first lasting difference appears.
 //!
 //! A sender whose peer has a mirror sends no document just because the mirror lacks it. It *offers* its heads, in a request that it has
@@ -23,7 +23,6 @@ use crate::heads::{Heads, Version};
 use crate::id::{DocId, EndpointId};
 use crate::index::fingerprints::{Fingerprints, HeadsHash, IdHash, Mirror, Prefix, ScopedFingerprints};
 use crate::limits;
-use crate::membership::Capabilities;
 use crate::read::{ReadReply, ReadRequest};
 use crate::store::Action;
 use crate::wire::{Digest, Frame, RangeGroup, RangeItems, Want};
@@ -78,18 +77,14 @@ impl OneWay {
 }
 
 impl Session {
-    fn uses_mirrors(&self) -> bool {
-        self.capabilities.has(Capabilities::MIRRORS)
-    }
-
     /// Returns whether a mirror can have a document.
     fn is_mirrored(&self, doc: &DocId) -> bool {
-        self.uses_mirrors() && self.scope.is_only_received(doc)
+        self.scope.is_only_received(doc)
     }
 
     /// Returns whether this node offers a document that differs.
     pub(crate) fn offers(&self, doc: &DocId) -> bool {
-        self.uses_mirrors() && self.scope.is_only_sent(doc)
+        self.scope.is_only_sent(doc)
     }
 
     /// Returns whether a peer without documents can get all in the order of the store. Otherwise, they are listed.
@@ -98,7 +93,7 @@ impl Session {
         !(has_partitions
             || self.ahead.is_some()
             || self.one_way.peer_has_mirror
-            || self.uses_mirrors() && self.scope.has_only_received())
+            || self.scope.has_only_received())
     }
 
     fn mirror<'a>(&self, fingerprints: &'a mut Fingerprints) -> Option<&'a mut Fingerprints> {
@@ -214,10 +209,9 @@ impl Session {
             return;
         }
         let theirs: HashMap<IdHash, Digest> = ranges.iter().flat_map(|range| &range.items).copied().collect();
-        let uses_mirrors = self.uses_mirrors();
         let is_leaf = self.ahead.is_some();
         let is_left = |scope: &AgreedScope, doc: &DocId| {
-            is_leaf || uses_mirrors && (scope.is_only_received(doc) || scope.is_only_sent(doc))
+            is_leaf || scope.is_only_received(doc) || scope.is_only_sent(doc)
         };
         self.scope.filter_reply(now_ms, fingerprints, &theirs, reply, is_left);
 
@@ -284,18 +278,12 @@ impl Session {
 
     /// Gives a session with a limited device its mirror, as soon as the scope is known. Returns whether the peer must be told.
     pub(crate) fn begin_mirror(&mut self, fingerprints: &mut Fingerprints, has_own_limits: bool) -> bool {
-        if !self.uses_mirrors() {
-            return false;
-        }
         // A row that only the mirror lacks must never look deleted, so the device does not wait for the frame.
         self.one_way.peer_has_mirror |= has_own_limits && self.scope.has_only_sent();
         if !self.one_way.is_peer_limited || !self.scope.has_only_received() {
             return false;
         }
-        // Which documents a mirror has also depends on the version of the device.
-        let has = |capability| u64::from(self.capabilities.has(capability));
-        let version = has(Capabilities::HUBS_DECIDE) + 2 * has(Capabilities::KEPT);
-        let scope = self.scope.hash().map(|hash| hash ^ version);
+        let scope = self.scope.hash();
         let mirrors = &mut fingerprints.mirrors;
         if mirrors.get(&self.peer).is_none_or(|mirror| mirror.scope != scope) {
             let gets_markers = !has_own_limits;
@@ -348,7 +336,7 @@ impl Session {
                     let needed = to_look_up(&doc, &heads);
                     let gets_markers = gets_markers && needed.is_some();
                     let needed = needed.unwrap_or_else(|| heads.clone());
-                    let keeper = self.capabilities.has(Capabilities::KEPT).then(|| self.hello.name.clone());
+                    let keeper = self.hello.name.clone();
                     requests.push(ReadRequest::Offered { doc, heads, needed, gets_markers, keeper });
                     continue;
                 }

@@ -66,17 +66,15 @@ impl Bounds {
         theirs: &Scope,
         settings: Option<BTreeSet<String>>,
         paused: &BTreeSet<String>,
-        role: Option<SessionRole>,
+        role: SessionRole,
     ) -> Self {
         let (out, into) = (mine.send.and(&theirs.receive), mine.receive.and(&theirs.send));
         let compared = out.or(&into);
         let (sent, received) = match role {
-            // Version 0.3 takes a collection with a partition that crosses in both directions for one that does so as a whole.
-            None => (out.widened_in(&compared), into.widened_in(&compared)),
-            Some(SessionRole::Peers) => (out.clone(), into.clone()),
+            SessionRole::Peers => (out.clone(), into.clone()),
             // A leaf needs no mirror, see `ahead`.
-            Some(SessionRole::ToHub) => (compared.clone(), into.clone()),
-            Some(SessionRole::ToLeaf) => (out.clone(), compared.clone()),
+            SessionRole::ToHub => (compared.clone(), into.clone()),
+            SessionRole::ToLeaf => (out.clone(), compared.clone()),
         };
         let complete = |set: Collections| match &settings {
             Some(settings) if !paused.is_empty() => {
@@ -104,7 +102,7 @@ impl Bounds {
 
 impl AgreedScope {
     /// Processes the peer's scope. Returns this node's scope if the peer does not have it yet. `settings`: those that cross, if
-    /// not all do. `paused`: the collections that wait for a setting. `role`: `None` with a peer before version 0.4.
+    /// not all do. `paused`: the collections that wait for a setting.
     ///
     /// # Errors
     /// The reason, if the peer has sent a scope before.
@@ -114,7 +112,7 @@ impl AgreedScope {
         theirs: &Scope,
         settings: Option<BTreeSet<String>>,
         paused: &BTreeSet<String>,
-        role: Option<SessionRole>,
+        role: SessionRole,
     ) -> Result<Option<Scope>, String> {
         let (mine, answer) = match self {
             Self::Asked(mine) => (mine.clone(), None),
@@ -183,12 +181,6 @@ impl AgreedScope {
     /// Returns whether a document is in a collection or a partition that this node only sends.
     pub(crate) fn is_only_sent(&self, doc: &DocId) -> bool {
         matches!(self, Self::Bound(Bounds { parts: Some(parts), out, .. }) if out.has(doc) && !parts[2].has(doc))
-    }
-
-    /// Returns whether a collection crosses in one direction, and a partition of it in both.
-    pub(crate) fn is_mixed(&self) -> bool {
-        let Self::Bound(Bounds { out, into, compared, .. }) = self else { return false };
-        [out, into].into_iter().any(|set| set.widened_in(compared) != set.and(&Collections::All))
     }
 
     /// Returns the collections that this node sends.

@@ -1,8 +1,8 @@
 //! Both ends of a session whose leaf has writes that do not fit into its share of the hub, or into the hub's store.
 //!
 //! The leaf keeps such writes, and sends only deletes and small updates of rows. The two ends then stay different, so the hub
-//! allows few reconciliations: the more bytes one has cost, the later comes the next. That also limits a leaf of version 0.3, which
-//! sends all its waiting documents each time. New changes of the hub are pushed as usual.
+//! allows few reconciliations: the more bytes one has cost, the later comes the next. New changes of the hub are pushed as
+//! usual.
 
 use std::collections::BTreeSet;
 
@@ -12,7 +12,6 @@ use super::reconciler::frame_bytes;
 use crate::document::chunk_headers;
 use crate::id::DocId;
 use crate::index::fingerprints::{Fingerprints, Prefix};
-use crate::membership::Capabilities;
 use crate::sync::view::{PeerView, WhyUnknown};
 use crate::wire::{Frame, LeafWarning, RangeItems, ShareState};
 use crate::write::Committed;
@@ -117,11 +116,8 @@ impl Session {
             return self.set_share(now_ms, self.share.state);
         }
         self.full_store.reset();
-        // An older leaf has dropped its backlog, and needs one more reconciliation for the deletes in it.
-        if self.capabilities.has(Capabilities::FULL_STORES) {
-            self.allow_reconciliation(now_ms);
-            self.share.spent_bytes = self.reconciler.current_bytes();
-        }
+        self.allow_reconciliation(now_ms);
+        self.share.spent_bytes = self.reconciler.current_bytes();
     }
 
     pub(super) fn describe_share(&self, view: &mut PeerView) {
@@ -200,9 +196,6 @@ impl Session {
         // A far leaf announces each large change in this way.
         if ranges.iter().all(|range| range.prefix.depth() == Prefix::DEPTH_MAX) {
             reply.asks.retain(|doc| !self.share.would_refuse(doc));
-        }
-        if self.share.is_full() && !self.capabilities.has(Capabilities::SHARES) {
-            reply.frames.retain(|frame| !matches!(frame, Frame::Fetch(_)));
         }
     }
 }

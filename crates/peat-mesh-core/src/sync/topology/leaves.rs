@@ -12,7 +12,7 @@ use std::net::SocketAddr;
 use crate::clock::PeerClock;
 use crate::id::{ConnId, DocId, EndpointId, NodeName};
 use crate::limits;
-use crate::membership::{Capabilities, MemberRights};
+use crate::membership::MemberRights;
 use crate::presence::{Label, NodeRecord, StartPhase};
 use crate::scope::Collections;
 use crate::settings::SettingKind;
@@ -39,23 +39,21 @@ enum LeafSettings {
     All,
 }
 
-/// Returns what a leaf gets if it has these capabilities in common with its hub. Both ends compute this and must agree, so a
-/// further kind for leaves needs a new capability.
-fn for_leaves(kind: SettingKind, shared: Capabilities) -> LeafSettings {
+/// Returns what a leaf gets. Both ends compute this and must agree, so a further kind for leaves needs a new capability.
+fn for_leaves(kind: SettingKind) -> LeafSettings {
     use SettingKind::*;
     match kind {
         Block | Repair => LeafSettings::All,
-        Rule | Latest | Index => LeafSettings::OfItsCollections,
-        Schema if shared.has(Capabilities::HUBS_DECIDE) => LeafSettings::OfItsCollections,
-        Schema | Retention | Token | Login | FormerKey | Drop | Applied => LeafSettings::None,
+        Rule | Latest | Index | Schema => LeafSettings::OfItsCollections,
+        Retention | Token | Login | FormerKey | Drop | Applied => LeafSettings::None,
     }
 }
 
 /// Returns the settings that a leaf gets, as whole collections and as partitions.
-pub(crate) fn settings_of(rights: &MemberRights, shared: Capabilities) -> BTreeSet<String> {
+pub(crate) fn settings_of(rights: &MemberRights) -> BTreeSet<String> {
     let (collections, mut settings) = (rights.read.or(&rights.write), BTreeSet::new());
     for kind in SettingKind::ALL {
-        match (for_leaves(*kind, shared), collections.names()) {
+        match (for_leaves(*kind), collections.names()) {
             (LeafSettings::None, _) => {}
             (LeafSettings::OfItsCollections, Some(names)) => {
                 settings.extend(names.into_iter().map(|name| format!("{}/{name}", kind.collection())));
@@ -316,11 +314,6 @@ impl Leaves {
         self.penalties.get(&leaf)?.refusal(now_ms)
     }
 
-    /// Returns whether a leaf has connected without a relay.
-    pub(crate) fn is_direct(&self, conn: ConnId) -> bool {
-        self.links.get(&conn).is_some_and(|link| link.address.is_some())
-    }
-
     pub(crate) fn conn(&self, key: EndpointId) -> Option<ConnId> {
         self.keys.get(&key).copied()
     }
@@ -356,24 +349,22 @@ mod tests {
 
     /// Both ends compute this set, and stay different forever if they disagree. So a released set must never change.
     #[test]
-    fn leaf_gets_the_same_settings_as_in_each_release() {
+    fn leaf_gets_the_same_settings_as_in_version_0_7() {
         let cases = [
             (
-                Capabilities::VERSION_0_3,
                 "a/truck",
                 "b",
-                "_collections/a _collections/b _indexes/a _indexes/b _rules/a _rules/b",
+                "_collections/a _collections/b _indexes/a _indexes/b _rules/a _rules/b _schemas/a _schemas/b",
             ),
-            (Capabilities::VERSION_0_3, "*", "b", "_collections _indexes _rules"),
-            (Capabilities::VERSION_0_4, "", "b", "_collections/b _indexes/b _rules/b _schemas/b"),
-            (Capabilities::VERSION_0_4, "*", "", "_collections _indexes _rules _schemas"),
-            (Capabilities::ALL, "a", "", "_collections/a _indexes/a _rules/a _schemas/a"),
-            (Capabilities::ALL, "*", "", "_collections _indexes _rules _schemas"),
+            ("", "b", "_collections/b _indexes/b _rules/b _schemas/b"),
+            ("a", "", "_collections/a _indexes/a _rules/a _schemas/a"),
+            ("*", "b", "_collections _indexes _rules _schemas"),
+            ("*", "", "_collections _indexes _rules _schemas"),
         ];
-        for (shared, read, write, of_collections) in cases {
+        for (read, write, of_collections) in cases {
             let rights = MemberRights::new(read, write).unwrap().leaf(true);
             let expected = of_collections.split(' ').chain(["_blocked", "_repairs"]).map(str::to_owned);
-            assert_eq!(settings_of(&rights, shared), expected.collect(), "{shared:?}, {rights:?}");
+            assert_eq!(settings_of(&rights), expected.collect(), "{rights:?}");
         }
     }
 }

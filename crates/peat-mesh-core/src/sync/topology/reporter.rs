@@ -74,8 +74,6 @@ pub(crate) struct LeafSighting {
     pub(crate) frame_ms: u64,
     /// When the process of the leaf has started, on the engine's clock.
     pub(crate) started_ms: Option<i64>,
-    /// Whether the leaf sends its health.
-    pub(crate) tells_health: bool,
     /// Why the session has ended; `None` while it is open.
     pub(crate) end: Option<SessionEnd>,
 }
@@ -256,7 +254,7 @@ impl LeafWatch {
         let mut warnings = view.warnings;
         warnings.set(LeafWarning::Duplicate, now_ms < self.duplicate_until_ms);
         // A new connection begins without it, which must not end a warning.
-        let known_health = || known?.details.as_ref()?.health.clone().filter(|_| seen.tells_health);
+        let known_health = || known?.details.as_ref()?.health.clone();
         let health = self.health.clone().or_else(known_health);
         warnings.set(LeafWarning::RefusesWrites, health.as_ref().is_some_and(|it| it.refuses_writes));
         warnings.set(LeafWarning::StrandedWrites, health.as_ref().is_some_and(|it| !it.stranded.is_empty()));
@@ -283,7 +281,7 @@ impl LeafWatch {
             key: view.peer,
             name: view.name.clone()?,
             hub: hub.clone(),
-            // A new connection begins without it, and a leaf of an unknown version counts as an old one.
+            // A new connection begins without it.
             version: known
                 .filter(|_| seen.version == Label::default())
                 .map_or(&seen.version, |known| &known.version)

@@ -10,10 +10,9 @@ use crate::fleet::KnownFleet;
 use crate::id::{ConnId, DocId, EndpointId};
 use crate::index::fingerprints::{Fingerprints, SectionState};
 use crate::limits;
-use crate::membership::Capabilities;
 use crate::sync::session::Session;
 use crate::sync::session::role::SessionRole;
-use crate::wire::{LeafReport, SectionReceipt};
+use crate::wire::{Frame, LeafReport, SectionReceipt};
 
 /// Most states in each half of [`PastStates`]. They fit a table with 8,192 places.
 const PAST_STATES_COUNT_MAX: usize = 7_000;
@@ -59,16 +58,9 @@ impl FleetReports {
         fingerprints: &Fingerprints,
     ) -> bool {
         // The hub that a leaf has left reports that later than the new one, but with an earlier contact.
-        let rank = |it: &LeafReport| {
-            let newer_fields = [
-                it.needs_version_0_4(),
-                it.details.is_some(),
-                it.needs_version_0_6(),
-                it.needs_version_0_7(),
-            ];
-            (it.contact_ms, !it.is_connected, it.hub.clone(), newer_fields)
-        };
+        let rank = |it: &LeafReport| (it.contact_ms, !it.is_connected, it.hub.clone());
         let is_new = match self.known.report(report.key) {
+            Some(known) if rank(known) == rank(&report) => is_more_complete(&report, known),
             Some(known) => rank(known) < rank(&report),
             None => self.known.count() < limits::LEAF_REPORTS_COUNT_MAX,
         };
@@ -163,9 +155,14 @@ impl FleetReports {
     }
 }
 
+/// Compares two copies of one report. A copy can lack fields if a hub stored it before its upgrade, or if a hub of 0.7 passes it on.
+fn is_more_complete(report: &LeafReport, other: &LeafReport) -> bool {
+    let bytes = |it: &LeafReport| Frame::Fleet(vec![it.clone()]).encode().len();
+    report != other && bytes(report) > bytes(other)
+}
+
 /// Returns whether reports may cross a session: both ends can be hubs.
 pub(crate) fn shares_reports(roster: Option<&Roster>, conn: ConnId, session: &Session) -> bool {
     session.role == SessionRole::Peers
-        && session.capabilities.has(Capabilities::LEAVES)
         && roster.is_some_and(|roster| roster.has_secret(conn) && roster.has_own_secret())
 }

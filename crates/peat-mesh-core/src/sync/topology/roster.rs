@@ -76,10 +76,6 @@ impl Roster {
         self.admitted.remove(&conn);
     }
 
-    pub(crate) fn capabilities(&self, conn: ConnId) -> Capabilities {
-        self.admitted.get(&conn).map_or(Capabilities::NONE, |admission| admission.capabilities)
-    }
-
     /// Returns the rights of the end of a connection that is a leaf.
     pub(crate) fn leaf_rights(&self, conn: ConnId) -> Option<&MemberRights> {
         let theirs = self.admitted.get(&conn).map(|admission| admission.record.rights());
@@ -162,14 +158,14 @@ impl Roster {
 
     /// Returns the records for a peer whose list has these parts.
     pub(crate) fn missing(&self, conn: ConnId, theirs: &[(u8, ListHash)]) -> Vec<Frame> {
-        let parts = self.list.parts(&self.secrets(conn), self.capabilities(conn)).into_iter();
+        let parts = self.list.parts(&self.secrets(conn), Capabilities::ALL).into_iter();
         pack(parts.filter(|(part, _)| !theirs.contains(part)).flat_map(|(_, records)| records))
     }
 
     /// Lets a connection wait for the list of its peer. Returns the first frame, and the connection that this one replaces.
     pub(crate) fn begin_exchange(&mut self, now_ms: u64, arrival: Arrival) -> (Frame, Option<ConnId>) {
         let Arrival { conn, peer, .. } = arrival;
-        let parts = self.list.parts(&self.secrets(conn), self.capabilities(conn));
+        let parts = self.list.parts(&self.secrets(conn), Capabilities::ALL);
         let parts = parts.into_iter().map(|(part, _)| part).collect();
         let exchange =
             ListExchange { arrival, is_answered: false, until_ms: now_ms + LIST_MS_MAX, measure: None };
@@ -186,9 +182,11 @@ impl Roster {
         from: Option<ConnId>,
     ) -> Vec<(ConnId, Vec<Frame>)> {
         let frames = |conn: &ConnId| {
-            let (secrets, capabilities) = (self.secrets(*conn), self.capabilities(*conn));
-            let new = new.iter().filter(|record| capabilities.has(record.needs()));
-            (*conn, pack(new.filter(|record| secrets.contains(&record.signer())).map(ListRecord::bytes)))
+            let secrets = self.secrets(*conn);
+            (
+                *conn,
+                pack(new.iter().filter(|record| secrets.contains(&record.signer())).map(ListRecord::bytes)),
+            )
         };
         let conns = conns.chain(self.waiting.keys());
         let conns = conns.filter(|conn| Some(**conn) != from && self.role(**conn) == SessionRole::Peers);

@@ -3,7 +3,7 @@
 //! Each lane is a stream of frames. The stream is compressed in blocks, and a block is split into pieces. Another lane can pass after
 //! each piece. Within a lane, collections take turns, so that a busy one does not delay the others.
 //!
-//! If both ends can, the last bytes of a lane are the dictionary for its next block. A small change then costs what differs from
+//! The last bytes of a lane are the dictionary for its next block. A small change then costs what differs from
 //! the one before, and an id that has just crossed costs three bytes. A connection keeps only these bytes, and no compressor.
 
 use std::collections::{HashMap, VecDeque};
@@ -13,16 +13,13 @@ use bytes::{Bytes, BytesMut};
 use super::compression::{deflate, inflate};
 use super::window::FlightWindow;
 use crate::limits;
-use crate::membership::Capabilities;
 use crate::wire::{Decoder, Frame, Lane, LanePiece};
 
 /// The lanes that share the link, and how much one of their bytes counts. While all are busy, new changes get half of the link, and
 /// each other lane a sixth. Settings pass all of them, and history gets what they leave.
 const SHARES: [(Lane, u64); 4] = [(Lane::Fresh, 1), (Lane::Compare, 3), (Lane::Backlog, 3), (Lane::Large, 3)];
 /// Smaller blocks are not compressed, in bytes.
-const DEFLATED_BYTES_MIN: usize = 256;
-/// [`DEFLATED_BYTES_MIN`] for a lane that has a dictionary.
-const DEFLATED_WITH_DICTIONARY_BYTES_MIN: usize = 32;
+const DEFLATED_BYTES_MIN: usize = 32;
 /// Size of the dictionary of a lane, in bytes. Both ends must have the same one.
 const DICTIONARY_BYTES: usize = 1024;
 /// On a faster link, compression takes more time than it saves, in bytes per second.
@@ -48,7 +45,6 @@ pub(super) struct LaneWriter {
     turn: u64,
     /// Size of the last blocks before and after compression.
     recent_bytes: [u64; 2],
-    pub(super) has_dictionaries: bool,
 }
 
 /// The last bytes of a lane.
@@ -141,13 +137,10 @@ impl LaneWriter {
             let pieces_count = if lane == Lane::Fresh { 2 } else { 24 };
             let block = queue.take((pieces_count * window.piece_bytes()).min(limits::BLOCK_BYTES_MAX));
             let is_slow = window.bytes_per_s().is_none_or(|speed| speed <= DEFLATED_BYTES_PER_S_MAX);
-            let bytes_min =
-                if self.has_dictionaries { DEFLATED_WITH_DICTIONARY_BYTES_MIN } else { DEFLATED_BYTES_MIN };
-            let deflated =
-                (is_slow && block.len() >= bytes_min).then(|| deflate(&block, &queue.dictionary.0)).flatten();
-            if self.has_dictionaries {
-                queue.dictionary.add(&block);
-            }
+            let deflated = (is_slow && block.len() >= DEFLATED_BYTES_MIN)
+                .then(|| deflate(&block, &queue.dictionary.0))
+                .flatten();
+            queue.dictionary.add(&block);
             let sizes = [block.len(), deflated.as_ref().unwrap_or(&block).len()];
             self.recent_bytes = [0, 1].map(|index| self.recent_bytes[index] * 15 / 16 + sizes[index] as u64);
             (queue.is_deflated, queue.block) = (deflated.is_some(), deflated.unwrap_or(block).into());
@@ -202,16 +195,9 @@ impl LaneQueue {
 pub struct LaneReader {
     /// For each lane: the incomplete block, the incomplete frame, and the dictionary.
     lanes: [(Vec<u8>, BytesMut, Dictionary); Lane::ALL.len()],
-    pub(super) has_dictionaries: bool,
 }
 
 impl LaneReader {
-    /// Returns the reader of a new connection whose ends both have these capabilities.
-    #[must_use]
-    pub fn new(capabilities: Capabilities) -> Self {
-        Self { has_dictionaries: capabilities.has(Capabilities::DICTIONARIES), ..Self::default() }
-    }
-
     /// Returns the frames that a piece completes.
     ///
     /// # Errors
@@ -227,9 +213,7 @@ impl LaneReader {
             let block = std::mem::take(block);
             let block =
                 if piece.is_deflated { inflate(&block, &dictionary.0).ok_or_else(invalid)? } else { block };
-            if self.has_dictionaries {
-                dictionary.add(&block);
-            }
+            dictionary.add(&block);
             stream.extend_from_slice(&block);
         }
         let frames = std::iter::from_fn(|| Decoder::default().take(stream).transpose());

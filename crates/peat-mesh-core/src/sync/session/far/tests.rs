@@ -95,30 +95,20 @@ fn invalid_pieces_are_refused_with_the_cause() {
 
 #[test]
 fn dictionary_makes_a_repeated_frame_small() {
-    let sizes = |has_dictionaries: bool| {
-        let mut link = FarLink::new(0);
-        if has_dictionaries {
-            link.use_dictionaries();
-        }
-        [(); 2].map(|()| {
-            link.push(LanePlace(Lane::Fresh, Flow::Repairs), noise(1, 300).encode());
-            next(&mut link).unwrap().bytes.len()
-        })
-    };
-    let ([_, without], [first, with]) = (sizes(false), sizes(true));
-    assert!(without > 300 && first > 300 && with < 16, "{without} {first} {with}");
+    let mut link = FarLink::new(0);
+    let [first, second] = [(); 2].map(|()| {
+        link.push(LanePlace(Lane::Fresh, Flow::Repairs), noise(1, 300).encode());
+        next(&mut link).unwrap().bytes.len()
+    });
+    assert!(first > 300 && second < 16, "{first} {second}");
 }
 
 proptest! {
     #[test]
     fn frames_of_a_flow_arrive_in_order(
         sizes in prop::collection::vec((0..6usize, prop_oneof![0..300usize, 0..20_000usize]), 0..12),
-        has_dictionaries: bool,
     ) {
         let (mut sender, mut receiver) = (FarLink::new(0), FarLink::new(0));
-        if has_dictionaries {
-            [&mut sender, &mut receiver].into_iter().for_each(FarLink::use_dictionaries);
-        }
         let [mut sent, mut received]: [[Vec<Frame>; 6]; 2] = Default::default();
         for (lane, bytes) in sizes {
             // Frames with one seed begin alike, so some blocks are compressed.

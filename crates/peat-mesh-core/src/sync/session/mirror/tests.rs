@@ -9,13 +9,13 @@ use crate::wire::Hello;
 
 const VAN: EndpointId = EndpointId([9; 32]);
 
-/// Returns a session with a device that may only write.
-fn connect(fingerprints: &mut Fingerprints, capabilities: Capabilities) -> Session {
+/// Returns a session with a device that may only write these collections.
+fn connect(fingerprints: &mut Fingerprints, send: Collections) -> Session {
     let hello = Hello { name: NodeName::new("van").unwrap(), incarnation: 1 };
     let mut session = Session::new(0, VAN, hello, false, Distance::Near);
-    (session.capabilities, session.one_way.is_peer_limited) = (capabilities, true);
-    let theirs = Scope { send: Collections::All, receive: Collections::none() };
-    session.scope.agree(0, &theirs, None, &BTreeSet::new(), Some(SessionRole::ToLeaf)).unwrap();
+    session.one_way.is_peer_limited = true;
+    let theirs = Scope { send, receive: Collections::none() };
+    session.scope.agree(0, &theirs, None, &BTreeSet::new(), SessionRole::ToLeaf).unwrap();
     assert!(session.begin_mirror(fingerprints, false));
     session
 }
@@ -28,8 +28,8 @@ fn wrong_guesses_end_the_filling_also_for_a_new_mirror() {
         let part = |number| stored.of(&Collections::All).summary(Prefix::ALL.part(number)).through(0);
         let right = RangeGroup { prefix: Prefix::ALL, window: 0, parts: std::array::from_fn(part) };
         let wrong = vec![RangeGroup { parts: [Some([1; 4]); 16], ..right }; wrong_count];
-        connect(&mut stored, Capabilities::MIRRORS).compare_groups(&mut stored, &wrong);
-        connect(&mut stored, Capabilities::ALL).compare_groups(&mut stored, &[right]);
+        connect(&mut stored, Collections::Only(["c".to_owned()].into())).compare_groups(&mut stored, &wrong);
+        connect(&mut stored, Collections::All).compare_groups(&mut stored, &[right]);
         stored.mirrors[&VAN].documents.summary().count
     });
     assert_eq!(mirrored, [1, 0]);
@@ -42,7 +42,7 @@ fn merged_row_is_offered_instead_of_requested_again_however_late() {
     let [mine, theirs] = [1, 2].map(|byte| Heads::new(vec![ChangeHash([byte; 32])]));
     let mut stored = Fingerprints::default();
     stored.set(&doc, &mine);
-    let mut session = connect(&mut stored, Capabilities::ALL);
+    let mut session = connect(&mut stored, Collections::All);
     let written = Committed {
         heads: mine,
         seq: None,

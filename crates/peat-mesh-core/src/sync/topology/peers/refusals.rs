@@ -20,7 +20,7 @@ const WAIT_MS_MAX: u64 = 600_000;
 /// The factor by which each refusal lengthens the wait.
 const GROWTH: u64 = 4;
 /// How many times a hub can be unavailable before that counts as a refusal: about 10 minutes of dials. A hub that is full or cannot
-/// write often recovers sooner, and an older hub gives the same answer while it starts.
+/// write often recovers sooner.
 const UNAVAILABLE_COUNT_MAX: u32 = 48;
 /// The same for a leaf with a long sync interval that is backing off. Its quick retries are over, and each further one costs a handshake.
 const THRIFTY_UNAVAILABLE_COUNT_MAX: u32 = 8;
