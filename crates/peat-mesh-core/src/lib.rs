@@ -11,9 +11,9 @@
 //! ```
 //! use peat_mesh_core::clock::ClockReading;
 //! use peat_mesh_core::open::{NodeCore, NodeSetup, open};
-//! use peat_mesh_core::sync::io::{Distance, Effect, Input};
+//! use peat_mesh_core::sync::io::{Effect, Input};
 //! use peat_mesh_core::store::{MemoryStore, Store};
-//! use peat_mesh_core::wire::Hello;
+//! # use peat_mesh_core::wire::Hello;
 //! use peat_mesh_core::write::{WriteOp, WriteRequest};
 //! use peat_mesh_core::{ConnId, DocId, EndpointId, NodeName};
 //!
@@ -23,11 +23,10 @@
 //! let setup = NodeSetup { reading, ..NodeSetup::new(EndpointId([1; 32]), 42) }; // Use a random seed in production.
 //! let NodeCore { mut engine, mut queue, clock, .. }: NodeCore = open(&store, setup, &mut None)?;
 //!
-//! // A peer has connected and passed the handshake. The engine starts a reconciliation.
-//! let hello = Hello { name: NodeName::new("bob")?, incarnation: 7 };
-//! let effects = engine.handle(now_ms, Input::Connected {
-//!     conn: ConnId(1), peer: EndpointId([2; 32]), hello, dialed: true, address: None, distance: Distance::Unknown,
-//! });
+//! // The handshake with a peer has ended in an `Input::Connected`. The engine starts a reconciliation.
+//! # let hello = Hello { name: NodeName::new("bob")?, incarnation: 7 };
+//! # let connected = peat_mesh_core::rig::connected(ConnId(1), EndpointId([2; 32]), hello, true, None);
+//! let effects = engine.handle(now_ms, connected);
 //! assert!(effects.iter().any(|effect| matches!(effect, Effect::Send { .. })));
 //!
 //! // A client writes a document. The engine gets each result of the writer, and sends the change to the peer.

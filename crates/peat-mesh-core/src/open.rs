@@ -72,11 +72,9 @@ pub struct NodeSetup {
     pub omissions: Omissions,
 }
 
-/// What a simulated node leaves out, to stand for an older version or to show that a check notices it. A real node omits nothing.
+/// What a simulated node leaves out, to show that a check notices it. A real node omits nothing.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Omissions {
-    /// The node sends documents without their rules, and stores them as they come, like version 0.1.
-    pub rules: bool,
     /// The node neither vouches for its fingerprints nor tells its time, like version 0.2.
     pub vouch: bool,
     /// The writer ignores the rights of its node.
@@ -203,9 +201,6 @@ pub fn open<C, G>(
     let order = writer.configure_take(store, setup.take)?;
     let take = order.take.clone();
 
-    if omissions.rules {
-        engine.omit_rules();
-    }
     if omissions.clock == Some(ClockRule::Floor) {
         engine.omit_floor();
     }

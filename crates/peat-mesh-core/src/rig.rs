@@ -15,7 +15,9 @@ use std::sync::Arc;
 use bytes::{Bytes, BytesMut};
 use serde_json::Value;
 
-pub use self::link::{Release, RigLink, RigMember};
+#[cfg(test)]
+pub(crate) use self::link::lone_engine;
+pub use self::link::{RigLink, RigMember, admission, connected};
 pub use self::site::Site;
 use crate::heads::{ChangeHash, Heads};
 use crate::id::{ConnId, DocId, EndpointId};
@@ -248,7 +250,7 @@ impl Rig {
         for (here, there) in [(at, to), (to, at)] {
             let [own_list, peer_list] = [here, there].map(|site| self.sites[site].engine.members().unwrap());
             let peer = (&self.sites[there].member, &**peer_list);
-            self.queue(here, kind.handshake(ConnId(self.next), own_list, peer, here == at));
+            self.queue(here, [kind.handshake(ConnId(self.next), own_list, peer, here == at)]);
         }
     }
 

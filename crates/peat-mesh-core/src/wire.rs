@@ -211,17 +211,11 @@ pub struct Hello {
 }
 
 impl Hello {
-    /// Returns the incarnation for a random number. The upper half is 0, see [`Hello::sends_rules`].
+    /// Returns the incarnation for a random number. The upper half must be 0. Otherwise, a node of 0.7 assumes that documents
+    /// of the sender come without their access rules.
     #[must_use]
     pub fn incarnation(random: u32) -> u64 {
         random.into()
-    }
-
-    /// Returns whether documents of the sender always come with their access rules. Nodes of version 0.1 do not send them
-    /// together, and all 64 bits of their incarnation are random.
-    #[must_use]
-    pub fn sends_rules(&self) -> bool {
-        self.incarnation >> 32 == 0
     }
 }
 

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 use peat_mesh_core::EndpointId;
-use peat_mesh_core::sync::gossip::{Gossip, GossipInput, GossipOutput, gossiped_changes, has_rules};
+use peat_mesh_core::sync::gossip::{Gossip, GossipInput, GossipOutput, gossiped_changes};
 
 use crate::overlay::{Output, Overlay};
 use crate::settings::GossipSettings;
@@ -47,11 +47,9 @@ impl Gossip for Overlay {
                 Some(outputs) => outputs,
                 None => return Ok(vec![GossipOutput::NotSent]),
             },
-            GossipInput::Received { from, addresses, bytes, omits_rules } => {
-                let may_spread = |content: &Bytes| {
-                    gossiped_changes(content).map(|changes| !omits_rules || has_rules(&changes))
-                };
-                let received = self.received(now_ms, from, addresses, bytes, may_spread);
+            GossipInput::Received { from, addresses, bytes } => {
+                let is_valid = |content: &Bytes| gossiped_changes(content).is_some();
+                let received = self.received(now_ms, from, addresses, bytes, is_valid);
                 received.map_err(|error| error.to_string())?
             }
         };

@@ -203,8 +203,7 @@ impl Overlay {
         Some(self.command(now_ms, Command::Broadcast(content, BroadcastScope::Swarm)))
     }
 
-    /// Processes a message from a node with these addresses. `may_spread` returns whether a new update is
-    /// forwarded, and `None` if it is invalid.
+    /// Processes a message from a node with these addresses. `is_valid` checks the content of a new update.
     ///
     /// # Errors
     /// When the message is invalid. The state is unchanged then, and the caller must disconnect the sender.
@@ -214,7 +213,7 @@ impl Overlay {
         from: EndpointId,
         addresses: &[SocketAddr],
         bytes: &[u8],
-        may_spread: impl Fn(&Bytes) -> Option<bool>,
+        is_valid: impl Fn(&Bytes) -> bool,
     ) -> Result<Vec<Output>, GossipError> {
         let mut message = GossipMessage::decode(bytes)?;
         self.recent.expire(now_ms);
@@ -228,11 +227,9 @@ impl Overlay {
                     // The protocol notices the duplicate and prunes the tree.
                     Some(true) => {}
                     Some(false) => return Ok(Vec::new()),
+                    None if !is_valid(&content) => return Err(GossipError::Content),
                     // Neighbors refuse an update with one more hop.
-                    None if !may_spread(&content).ok_or(GossipError::Content)?
-                        || hops >= limits::HOPS_MAX
-                        || !self.recent.has_room(content.len()) =>
-                    {
+                    None if hops >= limits::HOPS_MAX || !self.recent.has_room(content.len()) => {
                         self.missing.came(&id);
                         self.recent.remember(now_ms + self.settings.remember_ms, id, false);
                         return Ok(vec![Output::DeliverOnly { from, content }]);

@@ -7,9 +7,9 @@ use std::collections::{BTreeSet, VecDeque};
 use peat_mesh_core::id::NodeTag;
 use peat_mesh_core::limits::{NEW_PEER_DIALS_COUNT_MAX, frame_cost_bytes};
 use peat_mesh_core::open::NodeSetup;
-use peat_mesh_core::rig::{Rig, RigLink, RigMember};
+use peat_mesh_core::rig::{Rig, RigLink, RigMember, connected};
 use peat_mesh_core::store::MemoryStore;
-use peat_mesh_core::sync::io::{Disconnect, Distance, Effect, Input};
+use peat_mesh_core::sync::io::{Disconnect, Effect, Input};
 use peat_mesh_core::wire::{ChangesFrame, Frame, Hello};
 use peat_mesh_core::{ConnId, EndpointId, NodeName};
 use peat_mesh_gossip::{GossipSettings, Overlay, gossip_for, limits};
@@ -120,7 +120,7 @@ fn announcements_of_one_neighbor_do_not_count_against_another() {
         [&[4], &varint(count)[..], &hashes].concat()
     };
     let mut overlay = Overlay::new(id(0), GossipSettings::default(), 1);
-    let mut receive = |from, bytes: &[u8]| overlay.received(0, from, &[], bytes, |_| Some(true)).map(|_| ());
+    let mut receive = |from, bytes: &[u8]| overlay.received(0, from, &[], bytes, |_| true).map(|_| ());
     for neighbor in [hostile, honest] {
         receive(neighbor, &[0, 4, 0, 0]).unwrap();
     }
@@ -166,14 +166,7 @@ fn a_node_dials_few_peers_of_a_large_new_formation() {
                     dials += 1;
                     let (conn, hello) = (ConnId(dials), hello(dials as usize));
                     live.insert(conn);
-                    inputs.push_back(Input::Connected {
-                        conn,
-                        peer,
-                        hello,
-                        dialed: true,
-                        address: None,
-                        distance: Distance::Unknown,
-                    });
+                    inputs.push_back(connected(conn, peer, hello, true, None));
                 }
                 Effect::Close { conn, .. } => _ = live.remove(&conn),
                 Effect::Send { conn, frame } => {

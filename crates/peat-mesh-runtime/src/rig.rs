@@ -19,7 +19,7 @@ use peat_mesh_core::open::{NodeCore, NodeSetup, open};
 use peat_mesh_core::presence::{Label, LinkReport, LocalNode, NodeRecord, PathKind, PathStats};
 use peat_mesh_core::store::MemoryStore;
 use peat_mesh_core::sync::Engine;
-use peat_mesh_core::sync::io::{DialError, Distance, Effect, Event, Input, WaitFor};
+use peat_mesh_core::sync::io::{DialError, Effect, Event, Input, WaitFor};
 use peat_mesh_core::wire::{Frame, HEADER_BYTES, Hello};
 use peat_mesh_core::write::{Source, WriteOp, WriteRequest};
 use peat_mesh_core::{ConnId, DocId, EndpointId, NodeName};
@@ -136,14 +136,13 @@ fn core<C, G>(store: &MemoryStore, reading: ClockReading) -> NodeCore<C, G> {
     let name = NodeName::new("alpha/peat-mesh-1").unwrap();
     engine.handle(
         0,
-        Input::Connected {
-            conn: ConnId(7),
-            peer: CONNECTED,
-            hello: Hello { name, incarnation: 3 },
-            dialed: true,
-            address: Some("10.0.0.2:11204".parse().unwrap()),
-            distance: Distance::Unknown,
-        },
+        peat_mesh_core::rig::connected(
+            ConnId(7),
+            CONNECTED,
+            Hello { name, incarnation: 3 },
+            true,
+            Some("10.0.0.2:11204".parse().unwrap()),
+        ),
     );
     let addresses = vec!["10.0.0.3:11204".parse().unwrap()];
     engine.handle(0, Input::Discovered { peer: UNNAMED, name: None, addresses });

@@ -245,7 +245,7 @@ impl Swarm {
         let peer = self.id(from);
         self.with(to, |overlay, now_ms| {
             overlay
-                .received(now_ms, peer, &[], bytes, |_| Some(true))
+                .received(now_ms, peer, &[], bytes, |_| true)
                 .expect("a node of the swarm sends valid messages")
         });
     }

@@ -72,8 +72,7 @@ impl Link {
             Some(ended) = self.questions.join_next() => return Ok(ended?),
             event = self.events.recv() => event.ok_or("the transport has stopped")?.input,
         };
-        if let Input::Admitted { conn, .. }
-        | Input::Connected { conn, .. }
+        if let Input::Connected { conn, .. }
         | Input::Received { conn, .. }
         | Input::Sent { conn, .. }
         | Input::Closed { conn, .. }

@@ -20,8 +20,6 @@ pub(crate) struct SiteMap {
     pub(crate) members_count: usize,
     /// Number of nodes that dial a missing site before this node does.
     pub(crate) rank: usize,
-    /// Whether a reachable node has version 0.1.
-    pub(crate) has_old_nodes: bool,
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -29,8 +27,6 @@ struct Location {
     site: usize,
     site_size: usize,
     is_reached: bool,
-    gets_rows: bool,
-    is_old: bool,
 }
 
 /// A node to which a connected peer has a link.
@@ -97,18 +93,9 @@ impl SiteMap {
         let groups = |joins: fn(LinkKind) -> bool| Groups::new(records.len(), &edges, joins);
         let sites = groups(|kind| kind.distance == Distance::Near).numbers();
         let formations = groups(|kind| kind.purpose < LinkPurpose::Gateway).numbers();
-        let reachable = groups(|_| true).numbers();
-        let is_new = |node: usize| !records[node].stamp.is_of_old_node();
-        let new_edges: Vec<Edge> =
-            edges.iter().copied().filter(|(a, b, _)| is_new(*a) && is_new(*b)).collect();
-        let reached_over = |edges: &[Edge]| {
-            let synced =
-                Groups::new(records.len(), edges, |kind| kind.purpose < LinkPurpose::Scoped).numbers();
-            let own = edges.iter().filter(|(a, b, _)| *a == me || *b == me).flat_map(|(a, b, _)| [*a, *b]);
-            let reached: BTreeSet<usize> = own.chain([me]).map(|node| synced[node]).collect();
-            move |node: usize| reached.contains(&synced[node])
-        };
-        let (is_reached, gets_rows) = (reached_over(&edges), reached_over(&new_edges));
+        let synced = groups(|kind| kind.purpose < LinkPurpose::Scoped).numbers();
+        let own = edges.iter().filter(|(a, b, _)| *a == me || *b == me).flat_map(|(a, b, _)| [*a, *b]);
+        let reached: BTreeSet<usize> = own.chain([me]).map(|node| synced[node]).collect();
         // Gossip of older nodes can drop a link between two sites at any time, so their links replace no bridge.
         let mut joined = groups(|kind| {
             kind.distance != Distance::Unknown
@@ -136,12 +123,8 @@ impl SiteMap {
             let is_member = node != me && formations[node] == formations[me];
             map.members_count += usize::from(is_member);
             map.rank += usize::from(is_member && !is_old && turn(node) < turn(me));
-            map.has_old_nodes |= is_old && reachable[node] == reachable[me];
-            let (is_reached, gets_rows) = (is_reached(node), gets_rows(node));
-            map.nodes.insert(
-                record.origin,
-                Location { site, site_size: sizes[site], is_reached, gets_rows, is_old },
-            );
+            let is_reached = reached.contains(&synced[node]);
+            map.nodes.insert(record.origin, Location { site, site_size: sizes[site], is_reached });
         }
         map
     }
@@ -153,16 +136,6 @@ impl SiteMap {
     /// Returns whether documents of this node can get to `node`. Only the first link on the way may have a scope.
     pub(crate) fn is_reached(&self, node: EndpointId) -> bool {
         self.nodes.get(&node).is_some_and(|location| location.is_reached)
-    }
-
-    /// Returns whether `node` is reached without older nodes, which do not pass on rows.
-    pub(crate) fn gets_rows(&self, node: EndpointId) -> bool {
-        self.nodes.get(&node).is_some_and(|location| location.gets_rows)
-    }
-
-    /// Returns whether a node is known to have version 0.1.
-    pub(crate) fn is_old(&self, node: EndpointId) -> bool {
-        self.nodes.get(&node).is_some_and(|location| location.is_old)
     }
 
     /// Returns the number of nodes in the site of `node`; 0 without a record of it.

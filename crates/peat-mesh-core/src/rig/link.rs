@@ -1,9 +1,10 @@
 //! The keys of the sites of a rig, and the handshakes between them.
 
-use std::sync::Arc;
+use std::net::SocketAddr;
+use std::sync::{Arc, LazyLock};
 
 use crate::id::{ConnId, Distance, EndpointId, NodeName};
-use crate::membership::{Capabilities, Keyring, MemberList, MemberRights, NodeKeys};
+use crate::membership::{Admission, Keyring, MemberList, MemberRights, NodeKeys};
 use crate::sync::io::Input;
 use crate::wire::Hello;
 
@@ -13,28 +14,13 @@ const SECRET: [u8; 32] = [1; 32];
 /// How two sites connect.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub enum RigLink {
-    /// Today's protocol, within one site.
+    /// Within one site.
     #[default]
     Near,
-    /// Today's protocol on a thin link, where frames cross in pieces.
+    /// On a thin link, where frames cross in pieces.
     Far,
     /// Like `Near`, but the second site first restarts as a leaf with these rights. It stays a leaf in later links.
     Leaf(MemberRights),
-    /// Like `Near`, but both of today's engines greet as this release did.
-    Release(Release),
-}
-
-/// A released version.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Release {
-    /// Has no greeting, and agrees on no distance.
-    V0_1,
-    /// Greets without capabilities.
-    V0_2,
-    /// Has [`Capabilities::VERSION_0_3`].
-    V0_3,
-    /// Has [`Capabilities::VERSION_0_4`].
-    V0_4,
 }
 
 /// A member of the rig's formation.
@@ -76,36 +62,51 @@ impl RigMember {
 }
 
 impl RigLink {
-    /// Returns what both ends name in their greetings; `None` if they send none.
-    pub fn capabilities(&self) -> Option<Capabilities> {
-        match self {
-            Self::Near | Self::Far | Self::Leaf(_) => Some(Capabilities::ALL),
-            Self::Release(Release::V0_1) => None,
-            Self::Release(Release::V0_2) => Some(Capabilities::NONE),
-            Self::Release(Release::V0_3) => Some(Capabilities::VERSION_0_3),
-            Self::Release(Release::V0_4) => Some(Capabilities::VERSION_0_4),
-        }
-    }
-
-    /// Returns the inputs that a node with `own_list` gets from the handshake with a peer.
+    /// Returns the input that a node with `own_list` gets from the handshake with a peer.
     pub fn handshake(
         &self,
         conn: ConnId,
         own_list: &MemberList,
         (peer, peer_list): (&RigMember, &MemberList),
         dialed: bool,
-    ) -> Vec<Input> {
-        let admitted = self.capabilities().map(|capabilities| {
-            let admission = peer.keys.greeting_with(peer_list, capabilities).admit(peer.id(), own_list);
-            Input::Admitted { conn, admission: Box::new(admission.unwrap()) }
-        });
-        let distance = match self {
-            Self::Release(Release::V0_1) => Distance::Unknown,
-            Self::Far => Distance::Far,
-            Self::Near | Self::Leaf(_) | Self::Release(_) => Distance::Near,
-        };
+    ) -> Input {
+        let admission = Box::new(peer.keys.greeting(peer_list).admit(peer.id(), own_list).unwrap());
+        let distance = if *self == Self::Far { Distance::Far } else { Distance::Near };
         let hello = peer.hello.clone();
-        let connected = Input::Connected { conn, peer: peer.id(), hello, dialed, address: None, distance };
-        admitted.into_iter().chain([connected]).collect()
+        Input::Connected { conn, peer: peer.id(), hello, dialed, address: None, distance, admission }
     }
+}
+
+/// Returns the admission of a peer that has the secret and an empty member list. It fits any id, because only the handshake compares
+/// the id with the record.
+pub fn admission() -> Box<Admission> {
+    static ADMISSION: LazyLock<Admission> = LazyLock::new(|| {
+        let member = RigMember::with_secret("peer");
+        let list = member.first_list();
+        member.keys.greeting(&list).admit(member.id(), &list).unwrap()
+    });
+    Box::new(ADMISSION.clone())
+}
+
+/// Returns the result of a handshake with a near peer that has this [`admission`].
+pub fn connected(
+    conn: ConnId,
+    peer: EndpointId,
+    hello: Hello,
+    dialed: bool,
+    address: Option<SocketAddr>,
+) -> Input {
+    Input::Connected { conn, peer, hello, dialed, address, distance: Distance::Near, admission: admission() }
+}
+
+/// Returns an engine without a store that has the secret, for tests that play its peers with [`connected`].
+#[cfg(test)]
+pub(crate) fn lone_engine(
+    me: EndpointId,
+    fingerprints: crate::index::fingerprints::Fingerprints,
+    seed: u64,
+) -> crate::sync::Engine {
+    let mut engine = crate::sync::Engine::new(me, fingerprints, seed);
+    engine.set_members(Arc::new(MemberList::new(&Arc::new(Keyring::of_secret(&SECRET)))), MemberRights::ALL);
+    engine
 }

@@ -228,7 +228,7 @@ impl Engine {
         self.ask_if_refused(now_ms, &input);
         self.review_coalesced(now_ms, &input);
         match input {
-            Input::Tick | Input::Members(_) | Input::Admitted { .. } => {}
+            Input::Tick | Input::Members(_) => {}
             Input::Discovered { peer, name, addresses } => {
                 let is_member = self.presence.knows(peer);
                 self.peers.seen(now_ms, peer, name, addresses, is_member);
@@ -251,7 +251,7 @@ impl Engine {
                     self.neighbors.happened(NeighborEvent::Lost(peer));
                 }
             }
-            Input::Connected { conn, peer, hello, dialed, address, distance } => {
+            Input::Connected { conn, peer, hello, dialed, address, distance, .. } => {
                 self.admitted(now_ms, Arrival { conn, peer, hello, dialed, address, distance });
             }
             Input::Received { conn, frame } => self.received(now_ms, conn, frame),
@@ -407,7 +407,6 @@ impl Engine {
         if !session.one_way.is_peer_limited {
             self.fingerprints.mirrors.remove(&session.peer);
         }
-        self.intake.dropped(&session.hello.name, session.rule_checks.waiting_count());
         self.presence.disconnected(conn);
         self.clocks.has_news = true;
         self.standby.review_now();
@@ -429,7 +428,7 @@ impl Engine {
     /// Handles all timers that have expired.
     fn due(&mut self, now_ms: u64) {
         self.leaves.wake_due(now_ms, self.intake.is_writing(), &mut self.sessions);
-        self.neighbors.follow_sites(now_ms, &mut self.peers, &mut self.presence, &self.fingerprints);
+        self.neighbors.follow_sites(now_ms, &mut self.peers, &mut self.presence);
         if let Some(uplink) = self.uplink.as_mut().filter(|_| !self.sleep.is_asleep()) {
             // A client or a stop cannot wait until the dial of a hub that is down has failed.
             uplink.is_patient = self.sleep.interval_ms().is_some() && !self.sleep.is_needed();

@@ -6,8 +6,7 @@ use std::net::SocketAddr;
 
 use bytes::{Bytes, BytesMut};
 
-use crate::access::RULES;
-use crate::id::{DocId, EndpointId, NodeTag};
+use crate::id::{EndpointId, NodeTag};
 use crate::wire::{ChangesFrame, Decoder, Frame};
 
 /// A gossip protocol: chooses the neighbors of this node, and forwards messages to all nodes. Has no connections and no
@@ -51,9 +50,6 @@ pub enum GossipInput<'a> {
         addresses: &'a [SocketAddr],
         /// The encoded message.
         bytes: &'a [u8],
-        /// Whether changes of the sender can lack their access rules. Then only changes with [`has_rules`] are forwarded, because
-        /// the next node would take the others as complete.
-        omits_rules: bool,
     },
     /// A peer has disconnected or cannot be reached.
     Lost(EndpointId),
@@ -105,13 +101,4 @@ pub fn gossiped_changes(content: &[u8]) -> Option<ChangesFrame> {
         }
         _ => None,
     }
-}
-
-/// Returns whether these are gossip of a node that sends the rules, whatever the neighbor is that has forwarded them.
-#[must_use]
-pub fn has_rules(changes: &ChangesFrame) -> bool {
-    let documents = || changes.documents.iter().map(|(doc, _)| doc);
-    let rules: BTreeSet<&str> = documents().filter(|doc| doc.collection() == RULES).map(DocId::key).collect();
-    changes.audience.contains(&NodeTag::OVERLAY)
-        && documents().all(|doc| doc.collection().starts_with('_') || rules.contains(doc.collection()))
 }

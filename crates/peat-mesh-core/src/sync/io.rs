@@ -86,13 +86,6 @@ pub enum Input {
     Members(Vec<ListRecord>),
     /// A leaf asks this node, or the question of this node has ended.
     Group(GroupInput),
-    /// A peer has shown a valid record. Comes before [`Input::Connected`], unless the peer has a version without invitations.
-    Admitted {
-        /// The new connection.
-        conn: ConnId,
-        /// The record, and the state of both member lists.
-        admission: Box<Admission>,
-    },
     /// A connection passed the handshake.
     Connected {
         /// The new connection.
@@ -105,8 +98,10 @@ pub enum Input {
         dialed: bool,
         /// Address of the peer.
         address: Option<SocketAddr>,
-        /// The distance on which both ends have agreed.
+        /// The distance on which both ends have agreed: near or far.
         distance: Distance,
+        /// The record that makes the peer a member, and the state of both member lists.
+        admission: Box<Admission>,
     },
     /// A frame arrived.
     Received {

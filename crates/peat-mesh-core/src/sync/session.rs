@@ -52,7 +52,7 @@ use self::rows::PeerRows;
 use self::rule_checks::RuleChecks;
 use self::scope::AgreedScope;
 use self::supply::Supply;
-use crate::id::{ConnId, Distance, DocId, EndpointId, collection_of};
+use crate::id::{ConnId, Distance, EndpointId};
 use crate::index::fingerprints::{Fingerprints, Prefix, ScopedFingerprints, Summary};
 use crate::limits;
 use crate::read::{ReadRequest, RuleCopy};
@@ -236,9 +236,7 @@ impl Session {
     pub(crate) fn describe(&self, pending: PendingChanges, view: &mut PeerView) {
         view.in_sync = self.reconciler.is_equal() && pending.is_empty() && !self.is_answering();
         self.describe_paused(view);
-        view.documents_without_rules = self.rule_checks.waiting_count();
-        view.documents_to_merge =
-            (pending.received - pending.committed).saturating_sub(view.documents_without_rules);
+        view.documents_to_merge = pending.received - pending.committed;
         view.has_dropped_settings = self.one_way.has_dropped_settings;
         view.has_failed_commit = self.full_store.has_failed;
         view.in_step_at_ms = self.reconciler.equal_at_ms();
@@ -282,21 +280,7 @@ impl Session {
     /// Returns the documents that this session compares.
     pub(crate) fn documents<'a>(&'a self, fingerprints: &'a Fingerprints) -> ScopedFingerprints<'a> {
         let documents = self.one_way.documents(fingerprints, self.peer, &self.scope, self.is_standby());
-        self.ahead.as_ref().map_or(documents, |ahead| ahead.apply(documents)).with_rows(self.has_rows())
-    }
-
-    /// Returns whether the connection has the ALPN of version 0.1, which knows no distances, rows or standby.
-    pub(crate) fn is_on_first_alpn(&self) -> bool {
-        self.distance == Distance::Unknown
-    }
-
-    /// Returns whether the peer knows documents without history.
-    pub(crate) fn has_rows(&self) -> bool {
-        !self.is_on_first_alpn()
-    }
-
-    pub(crate) fn may_send(&self, doc: &DocId) -> bool {
-        self.scope.may_send(doc) && (self.has_rows() || !doc.is_row())
+        self.ahead.as_ref().map_or(documents, |ahead| ahead.apply(documents))
     }
 
     /// Returns whether the ends have exchanged scopes. Gossip does not use such a session.
@@ -307,10 +291,7 @@ impl Session {
 
     /// Returns whether the peer takes a collection from this node, and would send it back.
     pub(crate) fn keeps(&self, keyspace: &str) -> bool {
-        (self.has_rows() || collection_of(keyspace) == keyspace)
-            && !self.is_with_leaf()
-            && self.scope.sent().has_part(keyspace)
-            && self.returnable.has_part(keyspace)
+        !self.is_with_leaf() && self.scope.sent().has_part(keyspace) && self.returnable.has_part(keyspace)
     }
 
     /// Returns the rules that go with documents: those that may cross, unless the peer has all of them.

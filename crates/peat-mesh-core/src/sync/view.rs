@@ -127,8 +127,6 @@ pub struct PeerView {
     pub documents_to_send: u64,
     /// Changes received from the peer that are not on disk yet.
     pub documents_to_merge: u64,
-    /// Received documents that wait until this node has their access rules.
-    pub documents_without_rules: u64,
     /// Changes received from the peer over this connection.
     pub documents_received: u64,
     /// Missing changes that reconciliation has delivered over this connection.
@@ -228,7 +226,6 @@ impl PeerView {
             has_failed_commit: false,
             documents_to_send: 0,
             documents_to_merge: 0,
-            documents_without_rules: 0,
             documents_received: 0,
             documents_repaired: 0,
             bytes_sent: 0,

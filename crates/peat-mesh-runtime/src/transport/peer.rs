@@ -84,9 +84,7 @@ pub(super) async fn run(
         // The network was switched off during the handshake.
         close(&connection, OFFLINE, GONE_OFFLINE);
     }
-    // Fails only when the node is shutting down.
-    let _ = shared.events.send(Input::Admitted { conn, admission }.into()).await;
-    let admitted = Input::Connected { conn, peer, hello, dialed, address, distance };
+    let admitted = Input::Connected { conn, peer, hello, dialed, address, distance, admission };
     if shared.events.send(admitted.into()).await.is_ok() {
         let signals = Signals::default();
         let ended = tokio::select! {

@@ -6,9 +6,10 @@ use peat_mesh_core::heads::{ChangeHash, Heads};
 use peat_mesh_core::index::fingerprints::Fingerprints;
 use peat_mesh_core::open::{NodeSetup, open};
 use peat_mesh_core::read::{ReadReply, ReadRequest};
+use peat_mesh_core::rig::connected;
 use peat_mesh_core::store::MemoryStore;
 use peat_mesh_core::sync::Engine;
-use peat_mesh_core::sync::io::{Distance, Effect, Input as Fact};
+use peat_mesh_core::sync::io::{Effect, Input as Fact};
 use peat_mesh_core::wire::{Decoder, Hello, Want};
 use peat_mesh_core::{ConnId, DocId, EndpointId, NodeName};
 
@@ -37,9 +38,7 @@ pub fn reconciliation(data: &[u8]) {
         let far = if number == 0 { 2 } else { 1 };
         let hello = Hello { name: name(far), incarnation: u64::from(far) };
         let peer = EndpointId([far; 32]);
-        let fact =
-            Fact::Connected { conn: CONN, peer, hello, dialed, address: None, distance: Distance::Near };
-        let effects = engines[number].handle(0, fact);
+        let effects = engines[number].handle(0, connected(CONN, peer, hello, dialed, None));
         let documents = [&left, &right][number];
         perform(&mut engines[number], documents, effects, &mut frames[1 - number], &mut found[number]);
     }

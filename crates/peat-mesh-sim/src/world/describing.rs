@@ -27,7 +27,9 @@ pub(super) fn describe(input: &Input) -> String {
             format!("answers {:?} on {conn}", Vec::from_iter(answer.changes.iter().map(|(doc, _)| doc)))
         }
         Input::PartsDone { conn, .. } => format!("has worked on parts for {conn}"),
-        Input::Admitted { conn, admission } => format!("admits {} on {conn}", admission.record.name()),
+        Input::Connected { conn, hello, dialed, address, distance, .. } => {
+            format!("admits {hello:?} on {conn}: {distance:?}, at {address:?}, dialed: {dialed}")
+        }
         Input::Members(records) => format!("gets {} records", records.len()),
         Input::Group(GroupInput::Question { key, .. }) => format!("is asked by {key}"),
         other => format!("{other:?}"),

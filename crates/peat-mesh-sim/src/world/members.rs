@@ -129,10 +129,10 @@ impl World {
         }
     }
 
-    /// Returns the inputs before [`Input::Connected`]; `None` if one end refuses the other.
-    pub(super) fn admission(&self, conn: ConnId) -> Option<Vec<Input>> {
-        let Some(end) = self.handshakes.get(&conn) else { return Some(Vec::new()) };
-        Some(vec![Input::Admitted { conn, admission: Box::new(end.admission.clone()?) }])
+    /// Returns the admission for [`Input::Connected`]; `None` if one end refuses the other. A node without keys ignores it.
+    pub(super) fn admission(&self, conn: ConnId) -> Option<Box<Admission>> {
+        let Some(end) = self.handshakes.get(&conn) else { return Some(peat_mesh_core::rig::admission()) };
+        end.admission.clone().map(Box::new)
     }
 
     fn ends(&self, conn: ConnId) -> Option<(&HandshakeEnd, &HandshakeEnd)> {

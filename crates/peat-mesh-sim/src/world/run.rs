@@ -254,7 +254,7 @@ impl World {
         let (site, epoch, peer) = (end.site, end.epoch, far.site);
         let is_same_run = self.machines[peer.0].epoch == far.epoch;
         match (&self.machines[peer.0].process, self.admission(conn)) {
-            (Some(process), Some(inputs)) if is_same_run && self.net.is_through(conn) => {
+            (Some(process), Some(admission)) if is_same_run && self.net.is_through(conn) => {
                 let hello =
                     Hello { name: self.machines[peer.0].name.clone(), incarnation: process.incarnation };
                 let distance = self.net.distance(conn);
@@ -264,8 +264,11 @@ impl World {
                 let (peer, address) =
                     (self.machines[peer.0].id, port.or(Some(self.machines[peer.0].address)));
                 self.net.open(conn);
-                inputs.into_iter().for_each(|input| self.feed(site, epoch, input));
-                self.feed(site, epoch, Input::Connected { conn, peer, hello, dialed, address, distance });
+                self.feed(
+                    site,
+                    epoch,
+                    Input::Connected { conn, peer, hello, dialed, address, distance, admission },
+                );
             }
             _ => {
                 // The handshake fails, because the peer is unreachable, has restarted or is no member.

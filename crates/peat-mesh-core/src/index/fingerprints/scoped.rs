@@ -14,7 +14,6 @@ use crate::scope::Collections;
 pub struct ScopedFingerprints<'a> {
     fingerprints: &'a Fingerprints,
     collections: &'a Collections,
-    has_rows: bool,
     /// Further documents, of other collections or in the place of `hidden` ones.
     mirror: Option<&'a Fingerprints>,
     /// Documents of `collections` that are left out, with their present states.
@@ -64,12 +63,11 @@ fn all_trees(documents: Option<&Fingerprints>) -> impl Iterator<Item = ScopedTre
 
 impl<'a> ScopedFingerprints<'a> {
     pub(super) fn new(fingerprints: &'a Fingerprints, collections: &'a Collections) -> Self {
-        Self { fingerprints, collections, has_rows: true, mirror: None, hidden: None, left_out: None }
+        Self { fingerprints, collections, mirror: None, hidden: None, left_out: None }
     }
 
     fn keyspaces(self) -> impl Iterator<Item = (&'a str, &'a TreeNode)> {
-        let keyspaces = self.fingerprints.collections.iter().map(|(name, tree)| (&**name, tree));
-        keyspaces.filter(move |(name, _)| self.has_rows || !is_row_keyspace(name))
+        self.fingerprints.collections.iter().map(|(name, tree)| (&**name, tree))
     }
 
     /// Returns the tree of a whole keyspace, or those of its partitions.
@@ -134,12 +132,6 @@ impl<'a> ScopedFingerprints<'a> {
         keyspaces
     }
 
-    /// Sets whether documents without history are included.
-    #[must_use]
-    pub fn with_rows(self, has_rows: bool) -> Self {
-        Self { has_rows, ..self }
-    }
-
     /// Adds all documents of a mirror.
     pub(crate) fn with_mirror(self, mirror: Option<&'a Fingerprints>) -> Self {
         Self { mirror, ..self }
@@ -163,7 +155,7 @@ impl<'a> ScopedFingerprints<'a> {
     /// Returns count and fingerprint of a range.
     #[must_use]
     pub fn summary(self, range: Prefix) -> Summary {
-        let has_all = *self.collections == Collections::All && self.has_rows && self.left_out.is_none();
+        let has_all = *self.collections == Collections::All && self.left_out.is_none();
         if range == Prefix::ALL && has_all {
             return self.fingerprints.summary();
         }

@@ -71,8 +71,7 @@ impl Engine {
     pub(super) fn tell_clock(&mut self, now_ms: u64, conn: ConnId) {
         let reading = self.clocks.reading;
         let Some(state) = self.clocks.state() else { return };
-        let Some(session) = self.sessions.get_mut(&conn).filter(|it| it.has_rows() && !it.outbox.is_full())
-        else {
+        let Some(session) = self.sessions.get_mut(&conn).filter(|it| !it.outbox.is_full()) else {
             return;
         };
         // Far ends differ while their link is busy. A repeated report would arrive late then, and be less exact than the first.

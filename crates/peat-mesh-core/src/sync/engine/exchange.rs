@@ -93,7 +93,9 @@ impl Engine {
         let bytes = answer.changes.iter().map(|(_, chunks)| chunks.len()).sum();
         let sent = (answer.changes.len(), bytes);
         // The scope or standby may have begun while the documents were read.
-        answer.changes.retain(|(doc, _)| session.may_send(doc) && (!session.is_standby() || is_setting(doc)));
+        answer
+            .changes
+            .retain(|(doc, _)| session.scope.may_send(doc) && (!session.is_standby() || is_setting(doc)));
         let has_kept = session.keep_answers(now_ms, &mut answer);
         answer.changes.retain(|(doc, bytes)| session.rows.sent.admit(now_ms, doc, bytes));
         self.clocks.assert_dated(&answer.changes);
@@ -101,7 +103,7 @@ impl Engine {
         session.answered(now_ms, answer.rest, answer.is_begun, sent);
         session.rows.has_undated_reads &= session.repairs.is_reading();
         let mut wants = answer.wants;
-        let has_rules = self.rules.are_omitted || session.peer_rules.has_all(&answer.rules);
+        let has_rules = session.peer_rules.has_all(&answer.rules);
         let rules = if has_rules { Vec::new() } else { answer.rules };
         let mut frames = fanout::pack(&rules, answer.changes, true, &[]);
         // A leaf learns from a request of its hub that it has more.
@@ -422,7 +424,8 @@ impl Engine {
     ) {
         self.clocks.assert_dated(&documents);
         let me = self.peers.me.tag();
-        // Gossip passes through older nodes. So each node forwards rows and markers to all peers that do not get them from elsewhere.
+        // A node of 0.7 can pass gossip on to nodes that know neither rows nor markers. So each node forwards these itself, to all
+        // peers that do not get them from elsewhere.
         let is_large = may_gossip && self.peers.keeps_neighbors();
         let fanout = Fanout::new(me, is_large, source, documents, rules, &self.sessions);
         for conn in fanout.compare {
@@ -473,7 +476,7 @@ impl Engine {
             if !is_vain && session.follows(&want.doc) && !want.doc.is_row() {
                 let unpurged = self.markers.unpurged(&want.doc, &want.heads).filter(|it| *it != want.heads);
                 session.request(session.surplus_request(&self.fingerprints, want, unpurged), &self.urgent);
-            } else if !is_vain && session.may_send(&want.doc) {
+            } else if !is_vain && session.scope.may_send(&want.doc) {
                 session.request(ReadRequest::Want(want), &self.urgent);
             }
         }

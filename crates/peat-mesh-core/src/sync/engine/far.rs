@@ -21,12 +21,11 @@ const FRAME_BYTES_TARGET: usize = 8 * 1024;
 impl Engine {
     pub(super) fn far_frame(&mut self, now_ms: u64, conn: ConnId, frame: FarFrame) {
         let Some(session) = self.sessions.get_mut(&conn) else { return };
-        let knows_standby = !session.is_on_first_alpn();
         match (frame, &mut session.far) {
             (FarFrame::Site(report), _) if session.role != SessionRole::Peers => {
                 session.stall_reported(now_ms, report.is_stalled);
             }
-            (FarFrame::Site(report), _) if knows_standby => {
+            (FarFrame::Site(report), _) => {
                 if session.site.theirs.as_ref() != Some(&report) {
                     self.standby.review_now();
                     session.change_reports(now_ms, |reports| reports.theirs = Some(report));

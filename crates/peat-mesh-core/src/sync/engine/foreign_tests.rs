@@ -5,9 +5,9 @@ use serde_json::json;
 use super::*;
 use crate::index::fingerprints::{Fingerprint, Summary};
 use crate::membership::MemberRights;
-use crate::rig::{Release, Rig, RigLink};
+use crate::rig::{Rig, RigLink};
 use crate::store::MemoryStore;
-use crate::wire::{HubFrame, LeafReport, RowFrame};
+use crate::wire::{HubFrame, LeafReport};
 
 const HUB: usize = 0;
 const LEAF: usize = 1;
@@ -67,14 +67,4 @@ fn only_a_leaf_can_say_that_it_is_ahead() {
     let engine = &rig.sites[HUB].engine;
     assert_eq!(engine.leaves().map(|(view, _)| view.ahead).collect::<Vec<_>>(), [Some(ahead)]);
     assert_eq!(engine.peers()[0].ahead, None);
-}
-
-#[test]
-fn frame_about_rows_is_a_violation_only_on_the_first_alpn() {
-    for (link, closes_count) in [(RigLink::Release(Release::V0_1), 1), (RigLink::Near, 0)] {
-        let mut rig = fleet(link);
-        send(&mut rig, PEER, HUB, Frame::Rows(RowFrame::Meet(Vec::new())));
-        let is_violation = |(_, why): &&(usize, Disconnect)| matches!(why, Disconnect::Violation { .. });
-        assert_eq!(rig.sites[HUB].closes.iter().filter(is_violation).count(), closes_count);
-    }
 }

@@ -6,7 +6,7 @@ use super::*;
 use crate::heads::{ChangeHash, Heads};
 use crate::index::fingerprints::{Fingerprint, IdHash, Prefix, Summary};
 use crate::limits;
-use crate::rig::{Release, Rig, RigLink, RigMember};
+use crate::rig::{Rig, RigLink, RigMember};
 use crate::store::{Action, MemoryStore};
 use crate::sync::violations::Violation;
 use crate::wire::{Digest, Hello, RangeGroup, RangeItems, Want, WantStage};
@@ -14,29 +14,21 @@ use crate::write::{Committed, WriteOutcome};
 
 static PEER: LazyLock<RigMember> = LazyLock::new(|| RigMember::with_secret("mallory"));
 static OTHER: LazyLock<RigMember> = LazyLock::new(|| RigMember::with_secret("bob"));
-/// The protocols on which each test runs.
-const LINKS: [RigLink; 2] = [RigLink::Near, RigLink::Release(Release::V0_1)];
 
-fn engine(link: &RigLink, documents: usize) -> Engine {
+fn engine(documents: usize) -> Engine {
     let mut rig = Rig::default();
     rig.site("alice", MemoryStore::default());
     let mut engine = rig.sites.remove(0).engine;
     let outcomes = (0..documents).map(|number| written(&format!("c/{number}"), Source::Client)).collect();
     engine.handle(0, Input::Committed(outcomes));
-    connect(&mut engine, 0, link, (1, &PEER), true);
-    connect(&mut engine, 0, link, (2, &OTHER), true);
+    connect(&mut engine, 0, (1, &PEER), true);
+    connect(&mut engine, 0, (2, &OTHER), true);
     engine
 }
 
-fn connect(
-    engine: &mut Engine,
-    now_ms: u64,
-    link: &RigLink,
-    (conn, peer): (u64, &RigMember),
-    dialed: bool,
-) -> Vec<Effect> {
-    let inputs = link.handshake(ConnId(conn), engine.members().unwrap(), (peer, &peer.first_list()), dialed);
-    inputs.into_iter().flat_map(|input| engine.handle(now_ms, input)).collect()
+fn connect(engine: &mut Engine, now_ms: u64, (conn, peer): (u64, &RigMember), dialed: bool) -> Vec<Effect> {
+    let peer = (peer, &peer.first_list());
+    engine.handle(now_ms, RigLink::Near.handshake(ConnId(conn), engine.members().unwrap(), peer, dialed))
 }
 
 fn written(doc: &str, source: Source) -> WriteOutcome {
@@ -115,112 +107,94 @@ fn flood(engine: &mut Engine, rule: Violation, words: &str, frame: impl Fn(u64) 
 
 #[test]
 fn unoffered_ranges_end_the_connection() {
-    for link in &LINKS {
-        let group = |number: u64| RangeGroup {
-            prefix: Prefix::of(IdHash(u128::from(number) << 100), 8),
-            window: 0,
-            parts: [Some([number as u8; 4]); 16],
-        };
-        let mut engine = engine(link, 0);
-        // This node has no documents, so its answers offer nothing.
-        let after = flood(&mut engine, Violation::Unoffered, "last frame: ranges", |number| {
-            Frame::Ranges(vec![group(number)])
-        });
-        assert!(after >= limits::UNOFFERED_COUNT_MAX, "{after}");
-    }
+    let group = |number: u64| RangeGroup {
+        prefix: Prefix::of(IdHash(u128::from(number) << 100), 8),
+        window: 0,
+        parts: [Some([number as u8; 4]); 16],
+    };
+    let mut engine = engine(0);
+    // This node has no documents, so its answers offer nothing.
+    let after = flood(&mut engine, Violation::Unoffered, "last frame: ranges", |number| {
+        Frame::Ranges(vec![group(number)])
+    });
+    assert!(after >= limits::UNOFFERED_COUNT_MAX, "{after}");
 }
 
 #[test]
 fn fetches_of_unoffered_documents_end_the_connection() {
-    for link in &LINKS {
-        let positions: Vec<IdHash> = (0..1_000).map(IdHash).collect();
-        let fetch = |_| Frame::Fetch(positions.clone());
-        let after = flood(&mut engine(link, 10), Violation::Unoffered, "last frame: fetch", fetch);
-        assert!(after <= limits::UNOFFERED_COUNT_MAX / 1_000 + 1, "{after}");
-    }
+    let positions: Vec<IdHash> = (0..1_000).map(IdHash).collect();
+    let fetch = |_| Frame::Fetch(positions.clone());
+    let after = flood(&mut engine(10), Violation::Unoffered, "last frame: fetch", fetch);
+    assert!(after <= limits::UNOFFERED_COUNT_MAX / 1_000 + 1, "{after}");
 }
 
 #[test]
 fn unoffered_lists_end_the_connection() {
-    for link in &LINKS {
-        let lists = |number: u64| {
-            let range = |part: u64| RangeItems {
-                prefix: Prefix::of(IdHash(u128::from(part) << 100), 32),
-                items: vec![(IdHash(u128::from(part) << 100), Digest([number as u8; 8]))],
-            };
-            Frame::Items((0..1_000).map(range).collect())
+    let lists = |number: u64| {
+        let range = |part: u64| RangeItems {
+            prefix: Prefix::of(IdHash(u128::from(part) << 100), 32),
+            items: vec![(IdHash(u128::from(part) << 100), Digest([number as u8; 8]))],
         };
-        flood(&mut engine(link, 10), Violation::Unoffered, "last frame: items", lists);
-    }
+        Frame::Items((0..1_000).map(range).collect())
+    };
+    flood(&mut engine(10), Violation::Unoffered, "last frame: items", lists);
 }
 
 #[test]
 fn requests_for_unknown_heads_end_the_connection() {
-    for link in &LINKS {
-        let want = |number: u64| {
-            let want = |doc: u64| Want {
-                doc: format!("c/{}", doc % 10).parse().unwrap(),
-                stage: WantStage::Heads,
-                heads: Heads::new(vec![ChangeHash([number as u8; 32])]),
-                have: Vec::new(),
-            };
-            Frame::Want((0..100).map(want).collect())
+    let want = |number: u64| {
+        let want = |doc: u64| Want {
+            doc: format!("c/{}", doc % 10).parse().unwrap(),
+            stage: WantStage::Heads,
+            heads: Heads::new(vec![ChangeHash([number as u8; 32])]),
+            have: Vec::new(),
         };
-        let after = flood(&mut engine(link, 10), Violation::Unoffered, "last frame: want", want);
-        assert!(after <= limits::UNOFFERED_COUNT_MAX / 100 + 1, "{after}");
-    }
+        Frame::Want((0..100).map(want).collect())
+    };
+    let after = flood(&mut engine(10), Violation::Unoffered, "last frame: want", want);
+    assert!(after <= limits::UNOFFERED_COUNT_MAX / 100 + 1, "{after}");
 }
 
 #[test]
 fn too_many_reconciliations_without_progress_end_the_connection() {
-    for link in &LINKS {
-        for changes_its_mind in [false, true] {
-            let mut engine = engine(link, 100);
-            let probe = |number: u64| {
-                let all = summary(if changes_its_mind { number as u8 } else { 7 });
-                Frame::Probe { round: number as u32, all }
-            };
-            let after =
-                flood(&mut engine, Violation::Rounds, "reconciliations in a row without progress", probe);
-            assert!((60..200).contains(&after), "{after}");
-        }
+    for changes_its_mind in [false, true] {
+        let mut engine = engine(100);
+        let probe = |number: u64| {
+            let all = summary(if changes_its_mind { number as u8 } else { 7 });
+            Frame::Probe { round: number as u32, all }
+        };
+        let after = flood(&mut engine, Violation::Rounds, "reconciliations in a row without progress", probe);
+        assert!((60..200).contains(&after), "{after}");
     }
 }
 
 #[test]
 fn peer_that_backs_off_can_stay_different_forever() {
-    for link in &LINKS {
-        let mut engine = engine(link, 100);
-        let mut now_ms = 1_000;
-        for round in 0..2_000_u32 {
-            now_ms += (100 << round.min(6)).min(limits::RECONCILE_EVERY_MS * 9 / 10);
-            let effects = hear(&mut engine, now_ms, Frame::Probe { round, all: summary(7) });
-            assert_eq!(reason(&effects), None, "round {round}");
-        }
+    let mut engine = engine(100);
+    let mut now_ms = 1_000;
+    for round in 0..2_000_u32 {
+        now_ms += (100 << round.min(6)).min(limits::RECONCILE_EVERY_MS * 9 / 10);
+        let effects = hear(&mut engine, now_ms, Frame::Probe { round, all: summary(7) });
+        assert_eq!(reason(&effects), None, "round {round}");
     }
 }
 
 #[test]
 fn reconciliations_with_progress_are_not_limited() {
-    for link in &LINKS {
-        let mut engine = engine(link, 100);
-        for round in 0..2_000_u32 {
-            let effects =
-                hear(&mut engine, 1_000 + u64::from(round), Frame::Probe { round, all: summary(7) });
-            assert_eq!(reason(&effects), None, "round {round}");
-            let source = Source::Peer {
-                conn: ConnId(1),
-                name: crate::NodeName::new("mallory").unwrap(),
-                audience: [].into(),
-                repair: true,
-                met: Default::default(),
-                is_authority: false,
-            };
-            engine.handle(
-                1_000 + u64::from(round),
-                Input::Committed(vec![written(&format!("n/{round}"), source)]),
-            );
-        }
+    let mut engine = engine(100);
+    for round in 0..2_000_u32 {
+        let effects = hear(&mut engine, 1_000 + u64::from(round), Frame::Probe { round, all: summary(7) });
+        assert_eq!(reason(&effects), None, "round {round}");
+        let source = Source::Peer {
+            conn: ConnId(1),
+            name: crate::NodeName::new("mallory").unwrap(),
+            audience: [].into(),
+            repair: true,
+            met: Default::default(),
+            is_authority: false,
+        };
+        engine
+            .handle(1_000 + u64::from(round), Input::Committed(vec![written(&format!("n/{round}"), source)]));
     }
 }
 
@@ -249,71 +223,65 @@ fn wait(engine: &mut Engine, reads: bool) -> (u64, String) {
 
 #[test]
 fn a_peer_that_reads_nothing_loses_its_connection() {
-    for link in &LINKS {
-        let mut engine = engine(link, 1);
-        engine.handle(0, Input::Sent { conn: ConnId(2), bytes: 1_000_000 });
-        let (at_ms, reason) = wait(&mut engine, false);
-        assert_eq!(at_ms, limits::NOT_READING_MS_MAX);
-        assert!(reason.contains("no data was read"), "{reason}");
-        assert_eq!((count(&engine, Violation::NotReading), engine.sessions.len()), (1, 1));
-    }
+    let mut engine = engine(1);
+    engine.handle(0, Input::Sent { conn: ConnId(2), bytes: 1_000_000 });
+    let (at_ms, reason) = wait(&mut engine, false);
+    assert_eq!(at_ms, limits::NOT_READING_MS_MAX);
+    assert!(reason.contains("no data was read"), "{reason}");
+    assert_eq!((count(&engine, Violation::NotReading), engine.sessions.len()), (1, 1));
 }
 
 #[test]
 fn a_peer_that_never_answers_loses_its_connection() {
-    for link in &LINKS {
-        let mut engine = engine(link, 1);
-        engine.handle(0, Input::Sent { conn: ConnId(1), bytes: 1_000_000 });
-        engine.handle(0, Input::Sent { conn: ConnId(2), bytes: 1_000_000 });
-        let mut last_ms = 0;
-        // The timeout restarts while the peer reads.
-        let (at_ms, reason) = wait(&mut engine, true);
-        last_ms = at_ms.max(last_ms);
-        assert!(last_ms >= limits::NOT_ANSWERING_MS_MAX, "{last_ms}");
-        assert!(reason.contains("no answer"), "{reason}");
-        assert_eq!((count(&engine, Violation::NotAnswering), engine.sessions.len()), (1, 1));
-    }
+    let mut engine = engine(1);
+    engine.handle(0, Input::Sent { conn: ConnId(1), bytes: 1_000_000 });
+    engine.handle(0, Input::Sent { conn: ConnId(2), bytes: 1_000_000 });
+    let mut last_ms = 0;
+    // The timeout restarts while the peer reads.
+    let (at_ms, reason) = wait(&mut engine, true);
+    last_ms = at_ms.max(last_ms);
+    assert!(last_ms >= limits::NOT_ANSWERING_MS_MAX, "{last_ms}");
+    assert!(reason.contains("no answer"), "{reason}");
+    assert_eq!((count(&engine, Violation::NotAnswering), engine.sessions.len()), (1, 1));
 }
 
 #[test]
 fn repeated_violations_lengthen_the_backoff() {
-    for link in &LINKS {
-        let mut engine = engine(link, 0);
-        let address = std::net::SocketAddr::from(([127, 0, 0, 1], 1));
-        engine.handle(0, Input::Discovered { peer: PEER.id(), name: None, addresses: vec![address] });
-        let (mut now_ms, mut waits) = (0, Vec::new());
-        for round in 0..12 {
-            let hello = Hello { name: crate::NodeName::new("mallory").unwrap(), incarnation: 1 };
-            let conn = *engine.sessions.iter().find(|(_, it)| it.peer == PEER.id()).unwrap().0;
-            engine.handle(now_ms, Input::Received { conn, frame: Frame::Hello(hello) });
-            assert_eq!(count(&engine, Violation::Opening), round + 1);
-            let start_ms = now_ms;
-            let peers = engine.peers();
-            let view = peers.iter().find(|view| view.peer == PEER.id()).unwrap();
-            let next_dial_ms = view.next_dial_ms.unwrap();
-            // The peer dials again and again, and is refused until the time is over.
-            let mut conn = 100 * (round + 1);
-            loop {
-                conn += 1;
-                let effects = connect(&mut engine, now_ms, link, (conn, &PEER), false);
-                if engine.sessions.values().any(|it| it.peer == PEER.id()) {
-                    break;
-                }
-                assert!(next_dial_ms >= now_ms, "this node does not dial earlier");
-                let is_refused = effects.iter().any(|effect| match effect {
-                    Effect::Close { conn: it, reason: Disconnect::Other(reason) } => {
-                        *it == ConnId(conn) && reason.contains("refused for")
-                    }
-                    _ => false,
-                });
-                assert!(is_refused, "{effects:?}");
-                now_ms += 500;
+    let mut engine = engine(0);
+    let address = std::net::SocketAddr::from(([127, 0, 0, 1], 1));
+    engine.handle(0, Input::Discovered { peer: PEER.id(), name: None, addresses: vec![address] });
+    let (mut now_ms, mut waits) = (0, Vec::new());
+    for round in 0..12 {
+        let hello = Hello { name: crate::NodeName::new("mallory").unwrap(), incarnation: 1 };
+        let conn = *engine.sessions.iter().find(|(_, it)| it.peer == PEER.id()).unwrap().0;
+        engine.handle(now_ms, Input::Received { conn, frame: Frame::Hello(hello) });
+        assert_eq!(count(&engine, Violation::Opening), round + 1);
+        let start_ms = now_ms;
+        let peers = engine.peers();
+        let view = peers.iter().find(|view| view.peer == PEER.id()).unwrap();
+        let next_dial_ms = view.next_dial_ms.unwrap();
+        // The peer dials again and again, and is refused until the time is over.
+        let mut conn = 100 * (round + 1);
+        loop {
+            conn += 1;
+            let effects = connect(&mut engine, now_ms, (conn, &PEER), false);
+            if engine.sessions.values().any(|it| it.peer == PEER.id()) {
+                break;
             }
-            waits.push(now_ms - start_ms);
+            assert!(next_dial_ms >= now_ms, "this node does not dial earlier");
+            let is_refused = effects.iter().any(|effect| match effect {
+                Effect::Close { conn: it, reason: Disconnect::Other(reason) } => {
+                    *it == ConnId(conn) && reason.contains("refused for")
+                }
+                _ => false,
+            });
+            assert!(is_refused, "{effects:?}");
+            now_ms += 500;
         }
-        println!("{waits:?}");
-        assert_eq!(waits[..4], [0, 1_000, 2_000, 4_000]);
-        assert_eq!(*waits.last().unwrap(), limits::BROKEN_WAIT_MS_MAX);
-        assert_eq!(count(&engine, Violation::Opening), 12, "an early dial is no violation");
+        waits.push(now_ms - start_ms);
     }
+    println!("{waits:?}");
+    assert_eq!(waits[..4], [0, 1_000, 2_000, 4_000]);
+    assert_eq!(*waits.last().unwrap(), limits::BROKEN_WAIT_MS_MAX);
+    assert_eq!(count(&engine, Violation::Opening), 12, "an early dial is no violation");
 }

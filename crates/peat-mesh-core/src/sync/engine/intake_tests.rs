@@ -3,9 +3,9 @@
 use serde_json::json;
 
 use super::*;
-use crate::id::{Distance, DocId, NodeName};
+use crate::id::{DocId, NodeName};
 use crate::limits;
-use crate::rig::{Rig, RigLink, plant, store_of};
+use crate::rig::{self, Rig, RigLink, plant, store_of};
 use crate::store::{MemoryStore, Store};
 use crate::sync::view::PeerState;
 use crate::sync::violations::Violation;
@@ -101,7 +101,7 @@ fn repaired_document_leaves_the_quarantine() {
 
 #[test]
 fn repeated_variants_of_a_refused_document_are_dropped_unread() {
-    let mut engine = Engine::new(EndpointId([5; 32]), Fingerprints::default(), 7);
+    let mut engine = rig::lone_engine(EndpointId([5; 32]), Fingerprints::default(), 7);
     let name = NodeName::new("peer").unwrap();
     let hello = crate::wire::Hello { name: name.clone(), incarnation: 1 };
     let peer = EndpointId([9; 32]);
@@ -130,14 +130,7 @@ fn repeated_variants_of_a_refused_document_are_dropped_unread() {
         engine.handle(now_ms, Input::Committed(vec![outcome]));
         Some(())
     };
-    let admitted = |conn| Input::Connected {
-        conn: ConnId(conn),
-        peer,
-        hello: hello.clone(),
-        dialed: true,
-        address: None,
-        distance: Distance::Unknown,
-    };
+    let admitted = |conn| rig::connected(ConnId(conn), peer, hello.clone(), true, None);
     engine.handle(0, admitted(1));
     assert!(refuse(&mut engine, 1, 0).is_some());
     assert!(engine.sessions.is_empty(), "the first refusal ends the connection");

@@ -51,10 +51,8 @@ impl Engine {
             if self.neighbors.is_active && has_site(&self.sessions) {
                 self.open_bridges(now_ms);
             }
-            let omits_rules = |session: &Session| self.rules.may_be_missing(session, &self.fingerprints);
             let sites = self.presence.sites();
-            let outputs =
-                self.neighbors.step(now_ms, &self.peers, &self.sessions, sites, omits_rules, &mut self.rng);
+            let outputs = self.neighbors.step(now_ms, &self.peers, &self.sessions, sites, &mut self.rng);
             if outputs.is_empty() {
                 return;
             }
@@ -85,7 +83,7 @@ impl Engine {
         }
     }
 
-    /// Takes a session out of gossip, so that no end closes it as unneeded. A scope does that, also at older nodes.
+    /// Takes a session out of gossip, so that no end closes it as unneeded. A scope does that.
     fn keep_for_good(&mut self, now_ms: u64, conn: ConnId) {
         let Some(session) = self.sessions.get_mut(&conn).filter(|session| !session.is_scoped()) else {
             return;

@@ -3,15 +3,15 @@
 use std::net::SocketAddr;
 
 use super::*;
-use crate::id::Distance;
 use crate::limits;
+use crate::rig;
 use crate::wire::Hello;
 
 const ME: EndpointId = EndpointId([5; 32]);
 const PEER: EndpointId = EndpointId([9; 32]);
 
 fn engine() -> Engine {
-    Engine::new(ME, Fingerprints::default(), 7)
+    rig::lone_engine(ME, Fingerprints::default(), 7)
 }
 
 fn seen(port: u16) -> Input {
@@ -21,7 +21,7 @@ fn seen(port: u16) -> Input {
 fn admitted(conn: u64, dialed: bool) -> Input {
     let hello = Hello { name: crate::NodeName::new("peer").unwrap(), incarnation: 1 };
     let address = Some(SocketAddr::from(([127, 0, 0, 1], 7)));
-    Input::Connected { conn: ConnId(conn), peer: PEER, hello, dialed, address, distance: Distance::Unknown }
+    rig::connected(ConnId(conn), PEER, hello, dialed, address)
 }
 
 fn lost(conn: u64) -> Input {

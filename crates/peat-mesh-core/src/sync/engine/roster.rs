@@ -60,8 +60,8 @@ impl Engine {
             }
             Input::Forgotten { peer } => return Input::Forgotten { peer: roster.names.remove(peer) },
             Input::Members(records) => _ = self.learn(now_ms, None, records),
-            Input::Admitted { conn, admission } => _ = roster.admitted.insert(conn, *admission),
-            Input::Connected { conn, peer, hello, dialed, address, distance } => {
+            Input::Connected { conn, peer, hello, dialed, address, distance, admission } => {
+                roster.admitted.insert(conn, *admission);
                 self.greeted(now_ms, Arrival { conn, peer, hello, dialed, address, distance });
             }
             Input::Received { conn, frame } if roster.waiting.contains_key(&conn) => {

@@ -13,7 +13,6 @@ use crate::read::ReadReply;
 use crate::store::{Store, StoreError};
 use crate::sync::io::Effect;
 use crate::sync::replication::rows::withhold;
-use crate::sync::violations::Violation;
 use crate::wire::{ChangesFrame, Frame, KeyspacePrints, Outline, RowFrame, Want};
 
 impl Engine {
@@ -43,7 +42,7 @@ impl Engine {
             session.rows.probed_seq = self.fleet.seq;
         }
         self.effects.extend(self.rows.note_dates(session, &self.clocks).into_iter().map(Effect::Rows));
-        if !session.has_rows() || session.outbox.is_full() || !self.fingerprints.has_collection(SETTINGS) {
+        if session.outbox.is_full() || !self.fingerprints.has_collection(SETTINGS) {
             return;
         }
         self.acks.ask_again(conn);
@@ -76,10 +75,6 @@ impl Engine {
 
     pub(super) fn row_frame(&mut self, now_ms: u64, conn: ConnId, frame: RowFrame) {
         let Some(session) = self.sessions.get_mut(&conn) else { return };
-        if !session.has_rows() {
-            let reason = format!("unexpected {} frame", Frame::Rows(frame).name());
-            return self.close_broken(now_ms, conn, Violation::Frame, reason);
-        }
         let peer = &mut session.rows;
         match frame {
             RowFrame::Clock(wall_ms) => self.clock_said(conn, wall_ms),

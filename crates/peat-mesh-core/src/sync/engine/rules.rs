@@ -10,10 +10,9 @@ use crate::index::fingerprints::{HeadsHash, IdHash};
 use crate::read::{ReadRequest, RuleCopy};
 use crate::required::RequiredSetting;
 use crate::store::{Store, StoreError};
-use crate::sync::gossip::has_rules;
 use crate::sync::io::Effect;
 use crate::sync::replication::known_settings::KnownSettings;
-use crate::sync::replication::rules::{Rules, may_have_rules};
+use crate::sync::replication::rules::Rules;
 use crate::wire::{ChangesFrame, Frame, Want};
 use crate::write::marked_collections;
 
@@ -26,22 +25,13 @@ impl Engine {
     pub fn load_rules(&mut self, store: &dyn Store) -> Result<(), StoreError> {
         self.markers.add_stored(marked_collections(store)?);
         self.settings = KnownSettings::load(store)?;
-        if !self.rules.are_omitted {
-            self.rules = Rules::load(store)?;
-        }
+        self.rules = Rules::load(store)?;
         Ok(())
     }
 
-    /// Makes this engine send documents without their rules, and store them as they come, like version 0.1. For simulations.
-    pub(crate) fn omit_rules(&mut self) {
-        self.rules = Rules::default();
-        self.rules.are_omitted = true;
-    }
-
-    /// Passes received documents on to the writer. Those of older nodes wait until this node has their rules.
+    /// Passes received documents on to the writer.
     pub(super) fn changes_received(&mut self, now_ms: u64, conn: ConnId, mut changes: ChangesFrame) {
         let Some(session) = self.sessions.get_mut(&conn) else { return };
-        let may_lack_rules = !session.hello.sends_rules() && !has_rules(&changes) && !self.rules.are_omitted;
         session.admit(&mut changes.documents);
         if session.is_with_leaf() {
             // A leaf has sent its changes to no other node.
@@ -70,19 +60,6 @@ impl Engine {
         if changes.repair && session.takes_turns() {
             session.supply.merging(now_ms, self.intake.pending(&session.hello.name));
         }
-        let was_equal = session.reconciler.equal_at_ms().is_some();
-        let may_have_rules = may_have_rules(&self.fingerprints);
-        if may_lack_rules && (may_have_rules || !session.rule_checks.may_pass(&changes, was_equal)) {
-            let (settings, documents) =
-                changes.documents.into_iter().partition(|(doc, _)| doc.collection().starts_with('_'));
-            changes.documents = settings;
-            let waiting = ChangesFrame { audience: changes.audience.clone(), documents, ..changes };
-            let count = waiting.documents.len() as u64;
-            if !session.rule_checks.wait(waiting) {
-                // The next reconciliation finds them again.
-                self.intake.dropped(&session.hello.name, count);
-            }
-        }
         let may_wait = self.coalesces(now_ms, conn, &changes);
         self.pass_to_writer(conn, changes, may_wait);
     }
@@ -107,7 +84,7 @@ impl Engine {
         }
     }
 
-    /// Asks peers for the rules that documents or callers wait for.
+    /// Asks peers for the rules that callers wait for.
     pub(super) fn ask_for_rules(&mut self, now_ms: u64) {
         let callers: Vec<String> = self.acks.rules().map(str::to_owned).collect();
         let mut questions = Vec::new();
@@ -131,7 +108,7 @@ impl Engine {
     pub(super) fn rules_fetched(&mut self, conn: ConnId, positions: &[IdHash]) {
         if let Some(session) = self.sessions.get_mut(&conn) {
             session.rule_checks.fetched(positions);
-            self.pass_ruled(conn);
+            self.acks.note_change();
         }
     }
 
@@ -165,16 +142,7 @@ impl Engine {
     pub(super) fn rule_known(&mut self, conn: ConnId, rule: &DocId) {
         if let Some(session) = self.sessions.get_mut(&conn) {
             session.rule_checks.known(rule);
-            self.pass_ruled(conn);
-        }
-    }
-
-    /// Passes on the documents that have waited for their rules.
-    fn pass_ruled(&mut self, conn: ConnId) {
-        self.acks.note_change();
-        while let Some(changes) = self.sessions.get_mut(&conn).and_then(|session| session.rule_checks.next())
-        {
-            self.merge(conn, changes);
+            self.acks.note_change();
         }
     }
 

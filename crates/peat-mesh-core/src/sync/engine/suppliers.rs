@@ -143,7 +143,8 @@ impl Engine {
         let Some(session) = self.sessions.get_mut(&conn).filter(|it| it.takes_turns()) else { return };
         session.supply.give_back();
         if wants_newest && !std::mem::replace(&mut session.supply.has_named_newest, true) {
-            let newest = self.unshared.newest().filter(|doc| session.may_send(doc)).take(NEWEST_COUNT_MAX);
+            let newest =
+                self.unshared.newest().filter(|doc| session.scope.may_send(doc)).take(NEWEST_COUNT_MAX);
             let versions =
                 reconcile::versions(session.documents(&self.fingerprints), newest.map(IdHash::of).collect());
             let reply = ReconcileReply { frames: versions.collect(), ..ReconcileReply::default() };

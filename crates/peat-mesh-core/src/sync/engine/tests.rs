@@ -5,8 +5,9 @@ use bytes::{Bytes, BytesMut};
 use super::connections::RACE_MS;
 use super::*;
 use crate::heads::{ChangeHash, Heads};
-use crate::id::{Distance, NodeTag};
+use crate::id::NodeTag;
 use crate::limits;
+use crate::rig;
 use crate::store::Action;
 use crate::wire::{Decoder, Hello, Want, WantStage};
 use crate::write::{Committed, WriteOutcome};
@@ -16,7 +17,7 @@ const SMALLER: EndpointId = EndpointId([1; 32]);
 const LARGER: EndpointId = EndpointId([9; 32]);
 
 fn engine() -> Engine {
-    Engine::new(ME, Fingerprints::default(), 7)
+    rig::lone_engine(ME, Fingerprints::default(), 7)
 }
 
 fn seen(peer: EndpointId, port: u16) -> Input {
@@ -25,7 +26,7 @@ fn seen(peer: EndpointId, port: u16) -> Input {
 
 fn admitted(conn: u64, peer: EndpointId, incarnation: u64, dialed: bool) -> Input {
     let hello = Hello { name: crate::NodeName::new("peer").unwrap(), incarnation };
-    Input::Connected { conn: ConnId(conn), peer, hello, dialed, address: None, distance: Distance::Unknown }
+    rig::connected(ConnId(conn), peer, hello, dialed, None)
 }
 
 fn dials(effects: &[Effect]) -> Vec<EndpointId> {
@@ -235,7 +236,7 @@ fn second_hello_ends_the_connection_and_sets_last_error() {
 
 #[test]
 fn equal_nodes_exchange_one_small_frame_each_way() {
-    let (mut left, mut right) = (engine(), Engine::new(LARGER, Fingerprints::default(), 8));
+    let (mut left, mut right) = (engine(), rig::lone_engine(LARGER, Fingerprints::default(), 8));
     for number in 0..200 {
         let outcome = || Input::Committed(vec![written(&format!("c/{number}"), 1, Source::Client, 1)]);
         left.handle(0, outcome());

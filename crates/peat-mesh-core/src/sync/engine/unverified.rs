@@ -35,8 +35,9 @@ impl Engine {
         if session.outbox.is_full() {
             return self.intake.retry(IdHash::of(doc));
         }
-        let is_sent =
-            !misses_hub && session.may_send(doc) && markers.named.len() <= limits::CHANGES_FRAME_BYTES_TARGET;
+        let is_sent = !misses_hub
+            && session.scope.may_send(doc)
+            && markers.named.len() <= limits::CHANGES_FRAME_BYTES_TARGET;
         let markers = Arc::new(UnverifiedMarkers {
             ids: markers.ids.iter().copied().take(UNVERIFIED_COUNT_MAX).collect(),
             has_named: markers.has_named,

@@ -210,7 +210,8 @@ impl Acks {
                 self.to_ask.push((conn, id));
                 continue;
             }
-            if confirmed.contains_key(&session.peer) || !session.may_send(doc) || session.is_with_leaf() {
+            if confirmed.contains_key(&session.peer) || !session.scope.may_send(doc) || session.is_with_leaf()
+            {
                 continue;
             }
             // Only the peer can say whether its row has a write, because equal fingerprints don't prove that. The mirror of a peer also

@@ -38,7 +38,7 @@ pub(crate) struct FarChanges {
 
 impl Fanout {
     /// Selects the connected peers that do not get the documents from elsewhere. `is_large`: gossip carries them. `rules`: those of the
-    /// documents. All documents are rows, or none.
+    /// documents.
     pub(crate) fn new(
         me: NodeTag,
         is_large: bool,
@@ -57,13 +57,12 @@ impl Fanout {
         let mut fanout = Self { repair, ..Self::default() };
         // `apart` has the sessions that gossip does not use. The nodes behind them get changes only from here.
         let (mut targets, mut apart) = (Vec::<(ConnId, NodeTag)>::new(), Vec::new());
-        let are_rows = documents.iter().any(|(doc, _)| doc.is_row());
-        for (conn, session) in sessions.iter().filter(|(_, session)| !are_rows || session.has_rows()) {
+        for (conn, session) in sessions {
             let tag = session.peer.tag();
             // Gossip delivers the change to this peer.
             let is_served = !repair && is_large && session.uses_gossip();
             let is_foreign =
-                session.is_with_leaf() && !documents.iter().any(|(doc, _)| session.may_send(doc));
+                session.is_with_leaf() && !documents.iter().any(|(doc, _)| session.scope.may_send(doc));
             if Some(*conn) == origin || audience.contains(&tag) || is_served || is_foreign {
                 continue;
             }
@@ -123,23 +122,6 @@ impl Fanout {
                 .copied()
                 .collect();
             fanout.far.push(FarChanges { conn: *conn, audience, documents: documents.clone() });
-        }
-        // An older node knows no standby. It would send the changes over the thin link to each peer that is not named.
-        let standby: Vec<_> = sessions
-            .values()
-            .filter(|session| session.is_standby() && !session.is_scoped())
-            .map(|session| session.peer.tag())
-            .collect();
-        let is_older = |conn: &ConnId| !standby.is_empty() && sessions[conn].is_on_first_alpn();
-        for (conn, _) in targets.extract_if(.., |(conn, _)| is_older(conn)) {
-            let audience: Vec<_> =
-                receivers.iter().chain(&standby).take(limits::AUDIENCE_COUNT_MAX).copied().collect();
-            fanout.add(
-                vec![conn],
-                if lacks_rules(&conn) { rules } else { &[] },
-                documents.clone(),
-                &audience,
-            );
         }
         let targets = targets.into_iter().map(|(conn, _)| conn);
         let (lacking, targets): (Vec<ConnId>, Vec<ConnId>) = targets.partition(lacks_rules);

@@ -135,13 +135,6 @@ impl Intake {
         }
     }
 
-    /// Records that received changes will not be committed.
-    pub(crate) fn dropped(&mut self, peer: &NodeName, count: u64) {
-        if let Some(pending) = self.pending.get_mut(peer) {
-            pending.committed += count;
-        }
-    }
-
     /// Removes the counters of a disconnected peer when all its changes are committed.
     pub(crate) fn forget(&mut self, peer: &NodeName) {
         if self.pending(peer).is_empty() {

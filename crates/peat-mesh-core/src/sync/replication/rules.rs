@@ -3,8 +3,6 @@
 //! No node may show a document before it has the rule that the sender had. So each frame with documents also has the rules of
 //! their collections, until the peer has confirmed that these are on its disk. The peer commits both together. This also holds for
 //! gossip, whose receivers confirm nothing: there, each frame has the rules.
-//!
-//! Documents of older nodes come without rules, see [`rule_checks`](crate::sync::session::rule_checks).
 
 #[cfg(test)]
 mod tests;
@@ -13,23 +11,19 @@ use std::collections::BTreeMap;
 
 use bytes::{Bytes, BytesMut};
 
-use crate::access::{RULES, TOKENS};
+use crate::access::RULES;
 use crate::document::{ActorId, Document};
 use crate::heads::Heads;
 use crate::id::DocId;
-use crate::index::fingerprints::Fingerprints;
 use crate::limits;
 use crate::read::RuleCopy;
 use crate::store::{Store, StoreError};
-use crate::sync::session::Session;
 
 /// The rules of this node, by collection.
 #[derive(Debug, Default)]
 pub(crate) struct Rules {
     /// `None` for rules that are too large to be in memory.
     copies: BTreeMap<Box<str>, Option<RuleCopy>>,
-    /// Whether documents are sent without rules.
-    pub(crate) are_omitted: bool,
 }
 
 impl Rules {
@@ -52,9 +46,6 @@ impl Rules {
 
     /// Records a committed change of a rule. `new` has the changes that this node lacked; `None` if they are unknown.
     pub(crate) fn committed(&mut self, doc: &DocId, heads: &Heads, new: Option<&Bytes>) {
-        if self.are_omitted {
-            return;
-        }
         let old = self.copies.insert(doc.key().into(), None);
         let rule = match (old, new) {
             (None, Some(new)) => Some(new.clone()),
@@ -72,13 +63,6 @@ impl Rules {
         }
     }
 
-    /// Returns whether new changes of a peer can come without a rule that the peer has.
-    pub(crate) fn may_be_missing(&self, session: &Session, fingerprints: &Fingerprints) -> bool {
-        !session.hello.sends_rules()
-            && !self.are_omitted
-            && (may_have_rules(fingerprints) || session.reconciler.equal_at_ms().is_none())
-    }
-
     /// Returns whether this node has exactly these changes of a rule.
     pub(crate) fn has(&self, doc: &DocId, chunks: &Bytes) -> bool {
         let rule = self.copies.get(doc.key()).and_then(Option::as_ref);
@@ -90,7 +74,7 @@ impl Rules {
         let mut found: Vec<RuleCopy> = Vec::new();
         // Rules that are being committed together with documents.
         let new: Vec<_> = documents.iter().filter(|(doc, _)| doc.collection() == RULES).collect();
-        if self.copies.is_empty() && new.is_empty() || self.are_omitted {
+        if self.copies.is_empty() && new.is_empty() {
             return Some(found);
         }
         for (doc, _) in documents {
@@ -115,11 +99,6 @@ impl Rules {
         }
         Some(found)
     }
-}
-
-/// Returns whether the formation restricts clients, as far as this node knows.
-pub(crate) fn may_have_rules(fingerprints: &Fingerprints) -> bool {
-    [RULES, TOKENS].iter().any(|name| fingerprints.has_collection(name))
 }
 
 /// Replaces the changes of a rule by a snapshot if they are large. Returns `None` if that is too large, too.

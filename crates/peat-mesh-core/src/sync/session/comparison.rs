@@ -132,19 +132,19 @@ impl Session {
         for doc in whole.iter().chain(&asks) {
             self.review(now_ms, doc);
         }
-        whole.retain(|doc| self.may_send(doc) || self.follows(doc) || self.peer_had(doc, 0));
+        whole.retain(|doc| self.scope.may_send(doc) || self.follows(doc) || self.peer_had(doc, 0));
         // Sorted by id, so that the peer's store can append the documents.
         whole.sort_unstable();
         if is_streamed {
             let collections = self.scope.sent();
-            let count = fingerprints.of(&collections).with_rows(self.has_rows()).summary(Prefix::ALL).count;
+            let count = fingerprints.of(&collections).summary(Prefix::ALL).count;
             self.repairs.push_stream(ReadRequest::After { collections, from: String::new() }, count);
             if self.far.is_some() {
                 // Every scope has the settings.
                 fingerprints
                     .of(&Collections::none())
                     .for_each(Prefix::ALL, &mut |entry| whole.push(entry.doc()));
-                whole.extend(urgent.newest().filter(|doc| self.may_send(doc)).cloned());
+                whole.extend(urgent.newest().filter(|doc| self.scope.may_send(doc)).cloned());
             }
         }
         for doc in asks {

@@ -53,7 +53,7 @@ impl Session {
     /// Returns whether the peer is not meant to get a document. One of a paused collection merely waits.
     pub(crate) fn excludes(&self, doc: &DocId) -> bool {
         self.scope.is_settled()
-            && !self.may_send(doc)
+            && !self.scope.may_send(doc)
             && self.settings.lost.iter().all(|setting| setting.collection() != doc.collection())
     }
 }

@@ -145,8 +145,7 @@ impl Session {
         for group in groups.iter().filter(|_| is_filling) {
             for (number, theirs) in group.parts.iter().enumerate().filter(|(_, theirs)| theirs.is_some()) {
                 let (range, mut proved) = (group.prefix.part(number), Vec::new());
-                let stored = fingerprints.of(self.scope.compared()).with_rows(self.has_rows());
-                let stored = stored.without_keyspaces(&self.backlog.own);
+                let stored = fingerprints.of(self.scope.compared()).without_keyspaces(&self.backlog.own);
                 let is_equal =
                     |it: ScopedFingerprints<'_>| it.summary(range).through(group.window) == *theirs;
                 if !is_equal(self.in_ranges(fingerprints)) && is_equal(stored) {

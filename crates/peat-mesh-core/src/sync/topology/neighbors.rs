@@ -17,8 +17,6 @@ use rand::seq::IteratorRandom;
 use super::peers::Peers;
 use super::presence::Presence;
 use crate::id::{ConnId, Distance, EndpointId};
-use crate::index::fingerprints::Fingerprints;
-use crate::latest::SETTINGS;
 use crate::limits;
 use crate::presence::SiteMap;
 use crate::sync::gossip::{Gossip, GossipInput, GossipOutput};
@@ -112,8 +110,6 @@ struct GossipContext<'a> {
     is_linked: &'a dyn Fn(EndpointId) -> bool,
     /// Whether the session with a peer is a bridge, or would be one.
     is_beyond: &'a dyn Fn(EndpointId) -> bool,
-    /// Whether changes from a peer can have to wait for their access rules.
-    omits_rules: &'a dyn Fn(EndpointId) -> bool,
     rng: &'a mut StdRng,
     /// Peers whose addresses are in `outputs`, and not yet in `peers`.
     heard: BTreeSet<EndpointId>,
@@ -174,13 +170,7 @@ impl Neighbors {
                         self.follow(cx);
                     }
                     let addresses = cx.peers.addresses(peer);
-                    let omits_rules = (cx.omits_rules)(peer);
-                    let input = GossipInput::Received {
-                        from: peer,
-                        addresses: &addresses,
-                        bytes: &bytes,
-                        omits_rules,
-                    };
+                    let input = GossipInput::Received { from: peer, addresses: &addresses, bytes: &bytes };
                     self.run(cx, input);
                 }
                 NeighborEvent::Broadcast(frame) if self.is_active => {
@@ -258,9 +248,7 @@ impl Neighbors {
         let all: Vec<EndpointId> = peers.reachable().filter(may_be_one).collect();
         // A node without a site looks for its own one first.
         let is_alone = cx.sites.site_size(peers.me) <= 1 && all.iter().any(|peer| peers.is_far(*peer));
-        let is_near = |peer: &&EndpointId| {
-            is_alone && peers.is_near(**peer) && peers.failures(**peer) == 0 && !cx.sites.is_old(**peer)
-        };
+        let is_near = |peer: &&EndpointId| is_alone && peers.is_near(**peer) && peers.failures(**peer) == 0;
         all.iter().filter(is_near).choose(cx.rng).or_else(|| all.iter().choose(cx.rng)).copied()
     }
 
@@ -369,14 +357,13 @@ impl Neighbors {
         self.gossip.as_ref().filter(|_| self.is_active).map(|gossip| gossip.neighbors())
     }
 
-    /// Runs gossip once, and returns what it wants. `omits_rules`: changes from a session can have to wait for their access rules.
+    /// Runs gossip once, and returns what it wants.
     pub(crate) fn step(
         &mut self,
         now_ms: u64,
         peers: &Peers,
         sessions: &BTreeMap<ConnId, Session>,
         sites: &SiteMap,
-        omits_rules: impl Fn(&Session) -> bool,
         rng: &mut StdRng,
     ) -> Vec<NeighborOutput> {
         let has_site = has_site(sessions);
@@ -385,7 +372,6 @@ impl Neighbors {
             Some(session) => session.distance == Distance::Far && session.is_outside_gossip(),
             None => needs_bridge(peers, sites, has_site, peer),
         };
-        let omits_rules = |peer| session(peer).is_some_and(&omits_rules);
         let is_linked = |peer| session(peer).is_some();
         let mut cx = GossipContext {
             now_ms,
@@ -393,7 +379,6 @@ impl Neighbors {
             sites,
             is_linked: &is_linked,
             is_beyond: &is_beyond,
-            omits_rules: &omits_rules,
             rng,
             heard: BTreeSet::new(),
             outputs: Vec::new(),
@@ -403,22 +388,14 @@ impl Neighbors {
     }
 
     /// Decides whom to dial, from the links that other nodes report.
-    pub(crate) fn follow_sites(
-        &mut self,
-        now_ms: u64,
-        peers: &mut Peers,
-        presence: &mut Presence,
-        fingerprints: &Fingerprints,
-    ) {
+    pub(crate) fn follow_sites(&mut self, now_ms: u64, peers: &mut Peers, presence: &mut Presence) {
         let is_new = presence.map_sites(now_ms);
         let sites = presence.sites();
         if is_new {
             peers.follow(now_ms, sites);
         }
         if self.is_active {
-            let has_rows = fingerprints.has_collection(SETTINGS);
-            let had_rows = std::mem::replace(&mut self.bridges.has_rows, has_rows);
-            if std::mem::take(&mut self.has_other_peers) || is_new || has_rows != had_rows {
+            if std::mem::take(&mut self.has_other_peers) || is_new {
                 self.bridges.look(now_ms, peers, sites);
             }
             let sought = self.bridges.sought(now_ms, peers, sites);

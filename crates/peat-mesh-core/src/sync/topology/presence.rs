@@ -225,9 +225,9 @@ impl Presence {
         true
     }
 
-    /// Returns whether this node renews its record rarely. Nodes of version 0.1 would take such a record as outdated.
+    /// Returns whether this node renews its record rarely.
     fn is_quiet(&self) -> bool {
-        self.sites.has_far_links() && !self.sites.has_old_nodes
+        self.sites.has_far_links()
     }
 
     /// Publishes the phase of this node if it has changed.

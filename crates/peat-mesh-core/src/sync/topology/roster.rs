@@ -39,7 +39,7 @@ pub(crate) struct Roster {
     pub(crate) list: Arc<MemberList>,
     /// The rights of this node.
     pub(crate) rights: MemberRights,
-    /// The connections whose peers know member lists.
+    /// The result of the handshake of each open connection.
     pub(crate) admitted: BTreeMap<ConnId, Admission>,
     pub(crate) waiting: BTreeMap<ConnId, ListExchange>,
     pub(crate) names: names::ListedNames,
@@ -112,7 +112,7 @@ impl Roster {
 
     /// Returns whether the peer of a connection has the formation secret.
     pub(crate) fn has_secret(&self, conn: ConnId) -> bool {
-        self.admitted.get(&conn).is_none_or(|admission| admission.record.kind() == MemberKind::Secret)
+        self.admitted.get(&conn).is_some_and(|admission| admission.record.kind() == MemberKind::Secret)
     }
 
     /// Returns whether the peer may write to a keyspace, but not read it.

@@ -6,6 +6,7 @@ use crate::heads::{ChangeHash, Heads};
 use crate::id::{NodeName, NodeTag};
 use crate::index::fingerprints::Fingerprints;
 use crate::presence::{Label, NodeRecord, RecordVersion};
+use crate::rig;
 use crate::store::Action;
 use crate::sync::gossip::{GossipInput, GossipOutput};
 use crate::sync::io::{Effect, Input};
@@ -26,14 +27,7 @@ fn seen(number: u8) -> Input {
 
 fn admitted(number: u8) -> Input {
     let hello = Hello { name: NodeName::new(&format!("peer-{number}")).unwrap(), incarnation: 1 };
-    Input::Connected {
-        conn: ConnId(number.into()),
-        peer: peer(number),
-        hello,
-        dialed: true,
-        address: None,
-        distance: Distance::Unknown,
-    }
+    rig::connected(ConnId(number.into()), peer(number), hello, true, None)
 }
 
 /// Connects a node of a large formation to these neighbors only.
@@ -85,7 +79,7 @@ fn dials(effects: &[Effect]) -> usize {
 
 #[test]
 fn only_neighbors_are_dialed_in_a_large_formation() {
-    let mut engine = Engine::new(ME, Fingerprints::default(), 1);
+    let mut engine = rig::lone_engine(ME, Fingerprints::default(), 1);
     choose(&mut engine, 0, &[]);
     assert!([6, 7, 8].iter().all(|number| dials(&engine.handle(0, seen(*number))) == 0));
     assert!(engine.peers().iter().all(|view| view.state == PeerState::Idle), "{:?}", engine.peers());
@@ -96,7 +90,7 @@ fn only_neighbors_are_dialed_in_a_large_formation() {
 
 #[test]
 fn unneeded_connection_is_closed_without_an_error() {
-    let mut engine = Engine::new(ME, Fingerprints::default(), 1);
+    let mut engine = rig::lone_engine(ME, Fingerprints::default(), 1);
     engine.handle(0, seen(6));
     engine.handle(0, admitted(6));
     engine.handle(1, Input::Sent { conn: ConnId(6), bytes: 1_000_000 });
@@ -112,7 +106,7 @@ fn unneeded_connection_is_closed_without_an_error() {
 
 #[test]
 fn peer_that_closed_an_unneeded_connection_is_not_dialed_again() {
-    let mut engine = Engine::new(ME, Fingerprints::default(), 1);
+    let mut engine = rig::lone_engine(ME, Fingerprints::default(), 1);
     engine.handle(0, seen(6));
     engine.handle(0, admitted(6));
     choose(&mut engine, 1, &[]);
@@ -124,21 +118,14 @@ fn peer_that_closed_an_unneeded_connection_is_not_dialed_again() {
 
 #[test]
 fn full_node_rejects_peers_that_it_does_not_need() {
-    let mut engine = Engine::new(ME, Fingerprints::default(), 1);
+    let mut engine = rig::lone_engine(ME, Fingerprints::default(), 1);
     choose(&mut engine, 0, &[9]);
     let mut closed = 0;
     for number in 0..limits::LINKS_COUNT_MAX as u64 + 10 {
         let mut id = [1; 32];
         id[..8].copy_from_slice(&(number + 1_000).to_be_bytes());
         let hello = Hello { name: NodeName::new(&format!("n-{number}")).unwrap(), incarnation: 1 };
-        let input = Input::Connected {
-            conn: ConnId(number + 100),
-            peer: EndpointId(id),
-            hello,
-            dialed: false,
-            address: None,
-            distance: Distance::Unknown,
-        };
+        let input = rig::connected(ConnId(number + 100), EndpointId(id), hello, false, None);
         let effects = engine.handle(1, input);
         closed += effects.iter().filter(|effect| matches!(effect, Effect::Close { .. })).count();
     }
@@ -150,7 +137,7 @@ fn full_node_rejects_peers_that_it_does_not_need() {
 fn gossip_messages_are_passed_on_unchanged() {
     let gossip = Recorder::default();
     let inputs = Arc::clone(&gossip.inputs);
-    let mut engine = Engine::new(ME, Fingerprints::default(), 1).with_gossip(Box::new(gossip), 16);
+    let mut engine = rig::lone_engine(ME, Fingerprints::default(), 1).with_gossip(Box::new(gossip), 16);
     engine.handle(0, admitted(6));
     let frame = Frame::Gossip { is_large: true, bytes: "hello".into() };
     engine.handle(1, Input::Received { conn: ConnId(6), frame });
@@ -172,7 +159,7 @@ fn peer_that_only_gossip_knows_is_dialed_and_gets_its_message() {
         GossipOutput::Send { to: peer(7), bytes: "hi".into() },
     ];
     let gossip = Recorder { outputs, ..Recorder::default() };
-    let mut engine = Engine::new(ME, Fingerprints::default(), 1).with_gossip(Box::new(gossip), 0);
+    let mut engine = rig::lone_engine(ME, Fingerprints::default(), 1).with_gossip(Box::new(gossip), 0);
     assert_eq!(dials(&engine.handle(0, Input::Tick)), 1);
     let effects = engine.handle(1, admitted(7));
     assert!(frames_to(&effects, 7).iter().any(|frame| matches!(frame, Frame::Gossip { .. })), "{effects:?}");
@@ -213,7 +200,7 @@ fn frames_to(effects: &[Effect], number: u8) -> Vec<Frame> {
 fn permanent_peer_stays_connected_outside_gossip() {
     let gossip = Recorder { neighbors: BTreeSet::from([peer(7)]), ..Recorder::default() };
     let inputs = Arc::clone(&gossip.inputs);
-    let mut engine = Engine::new(ME, Fingerprints::default(), 1).with_gossip(Box::new(gossip), 0);
+    let mut engine = rig::lone_engine(ME, Fingerprints::default(), 1).with_gossip(Box::new(gossip), 0);
     engine.keep(BTreeSet::from([peer(6)]));
     engine.handle(0, Input::Tick);
     assert_eq!(dials(&engine.handle(0, seen(6))), 1, "permanent peers are dialed in any case");
@@ -247,7 +234,7 @@ fn permanent_peer_stays_connected_outside_gossip() {
 
 #[test]
 fn only_authenticated_peers_and_those_they_know_count_as_members() {
-    let mut engine = Engine::new(ME, Fingerprints::default(), 1);
+    let mut engine = rig::lone_engine(ME, Fingerprints::default(), 1);
     (6..100).for_each(|number| _ = engine.handle(0, seen(number)));
     assert_eq!(engine.peers.known(), 0);
     engine.handle(0, admitted(6));

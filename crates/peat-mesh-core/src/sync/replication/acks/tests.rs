@@ -4,8 +4,8 @@ use bytes::BytesMut;
 
 use super::*;
 use crate::heads::ChangeHash;
-use crate::id::Distance;
 use crate::index::fingerprints::{Fingerprints, Summary};
+use crate::rig;
 use crate::scope::{LinkScopes, Scope};
 use crate::store::Action;
 use crate::sync::Engine;
@@ -17,20 +17,13 @@ const PEER: EndpointId = EndpointId([9; 32]);
 const OTHER: EndpointId = EndpointId([8; 32]);
 
 fn engine() -> Engine {
-    Engine::new(EndpointId([5; 32]), Fingerprints::default(), 7)
+    rig::lone_engine(EndpointId([5; 32]), Fingerprints::default(), 7)
 }
 
 fn meets(conn: u64, peer: EndpointId) -> Input {
     let name = NodeName::new(if peer == PEER { "peer" } else { "other" }).unwrap();
     let hello = Hello { name, incarnation: 1 };
-    Input::Connected {
-        conn: ConnId(conn),
-        peer,
-        hello,
-        dialed: true,
-        address: None,
-        distance: Distance::Unknown,
-    }
+    rig::connected(ConnId(conn), peer, hello, true, None)
 }
 
 fn heads(number: u8) -> Heads {

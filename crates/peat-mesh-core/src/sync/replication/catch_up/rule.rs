@@ -248,7 +248,7 @@ pub(super) fn connected(views: &[PeerView]) -> impl Iterator<Item = &PeerView> {
 /// Returns whether documents can still come from a peer that differs. Counters alone cannot tell: an empty node gets most documents
 /// without a request.
 fn may_deliver(view: &PeerView) -> bool {
-    let due_count = view.sync.documents_to_receive + view.documents_to_merge + view.documents_without_rules;
+    let due_count = view.sync.documents_to_receive + view.documents_to_merge;
     !view.has_dropped_settings || view.has_failed_commit || due_count > 0
 }
 

@@ -3,8 +3,9 @@ use super::*;
 use crate::heads::{ChangeHash, Heads};
 use crate::index::fingerprints::Fingerprints;
 use crate::presence::{Label, LinkReport, NodeRecord, PathStats, RecordVersion};
+use crate::rig;
 use crate::store::Action;
-use crate::sync::io::{DialError, Disconnect, Distance};
+use crate::sync::io::{DialError, Disconnect};
 use crate::sync::{Engine, PeerState, WhyUnknown};
 use crate::wire::{Frame, Hello};
 use crate::write::{Committed, Source, WriteOutcome};
@@ -25,7 +26,7 @@ struct StartingNode {
 impl StartingNode {
     fn new() -> Self {
         Self {
-            engine: Engine::new(EndpointId([5; 32]), Fingerprints::default(), 7),
+            engine: rig::lone_engine(EndpointId([5; 32]), Fingerprints::default(), 7),
             catch_up: catch_up(false),
         }
     }
@@ -61,14 +62,7 @@ impl StartingNode {
 
     fn admitted_over(&mut self, now_ms: u64, conn: ConnId) {
         let hello = Hello { name: NodeName::new("peer").unwrap(), incarnation: 1 };
-        let admitted = Input::Connected {
-            conn,
-            peer: PEER,
-            hello,
-            dialed: true,
-            address: None,
-            distance: Distance::Unknown,
-        };
+        let admitted = rig::connected(conn, PEER, hello, true, None);
         self.engine.handle(now_ms, admitted);
     }
 
@@ -116,17 +110,7 @@ fn second_peer_that_never_syncs_delays_readiness_only_briefly() {
     start.in_sync(20);
     let hello = Hello { name: NodeName::new("broken").unwrap(), incarnation: 1 };
     let peer = EndpointId([8; 32]);
-    start.engine.handle(
-        20,
-        Input::Connected {
-            conn: ConnId(2),
-            peer,
-            hello,
-            dialed: false,
-            address: None,
-            distance: Distance::Unknown,
-        },
-    );
+    start.engine.handle(20, rig::connected(ConnId(2), peer, hello, false, None));
     assert!(!start.is_ready(20, true));
     assert_eq!(start.catch_up.wakeup_ms, Some(20 + OTHERS_MS_MAX));
     assert!(start.is_ready(20 + OTHERS_MS_MAX, true));
@@ -322,17 +306,7 @@ fn empty_node_is_ready_when_all_listed_peers_are_empty() {
     assert!(!start.is_ready(DAY_MS, true), "the other peer may have documents");
     let hello = Hello { name: NodeName::new("other").unwrap(), incarnation: 1 };
     let conn = ConnId(2);
-    start.engine.handle(
-        20,
-        Input::Connected {
-            conn,
-            peer: other,
-            hello,
-            dialed: true,
-            address: None,
-            distance: Distance::Unknown,
-        },
-    );
+    start.engine.handle(20, rig::connected(conn, other, hello, true, None));
     assert!(!start.is_ready(20, true));
     start.engine.handle(20, Input::Received { conn, frame: Frame::InStep { round: 1 } });
     assert!(start.is_ready(20, true));

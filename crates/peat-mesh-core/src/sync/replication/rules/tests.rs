@@ -1,16 +1,15 @@
 use super::*;
 use crate::heads::ChangeHash;
-use crate::id::{ConnId, Distance, EndpointId, NodeName};
-use crate::index::fingerprints::IdHash;
+use crate::id::{ConnId, EndpointId, NodeName};
+use crate::index::fingerprints::{Fingerprints, IdHash};
+use crate::rig;
 use crate::store::Action;
 use crate::sync::Engine;
-use crate::sync::io::{Effect, Input};
+use crate::sync::io::{Effect, Input, WaitFor};
 use crate::wire::{ChangesFrame, Decoder, Frame, Hello, Want};
 use crate::write::{Committed, Source, WriteOutcome};
 
 const CONN: ConnId = ConnId(1);
-/// As that of a node which sends documents without their rules.
-const OLD: u64 = u64::MAX;
 
 fn doc(text: &str) -> DocId {
     text.parse().unwrap()
@@ -21,21 +20,11 @@ fn heads(number: u8) -> Heads {
 }
 
 /// Returns an engine that is connected to a peer.
-fn engine(incarnation: u64) -> Engine {
-    let mut engine = Engine::new(EndpointId([5; 32]), Fingerprints::default(), 7);
-    let hello = Hello { name: NodeName::new("peer").unwrap(), incarnation };
+fn engine() -> Engine {
+    let mut engine = rig::lone_engine(EndpointId([5; 32]), Fingerprints::default(), 7);
+    let hello = Hello { name: NodeName::new("peer").unwrap(), incarnation: 1 };
     let peer = EndpointId([9; 32]);
-    engine.handle(
-        0,
-        Input::Connected {
-            conn: CONN,
-            peer,
-            hello,
-            dialed: true,
-            address: None,
-            distance: Distance::Unknown,
-        },
-    );
+    engine.handle(0, rig::connected(CONN, peer, hello, true, None));
     engine
 }
 
@@ -92,7 +81,7 @@ fn receives_repair(text: &str) -> Input {
 
 #[test]
 fn rule_comes_with_documents_until_the_peer_has_it() {
-    let mut engine = engine(1);
+    let mut engine = engine();
     engine.handle(1, commits("_rules/c", 1));
     assert_eq!(sent(&engine.handle(2, commits("other/x", 2))), ["other/x"]);
     let effects = engine.handle(3, commits("c/x", 3));
@@ -107,48 +96,42 @@ fn rule_comes_with_documents_until_the_peer_has_it() {
     assert_eq!(sent(&engine.handle(8, commits("c/z", 7))), ["_rules/c", "c/z"], "the rule has changed");
 }
 
-#[test]
-fn documents_of_an_older_node_wait_until_it_has_no_other_rule() {
-    assert_eq!(merged(&engine(1).handle(1, receives_repair("c/x"))), ["c/x"]);
-    let mut engine = engine(OLD);
-    let effects = engine.handle(1, receives_repair("c/x"));
-    assert!(merged(&effects).is_empty());
-    assert_eq!(engine.peers()[0].documents_without_rules, 1);
-    let rule = IdHash::of(&doc("_rules/c"));
-    let asks = |frame: &Frame| matches!(frame, Frame::Items(ranges) if ranges[0].items[0].0 == rule);
-    assert!(frames(&effects).iter().any(asks), "{effects:?}");
-    assert_eq!(merged(&engine.handle(2, receives(Frame::Fetch(vec![rule])))), ["c/x"]);
-    // The rule may have changed since the question.
-    assert!(merged(&engine.handle(3, receives_repair("c/y"))).is_empty());
-    let wakeup = engine.next_wakeup().unwrap();
-    assert!(frames(&engine.handle(wakeup, Input::Tick)).iter().any(asks));
+/// Lets a write wait for the rule of `c`. Returns the effects.
+fn wait_for_rule(engine: &mut Engine, now_ms: u64) -> Vec<Effect> {
+    engine.handle(now_ms, Input::Wait { wait: 1, what: WaitFor::Rule { collection: "c".to_owned() } })
 }
 
 #[test]
-fn new_changes_of_an_older_node_wait_if_there_are_tokens() {
-    let push = || {
-        let documents = vec![(doc("c/x"), Bytes::from_static(b"x"))];
-        receives(Frame::Changes(ChangesFrame { repair: false, audience: Vec::new(), documents }))
+fn write_waits_until_the_peer_has_said_that_it_has_no_rule() {
+    let mut engine = engine();
+    let rule = IdHash::of(&doc("_rules/c"));
+    let asks = |effects: &[Effect]| {
+        frames(effects).iter().any(|it| matches!(it, Frame::Items(ranges) if ranges[0].items[0].0 == rule))
     };
-    let mut engine = engine(OLD);
-    engine.handle(1, receives(Frame::InStep { round: 1 }));
-    assert_eq!(merged(&engine.handle(2, push())), ["c/x"]);
-    engine.handle(3, commits("_tokens/anna", 1));
-    assert!(merged(&engine.handle(4, push())).is_empty(), "the peer may have got a rule from elsewhere");
-    let rule = IdHash::of(&doc("_rules/c"));
-    assert_eq!(merged(&engine.handle(5, receives(Frame::Fetch(vec![rule])))), ["c/x"]);
+    assert!(asks(&wait_for_rule(&mut engine, 1)));
+    assert_eq!(merged(&engine.handle(2, receives_repair("c/x"))), ["c/x"], "documents don't wait");
+    assert!(!asks(&engine.handle(1_000, Input::Tick)));
+    assert!(asks(&engine.handle(1_001, Input::Tick)), "a question without an answer is repeated");
+    assert!(!engine.has_rule(1_001, 1));
+    engine.handle(1_002, receives(Frame::Fetch(vec![rule])));
+    assert!(engine.has_rule(1_002, 1));
+    assert!(!asks(&engine.handle(5_000, Input::Tick)));
 }
 
 #[test]
-fn documents_of_an_older_node_wait_for_its_rule() {
-    let mut engine = engine(OLD);
-    engine.handle(1, receives_repair("c/x"));
+fn write_waits_for_the_rule_that_the_peer_has() {
     let answer = || receives(Frame::Want(vec![Want::first(doc("_rules/c"), heads(8))]));
-    let effects = engine.handle(2, answer());
+    let [mut lacking, mut having] = [engine(), engine()];
+    wait_for_rule(&mut lacking, 1);
+    let effects = lacking.handle(2, answer());
     let requests = |frame: &Frame| matches!(frame, Frame::Want(wants) if wants[0].heads.is_empty());
-    assert!(merged(&effects).is_empty() && frames(&effects).iter().any(requests), "{effects:?}");
-    assert_eq!(merged(&engine.handle(3, commits("_rules/c", 8))), ["c/x"]);
-    // This node has the rule already.
-    engine.handle(1_000, receives_repair("c/y"));
-    assert_eq!(merged(&engine.handle(1_001, answer())), ["c/y"]);
+    assert!(!lacking.has_rule(2, 1) && frames(&effects).iter().any(requests), "{effects:?}");
+    lacking.handle(3, commits("_rules/c", 8));
+    assert!(lacking.has_rule(3, 1));
+
+    having.handle(1, commits("_rules/c", 8));
+    wait_for_rule(&mut having, 2);
+    assert!(!having.has_rule(2, 1));
+    having.handle(3, answer());
+    assert!(having.has_rule(3, 1));
 }

@@ -4,9 +4,10 @@ use serde_json::json;
 use super::*;
 use crate::document::{ActorId, Document};
 use crate::heads::ChangeHash;
-use crate::id::{ConnId, Distance, EndpointId, NodeName};
+use crate::id::{ConnId, EndpointId, NodeName};
 use crate::index::fingerprints::Fingerprints;
 use crate::read::answer;
+use crate::rig;
 use crate::scope::{LinkScopes, Scope};
 use crate::store::{MemoryStore, Store};
 use crate::sync::Engine;
@@ -31,21 +32,11 @@ impl Asked {
     }
 
     fn with(scopes: &str, store: MemoryStore, writer: DocumentWriter) -> Self {
-        let mut engine = Engine::new(EndpointId([5; 32]), Fingerprints::load(&store, &[]).unwrap(), 7);
+        let mut engine = rig::lone_engine(EndpointId([5; 32]), Fingerprints::load(&store, &[]).unwrap(), 7);
         engine.set_link_scopes(LinkScopes::parse(scopes).unwrap());
         let hello = Hello { name: NodeName::new("b/0").unwrap(), incarnation: 1 };
         let peer = EndpointId([9; 32]);
-        engine.handle(
-            0,
-            Input::Connected {
-                conn: CONN,
-                peer,
-                hello,
-                dialed: true,
-                address: None,
-                distance: Distance::Unknown,
-            },
-        );
+        engine.handle(0, rig::connected(CONN, peer, hello, true, None));
         Self { engine, store, writer }
     }
 

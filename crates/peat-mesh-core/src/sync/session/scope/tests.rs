@@ -1,7 +1,8 @@
 use bytes::BytesMut;
 
 use super::*;
-use crate::id::{ConnId, Distance, EndpointId, NodeName};
+use crate::id::{ConnId, EndpointId, NodeName};
+use crate::rig;
 use crate::scope::LinkScopes;
 use crate::sync::Engine;
 use crate::sync::io::{Disconnect, Effect, Input};
@@ -11,17 +12,10 @@ const CONN: ConnId = ConnId(1);
 
 /// Returns an engine with these scopes and a peer named `b/0`.
 fn engine(scopes: &str) -> (Engine, Vec<Effect>) {
-    let mut engine = Engine::new(EndpointId([5; 32]), Fingerprints::default(), 7);
+    let mut engine = rig::lone_engine(EndpointId([5; 32]), Fingerprints::default(), 7);
     engine.set_link_scopes(LinkScopes::parse(scopes).unwrap());
     let hello = Hello { name: NodeName::new("b/0").unwrap(), incarnation: 1 };
-    let admitted = Input::Connected {
-        conn: CONN,
-        peer: EndpointId([9; 32]),
-        hello,
-        dialed: true,
-        address: None,
-        distance: Distance::Unknown,
-    };
+    let admitted = rig::connected(CONN, EndpointId([9; 32]), hello, true, None);
     let effects = engine.handle(0, admitted);
     (engine, effects)
 }

@@ -1,8 +1,9 @@
 use std::collections::VecDeque;
 
 use super::*;
-use crate::id::{ConnId, Distance, EndpointId, NodeName};
+use crate::id::{ConnId, EndpointId, NodeName};
 use crate::index::fingerprints::Fingerprints;
+use crate::rig;
 use crate::sync::Engine;
 use crate::sync::io::{Disconnect, Effect, Input};
 use crate::wire::Hello;
@@ -12,14 +13,7 @@ const PEER: EndpointId = EndpointId([9; 32]);
 
 fn admitted(conn: u64, peer: EndpointId) -> Input {
     let hello = Hello { name: NodeName::new("peer").unwrap(), incarnation: 2 };
-    Input::Connected {
-        conn: ConnId(conn),
-        peer,
-        hello,
-        dialed: peer != ME,
-        address: None,
-        distance: Distance::Unknown,
-    }
+    rig::connected(ConnId(conn), peer, hello, peer != ME, None)
 }
 
 fn seen() -> Input {
@@ -36,7 +30,7 @@ fn reports(effects: &[Effect]) -> (usize, usize) {
 
 #[test]
 fn duplicate_identity_report_ends_after_a_minute() {
-    let mut engine = Engine::new(ME, Fingerprints::default(), 1);
+    let mut engine = rig::lone_engine(ME, Fingerprints::default(), 1);
     assert_eq!(reports(&engine.handle(5_000, admitted(1, ME))), (1, 0));
     assert_eq!(reports(&engine.handle(6_000, admitted(2, ME))), (0, 0), "reports are rate-limited");
     assert_eq!(reports(&engine.handle(20_000, admitted(3, ME))), (1, 0));
@@ -101,7 +95,7 @@ impl Twins {
 #[test]
 fn two_processes_with_one_name_are_reported_until_one_ends() {
     const HOUR_MS: u64 = 3_600_000;
-    let engines = [1, 2].map(|seed| Engine::new(ME, Fingerprints::default(), seed));
+    let engines = [1, 2].map(|seed| rig::lone_engine(ME, Fingerprints::default(), seed));
     let mut twins = Twins { engines, now_ms: 0, holder: None, dials: 0, last: [None; 2] };
     twins.feed(0, seen());
     twins.feed(1, seen());

@@ -24,8 +24,6 @@ const LATER_TURNS_MS: u64 = 30_000;
 pub(crate) struct Bridges {
     /// Peers to which this node has a bridge, or had one that failed. They are dialed without waiting for a turn.
     pub(crate) partners: BTreeSet<EndpointId>,
-    /// Whether the formation has collections without history. Then a way through older nodes is not enough.
-    pub(crate) has_rows: bool,
     missing: BTreeSet<EndpointId>,
     /// When a peer was last added to `missing`.
     missing_since_ms: u64,
@@ -38,19 +36,15 @@ pub(crate) struct Bridges {
 
 /// Returns whether a session with a peer would be a bridge. `has_site`: this node is connected to a near peer.
 pub(crate) fn needs_bridge(peers: &Peers, sites: &SiteMap, has_site: bool, peer: EndpointId) -> bool {
-    peers.is_far(peer)
-        && !sites.is_old(peer)
-        && !sites.is_one_site(peers.me, peer)
-        && (has_site || sites.site_size(peer) > 1)
+    peers.is_far(peer) && !sites.is_one_site(peers.me, peer) && (has_site || sites.site_size(peer) > 1)
 }
 
 impl Bridges {
     /// Finds the missing peers, after the map or the known peers have changed.
     pub(crate) fn look(&mut self, now_ms: u64, peers: &mut Peers, sites: &SiteMap) {
         let has_site = sites.site_size(peers.me) > 1;
-        let is_reached = |peer| if self.has_rows { sites.gets_rows(peer) } else { sites.is_reached(peer) };
         let is_missing =
-            |peer: &EndpointId| needs_bridge(peers, sites, has_site, *peer) && !is_reached(*peer);
+            |peer: &EndpointId| needs_bridge(peers, sites, has_site, *peer) && !sites.is_reached(*peer);
         let missing: BTreeSet<EndpointId> = peers.reachable().filter(is_missing).collect();
         for peer in missing.difference(&self.missing) {
             peers.forget_failures(*peer);

@@ -3,6 +3,7 @@ use bytes::BytesMut;
 use super::*;
 use crate::index::fingerprints::Fingerprints;
 use crate::presence::{Label, LinkReport, NodeState};
+use crate::rig;
 use crate::sync::Engine;
 use crate::sync::io::{Effect, Input};
 use crate::wire::{Decoder, Hello};
@@ -26,7 +27,7 @@ fn engine() -> Engine {
         incarnation: 7,
         started_ms: 0,
     };
-    let mut engine = Engine::new(ME, Fingerprints::default(), 7).announcing(me);
+    let mut engine = rig::lone_engine(ME, Fingerprints::default(), 7).announcing(me);
     engine.handle(0, Input::Tick);
     engine
 }
@@ -34,14 +35,7 @@ fn engine() -> Engine {
 /// Opens a connection with the same number as the peer.
 fn admitted(peer: u8) -> Input {
     let hello = Hello { name: NodeName::new(&format!("n{peer}")).unwrap(), incarnation: 1 };
-    Input::Connected {
-        conn: ConnId(peer.into()),
-        peer: id(peer),
-        hello,
-        dialed: false,
-        address: None,
-        distance: Distance::Unknown,
-    }
+    rig::connected(ConnId(peer.into()), id(peer), hello, false, None)
 }
 
 fn record(origin: u8, sequence: u64, peers: &[u8]) -> NodeRecord {

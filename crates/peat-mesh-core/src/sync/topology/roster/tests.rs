@@ -31,10 +31,17 @@ fn waiting() -> Engine {
     let keys = NodeKeys::new(&device, &name());
     let (peer, hello) = (keys.endpoint_id(), Hello { name: name(), incarnation: 1 });
     let admission = Box::new(keys.greeting(&MemberList::new(&device)).admit(peer, &list).unwrap());
-    engine.handle(0, Input::Admitted { conn: CONN, admission });
     engine.handle(
         0,
-        Input::Connected { conn: CONN, peer, hello, dialed: false, address: None, distance: Distance::Near },
+        Input::Connected {
+            conn: CONN,
+            peer,
+            hello,
+            dialed: false,
+            address: None,
+            distance: Distance::Near,
+            admission,
+        },
     );
     engine
 }
