@@ -75,8 +75,6 @@ pub struct NodeSetup {
 /// What a simulated node leaves out, to show that a check notices it. A real node omits nothing.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Omissions {
-    /// The node neither vouches for its fingerprints nor tells its time, like version 0.2.
-    pub vouch: bool,
     /// The writer ignores the rights of its node.
     pub rights: bool,
     /// A rule that the queue of the writer does not follow.
@@ -203,9 +201,6 @@ pub fn open<C, G>(
 
     if omissions.clock == Some(ClockRule::Floor) {
         engine.omit_floor();
-    }
-    if omissions.vouch {
-        engine.omit_vouch();
     }
     engine.load_rules(store)?;
     engine.count_withdrawn(setup.present_rights.unwrap_or_else(|| rights.clone()), rights.clone());

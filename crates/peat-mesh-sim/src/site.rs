@@ -258,7 +258,6 @@ impl Machine {
                 rights: omitted == Some(OmittedRule::OneWay),
                 queue: if let Some(OmittedRule::Queue(rule)) = omitted { Some(rule) } else { None },
                 clock: if let Some(OmittedRule::Clock(rule)) = omitted { Some(rule) } else { None },
-                ..Omissions::default()
             },
             ..NodeSetup::new(self.id, rng.random())
         };

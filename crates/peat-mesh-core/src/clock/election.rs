@@ -15,13 +15,11 @@ const JITTER_MS_MAX: u64 = 250;
 pub(crate) struct PeerClock {
     pub(crate) tag: NodeTag,
     pub(crate) has_secret: bool,
-    /// Whether the peer has version 0.2, which lives by its wall clock.
-    pub(crate) is_old: bool,
     /// `None` if the wall clock is not set.
     pub(crate) wall: Option<i64>,
     /// `None` if the peer does not know the time.
     pub(crate) now: Option<i64>,
-    /// `None` if the peer does not tell which of its jumps are confirmed.
+    /// The base by which the peer removes rows; `None` if it does not know the time.
     pub(crate) ended: Option<i64>,
 }
 
@@ -30,8 +28,6 @@ pub(crate) struct Election {
     has_secret: bool,
     /// Whether the node keeps the time of its hubs as a lower limit.
     has_floor: bool,
-    /// Whether the node lives by its wall clock, and removes rows as version 0.2 does. For simulations.
-    pub(crate) is_old: bool,
     pub(crate) state: ClockState,
     /// The running time at which peers last chose the base.
     followed_ms: u64,
@@ -84,14 +80,8 @@ impl Election {
             is_apart: true,
             ..ClockState::default()
         };
-        let mut election = Self {
-            has_secret,
-            has_floor: !has_secret,
-            is_old: false,
-            state,
-            followed_ms: 0,
-            agreed: BTreeMap::new(),
-        };
+        let mut election =
+            Self { has_secret, has_floor: !has_secret, state, followed_ms: 0, agreed: BTreeMap::new() };
         election.decide(reading, &[]);
         election
     }
@@ -130,7 +120,7 @@ impl Election {
             self.state.floor_base = self.state.floor_base.map(|floor| floor.min(own));
         }
         let ClockState { base: before, source, floor_base, .. } = self.state;
-        let (base, source) = match (self.elect(wall, peers).filter(|_| !self.is_old), wall) {
+        let (base, source) = match (self.elect(wall, peers), wall) {
             (Some(base), Some(own)) if base.abs_diff(own) <= STEP_MS_MIN => (own, TimeSource::System),
             (Some(base), _) => {
                 self.followed_ms = reading.running_ms;
@@ -216,12 +206,10 @@ impl Election {
     /// remove a row at the same moment.
     fn slowest(&self, wall: Option<i64>, is_confirmed: bool, peers: &[PeerClock]) -> i64 {
         let base = self.state.base;
-        // Version 0.2 waits for all wall clocks.
-        let has_old = self.is_old || peers.iter().any(|peer| peer.is_old);
         let may_be_right = |wall: i64| self.has_secret && (!is_confirmed || agree(wall, base));
-        let mut bases = Vec::from_iter(wall.filter(|wall| has_old || may_be_right(*wall)));
+        let mut bases = Vec::from_iter(wall.filter(|wall| may_be_right(*wall)));
         for peer in peers {
-            bases.extend(peer.wall.filter(|wall| has_old || peer.has_secret && may_be_right(*wall)));
+            bases.extend(peer.wall.filter(|wall| peer.has_secret && may_be_right(*wall)));
             bases.extend(if self.has_secret { peer.now } else { peer.ended }.filter(|_| peer.has_secret));
         }
         bases.retain(|theirs| theirs.abs_diff(base) <= DAY_MS);
@@ -236,10 +224,7 @@ impl Election {
         let is_followed = |peer: &&PeerClock| {
             // Two nodes must not wait for each other, or neither would catch up.
             let is_later_in_line = !self.has_secret || wall.is_none() && peer.wall.is_some();
-            is_later_in_line
-                && peer.has_secret
-                && !peer.is_old
-                && peer.now.is_some_and(|now| agree(now, base))
+            is_later_in_line && peer.has_secret && peer.now.is_some_and(|now| agree(now, base))
         };
         match peers.iter().filter(is_followed).filter_map(|peer| peer.ended).min() {
             Some(ended) => (!agree(ended, base)).then_some((ended, reading.running_ms + DAY_MS)),

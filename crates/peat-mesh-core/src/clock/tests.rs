@@ -20,7 +20,7 @@ fn started(has_secret: bool, error_ms: i64) -> Election {
 fn peers(errors_ms: &[i64]) -> Vec<PeerClock> {
     let peer = |(number, error_ms): (u8, &i64)| {
         let wall = Some(RIGHT + error_ms);
-        PeerClock { tag: NodeTag([number; 8]), has_secret: true, is_old: false, wall, now: wall, ended: wall }
+        PeerClock { tag: NodeTag([number; 8]), has_secret: true, wall, now: wall, ended: wall }
     };
     (0..).zip(errors_ms).map(peer).collect()
 }

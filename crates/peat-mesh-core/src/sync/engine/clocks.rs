@@ -77,9 +77,7 @@ impl Engine {
         // Far ends differ while their link is busy. A repeated report would arrive late then, and be less exact than the first.
         let may_be_missed = !session.reconciler.is_equal() && session.far.is_none();
         let Some(time) = session.rows.clock.report(now_ms, state, reading, may_be_missed) else { return };
-        if !self.rows.is_version_0_2 {
-            self.say(now_ms, conn, &Frame::Rows(time));
-        }
+        self.say(now_ms, conn, &Frame::Rows(time));
         self.say(
             now_ms,
             conn,

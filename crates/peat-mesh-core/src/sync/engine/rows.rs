@@ -26,13 +26,6 @@ impl Engine {
         self.rows.load(store)
     }
 
-    /// Makes this engine act like version 0.2: it neither vouches for its fingerprints nor tells its time, and waits for all wall
-    /// clocks. For simulations.
-    pub(crate) fn omit_vouch(&mut self) {
-        self.rows.is_version_0_2 = true;
-        self.clocks.act_as_version_0_2();
-    }
-
     /// Sends the frames that come before a probe, or before the answer to one.
     pub(super) fn before_comparison(&mut self, now_ms: u64, conn: ConnId, is_probe: bool) {
         self.tell_clock(now_ms, conn);
@@ -41,7 +34,6 @@ impl Engine {
         if is_probe {
             session.rows.probed_seq = self.fleet.seq;
         }
-        self.effects.extend(self.rows.note_dates(session, &self.clocks).into_iter().map(Effect::Rows));
         if session.outbox.is_full() || !self.fingerprints.has_collection(SETTINGS) {
             return;
         }
@@ -69,7 +61,7 @@ impl Engine {
 
     fn remember(&mut self, now_ms: u64, conn: ConnId, prints: KeyspacePrints, seq: u64) {
         let Some(session) = self.sessions.get_mut(&conn).filter(|_| !prints.is_empty()) else { return };
-        let notes = self.rows.remember(now_ms, session, prints, seq, &self.clocks, &mut self.rng);
+        let notes = self.rows.remember(now_ms, session, prints, seq);
         self.effects.extend(notes.into_iter().map(Effect::Rows));
     }
 
@@ -87,8 +79,7 @@ impl Engine {
                 offer.retain(|keyspace| prints.contains(keyspace));
                 self.remember(now_ms, conn, offer, seq);
             }
-            RowFrame::Recall { vouches, prints } => {
-                peer.has_vouched = vouches;
+            RowFrame::Recall { prints, .. } => {
                 Arc::make_mut(&mut session.rows.shared).seqs = self.rows.shared_seqs(session, prints);
             }
         }

@@ -100,10 +100,6 @@ impl Clocks {
         self.election.iter_mut().for_each(Election::omit_floor);
     }
 
-    pub(crate) fn act_as_version_0_2(&mut self) {
-        self.election.iter_mut().for_each(|election| election.is_old = true);
-    }
-
     /// Follows the link of a leaf to its hub. Returns the new state if the writer must get it.
     pub(crate) fn follow_link(&mut self, now_ms: u64, link: &HubLink<'_>) -> Option<ClockState> {
         let node_ms = self.now_ms();

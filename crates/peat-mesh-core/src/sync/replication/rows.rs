@@ -12,22 +12,19 @@ use super::lineages::Lineages;
 use crate::heads::{Heads, Version};
 use crate::id::{DocId, NodeTag};
 use crate::index::fingerprints::Fingerprints;
-use crate::latest::{HORIZON_MS, Lifetime, NewestWrite, Row, RowNote, SKEW_MS_MAX};
+use crate::latest::{Lifetime, NewestWrite, Row, RowNote};
 use crate::read::ReadReply;
 use crate::store::{Store, StoreError};
 use crate::sync::session::Session;
-use crate::sync::session::role::SessionRole;
 use crate::wire::{KEYSPACE_PRINTS_COUNT_MAX, KeyspacePrints, RowFrame};
 
 /// The pause after the first checkpoint of a session, in milliseconds. It doubles, because each checkpoint costs a commit.
 const MEET_MS_MIN: u64 = 250;
 /// The longest pause after a checkpoint, in milliseconds.
 const MEET_MS_MAX: u64 = 60_000;
-/// The longest pause after a checkpoint of a hub and a leaf, in milliseconds. The first one is [`MEET_MS_MAX`].
-const LEAF_MEET_MS_MAX: u64 = 3_600_000;
 /// At least this many merged rows are remembered for acks.
 const MERGED_COUNT_MIN: usize = 2 * 1024;
-/// The ends of two keys among the stored checkpoints. Older versions find nothing of theirs in the values.
+/// The ends of two keys among the stored checkpoints.
 const LINEAGE_KEY: &str = "/lineage";
 const ANCHORS_KEY: &str = "/anchors";
 
@@ -41,8 +38,6 @@ pub(crate) struct RowSync {
     checkpoints: Checkpoints,
     pub(crate) lineages: Lineages,
     pub(crate) anchors: Anchors,
-    /// Whether this node neither vouches for its fingerprints nor tells its time.
-    pub(crate) is_version_0_2: bool,
     /// The newest pushed rows that are merged and on disk, and those before them. A row has no history to look them up in.
     merged: [HashMap<DocId, Vec<Version>>; 2],
     /// Number of versions that were added to the first of these.
@@ -104,7 +99,7 @@ impl RowSync {
     ) -> Vec<RowNote> {
         let mut values = Vec::new();
         for (keyspace, json) in self.lineages.take_unstored(now_ms, is_stopping) {
-            let mark = self.checkpoints.need_mark(&keyspace, rng.random(), &mut Vec::new());
+            let mark = self.checkpoints.need_mark(&keyspace, rng.random());
             // An earlier note with the mark can have failed. The writer skips a repeated one.
             values.push((keyspace.clone(), self.checkpoints.packed(&keyspace)));
             values.push((keyspace + LINEAGE_KEY, [&mark.to_le_bytes(), &json[..]].concat()));
@@ -163,27 +158,6 @@ impl RowSync {
         }
     }
 
-    /// Notes that a peer which does not vouch has the same rows today. That needs no new checkpoint, which a node in doubt refuses.
-    pub(crate) fn note_dates(&mut self, session: &Session, clocks: &Clocks) -> Vec<RowNote> {
-        let mut notes = Vec::new();
-        if session.rows.has_vouched || !session.reconciler.is_equal() {
-            return notes;
-        }
-        let peer = session.peer.tag();
-        let evicted_count = self.evicted_count;
-        let clock_ms = session.rows.later_clock_ms(clocks.now_ms());
-        let checkpoints = &mut self.checkpoints;
-        let is_due = |keyspace: &&String| {
-            checkpoints.with(keyspace, peer).next().is_some()
-                && checkpoints.is_date_due(keyspace, peer, clock_ms)
-        };
-        for keyspace in checkpoints.keyspaces().filter(is_due).cloned().collect::<Vec<_>>() {
-            let packed = checkpoints.add_date(&keyspace, peer, clock_ms);
-            notes.push(RowNote { keyspace, packed, evicted_count });
-        }
-        notes
-    }
-
     /// Records that both ends had these rows when `seq` was the last change of this node.
     pub(crate) fn remember(
         &mut self,
@@ -191,38 +165,22 @@ impl RowSync {
         session: &mut Session,
         prints: KeyspacePrints,
         seq: u64,
-        clocks: &Clocks,
-        rng: &mut impl Rng,
     ) -> Vec<RowNote> {
-        let mut notes = Vec::new();
-        let (least_ms, most_ms) = if session.role == SessionRole::Peers {
-            (MEET_MS_MIN, MEET_MS_MAX)
-        } else {
-            (MEET_MS_MAX, LEAF_MEET_MS_MAX)
-        };
-        session.rows.met = (now_ms, (2 * session.rows.met.1).clamp(least_ms, most_ms));
-        let peer = session.peer.tag();
-        let evicted_count = self.evicted_count;
-        let clock_ms = session.rows.later_clock_ms(clocks.now_ms());
-        let checkpoints = &mut self.checkpoints;
+        session.rows.met = (now_ms, (2 * session.rows.met.1).clamp(MEET_MS_MIN, MEET_MS_MAX));
+        let mut values = Vec::new();
         for (keyspace, fingerprint) in prints {
-            let peer = partner(peer, session.scope.compared(), &keyspace);
-            let is_new =
-                checkpoints.with(&keyspace, peer).next().is_none_or(|last| last.fingerprint != fingerprint);
-            let checkpoint = Checkpoint { peer, fingerprint, seq };
-            if session.is_with_leaf() {
-                let values = is_new.then(|| checkpoints.add_of_leaf(&keyspace, checkpoint, rng.random()));
-                let note = |(keyspace, packed)| RowNote { keyspace, packed, evicted_count };
-                notes.extend(values.into_iter().flatten().map(note));
-                continue;
+            let peer = partner(session.peer.tag(), session.scope.compared(), &keyspace);
+            if self
+                .checkpoints
+                .with(&keyspace, peer)
+                .next()
+                .is_none_or(|last| last.fingerprint != fingerprint)
+            {
+                let packed = self.checkpoints.add(&keyspace, Checkpoint { peer, fingerprint, seq });
+                values.push((keyspace, packed));
             }
-            let mut packed = is_new.then(|| checkpoints.add(&keyspace, checkpoint));
-            if !session.rows.has_vouched && checkpoints.is_date_due(&keyspace, peer, clock_ms) {
-                packed = Some(checkpoints.add_date(&keyspace, peer, clock_ms));
-            }
-            notes.extend(packed.map(|packed| RowNote { keyspace, packed, evicted_count }));
         }
-        notes
+        self.notes(values)
     }
 
     /// Returns the checkpoints that a peer may know of. `is_blind`: the peer writes a keyspace without reading it.
@@ -237,10 +195,8 @@ impl RowSync {
             let met = checkpoints.with(keyspace, partner(tag, session.scope.compared(), keyspace));
             met.map(|met| (keyspace.clone(), met.fingerprint))
         });
-        let vouches = !self.is_version_0_2;
-        // Vouching takes the room of one entry.
-        let prints = prints.take(KEYSPACE_PRINTS_COUNT_MAX - usize::from(vouches)).collect();
-        RowFrame::Recall { vouches, prints }
+        // The entry of zeros takes the room of one checkpoint.
+        RowFrame::Recall { vouches: true, prints: prints.take(KEYSPACE_PRINTS_COUNT_MAX - 1).collect() }
     }
 
     /// Returns the newest checkpoints that both ends remember. `prints` are those of the peer.
@@ -290,13 +246,6 @@ impl RowSync {
             if session.lets_hub_decide() {
                 // The peer would still have the tombstone of a younger row, whatever the proof says.
                 row.lifetime().may_be_forgotten(session.rows.later_clock_ms(own_ms)).then_some(())?;
-            } else if !session.rows.has_vouched {
-                let had_ms =
-                    self.checkpoints.date_ms(doc.keyspace(), session.peer.tag()).max(row.newest.stamp.ms());
-                // The peer would still have the deletion, so it has lost the row.
-                if session.rows.later_clock_ms(own_ms) + SKEW_MS_MAX < had_ms + HORIZON_MS {
-                    return None;
-                }
             }
             row.delete(NewestWrite {
                 stamp: row.next_stamp(own_ms),

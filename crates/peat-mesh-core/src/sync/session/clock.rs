@@ -74,7 +74,7 @@ impl SessionClock {
 
     /// Returns the time by which the peer says that it has removed rows, in milliseconds since 1970.
     pub(crate) fn ended_ms(&self, reading: ClockReading) -> Option<u64> {
-        Some(reading.time_of(self.peer.filter(|peer| !peer.is_old)?.ended?))
+        Some(reading.time_of(self.peer?.ended?))
     }
 
     /// Returns the wall clock of the peer minus that of this node, in whole seconds.
@@ -91,31 +91,23 @@ impl SessionClock {
         })
     }
 
-    /// Records a [`RowFrame::Clock`] of the peer. `reading` has the clocks of this node.
+    /// Records a [`RowFrame::Clock`] of the peer, which follows its [`RowFrame::Time`]. `reading` has the clocks of this node.
     pub(crate) fn received(&mut self, reading: ClockReading, wall_ms: u64, tag: NodeTag, has_secret: bool) {
+        let Some((now_ms, ended_ms)) = self.time.take() else { return };
         let base = |ms: u64| ClockReading { wall_ms: ms, ..reading }.is_set().then(|| reading.base_of(ms));
-        let wall = base(wall_ms);
-        let time = self.time.take();
-        // A node without a clock has nothing better than the first word of an older peer.
-        let first = || self.peer.map_or(wall.filter(|_| !reading.is_set()), |peer| peer.ended.min(wall));
         self.peer = Some(PeerClock {
             tag,
             has_secret,
-            is_old: time.is_none(),
-            wall,
-            now: time.map_or(wall, |(now_ms, _)| base(now_ms)),
-            ended: time.map_or_else(first, |(_, ended_ms)| base(ended_ms)),
+            wall: base(wall_ms),
+            now: base(now_ms),
+            ended: base(ended_ms),
         });
         self.wall_base = Some(reading.base_of(wall_ms));
     }
 
     /// Computes how far the peer is ahead, after an election.
     pub(crate) fn compare(&mut self, state: &ClockState) {
-        let theirs = self
-            .peer
-            .and_then(|peer| peer.now)
-            .or(self.wall_base.filter(|_| self.peer.is_some_and(|peer| peer.is_old)));
-        self.ahead_ms = theirs.map_or(0, |theirs| theirs - state.base);
+        self.ahead_ms = self.peer.and_then(|peer| peer.now).map_or(0, |theirs| theirs - state.base);
         self.wall_ahead_ms = self.wall_base.map(|theirs| theirs - state.wall_base);
     }
 

@@ -20,8 +20,6 @@ pub(crate) struct PeerRows {
     pub(crate) clock: SessionClock,
     /// Whether the peer knows what this node remembers.
     pub(crate) has_recalled: bool,
-    /// Whether the peer has vouched for its fingerprints.
-    pub(crate) has_vouched: bool,
     /// Whether a running read began before the writer had corrected the dates of rows.
     pub(crate) has_undated_reads: bool,
     /// At a leaf: its last change at its last probe.
