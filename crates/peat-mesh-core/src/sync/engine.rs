@@ -2,6 +2,8 @@
 
 mod acks;
 mod backlog;
+#[cfg(test)]
+mod baseline_tests;
 mod catch_up;
 mod clocks;
 mod coalescing;

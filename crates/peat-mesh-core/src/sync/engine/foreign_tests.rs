@@ -9,12 +9,12 @@ use crate::rig::{Rig, RigLink};
 use crate::store::MemoryStore;
 use crate::wire::{HubFrame, LeafReport};
 
-const HUB: usize = 0;
+pub(super) const HUB: usize = 0;
 const LEAF: usize = 1;
-const PEER: usize = 2;
+pub(super) const PEER: usize = 2;
 
 /// Returns a hub in sync with its leaf, and with a peer over this link.
-fn fleet(link: RigLink) -> Rig {
+pub(super) fn fleet(link: RigLink) -> Rig {
     let mut rig = Rig::default();
     for name in ["hub", "leaf", "peer"] {
         rig.site_with(name, MemoryStore::default(), |setup| setup);
@@ -28,12 +28,12 @@ fn fleet(link: RigLink) -> Rig {
     rig
 }
 
-fn send(rig: &mut Rig, from: usize, to: usize, frame: Frame) {
+pub(super) fn send(rig: &mut Rig, from: usize, to: usize, frame: Frame) {
     let (conn, _) = rig.connections(to).into_iter().find(|(_, other)| *other == from).unwrap();
     rig.feed(to, Input::Received { conn, frame });
 }
 
-fn reports(rig: &Rig, at: usize) -> Vec<LeafReport> {
+pub(super) fn reports(rig: &Rig, at: usize) -> Vec<LeafReport> {
     rig.sites[at].engine.fleet().reports().cloned().collect()
 }
 
