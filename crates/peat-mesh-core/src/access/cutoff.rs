@@ -51,7 +51,7 @@ impl TokenCutoff {
     }
 
     /// Returns the document that applies this cutoff to names and persons. Each cutoff has its own, so concurrent ones all apply.
-    /// Older versions take its id for a blocked name, which no token or login can have.
+    /// No token or login can have its id as a name, so the document blocks nobody.
     ///
     /// # Errors
     /// When the id is not valid, which is a bug.

@@ -1,4 +1,4 @@
-//! The settings of collections. They are documents with history, so older nodes pass them on.
+//! The settings of collections. They are documents with history.
 
 use std::time::Duration;
 

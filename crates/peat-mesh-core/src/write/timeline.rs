@@ -255,7 +255,7 @@ impl ClockTimeline {
         self.sweep_seq = Some(self.sweep_seq.unwrap_or(u64::MAX).min(misdated.seq));
     }
 
-    /// Returns a mark that no write in doubt has. A guess prefers the one that older versions know.
+    /// Returns a mark that no write in doubt has. A guess prefers [`GUESSED`], the mark of [`StoredClock::guessed`].
     fn next_mark(&mut self, is_guess: bool) -> u8 {
         let RowClock { past, misdated, .. } = &self.clock;
         let is_free = |mark: &u8| {

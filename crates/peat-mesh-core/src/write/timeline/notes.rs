@@ -137,7 +137,7 @@ impl ClockTimeline {
         let corrected = misdated.iter().flat_map(|it| {
             let marks = (1..=MARKS_COUNT).filter(|mark| it.has_mark(*mark));
             let stored = move |mark| it.span.stored(mark, it.seq, running_ms);
-            // Version 0.6 raises the stamps of a guess after a restart, and sent writes must keep theirs.
+            // The stamps of a guess can rise after a restart, and sent writes must keep theirs.
             marks.map(move |mark| StoredSpan { is_guess: it.span.is_guess && !it.is_sent, ..stored(mark) })
         });
         let unsent = past.iter().chain([present]).filter(|span| span.is_unsent);
