@@ -95,13 +95,6 @@ pub struct RecordVersion {
     pub sequence: u64,
 }
 
-impl RecordVersion {
-    /// Returns whether the node has version 0.1. Newer nodes leave the upper half of their incarnation 0.
-    pub(crate) fn is_of_old_node(&self) -> bool {
-        self.incarnation >> 32 != 0
-    }
-}
-
 /// A connection, as the node at one end reports it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LinkReport {

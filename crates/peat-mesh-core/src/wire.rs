@@ -60,7 +60,7 @@ use crate::scope::Scope;
 pub const ALPN: &[u8] = b"cap/automerge/3";
 /// Size of the header of a frame, in bytes.
 pub const HEADER_BYTES: usize = 6;
-/// Largest record in a [`Frame::Members`], in bytes. Only a peer that knows groups gets one that is larger than an invitation.
+/// Largest record in a [`Frame::Members`], in bytes.
 pub(crate) const LIST_RECORD_BYTES_MAX: usize = 2048;
 /// Most markers in a [`Frame::Unverified`]. The others are refused with the next version of the document.
 pub(crate) const UNVERIFIED_COUNT_MAX: usize = 1024;

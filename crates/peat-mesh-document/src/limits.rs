@@ -190,9 +190,6 @@ pub const CONFIRM_HEADS_PER_LINK_MAX: usize = 32 * 1024;
 pub const RULE_BYTES_MAX: usize = 32 * 1024;
 /// How long restricted writes wait for the rules of a new connection, in milliseconds. A peer that does not answer is broken.
 pub const RULE_ANSWER_MS_MAX: u64 = 10_000;
-/// Most documents of one older peer that wait until this node has their access rules, in bytes. Further ones are dropped, and
-/// sent again after the next reconciliation. More than the peer can send before its answer about the rules.
-pub const WITHOUT_RULES_BYTES_MAX: usize = 2 * SEND_WINDOW_BYTES;
 
 /// Largest gossip message in a frame, in bytes.
 pub const GOSSIP_BYTES_MAX: usize = 72 * 1024;

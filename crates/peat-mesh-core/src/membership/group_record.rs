@@ -22,7 +22,7 @@ use ed25519_dalek::{Signature, Signer as _, VerifyingKey};
 use super::fields::{UnreadFields, put_sized};
 use super::group::GroupPart;
 use super::signatures::is_signed;
-use super::{Capabilities, Group, GroupNote, MemberRecord, RootSecret, SecretId, Succession};
+use super::{Group, GroupNote, MemberRecord, RootSecret, SecretId, Succession};
 use crate::id::{EndpointId, NodeName};
 use crate::scope::Collections;
 
@@ -292,14 +292,10 @@ impl GroupRecord {
         matches!(self.fact, GroupFact::Note(_))
     }
 
-    /// Returns what a node must be able to do to read the record.
+    /// Returns whether this is a note with the data budget or the silence limit of a group. Files and backups keep these apart.
     #[must_use]
-    pub fn needs(&self) -> Capabilities {
-        match self.fact {
-            GroupFact::Note(GroupNote::Budget(..) | GroupNote::Silence(..)) => Capabilities::BUDGETS,
-            GroupFact::Note(_) => Capabilities::GROUP_NOTES,
-            _ => Capabilities::GROUPS,
-        }
+    pub fn is_limit(&self) -> bool {
+        matches!(self.fact, GroupFact::Note(GroupNote::Budget(..) | GroupNote::Silence(..)))
     }
 
     /// Returns the secret that has signed the record.
@@ -357,15 +353,6 @@ impl ListRecord {
         match self {
             Self::Member(record) => record.signer(),
             Self::Group(record) => record.signer(),
-        }
-    }
-
-    /// Returns what a node must be able to do to read the record.
-    #[must_use]
-    pub fn needs(&self) -> Capabilities {
-        match self {
-            Self::Member(record) => record.rights().needs(),
-            Self::Group(record) => record.needs(),
         }
     }
 }

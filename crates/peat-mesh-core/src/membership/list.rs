@@ -23,7 +23,7 @@ pub(super) use self::groups::standing;
 pub use self::retiring::ReturnObstacle;
 use super::group_note::{HUBS_NOTE, INTERVAL_NOTE, RIGHTS_NOTE};
 use super::group_record::{GROUP, RecordSubject};
-use super::{Capabilities, GroupRecord, Keyring, ListRecord, MemberKind, MemberRecord, SecretId};
+use super::{GroupRecord, Keyring, ListRecord, MemberKind, MemberRecord, SecretId};
 use crate::document::BlindWriter;
 use crate::id::{DocId, EndpointId, NodeName};
 use crate::limits;
@@ -46,8 +46,7 @@ pub struct MemberList {
     /// From the data folder of this node. They admit nobody, and only tell which write rights a leaf has had.
     retired_invitations: Arc<BTreeMap<EndpointId, Arc<MemberRecord>>>,
     omitted: Option<GroupRule>,
-    /// For protocols without and with capabilities.
-    hashes: [OnceLock<Vec<(SecretId, ListHash)>>; 2],
+    hashes: OnceLock<Vec<(SecretId, ListHash)>>,
 }
 
 impl ShardKey for (EndpointId, SecretId) {
@@ -250,36 +249,23 @@ impl MemberList {
     /// Returns each trusted secret with the hash of its records.
     #[must_use]
     pub fn hashes(&self) -> &[(SecretId, ListHash)] {
-        self.hashes_for(Capabilities::ALL)
-    }
-
-    /// Returns the hashes for a greeting. A node sends them before it knows the capabilities of its peer, and both ends must compare the
-    /// same ones. So they depend only on whether the protocol has capabilities.
-    pub(crate) fn hashes_for(&self, peer: Capabilities) -> &[(SecretId, ListHash)] {
-        let has_any = peer.has(Capabilities::LEAVES);
-        let peer = if has_any { Capabilities::ALL } else { Capabilities::NONE };
         let of = |secret| {
-            let records = self.records_for(peer).filter(|(signer, _)| *signer == secret);
+            let records = self.signed_bytes().filter(|(signer, _)| *signer == secret);
             (secret, hash(records.map(|(_, bytes)| &bytes[..])))
         };
-        self.hashes[usize::from(has_any)]
-            .get_or_init(|| self.keyring.trusted().iter().map(|keys| of(keys.id())).collect())
+        self.hashes.get_or_init(|| self.keyring.trusted().iter().map(|keys| of(keys.id())).collect())
     }
 
-    fn records_for(&self, peer: Capabilities) -> impl Iterator<Item = (SecretId, &Bytes)> {
-        let members = self.records().filter(move |record| peer.has(record.rights().needs()));
-        let groups = self.group_records().filter(move |record| peer.has(record.needs()));
-        members.map(|it| (it.signer(), it.bytes())).chain(groups.map(|it| (it.signer(), it.bytes())))
+    /// Returns the bytes of each record, with the secret that has signed it.
+    fn signed_bytes(&self) -> impl Iterator<Item = (SecretId, &Bytes)> {
+        let members = self.records().map(|it| (it.signer(), it.bytes()));
+        members.chain(self.group_records().map(|it| (it.signer(), it.bytes())))
     }
 
     /// Splits the records of some secrets by their keys. Returns the parts that have records, each with its number and hash.
-    pub(crate) fn parts(
-        &self,
-        secrets: &[SecretId],
-        peer: Capabilities,
-    ) -> Vec<((u8, ListHash), Vec<&Bytes>)> {
+    pub(crate) fn parts(&self, secrets: &[SecretId]) -> Vec<((u8, ListHash), Vec<&Bytes>)> {
         let mut parts: BTreeMap<u8, Vec<&Bytes>> = BTreeMap::new();
-        for (_, bytes) in self.records_for(peer).filter(|(signer, _)| secrets.contains(signer)) {
+        for (_, bytes) in self.signed_bytes().filter(|(signer, _)| secrets.contains(signer)) {
             // The key follows the kind. Groups come first, because their places allow nothing without them.
             let is_first = matches!(bytes[0], GROUP | RIGHTS_NOTE | HUBS_NOTE | INTERVAL_NOTE);
             let number = if is_first { 0 } else { bytes[1] % limits::MEMBER_PARTS_COUNT };

@@ -1,6 +1,6 @@
 //! What an invitation allows: collections or prefixes to read and to write, and whether the device is a leaf.
 
-use super::{Capabilities, SignError};
+use super::SignError;
 use crate::id::{DocId, NodeName, check_prefix};
 use crate::scope::{Collections, Coverage};
 
@@ -129,13 +129,6 @@ impl MemberRights {
     #[must_use]
     pub fn has_prefixes(&self) -> bool {
         self.read.partitions().chain(self.write.partitions()).next().is_some()
-    }
-
-    /// Returns what a node must be able to do to read a record with these rights.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn needs(&self) -> Capabilities {
-        if self.is_leaf || self.has_prefixes() { Capabilities::LEAVES } else { Capabilities::NONE }
     }
 
     /// Returns whether the node may write documents of a collection that it may not read.

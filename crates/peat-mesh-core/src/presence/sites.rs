@@ -96,7 +96,7 @@ impl SiteMap {
         let synced = groups(|kind| kind.purpose < LinkPurpose::Scoped).numbers();
         let own = edges.iter().filter(|(a, b, _)| *a == me || *b == me).flat_map(|(a, b, _)| [*a, *b]);
         let reached: BTreeSet<usize> = own.chain([me]).map(|node| synced[node]).collect();
-        // Gossip of older nodes can drop a link between two sites at any time, so their links replace no bridge.
+        // A link of unknown distance may join two sites, and gossip can drop it at any time, so it replaces no bridge.
         let mut joined = groups(|kind| {
             kind.distance != Distance::Unknown
                 && matches!(kind.purpose, LinkPurpose::Open | LinkPurpose::Gateway)
@@ -119,10 +119,10 @@ impl SiteMap {
         sites.iter().for_each(|site| sizes[*site] += 1);
         let turn = |node: usize| (std::cmp::Reverse(sizes[sites[node]]), node);
         for (node, record) in records.iter().enumerate() {
-            let (site, is_old) = (sites[node], record.stamp.is_of_old_node());
+            let site = sites[node];
             let is_member = node != me && formations[node] == formations[me];
             map.members_count += usize::from(is_member);
-            map.rank += usize::from(is_member && !is_old && turn(node) < turn(me));
+            map.rank += usize::from(is_member && turn(node) < turn(me));
             let is_reached = reached.contains(&synced[node]);
             map.nodes.insert(record.origin, Location { site, site_size: sizes[site], is_reached });
         }
@@ -169,13 +169,9 @@ impl Members {
         record.links.iter().filter(|link| record.is_here && !link.is_silent).filter_map(|link| {
             let peer = self.nodes.get(self.tags.get(&link.peer)?)?.record();
             let back = peer.link(record.origin.tag()).or(peer.has_more_links().then_some(link))?;
-            // Older nodes do not report the purpose of their links.
-            let is_gateway = |end: &NodeRecord| end.stamp.is_of_old_node() && end.role.as_str() == "gateway";
-            let least =
-                if is_gateway(record) || is_gateway(peer) { LinkPurpose::Gateway } else { LinkPurpose::Open };
             let kind = LinkKind {
                 distance: link.kind.distance.max(back.kind.distance),
-                purpose: link.kind.purpose.max(back.kind.purpose).max(least),
+                purpose: link.kind.purpose.max(back.kind.purpose),
             };
             (peer.is_here && !back.is_silent).then_some((peer, link, kind))
         })

@@ -79,8 +79,6 @@ pub struct NodeView {
     pub version: Label,
     /// The features that the node reports, as words that follow its version number.
     pub features: Vec<String>,
-    /// Whether the node has version 0.1, and so neither accepts invitations nor passes on the member list.
-    pub is_old: bool,
     /// Whether this is the node that created the topology.
     pub is_self: bool,
     /// The state of the node.
@@ -141,7 +139,6 @@ impl Members {
                 secrets,
                 version,
                 features,
-                is_old: record.stamp.is_of_old_node(),
                 is_self: *node == me,
                 state: held.state,
                 since_ms: held.since_ms,

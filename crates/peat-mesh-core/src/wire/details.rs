@@ -122,18 +122,6 @@ impl LeafDetails {
     /// Most sessions in a report.
     pub const SESSIONS_COUNT_MAX: usize = 8;
 
-    /// Returns the details as version 0.5 can read them.
-    pub(super) fn for_version_0_5(&self) -> Self {
-        let health = self.health.as_ref().map(|health| Arc::new(health.for_version_0_5()));
-        Self { health, address: None, ..self.for_version_0_6() }
-    }
-
-    /// Returns the details as version 0.6 can read them.
-    pub(super) fn for_version_0_6(&self) -> Self {
-        let health = self.health.as_ref().map(|health| Arc::new(health.for_version_0_6()));
-        Self { health, wrong_clock_ms: None, missing_files_ms: None, ..self.clone() }
-    }
-
     pub(super) fn put(&self, out: &mut BytesMut) {
         put_number(out, self.uptime_ms.unwrap_or(0));
         put_var(out, self.sessions.len() as u64);

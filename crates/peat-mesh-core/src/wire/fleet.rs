@@ -82,12 +82,6 @@ impl LeafReport {
     /// Most lost settings in a report. Further ones appear when these are set.
     pub const LOST_SETTINGS_COUNT_MAX: usize = 16;
 
-    /// Returns whether the report has something that version 0.3 cannot read.
-    #[must_use]
-    pub fn needs_version_0_4(&self) -> bool {
-        self.optional_fields().contains(&true)
-    }
-
     fn optional_fields(&self) -> [bool; 5] {
         [
             self.ahead.is_some(),
@@ -148,43 +142,6 @@ impl LeafReport {
     #[must_use]
     pub fn address(&self) -> Option<IpAddr> {
         self.details.as_ref()?.address
-    }
-
-    /// Returns the report as version 0.6 can read it.
-    #[must_use]
-    pub fn for_version_0_6(&self) -> Self {
-        Self {
-            details: self.details.as_ref().map(|details| Arc::new(details.for_version_0_6())),
-            ..self.clone()
-        }
-    }
-
-    /// Returns the report as version 0.5 can read it.
-    #[must_use]
-    pub fn for_version_0_5(&self) -> Self {
-        Self {
-            details: self.details.as_ref().map(|details| Arc::new(details.for_version_0_5())),
-            ..self.clone()
-        }
-    }
-
-    /// Returns the report as version 0.4 can read it.
-    #[must_use]
-    pub fn for_version_0_4(&self) -> Self {
-        Self { details: None, ..self.clone() }
-    }
-
-    /// Returns the report as version 0.3 can read it.
-    #[must_use]
-    pub fn for_version_0_3(&self) -> Self {
-        Self {
-            ahead: None,
-            lost_settings: Vec::new(),
-            warnings: LeafWarnings::default(),
-            run: None,
-            receipt: None,
-            ..self.for_version_0_4()
-        }
     }
 }
 

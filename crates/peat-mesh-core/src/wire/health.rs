@@ -191,22 +191,6 @@ pub(super) fn put_number(out: &mut BytesMut, number: u64) {
 }
 
 impl LeafHealth {
-    /// Returns the health as version 0.5 can read it.
-    pub(crate) fn for_version_0_5(&self) -> Self {
-        Self { host: None, ..self.for_version_0_6() }
-    }
-
-    /// Returns the health as version 0.6 can read it.
-    pub(crate) fn for_version_0_6(&self) -> Self {
-        Self {
-            usage: None,
-            own_interval_ms: None,
-            forecast: None,
-            are_expired_writes_replaced: false,
-            ..self.clone()
-        }
-    }
-
     /// Returns whether two healths differ in more than the numbers of their usage, which change all the time.
     pub(crate) fn differs_from(&self, other: &Self) -> bool {
         let without_numbers =

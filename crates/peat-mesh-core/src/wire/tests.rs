@@ -287,14 +287,13 @@ fn usage_adds_few_bytes_to_the_health_of_a_leaf() {
     let (today, month) = (count(3_000_000), count(90_000_000));
     let usage = Some(crate::usage::UsageReport { day: 20_819, today, month, daily_bytes: Some(0) });
     let new = LeafHealth { usage, own_interval_ms: Some(900_000), ..LeafHealth::default() };
-    let [old, new] = [new.for_version_0_6(), new].map(|it| Frame::Hubs(HubFrame::Health(it.into())));
+    let [old, new] = [LeafHealth::default(), new].map(|it| Frame::Hubs(HubFrame::Health(it.into())));
     assert!(new.encode().len() <= old.encode().len() + 24);
     assert_eq!(decode(&new.encode()), Ok(Some(new)));
 }
 
 #[test]
-fn forecast_and_durations_survive_the_encoding_and_are_left_out_for_version_0_6() {
-    let old = LeafReport { details: Some(details()), ..report() };
+fn forecast_and_durations_survive_the_encoding() {
     for full_in in [None, Some(std::time::Duration::ZERO)] {
         let forecast = Some(SpaceForecast::new("inodes", full_in, true));
         let health = LeafHealth { forecast, are_expired_writes_replaced: true, ..(*health()).clone() };
@@ -305,7 +304,6 @@ fn forecast_and_durations_survive_the_encoding_and_are_left_out_for_version_0_6(
             ..(*details()).clone()
         };
         let new = LeafReport { details: Some(details.into()), ..report() };
-        assert_eq!([new.for_version_0_6(), new.for_version_0_5()], [old.clone(), old.clone()]);
         let frame = Frame::Fleet(vec![new]);
         assert_eq!(decode(&frame.encode()), Ok(Some(frame)));
     }

@@ -343,8 +343,7 @@ impl Node {
             invited.map(|node| (&node.name, node.started_ms)).collect();
         // A node without the secret cannot derive keys. If it gets all records, each key without one has the secret.
         let trusted = self.secret_ids();
-        let has_all_records =
-            |node: &NodeView| !node.is_old && node.secrets.iter().all(|id| trusted.contains(id));
+        let has_all_records = |node: &NodeView| node.secrets.iter().all(|id| trusted.contains(id));
         let others_have_secret = !self.can_invite() && topology.nodes.iter().all(has_all_records);
         for node in &topology.nodes {
             let (name, key) = (&node.name, node.node);
@@ -354,7 +353,7 @@ impl Node {
                 continue;
             }
             let source = list.keyring().secret_of(name, key).map(|secret| secret.id().to_string());
-            let (kind, rights) = match source.is_some() || node.is_old || others_have_secret {
+            let (kind, rights) = match source.is_some() || others_have_secret {
                 true => (Some(MemberKind::Secret), MemberRights::ALL),
                 false => (None, MemberRights::none()),
             };

@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use peat_mesh_core::membership::{Capabilities, GroupFact, Keyring, ListRecord, MemberList};
+use peat_mesh_core::membership::{GroupFact, GroupRecord, Keyring, ListRecord, MemberList};
 use tokio::sync::{mpsc, watch};
 use tracing::warn;
 
@@ -97,14 +97,17 @@ fn append_new(folder: &Path, old: &MemberList, new: &MemberList) -> io::Result<(
     append(folder, MEMBERS, new.records_since(old))?;
     let records = Vec::from_iter(new.group_records_since(old));
     // Notes come first, because a holding without the result of its trial would hide a warning.
-    let files = [
-        (NOTES, Capabilities::GROUP_NOTES),
-        (BUDGETS, Capabilities::BUDGETS),
-        (GROUPS, Capabilities::GROUPS),
-    ];
-    files
+    [NOTES, BUDGETS, GROUPS]
         .into_iter()
-        .try_for_each(|(name, needs)| append(folder, name, records.iter().filter(|it| it.needs() == needs)))
+        .try_for_each(|name| append(folder, name, records.iter().filter(|it| file_of(it) == name)))
+}
+
+fn file_of(record: &GroupRecord) -> &'static str {
+    match record.is_note() {
+        true if record.is_limit() => BUDGETS,
+        true => NOTES,
+        false => GROUPS,
+    }
 }
 
 fn append(folder: &Path, name: &str, records: impl Iterator<Item = impl ToString>) -> io::Result<()> {

@@ -19,9 +19,7 @@ use bytes::Bytes;
 use super::peers::Peers;
 use crate::id::{ConnId, Distance, DocId, EndpointId, NodeName};
 use crate::limits;
-use crate::membership::{
-    Admission, Capabilities, ListHash, ListRecord, MemberKind, MemberList, MemberRights, SecretId,
-};
+use crate::membership::{Admission, ListHash, ListRecord, MemberKind, MemberList, MemberRights, SecretId};
 use crate::presence::PathStats;
 use crate::scope::Scope;
 use crate::sync::session::Session;
@@ -158,14 +156,14 @@ impl Roster {
 
     /// Returns the records for a peer whose list has these parts.
     pub(crate) fn missing(&self, conn: ConnId, theirs: &[(u8, ListHash)]) -> Vec<Frame> {
-        let parts = self.list.parts(&self.secrets(conn), Capabilities::ALL).into_iter();
+        let parts = self.list.parts(&self.secrets(conn)).into_iter();
         pack(parts.filter(|(part, _)| !theirs.contains(part)).flat_map(|(_, records)| records))
     }
 
     /// Lets a connection wait for the list of its peer. Returns the first frame, and the connection that this one replaces.
     pub(crate) fn begin_exchange(&mut self, now_ms: u64, arrival: Arrival) -> (Frame, Option<ConnId>) {
         let Arrival { conn, peer, .. } = arrival;
-        let parts = self.list.parts(&self.secrets(conn), Capabilities::ALL);
+        let parts = self.list.parts(&self.secrets(conn));
         let parts = parts.into_iter().map(|(part, _)| part).collect();
         let exchange =
             ListExchange { arrival, is_answered: false, until_ms: now_ms + LIST_MS_MAX, measure: None };

@@ -1,6 +1,6 @@
 //! The whole member list as lines of text, for a backup and its restore.
 
-use peat_mesh_core::membership::{Capabilities, GroupFact, ListRecord, MemberKind, MemberList, RecordSource};
+use peat_mesh_core::membership::{GroupFact, GroupRecord, ListRecord, MemberKind, MemberList, RecordSource};
 
 use crate::node::{MemberError, Node};
 
@@ -51,7 +51,7 @@ impl Node {
     /// # Errors
     /// Fails if the caller is not an admin.
     pub async fn member_notes(&self) -> Result<Vec<String>, MemberError> {
-        self.lines_that_need(Capabilities::GROUP_NOTES).await
+        self.lines_of(|record| record.is_note() && !record.is_limit()).await
     }
 
     /// Returns the lines of the member list with the data budgets and silence limits of groups.
@@ -59,12 +59,12 @@ impl Node {
     /// # Errors
     /// Fails if the caller is not an admin.
     pub async fn member_budgets(&self) -> Result<Vec<String>, MemberError> {
-        self.lines_that_need(Capabilities::BUDGETS).await
+        self.lines_of(GroupRecord::is_limit).await
     }
 
-    async fn lines_that_need(&self, capability: Capabilities) -> Result<Vec<String>, MemberError> {
+    async fn lines_of(&self, is_wanted: fn(&GroupRecord) -> bool) -> Result<Vec<String>, MemberError> {
         self.with_list(move |_, list| {
-            Ok(list.group_records().filter(|it| it.needs() == capability).map(ToString::to_string).collect())
+            Ok(list.group_records().filter(|it| is_wanted(it)).map(ToString::to_string).collect())
         })
         .await
     }
