@@ -22,7 +22,6 @@ mod lost_settings;
 mod members;
 mod metered;
 pub(crate) mod names;
-pub(crate) mod older_nodes;
 mod prefixes;
 pub(crate) mod publisher;
 pub(crate) mod reads;

@@ -115,13 +115,11 @@ impl NodeKeys {
     /// Returns the greeting of the node.
     #[must_use]
     pub fn greeting(&self, list: &MemberList) -> Greeting {
-        self.greeting_with(list, Capabilities::ALL)
-    }
-
-    /// Returns the greeting for a protocol that has only these capabilities.
-    #[must_use]
-    pub fn greeting_with(&self, list: &MemberList, capabilities: Capabilities) -> Greeting {
-        Greeting { records: self.records.clone(), lists: list.hashes().to_vec(), capabilities }
+        Greeting {
+            records: self.records.clone(),
+            lists: list.hashes().to_vec(),
+            capabilities: Capabilities::ALL,
+        }
     }
 
     /// Returns the greeting for a peer that has turned out to be a leaf.
