@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Runs the tests of the clients of the last release at today's node: with its own package, and with today's in its place.
+"""Runs the tests of the last release's clients at today's node: with their own packages, and with today's instead.
 
     scripts/released-clients-test.py                   # all
     scripts/released-clients-test.py new-package login # only the test files whose label has all these words
