@@ -51,7 +51,7 @@ fn hub_keeps_the_limits_of_an_edited_group_and_counts_its_sizes_again() {
         let group = json!({"read": ["depots"], "sync_interval": "1h", "data_budget": "100MB", "silence_limit": "30d"});
         assert_eq!(difference(&group, &hub.get("/api/v1/groups/vans").1), None, "{release}");
 
-        // The release has erased the only order, which had 13 kB.
+        // The release has erased an order of 13 kB, and left a small one.
         let page = hub.until_answer("/api/v1/fleet/devices/van", |page| page["store_share"].is_object());
         let space = hub.get("/api/v1/space").1;
         let orders = space["collections"].as_array().unwrap().iter().find(|it| it["name"] == "orders");

@@ -84,7 +84,8 @@ impl Written {
         put(pod, &format!("{doc}?{ALL_PODS}"), &json!({"note": "to be forgotten"}));
         let erased =
             send(pod, "POST", &format!("/documents/{doc}/erase?{ALL_PODS}"), "application/json", b"").json();
-        assert_eq!([&erased["acks"], &erased["older_nodes"]], [&json!(PODS_COUNT), &json!([])], "{erased}");
+        let nodes_count = erased["nodes"].as_array().unwrap().len();
+        assert_eq!((nodes_count, &erased["older_nodes"]), (PODS_COUNT, &json!([])), "{erased}");
         self.erased.push(doc.to_owned());
     }
 

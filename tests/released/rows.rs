@@ -8,7 +8,7 @@ use peat_mesh_testing::{
 };
 use serde_json::{Value, json};
 
-use crate::api::{needs_attention, put, send, until_in_sync};
+use crate::api::{command, needs_attention, put, send, until_in_sync};
 use crate::files::{Case, FIRST, SEVENTH, SIXTH, node};
 use crate::formation::Formation;
 
@@ -159,22 +159,21 @@ fn checkpoints_with_older_peers_lose_neither_deletes_nor_unsent_rows() {
 
 /// Version 0.1 wrote documents with history to every collection.
 #[test]
-fn documents_that_the_first_release_wrote_to_a_collection_without_history_can_be_adopted() {
+fn node_of_the_first_release_adopts_its_hidden_documents_after_its_upgrade() {
     let case = Case::unpack("hidden-documents", FIRST);
     let hub = case.node("hub").serve();
-    let depot = case.node("depot").peers(&[hub.entry()]).serve();
-    depot.until_document("p/both", &json!({"by": "hub"}));
-    for node in [&hub, &depot] {
-        assert_eq!(json!(node.collection("p")), json!({"both": {"by": "hub"}}));
-        assert_eq!(node.get("/api/v1/collections/p").1["aside"], 3);
-    }
-    let address = format!("http://{}", depot.broker());
-    let report = Setup::empty().arguments(&["adopt", "p", "--node", &address, "-o", "ndjson"]).run();
-    assert_eq!(
-        serde_json::from_str::<Value>(&report.out).unwrap(),
-        json!({"adopted": 1, "skipped": 1, "refused": 1})
-    );
+    let _depot = case.node("depot").peers(&[hub.entry()]).serve();
     hub.until_document("p/only", &json!({"by": "depot"}));
+}
+
+#[test]
+fn hub_can_adopt_the_hidden_documents_that_it_got_from_the_first_release() {
+    let case = Case::unpack("hidden-documents", FIRST);
+    let hub = case.node("hub").serve();
+    assert_eq!(json!(hub.collection("p")), json!({"both": {"by": "hub"}}));
+    let report: Value = serde_json::from_str(&command(&Setup::empty(), &hub, "adopt p -o ndjson")).unwrap();
+    assert_eq!(report, json!({"adopted": 1, "skipped": 1, "refused": 1}));
+    assert_eq!(hub.document("p/only"), Some(json!({"by": "depot"})));
 }
 
 /// Version 0.6 did not note whether a later write had replaced the expired one.

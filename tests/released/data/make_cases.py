@@ -454,6 +454,7 @@ def rollback_fleet(release: str) -> None:
     hub.command("group set vans --own orders --sync-interval 1h --data-budget 100MB --silence-limit 30d")
     van = hub.invite("van", "--own orders").start(SEVENTH, hub)
     van.put(f"orders/van:1?{ACKS}", {"note": "confidential " * 1_000})
+    van.put(f"orders/van:2?{ACKS}", {})
     van.stop()
     hub.until_get("/fleet/devices/van", lambda page: (page.get("store_share") or {}).get("bytes", 0) > 13_000)
     hub.stop()
