@@ -209,7 +209,7 @@ make_python_client() {
     local venv=$CARGO_TARGET_DIR/package-venv
     rm -f "$packages"/peat_mesh-*.whl
     if "$venv/bin/python" -c 'import flit_core' 2>/dev/null ||
-        { python3 -m venv --clear "$venv" && "$venv/bin/pip" install --quiet --disable-pip-version-check --retries 1 'flit_core>=3.11'; }; then
+        { python3 -m venv --clear "$venv" && "$venv/bin/pip" install --quiet --disable-pip-version-check --retries 1 'flit_core>=4.2'; }; then
         (cd "$root/clients/python" && "$venv/bin/python" -m flit_core.wheel --outdir "$packages" >/dev/null)
     else
         skip "the Python client, because flit_core could not be installed in a virtual environment"
