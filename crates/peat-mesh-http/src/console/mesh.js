@@ -52,11 +52,12 @@ function Node({ place: { node, x, y }, start, isDense, isChosen, choose }) {
   const press = event => {
     if (event.key === "Enter" || event.key === " ") { event.preventDefault(); choose(); }
   };
+  // Without the space before the note, the visible text would run together and no longer match the label.
   return html`<g class=${`node ${node.state} ${node.is_self ? "self" : ""} ${isChosen ? "chosen" : ""}`} tabindex="0" role="button"
       aria-label=${`${node.node_id}${note && ", " + note}`} aria-pressed=${isChosen ? "true" : "false"} onClick=${choose} onKeyDown=${press}>
     ${node.state === "reachable" ? html`<circle cx=${x} cy=${y} r=${r} />` : html`<rect x=${x - r} y=${y - r} width=${2 * r} height=${2 * r} />`}
     <text x=${x} y=${y + r + (isDense ? 12 : 17)}>${name}</text>
-    ${note && (!isDense || node.is_self) && html`<text class="note" x=${x} y=${y + r + (isDense ? 24 : 33)}>${note}</text>`}
+    ${note && (!isDense || node.is_self) && html`<text class="note" x=${x} y=${y + r + (isDense ? 24 : 33)}>${` ${note}`}</text>`}
   </g>`;
 }
 
