@@ -67,8 +67,9 @@ fn question_about_a_rule_lists_a_version_of_zeros_and_is_answered() {
     let effects =
         engine.handle(1, Input::Wait { wait: 1, what: WaitFor::Rule { collection: "c".to_owned() } });
     let [Effect::Send { frame: question, .. }] = &effects[..] else { panic!("{effects:?}") };
-    let hex = String::from_iter(question.iter().map(|byte| format!("{byte:02x}")));
-    assert_eq!(hex, "QUESTION");
+    // One range of full depth around the hash of `_rules/c`, with one item.
+    let rule = 0xdd84_672f_4040_fc38_9e21_2485_3da8_cf89_u128.to_be_bytes();
+    assert_eq!(split(question), (5, [&[1, 32][..], &rule, &[1], &rule, &[0; 8]].concat()));
 
     for (has_rule, answer) in [(false, "fetch"), (true, "want")] {
         let mut rig = Rig::default();

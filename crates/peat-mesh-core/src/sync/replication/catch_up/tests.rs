@@ -1,3 +1,5 @@
+use std::sync::LazyLock;
+
 use super::rule::FORGOTTEN_MS_MIN;
 use super::*;
 use crate::heads::{ChangeHash, Heads};
@@ -11,7 +13,8 @@ use crate::wire::{Frame, Hello};
 use crate::write::{Committed, Source, WriteOutcome};
 use crate::{ConnId, EndpointId, NodeName};
 
-const PEER: EndpointId = EndpointId([9; 32]);
+/// The real key of the name `peer`, because the engine dials a listed name under the key that follows from the secret.
+static PEER: LazyLock<EndpointId> = LazyLock::new(|| rig::RigMember::with_secret("peer").id());
 
 fn catch_up(is_empty: bool) -> CatchUp {
     CatchUp::new(0, StartOptions::default(), is_empty, false)
@@ -35,7 +38,7 @@ impl StartingNode {
         let mut start = Self::new();
         let addresses = vec!["127.0.0.1:1".parse().unwrap()];
         let name = Some(NodeName::new("peer").unwrap());
-        start.engine.handle(0, Input::Discovered { peer: PEER, name, addresses });
+        start.engine.handle(0, Input::Discovered { peer: *PEER, name, addresses });
         start
     }
 
@@ -45,7 +48,7 @@ impl StartingNode {
     }
 
     fn dial_failed(&mut self, now_ms: u64, error: DialError) {
-        self.engine.handle(now_ms, Input::DialFailed { peer: PEER, error });
+        self.engine.handle(now_ms, Input::DialFailed { peer: *PEER, error });
     }
 
     fn in_sync(&mut self, now_ms: u64) {
@@ -62,7 +65,7 @@ impl StartingNode {
 
     fn admitted_over(&mut self, now_ms: u64, conn: ConnId) {
         let hello = Hello { name: NodeName::new("peer").unwrap(), incarnation: 1 };
-        let admitted = rig::connected(conn, PEER, hello, true, None);
+        let admitted = rig::connected(conn, *PEER, hello, true, None);
         self.engine.handle(now_ms, admitted);
     }
 
@@ -325,7 +328,7 @@ fn empty_node_does_not_trust_a_list_without_its_peer() {
     let mut start = StartingNode::empty();
     start.dial_failed(0, DialError::NoAnswer);
     assert!(!start.is_ready(DAY_MS, true));
-    start.engine.handle(DAY_MS, Input::Forgotten { peer: PEER });
+    start.engine.handle(DAY_MS, Input::Forgotten { peer: *PEER });
     assert!(!start.is_ready(DAY_MS + BLOCKED_MS_MIN, true), "the peer may be restarting");
     assert_eq!(start.catch_up.wakeup_ms, Some(DAY_MS + FORGOTTEN_MS_MIN));
     assert!(start.is_ready(DAY_MS + FORGOTTEN_MS_MIN, true));
@@ -335,7 +338,7 @@ fn empty_node_does_not_trust_a_list_without_its_peer() {
 fn empty_node_waits_for_a_peer_without_an_address() {
     let mut start = StartingNode { catch_up: catch_up(true), ..StartingNode::new() };
     let name = Some(NodeName::new("peer").unwrap());
-    start.engine.handle(0, Input::Discovered { peer: PEER, name, addresses: Vec::new() });
+    start.engine.handle(0, Input::Discovered { peer: *PEER, name, addresses: Vec::new() });
     assert!(!start.is_ready(DAY_MS, true));
     let detail = start.catch_up.detail();
     assert!(detail.contains("cannot reach peer (no address"), "{detail}");
@@ -410,7 +413,7 @@ fn limited_peer_that_reconnects_does_not_make_an_empty_node_ready() {
     start.admitted_over(30, ConnId(2));
     assert!(!start.is_ready(30, true), "the peer's scope has not arrived yet");
     let mut views = start.engine.peers();
-    views.iter_mut().find(|view| view.peer == PEER).unwrap().scope = Some("receives orders".to_owned());
+    views.iter_mut().find(|view| view.peer == *PEER).unwrap().scope = Some("receives orders".to_owned());
     start.catch_up.look(DAY_MS, &views, true, PeerStarts::Settled);
     let state = start.catch_up.state;
     assert!(matches!(state, StartState::Blocked(Blocked::Unreachable(..))), "{state:?}");
@@ -460,8 +463,9 @@ impl StartingNode {
 
     /// Receives the record of the node `n<node>`, which has a link to `n<link>`. `PEER` is `n9`.
     fn record(&mut self, now_ms: u64, node: u8, version: &str, link: u8) {
+        let id = |number| if number == 9 { *PEER } else { EndpointId([number; 32]) };
         let record = NodeRecord {
-            origin: EndpointId([node; 32]),
+            origin: id(node),
             name: NodeName::new(&format!("n{node}")).unwrap(),
             role: Label::default(),
             version: Label::new(version).unwrap(),
@@ -471,7 +475,7 @@ impl StartingNode {
             uptime_ms: 0,
             links_total: 1,
             links: vec![LinkReport {
-                peer: EndpointId([link; 32]).tag(),
+                peer: id(link).tag(),
                 is_silent: false,
                 measure: PathStats::default(),
                 kind: Default::default(),
@@ -485,7 +489,7 @@ impl StartingNode {
         let mut views = self.engine.peers();
         views
             .iter_mut()
-            .filter(|view| view.peer == PEER)
+            .filter(|view| view.peer == *PEER)
             .for_each(|view| view.in_step_at_ms = Some(equal_at_ms));
         self.catch_up.look(now_ms, &views, true, self.engine.presence.peer_starts());
         self.catch_up.state.clone()
