@@ -1,7 +1,9 @@
 //! Members whose version is too old. `tests/released` tries the same with a real binary.
 
+use peat_mesh_core::membership::MemberRights;
 use peat_mesh_core::wire::ALPN;
 use peat_mesh_testing::Process;
+use serde_json::json;
 
 use crate::raw::{HANDSHAKE_PATIENCE, Honest, OTHER_VERSION, Raw, closed, secret};
 
@@ -28,5 +30,19 @@ async fn old_member_is_told_to_upgrade_with_each_alpn() {
     }
     honest.victim.line_with("carol runs version 0.6 or earlier");
     honest.check_they_go_on();
+    honest.check_clean_end();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn old_leaf_that_no_hub_has_seen_needs_an_upgrade_on_all_hubs_that_it_dials() {
+    let honest = Honest::start();
+    let truck = Raw::leaf("truck", MemberRights::new("orders", "orders").unwrap()).await;
+    for hub in [&honest.victim, &honest.friend] {
+        check_refusal(hub, &truck, ALPN).await;
+        hub.until_answer("/api/v1/fleet", |fleet| {
+            fleet["devices"][0]["warnings"] == json!(["needs_upgrade"])
+        });
+    }
+    honest.victim.line_with("cannot sync with this node: truck. ");
     honest.check_clean_end();
 }

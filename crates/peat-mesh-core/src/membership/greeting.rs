@@ -48,13 +48,8 @@ pub enum ProofError {
         name: NodeName,
     },
     /// The peer is a member, but lacks some of the [baseline](Capabilities::BASELINE).
-    #[error("{name} runs version 0.6 or earlier; upgrade it through 0.7")]
-    TooOld {
-        /// The name in the peer's record.
-        name: NodeName,
-        /// Whether the peer is a leaf.
-        is_leaf: bool,
-    },
+    #[error("{} runs version 0.6 or earlier; upgrade it through 0.7", .0.name())]
+    TooOld(Box<MemberRecord>),
 }
 
 /// The key of one node, and the records that make it a member.
@@ -212,10 +207,7 @@ impl Greeting {
             return Err(ProofError::Revoked { name: record.name().clone() });
         }
         if !self.capabilities.has(Capabilities::BASELINE) {
-            return Err(ProofError::TooOld {
-                name: record.name().clone(),
-                is_leaf: record.rights().is_leaf(),
-            });
+            return Err(ProofError::TooOld(Box::new(record)));
         }
         let capabilities = self.capabilities.and(Capabilities::ALL);
         let mut lists = if record.rights().is_leaf() { without_hashes(list) } else { list.hashes().to_vec() };

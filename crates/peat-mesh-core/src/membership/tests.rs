@@ -161,7 +161,9 @@ fn member_without_a_capability_of_version_0_7_is_too_old() {
     };
     assert_eq!(admit(u64::MAX, &list), Ok(Capabilities::ALL));
     for bit in (0..64).map(|bit| 1 << bit).filter(|bit| Capabilities::BASELINE.0 & bit != 0) {
-        assert_eq!(admit(!bit, &list), Err(ProofError::TooOld { name: name("hub"), is_leaf: false }));
+        assert!(
+            matches!(admit(!bit, &list), Err(ProofError::TooOld(record)) if record.key() == keys.endpoint_id())
+        );
     }
     // A stranger learns nothing, and cannot get into the fleet view.
     assert_eq!(admit(0, &MemberList::new(&keyring(&secret(2)))), Err(ProofError::Secret));

@@ -55,7 +55,6 @@ use rand::SeedableRng;
 use rand::rngs::StdRng;
 
 use crate::fleet::HubConfirmation;
-use crate::fleet::RefusalCause;
 use crate::id::{ConnId, EndpointId};
 use crate::index::fingerprints::Fingerprints;
 use crate::presence::LocalNode;
@@ -230,7 +229,7 @@ impl Engine {
         self.ask_if_refused(now_ms, &input);
         self.review_coalesced(now_ms, &input);
         match input {
-            Input::Tick | Input::Members(_) => {}
+            Input::Tick | Input::Members(_) | Input::LeafTooOld(_) => {}
             Input::Discovered { peer, name, addresses } => {
                 let is_member = self.presence.knows(peer);
                 self.peers.seen(now_ms, peer, name, addresses, is_member);
@@ -243,7 +242,6 @@ impl Engine {
             }
             Input::Forgotten { peer } => self.peers.gone(peer),
             Input::Dismissed { peer } => self.peers.dismiss(peer),
-            Input::LeafTooOld(key) => self.fleet.known.note_refusal(now_ms, key, Some(RefusalCause::TooOld)),
             Input::AddressLost => self.peers.address_lost(now_ms),
             Input::DialFailed { peer, error } => {
                 let is_lost = error != DialError::InUse && self.peers.conn(peer).is_none();

@@ -16,7 +16,7 @@ use crate::fleet::ReceiptDraft;
 use crate::heads::Heads;
 use crate::id::{ConnId, DocId, EndpointId, NodeName};
 use crate::latest::{RowNote, SharedRows};
-use crate::membership::{Admission, LeafStanding, ListRecord, TrialOrder, TrialResult};
+use crate::membership::{Admission, LeafStanding, ListRecord, MemberRecord, TrialOrder, TrialResult};
 use crate::parts::{PartReply, PartWork};
 use crate::presence::PathStats;
 use crate::read::{ReadReply, ReadRequest, WithdrawalRead};
@@ -80,8 +80,8 @@ pub enum Input {
         /// The cause.
         error: DialError,
     },
-    /// The handshake has refused the leaf with this key, because its version is too old.
-    LeafTooOld(EndpointId),
+    /// The handshake has refused the leaf with this valid record, because its version is too old.
+    LeafTooOld(Box<MemberRecord>),
     /// An admin has given these records to this node.
     Members(Vec<ListRecord>),
     /// A leaf asks this node, or the question of this node has ended.

@@ -195,13 +195,13 @@ pub(super) async fn dial(
     let first = [&shared.identity.keys.greeting(&list).encode()[..], &own_hello(shared)].concat();
     send.write_all(&first).await.map_err(transport)?;
     let admission = match read_greeting(connection, &list, &mut recv).await {
-        Err(HandshakeError::Proof(ProofError::TooOld { name, .. })) => {
+        Err(HandshakeError::Proof(ProofError::TooOld(record))) => {
             // The old node only logs why a connection was closed if its side of the handshake was complete.
-            let position = own_position(shared, connection, &name).encode();
+            let position = own_position(shared, connection, record.name()).encode();
             if send.write_all(&position).await.is_ok() && send.finish().is_ok() {
                 let _ = send.stopped().await;
             }
-            return Err(too_old(shared, connection, Some(name)));
+            return Err(too_old(shared, connection, Some(record.name().clone())));
         }
         admission => admission?,
     };
@@ -228,10 +228,11 @@ pub(super) async fn accept(
         false => Err(too_old(shared, connection, None)),
     };
     let admission = match admission {
-        Err(HandshakeError::Proof(ProofError::TooOld { name, is_leaf })) => {
-            if is_leaf {
+        Err(HandshakeError::Proof(ProofError::TooOld(record))) => {
+            let name = record.name().clone();
+            if record.rights().is_leaf() {
                 // Fails only when the node is shutting down.
-                let _ = shared.events.send(Input::LeafTooOld(key_of(connection)).into()).await;
+                let _ = shared.events.send(Input::LeafTooOld(record).into()).await;
             }
             Err(too_old(shared, connection, Some(name)))
         }

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::Engine;
+use crate::fleet::RefusalCause;
 use crate::id::{ConnId, EndpointId, NodeName, NodeTag};
 use crate::membership::{ListRecord, MemberKind, MemberList, MemberRecord, MemberRights};
 use crate::sync::io::{DialError, Disconnect, Effect, Event, Input, PeerRef};
@@ -60,6 +61,11 @@ impl Engine {
             }
             Input::Forgotten { peer } => return Input::Forgotten { peer: roster.names.remove(peer) },
             Input::Members(records) => _ = self.learn(now_ms, None, records),
+            Input::LeafTooOld(record) if !roster.rights.is_leaf() => {
+                self.fleet.known.note_refusal(now_ms, record.key(), Some(RefusalCause::TooOld));
+                // The fleet view only lists members, and a restored hub or an offline invitation leaves this one out of the list.
+                self.learn(now_ms, None, vec![(*record).into()]);
+            }
             Input::Connected { conn, peer, hello, dialed, address, distance, admission } => {
                 roster.admitted.insert(conn, *admission);
                 self.greeted(now_ms, Arrival { conn, peer, hello, dialed, address, distance });
