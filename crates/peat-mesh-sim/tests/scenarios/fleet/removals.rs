@@ -12,6 +12,11 @@ use super::{has, settle};
 const HOUR_MS: u64 = 3_600_000;
 
 fn set_rights(fleet: &mut FleetWorld, own: &str, read: &str, removes_data: bool) {
+    edit_rights(fleet, own, read, removes_data);
+    settle(fleet);
+}
+
+fn edit_rights(fleet: &mut FleetWorld, own: &str, read: &str, removes_data: bool) {
     let edit = GroupEdit {
         own: Some(own.to_owned()),
         read: Some(read.to_owned()),
@@ -19,7 +24,6 @@ fn set_rights(fleet: &mut FleetWorld, own: &str, read: &str, removes_data: bool)
         ..GroupEdit::default()
     };
     fleet.set_group(fleet.hubs[0], "trucks", &edit).unwrap();
-    settle(fleet);
 }
 
 fn write(fleet: &mut FleetWorld, site: Site, docs: &[&str]) {
@@ -175,9 +179,9 @@ fn hub_counts_the_copies_of_a_leaf_until_the_leaf_has_got_the_order() {
         let list = fleet.world.members(hub).unwrap();
         [has(fleet, leaf, "wages/1"), list.copies(list.places().next().unwrap().key).has_collection("wages")]
     };
-    fleet.world.set_place(&[leaf], 0);
     fleet.world.crash(leaf);
-    set_rights(&mut fleet, "orders", "maps", true);
+    edit_rights(&mut fleet, "orders", "maps", true);
+    fleet.world.run_for(60_000);
     assert_eq!(state(&fleet), [true; 2]);
     fleet.world.restart(leaf);
     settle(&mut fleet);
