@@ -71,7 +71,7 @@ mod tests {
     #[test]
     fn amounts_are_in_the_unit_of_their_resource() {
         let resources = [
-            json!({"bytes": 2_000, "bytes_max": 65_536}),
+            json!({"unit": "bytes", "bytes": 2_000, "bytes_max": 65_536}),
             json!({"unit": "inodes", "bytes": 2_000, "bytes_max": 65_536}),
             json!({"unit": "bytes", "bytes": 900, "bytes_max": 990, "droppable_bytes": 800}),
         ];
