@@ -90,7 +90,7 @@ fn version_that_two_releases_share_is_reported_as_either() {
 
 #[test]
 fn command_that_reads_first_needs_no_request_for_the_version() {
-    let (done, requests) = MockNode::start(about("0.7.0"), true).run("rule set a --read true");
+    let (done, requests) = MockNode::start(about("0.7.0"), true).run("rule set a --read true --write true");
     done.well();
     assert_eq!(requests, ["get /api/v1/rules/a", "put /api/v1/rules/a"]);
 }
@@ -99,7 +99,7 @@ fn command_that_reads_first_needs_no_request_for_the_version() {
 fn command_asks_once_if_it_writes_first_or_a_proxy_drops_the_id() {
     for version in ["0.7.0", "0.8.0-rc.1", "0.10.0", "1.0.0"] {
         let node = MockNode::start(about(version), false);
-        let (done, requests) = node.run("rule set a --read true");
+        let (done, requests) = node.run("rule set a --read true --write true");
         done.well();
         assert_eq!(requests, ["get /api/v1/rules/a", ASK_VERSION, "put /api/v1/rules/a"]);
         let (done, requests) = node.run("rm a/b a/c");
