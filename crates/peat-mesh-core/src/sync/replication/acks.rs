@@ -4,7 +4,7 @@
 //! [`Input::CancelWait`](crate::sync::io::Input::CancelWait). The caller can read the result at any time until then. Peers that
 //! connect during the wait are included.
 
-use std::collections::{BTreeMap, HashMap, HashSet};
+use std::collections::{BTreeMap, HashMap, HashSet, VecDeque};
 
 use super::Sessions;
 use super::markers::KnownMarkers;
@@ -18,6 +18,9 @@ use crate::sync::session::{Session, without_leaves};
 use crate::sync::view::PeerView;
 use crate::wire::Frame;
 use crate::write::PurgeOutcome;
+
+/// Most changes of rows that are remembered for the waits that are about to begin. A wait follows its commit within milliseconds.
+const RECENT_ROWS_COUNT_MAX: usize = 1_024;
 
 /// Whether a peer has a version of a document on disk.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -40,6 +43,8 @@ pub(crate) struct Acks {
     open: BTreeMap<u64, Wait>,
     /// Requests for acks that are not sent yet, with their connection.
     to_ask: Vec<(ConnId, u64)>,
+    /// The latest versions of rows, the newest last. `None` means that the row has lost its earlier writes.
+    recent_rows: VecDeque<(DocId, Option<Heads>)>,
     version: u64,
 }
 
@@ -100,7 +105,8 @@ impl Acks {
                 // The marker can have come between the commit and the wait.
                 let is_dropped = markers.has_dropped(&doc, &heads);
                 let write = if is_dropped { AwaitedWrite::Dropped } else { AwaitedWrite::Unmarked };
-                Wait::Document { doc, heads, is_traced: true, write, confirmed: BTreeMap::new() }
+                let (heads, is_traced) = self.latest_with(&doc, heads);
+                Wait::Document { doc, heads, is_traced, write, confirmed: BTreeMap::new() }
             }
             WaitFor::Rule { collection } => Wait::Rule(collection),
             WaitFor::Sync | WaitFor::Comparison => {
@@ -109,6 +115,27 @@ impl Acks {
             }
         };
         self.open.insert(id, wait);
+    }
+
+    /// Returns the version that a wait would ask for by now if it had begun with its commit, and whether the stored document descends
+    /// from that version. A row can change in between, and a peer that has missed a version of a row never gets it.
+    fn latest_with(&self, doc: &DocId, mut heads: Heads) -> (Heads, bool) {
+        let is_own = |(row, version): &(DocId, Option<Heads>)| row == doc && version.as_ref() == Some(&heads);
+        let Some(own) = doc.is_row().then(|| self.recent_rows.iter().rposition(is_own)).flatten() else {
+            return (heads, true);
+        };
+        for (_, later) in self.recent_rows.range(own..).filter(|(row, _)| row == doc) {
+            let Some(later) = later else { return (heads, false) };
+            heads = later.clone();
+        }
+        (heads, true)
+    }
+
+    fn note_row(&mut self, row: &DocId, version: Option<Heads>) {
+        if self.recent_rows.len() == RECENT_ROWS_COUNT_MAX {
+            self.recent_rows.pop_front();
+        }
+        self.recent_rows.push_back((row.clone(), version));
     }
 
     pub(crate) fn end(&mut self, id: u64) {
@@ -125,6 +152,7 @@ impl Acks {
 
     /// Lets the waits for a row ask for its new version from now on, which includes the earlier ones.
     pub(crate) fn row_changed(&mut self, row: &DocId, new: &Heads) {
+        self.note_row(row, Some(new.clone()));
         for wait in self.open.values_mut() {
             if let Wait::Document { doc, heads, is_traced: true, .. } = wait
                 && doc == row
@@ -166,6 +194,9 @@ impl Acks {
 
     /// Lets the waits for a document keep their versions, because its later ones here can lack their writes.
     pub(crate) fn lose_trace(&mut self, changed: &DocId) {
+        if changed.is_row() {
+            self.note_row(changed, None);
+        }
         for wait in self.open.values_mut() {
             if let Wait::Document { doc, is_traced, .. } = wait
                 && doc == changed

@@ -256,3 +256,22 @@ fn reconciliation_is_measured_from_probe_to_equality() {
     assert_eq!((sync.current, last.began_ms, last.ended_ms, last.rounds), (None, 10, Some(30), 1));
     assert!(last.bytes_sent >= 19 && last.bytes_received >= 30, "{last:?}");
 }
+
+/// A correction of the clock, or another client, can change a row between its commit and the wait. No peer ever gets the first version then.
+#[test]
+fn wait_for_a_row_follows_the_changes_since_its_commit() {
+    let asked_for = |changes: Vec<Input>| {
+        let mut engine = engine();
+        for input in [written("c~/x", 1)].into_iter().chain(changes).chain([waits(3, version("c~/x", 1))]) {
+            engine.handle(0, input);
+        }
+        frames(&engine.handle(1, meets(1, PEER))).into_iter().find_map(|(_, frame)| match frame {
+            Frame::Confirm { heads, .. } => Some(heads),
+            _ => None,
+        })
+    };
+    assert_eq!(asked_for(vec![written("c~/x", 2), written("c~/y", 3)]), Some(heads(2)));
+    // A row that is written again after its end lacks the awaited write.
+    let ended = Input::Ended(vec!["c~/x".parse().unwrap()]);
+    assert_eq!(asked_for(vec![written("c~/x", 2), ended, written("c~/x", 3)]), Some(heads(2)));
+}
