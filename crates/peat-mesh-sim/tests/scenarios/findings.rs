@@ -54,30 +54,6 @@ fn leaf_hears_of_the_delete_of_a_row_that_it_has_sent_in_a_backlog() {
 }
 
 #[test]
-fn note_about_the_earlier_rights_of_a_leaf_does_not_win_after_its_renewal() {
-    // Nodes 0 and 1 are hubs. The leaf 3 loses the right to read all of `p`, and gets it back while the hubs cannot exchange notes.
-    let steps = [
-        (32, Admin(SetWrite(0, "vans".into(), "p/depot".into(), true, None))),
-        (50, Set(5, "p~/van-1:17".into(), 1, None)),
-        (51, Admin(ChangeSecret)),
-        (56, Wait(2000)),
-        (57, Set(3, "p~/depot:19".into(), 1, None)),
-        (63, Admin(ChangeSecret)),
-        (119, Fleet(EndFaults)),
-        (255, Admin(ChangeSecret)),
-        (257, Fleet(EndFaults)),
-        (260, Disconnect(0, 1)),
-        (328, Admin(ChangeSecret)),
-        (337, Admin(SetWrite(0, "vans".into(), "d".into(), false, None))),
-        (358, Wait(8000)),
-        (360, Admin(ChangeSecret)),
-        (370, Admin(SetRead(0, "vans".into(), "p".into(), true, None))),
-        (371, Wait(8000)),
-    ];
-    Run::new(Kind::Fleet, Profile::Ordinary, 300_471).with_steps(steps).assert_passes();
-}
-
-#[test]
 fn hub_requests_a_paused_document_as_soon_as_the_share_of_its_leaf_has_space() {
     // Node 3 is a leaf that sleeps, and writes `d` without reading it. Node 2 is its hub.
     let steps = [
@@ -384,84 +360,6 @@ fn mirror_of_a_hub_on_standby_gets_no_document_that_the_hub_sends() {
 }
 
 #[test]
-fn sleeping_leaf_delivers_a_write_that_it_has_held_back_twice() {
-    let steps = [
-        (0, Fleet(PoorLinks)),
-        (1, Fleet(Interval(1, Some(0)))),
-        (2, Fleet(Interval(2, Some(40_000)))),
-        (3, Fleet(Interval(3, Some(0)))),
-        (4, Crash(3)),
-        (4, Restart(3)),
-        (6, Set(0, "p~/truck-70:lasting".into(), 1, None)),
-        (7, Wait(2000)),
-        (10, Edit(1, "d/truck-7:shared".into(), Field)),
-        (12, Wait(300)),
-        (13, FailDisk(0, true)),
-        (15, Wait(300)),
-        (16, Edit(3, "d/truck-8:shared".into(), Field)),
-        (17, Edit(1, "d/truck-7:shared".into(), Field)),
-        (19, Wait(70_000)),
-        (20, Crash(3)),
-        (27, Edit(2, "d/truck-7:8".into(), Field)),
-        (30, CutPower(1, 2)),
-        (35, Edit(1, "d/truck-7:8".into(), Field)),
-        (40, Wait(40)),
-        (41, Put(1, "p~/truck-7:12".into(), 2, None)),
-        (45, Wait(2000)),
-        (46, Edit(1, "d/truck-7:14".into(), Field)),
-        (47, Wait(40)),
-        (48, Edit(0, "d/truck-70:shared".into(), Field)),
-        (50, Wait(70_000)),
-        (55, Wait(70_000)),
-        (56, RestartAll),
-        (58, Fleet(RemoveHidden(3))),
-        (59, Wait(8000)),
-        (60, Edit(2, "d/truck-70:20".into(), Field)),
-        (61, Retain(0, 2, 3)),
-        (64, Break(0, 3)),
-        (66, Wait(300)),
-        (68, Edit(2, "d/truck-70:shared".into(), Field)),
-        (69, Wait(8000)),
-        (74, Set(2, "p~/truck-70:lasting".into(), 1, None)),
-        (80, Wait(70_000)),
-        (83, Set(2, "p~/truck-70:27".into(), 0, None)),
-        (89, Wait(70_000)),
-        (90, Edit(2, "d/truck-7:29".into(), Field)),
-        (91, Edit(1, "d/truck-7:8".into(), Field)),
-        (93, Wait(70_000)),
-        (102, Set(0, "p~/depot:passing".into(), 0, None)),
-        (113, Fleet(NeedHub(2, true))),
-        (114, Wait(2000)),
-        (119, Wait(2000)),
-        (120, Edit(0, "_repairs/truck-70:38".into(), Field)),
-        (123, Set(3, "p~/truck-8:passing".into(), 0, None)),
-        (124, Wait(2000)),
-        (126, Wait(300)),
-        (127, Fleet(EndFaults)),
-    ];
-    Run::new(Kind::Fleet, Profile::Ordinary, 2_920_089_951).with_steps(steps).assert_passes();
-}
-
-#[test]
-fn hub_completes_a_late_note_that_lacks_what_its_leaf_has_named() {
-    let steps = [
-        (1, Disconnect(0, 1)),
-        (4, Set(0, "p~/depot:passing".into(), 2, None)),
-        (6, Wait(70_000)),
-        (19, Admin(Revoke(1, 2))),
-        (27, Edit(2, "d/truck-7:shared".into(), Field)),
-        (54, Wait(8000)),
-        (56, Admin(Place(1, "vans".into(), 3))),
-        (57, Wait(70_000)),
-        (65, Backup(0)),
-        (89, Restore(0)),
-        (90, Wait(2000)),
-        (96, Wait(2000)),
-    ];
-    Run::new(Kind::Fleet, Profile::Ordinary, 2_920_090_551).with_steps(steps).assert_passes();
-}
-
-#[test]
 fn peer_that_drops_a_write_does_not_count_for_it_because_of_a_later_delete() {
     let steps = [
         (0, Edit(1, "d/0".into(), Note)),
@@ -544,7 +442,20 @@ fn archive_has_no_stamp_that_its_writer_has_raised_later() {
 
 #[test]
 fn document_that_arrives_after_its_pause_does_not_restart_the_wait_for_pauses() {
-    Run::new(Kind::Fleet, Profile::Ordinary, 1_753_315_316).assert_passes();
+    let edits = |site, doc: &str, count| vec![Edit(site, doc.into(), Field); count];
+    let steps = [
+        // Node 0 is the only hub. It loses the settings of `p`, so the sleeping leaf 1 is never in step with it.
+        vec![Fleet(Interval(1, Some(40_000))), Wait(5000), ReplaceDisk(0), Wait(70_000)],
+        // The erasure leaves space for a small write, so the hub never reports that it is full, or has space again.
+        edits(0, "d/depot:1", 6),
+        vec![Wait(2000), FillDisk(0, 600), Purge(0, "d/depot:1".into(), Erase), Wait(2000)],
+        vec![Disconnect(0, 2), Wait(60_000)],
+        edits(2, "d/truck-70:1", 60),
+        // The last pause of the large document ends about seven minutes after the faults.
+        vec![Heal(0, 2), Wait(520_000)],
+    ];
+    let steps = Vec::from_iter((0..).zip(steps.concat()));
+    Run::new(Kind::Fleet, Profile::Ordinary, 2_920_089_951).with_steps(steps).assert_passes();
 }
 
 #[test]

@@ -1,6 +1,7 @@
 //! Hubs and leaves. The world checks each frame: a leaf learns nothing of other devices, and brings nothing outside its rights.
 
 mod coalescing;
+mod copies;
 mod cost;
 mod deliveries;
 mod durations;

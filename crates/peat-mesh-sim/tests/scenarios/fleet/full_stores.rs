@@ -5,7 +5,7 @@ use serde_json::json;
 
 use super::shares::log;
 use super::sleep::{INTERVAL_MS, ROUND_MS, next_sync};
-use super::{has, hubs, settle, truck};
+use super::{has, hubs, rights, settle, truck};
 
 const MINUTE_MS: u64 = 60_000;
 const HOUR_MS: u64 = 60 * MINUTE_MS;
@@ -84,6 +84,33 @@ fn syncs_with_a_full_hub_are_cheap_and_the_backlog_follows_when_there_is_space()
         assert!(has_backlog(&fleet, hub, keyspace), "{case}");
         assert!(fleet.world.sleep(leaf).unwrap().unfinished.is_none(), "{case}");
     }
+}
+
+#[test]
+fn hub_asks_a_write_only_leaf_again_for_writes_that_it_has_held_back_twice() {
+    let mut fleet = hubs(1, 1);
+    let hub = fleet.hubs[0];
+    let leaf = fleet.add([("sensor".to_owned(), rights("", "d/sensor").leaf(true))])[0];
+    let docs = ["d/sensor:1", "d/sensor:2"];
+    let write = |fleet: &mut FleetWorld, value: u32| {
+        docs.iter().for_each(|doc| _ = fleet.world.put(leaf, doc, json!({ "value": value })));
+    };
+    write(&mut fleet, 1);
+    settle(&mut fleet);
+    fleet.world.set_sync_interval(leaf, Some(INTERVAL_MS));
+    next_sync(&mut fleet, leaf, MINUTE_MS);
+    fleet.world.set_disk_failing(hub, true);
+    write(&mut fleet, 2);
+    next_sync(&mut fleet, leaf, ROUND_MS + 2 * MINUTE_MS);
+    fleet.world.set_disk_failing(hub, false);
+    fleet.world.run_for(MINUTE_MS);
+
+    // The leaf answers two requests with only a sample, because the first sample fails.
+    fleet.world.fail_next_commit(hub);
+    fleet.world.set_hub_needed(leaf, true);
+    fleet.world.run_for(10_000);
+    assert_eq!(docs.map(|doc| fleet.world.get(hub, doc)), docs.map(|_| Some(json!({ "value": 2 }))));
+    assert_eq!(fleet.world.violations(), []);
 }
 
 #[test]
