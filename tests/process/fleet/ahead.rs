@@ -75,7 +75,11 @@ fn backup_of_a_leaf_gives_a_restored_hub_what_it_has_lost() {
     });
     until_ahead(&hub, &truck, 4);
     let table = command(&hub, "fleet truck");
-    assert!(table.lines().any(|line| line.starts_with("truck") && line.ends_with(" 4")), "{table}");
+    let column = table.find("AHEAD").unwrap();
+    assert!(
+        table.lines().any(|line| line.starts_with("truck") && line[column..].starts_with("4 ")),
+        "{table}"
+    );
     truck.until_ready();
     assert!(command(&truck, "status").contains("ahead of the hub by 4 documents"));
     let metrics = hub.http().exchange("GET", "/metrics", "", b"").unwrap().body;
