@@ -12,9 +12,14 @@ import { docOf } from './watch.js';
 const MERGE_COUNT_MIN = 64;
 /** Shortest pause between two looks at the logs, in milliseconds. */
 const REST_MS_MIN = 500;
-/** After its work, the indexer rests this many times as long, so that constant changes cannot drain the battery. */
-const REST_FACTOR = 10;
-/** Longest pause, in milliseconds. Work seems long if the page was suspended in between. */
+/**
+ * The pause grows by this many milliseconds for each row that the indexer has read, and for each id of an index that it has updated.
+ * That keeps constant changes from draining the battery. The duration of the work would be a poor measure, because it includes the
+ * time in which the app's edits have occupied the storage, or the page was suspended.
+ */
+const REST_MS_PER_ROW = 0.5;
+const REST_MS_PER_ID = 0.02;
+/** Longest pause, in milliseconds. */
 const REST_MS_MAX = 60_000;
 /** Pause after a failure, in milliseconds. */
 const RETRY_MS = 600_000;
@@ -34,7 +39,8 @@ async function commit(index: StoredIndex, log: IndexLog, ids: string | undefined
   }, false);
 }
 
-async function build(index: StoredIndex): Promise<void> {
+/** Returns the pause that the work calls for, in milliseconds. */
+async function build(index: StoredIndex): Promise<number> {
   const { copy, collection, name, sorting } = index;
   const log = { collection, stamp: newId(), changed: [] };
   let isSealed = false;
@@ -45,18 +51,20 @@ async function build(index: StoredIndex): Promise<void> {
     writeSealed(write, 'seal', { ...seal, logs: { ...seal.logs, [name]: log } });
     writeSealed(write, name, undefined);
   }, false);
-  if (!isSealed) return;
+  if (!isSealed) return 0;
   const readAll = async () => (await copy.list('row', `${collection}/`)).map(([address, row]) => docOf<object>(split(address)[1], row));
   const all = index.inMemory?.(await copy.get('epoch', 'id')) ?? keyed(await readAll(), sorting).sort(sorting.compare);
   await commit(index, log, all.map(idOf).join(' '));
+  return all.length * REST_MS_PER_ROW;
 }
 
-async function update(index: StoredIndex): Promise<void> {
+/** Returns the pause that the work calls for, in milliseconds. */
+async function update(index: StoredIndex): Promise<number> {
   const { copy, collection, sorting } = index;
   const state = await index.read();
   if (!state) return build(index);
   const { log, ids, doubtful } = state;
-  if (log.changed.length < MERGE_COUNT_MIN) return;
+  if (log.changed.length < MERGE_COUNT_MIN) return 0;
   const load: Load = async (some) => (await copy.read('row', some.map((id) => `${collection}/${id}`))).map((row, at) => docOf<object>(some[at]!, row));
   const placed: string[] = [];
   const oldPlaces = new Map<string, number>();
@@ -71,13 +79,14 @@ async function update(index: StoredIndex): Promise<void> {
     return [old - 1, old].find((place) => low <= place && place < high) ?? (low + high) >> 1;
   };
   const probes = new Map<string, Keyed>();
+  const restMs = (): number => (doubtful.size + probes.size) * REST_MS_PER_ROW + ids.length * REST_MS_PER_ID;
   for (let open; (open = searches.filter(({ low, high }) => low < high)).length; ) {
     const wanted = [...new Set(open.map((search) => placed[probeOf(search)]!))].filter((id) => !probes.has(id));
     for (const entry of keyed(await load(wanted), sorting)) probes.set(idOf(entry), entry);
     for (const search of open) {
       const place = probeOf(search);
       const probe = probes.get(placed[place]!);
-      if (!probe) return index.doubt(log.stamp, placed[place]!);
+      if (!probe) return index.doubt(log.stamp, placed[place]!).then(restMs);
       if (sorting.compare(probe, search.entry) < 0) search.low = place + 1;
       else search.high = place;
     }
@@ -85,6 +94,7 @@ async function update(index: StoredIndex): Promise<void> {
   for (const { entry, low } of searches.reverse()) placed.splice(low, 0, idOf(entry));
   const text = placed.join(' ');
   await commit(index, log, text === ids.join(' ') ? undefined : text, probes);
+  return restMs();
 }
 
 /** Keeps the indexes of `dueOf` up to date after each ring, until `signal` aborts. */
@@ -92,10 +102,9 @@ export async function maintain(dueOf: () => StoredIndex[], changed: Bell, signal
   for (let restMs = REST_MS_MIN; ; await changed.wait(REST_MS_MAX, signal)) {
     await new Bell().wait(restMs, signal);
     if (signal.aborted) return;
-    const startMs = performance.now();
-    let hasFailed = false;
+    let [earnedMs, hasFailed] = [0, false];
     // Without an index, as on a full device, lists read all rows.
-    for (const index of dueOf()) await update(index).catch(() => (hasFailed = true));
-    restMs = hasFailed ? RETRY_MS : Math.min(REST_MS_MIN + REST_FACTOR * (performance.now() - startMs), REST_MS_MAX);
+    for (const index of dueOf()) earnedMs += await update(index).catch(() => ((hasFailed = true), 0));
+    restMs = hasFailed ? RETRY_MS : Math.min(REST_MS_MIN + earnedMs, REST_MS_MAX);
   }
 }
