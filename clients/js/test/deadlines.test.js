@@ -30,11 +30,11 @@ test('document has its present deadline, also offline, and a wrong clock deletes
 });
 
 /** Returns an offline phone with a document for each lifetime. Their ids are `a`, `b` and so on. */
-async function withPermits(t, collection, lifetimes, options) {
+async function withPermits(t, collection, lifetimes) {
   await node.call('PUT', `/collections/${collection}`, { history: 'latest' });
   for (const [n, ttl] of lifetimes.entries()) await node.put(`${collection}/${'abcdef'[n]}${ttl ? `?ttl=${ttl}` : ''}`, { n });
   const token = await node.token('anna');
-  const anna = await phone(t, [node], { keep: { [collection]: 'true' }, token: () => token, ...options });
+  const anna = await phone(t, [node], { keep: { [collection]: 'true' }, token: () => token });
   await anna.synced();
   await anna.offline();
   return anna;
@@ -50,7 +50,9 @@ function watching(t, { docs }, query) {
 
 test('list with hideExpired follows a clock that jumps, also with an index and a distant deadline', async (t) => {
   const { mock } = t.mock.method(process, 'emitWarning');
-  const anna = await withPermits(t, 'paged', ['1h', '', '2h', '100d', ''], { indexes: { paged: [{ sort: 'n' }] } });
+  const anna = await withPermits(t, 'paged', ['1h', '', '2h', '100d', '']);
+  // An index that is built before the documents arrive would remain empty, and have them in its log.
+  await anna.reload({ indexes: { paged: [{ sort: 'n' }] } });
   await until(() => Object.entries(anna.records()).some(([key, value]) => key.startsWith('row/~/paged') && value.ids));
   await anna.reload();
   const query = { sort: 'n', skip: 1, limit: 2 };
