@@ -7,7 +7,7 @@ import { spawnSync } from 'node:child_process';
 import { rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { PROGRAMS, becomes, content, radio, until } from './rig.js';
+import { PROGRAMS, becomes, content, radio, reaches, until } from './rig.js';
 import { seeded } from './seed.js';
 
 const STEPS = Number(process.env.STEPS ?? 200);
@@ -138,12 +138,8 @@ export async function chaos(nodes, { isPatient, isInBrowser }, start) {
 
   await nodes[0].setOnline(true);
   for (const phone of phones) phone.radios.forEach((link) => link.set('on'));
-  for (const phone of phones) {
-    await until(async () => {
-      const now = await phone.run(status);
-      assert.deepEqual(now, { ...now, live: true, waiting: 0, refused: [] });
-    });
-  }
+  // Patchy radios remain so, and a photo can need dozens of connections.
+  for (const phone of phones) await reaches(() => phone.run(status), { live: true, waiting: 0, refused: [] });
   for (const phone of phones) for (const photo of photos) await becomes(() => phone.run(check, { photo }), true);
   const [holders, ids] = [[...nodes, ...phones], [...edited, ...doomed]];
   for (const id of ids) {

@@ -54,6 +54,20 @@ export async function until(check) {
 
 export const becomes = (read, expected) => until(async () => assert.deepEqual(await read(), expected));
 
+/** Waits for a status with the `wanted` fields. The time limit starts again whenever the sync gets somewhere new, so it only catches a stall. */
+export async function reaches(readStatus, wanted) {
+  const stageOf = ({ syncing, waiting, uploads }) => JSON.stringify([syncing?.map(({ done }) => done), waiting, uploads?.map(({ sent }) => sent)]);
+  for (const passed = new Set(); ; ) {
+    const found = await until(async () => {
+      const status = await readStatus();
+      if (passed.has(stageOf(status))) assert.deepEqual(status, { ...status, ...wanted });
+      return status;
+    });
+    if (isDeepStrictEqual(found, { ...found, ...wanted })) return found;
+    passed.add(stageOf(found));
+  }
+}
+
 export const content = (document) => document && Object.fromEntries(Object.entries(document).filter(([name]) => name[0] !== '$'));
 
 /** Starts a program that runs a node, and waits for its port. */
@@ -272,17 +286,7 @@ export async function phone(test, nodes, { storage = storageOf(test), client = C
     status: () => new Promise((resolve) => {
       const stop = self.mesh.status((status) => (stop(), resolve(status)));
     }),
-    /** Waits for this status. The time limit starts again whenever a sync gets further than before, so it only catches a stall. */
-    async has(wanted, mostDone = 0) {
-      const isWanted = (status) => isDeepStrictEqual(status, { ...status, ...wanted });
-      const done = (status) => status.syncing?.[0]?.done ?? 0;
-      const found = await until(async () => {
-        const status = await self.status();
-        if (done(status) <= mostDone) assert.deepEqual(status, { ...status, ...wanted });
-        return status;
-      });
-      return isWanted(found) ? found : self.has(wanted, done(found));
-    },
+    has: (wanted) => reaches(self.status, wanted),
     synced: () => self.has({ live: true, waiting: 0 }),
     /** Leaves only the radio with this index on. */
     moveTo(index) {
