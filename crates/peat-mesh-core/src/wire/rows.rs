@@ -12,6 +12,7 @@ use crate::limits;
 
 pub(super) const KINDS: RangeInclusive<u8> = 32..=35;
 const TIME_BYTES: usize = 6;
+/// Tells a node of 0.7 that the fingerprints of the sender are those of its store, which is always true.
 const VOUCH: (String, Fingerprint) = (String::new(), Fingerprint([0; 12]));
 /// Most fingerprints in one frame.
 pub const KEYSPACE_PRINTS_COUNT_MAX: usize = 4096;
@@ -36,13 +37,9 @@ pub enum RowFrame {
     Meet(KeyspacePrints),
     /// Kind 34: the part of a [`RowFrame::Meet`] that the sender remembers.
     Met(KeyspacePrints),
-    /// Kind 35: what the sender remembers of the receiver. Replaces earlier frames of this kind.
-    Recall {
-        /// Whether the fingerprints of the sender are those of its store. Encoded as a first entry of zeros.
-        vouches: bool,
-        /// The sync checkpoints of each keyspace, the newest first.
-        prints: KeyspacePrints,
-    },
+    /// Kind 35: the sender's sync checkpoints with the receiver for each keyspace, the newest first. Replaces earlier frames of this
+    /// kind. On the wire, the list begins with an entry of zeros.
+    Recall(KeyspacePrints),
 }
 
 pub(super) fn name(kind: u8) -> &'static str {
@@ -55,7 +52,7 @@ impl RowFrame {
             Self::Clock(_) => 32,
             Self::Meet(_) | Self::Time { .. } => 33,
             Self::Met(_) => 34,
-            Self::Recall { .. } => 35,
+            Self::Recall(_) => 35,
         }
     }
 
@@ -67,8 +64,8 @@ impl RowFrame {
                 put_text(out, "");
                 [now_ms, ended_ms].into_iter().for_each(|ms| out.put_uint(*ms, TIME_BYTES));
             }
-            Self::Meet(prints) | Self::Met(prints) | Self::Recall { prints, .. } => {
-                let vouch = matches!(self, Self::Recall { vouches: true, .. }).then_some(VOUCH);
+            Self::Meet(prints) | Self::Met(prints) | Self::Recall(prints) => {
+                let vouch = matches!(self, Self::Recall(_)).then_some(VOUCH);
                 put_var(out, prints.len() as u64 + u64::from(vouch.is_some()));
                 for (keyspace, fingerprint) in vouch.iter().chain(prints) {
                     put_text(out, keyspace);
@@ -86,8 +83,8 @@ impl FrameBody {
             33 => RowFrame::Meet,
             34 => RowFrame::Met,
             _ => |mut prints: KeyspacePrints| {
-                let vouches = prints.extract_if(.., |entry| *entry == VOUCH).count() > 0;
-                RowFrame::Recall { vouches, prints }
+                prints.retain(|entry| *entry != VOUCH);
+                RowFrame::Recall(prints)
             },
         };
         let prints = self.list("keyspaces", KEYSPACE_PRINTS_COUNT_MAX, 13, |body| {

@@ -162,11 +162,7 @@ fn examples() -> Vec<(Frame, &'static str)> {
             "2100000000100102707e070707070707070707070707",
         ),
         (Frame::Rows(RowFrame::Met(Vec::new())), "22000000000100"),
-        (Frame::Rows(RowFrame::Recall { vouches: false, prints: Vec::new() }), "23000000000100"),
-        (
-            Frame::Rows(RowFrame::Recall { vouches: true, prints: Vec::new() }),
-            "23000000000e 01 00 000000000000000000000000",
-        ),
+        (Frame::Rows(RowFrame::Recall(Vec::new())), "23000000000e 01 00 000000000000000000000000"),
         (Frame::Declined, "040000000001 00"),
         (Frame::FleetWant, "1a0000000001 00"),
         (

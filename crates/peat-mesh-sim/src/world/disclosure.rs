@@ -32,7 +32,7 @@ impl World {
                 let mut items = ranges.iter().flat_map(|range| &range.items);
                 items.all(|(at, _)| self.addresses.get(at).is_some_and(is_named))
             }
-            Frame::Rows(RowFrame::Meet(prints) | RowFrame::Met(prints) | RowFrame::Recall { prints, .. }) => {
+            Frame::Rows(RowFrame::Meet(prints) | RowFrame::Met(prints) | RowFrame::Recall(prints)) => {
                 prints.iter().all(|(keyspace, _)| has_part(rights, keyspace))
             }
             Frame::Hubs(HubFrame::Lineage { keyspace, runs, .. }) => {

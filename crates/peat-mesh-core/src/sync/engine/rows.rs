@@ -79,7 +79,7 @@ impl Engine {
                 offer.retain(|keyspace| prints.contains(keyspace));
                 self.remember(now_ms, conn, offer, seq);
             }
-            RowFrame::Recall { prints, .. } => {
+            RowFrame::Recall(prints) => {
                 Arc::make_mut(&mut session.rows.shared).seqs = self.rows.shared_seqs(session, prints);
             }
         }

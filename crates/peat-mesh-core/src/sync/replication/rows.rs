@@ -196,7 +196,7 @@ impl RowSync {
             met.map(|met| (keyspace.clone(), met.fingerprint))
         });
         // The entry of zeros takes the room of one checkpoint.
-        RowFrame::Recall { vouches: true, prints: prints.take(KEYSPACE_PRINTS_COUNT_MAX - 1).collect() }
+        RowFrame::Recall(prints.take(KEYSPACE_PRINTS_COUNT_MAX - 1).collect())
     }
 
     /// Returns the newest checkpoints that both ends remember. `prints` are those of the peer.
