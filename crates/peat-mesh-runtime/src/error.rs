@@ -346,12 +346,10 @@ fn listed(violations: &[SchemaViolation]) -> String {
     texts.join("; ")
 }
 
-/// Most nodes that a message names.
-const NAMED_COUNT_MAX: usize = 10;
-
-pub(crate) fn first_names<'a>(nodes: impl IntoIterator<Item = &'a NodeName>) -> String {
+/// Lists up to `count_max` names for a message, and counts the others.
+pub(crate) fn first_names<'a>(nodes: impl IntoIterator<Item = &'a NodeName>, count_max: usize) -> String {
     let mut nodes = nodes.into_iter().map(NodeName::as_str);
-    let names = Vec::from_iter(nodes.by_ref().take(NAMED_COUNT_MAX)).join(", ");
+    let names = Vec::from_iter(nodes.by_ref().take(count_max)).join(", ");
     match nodes.count() {
         0 => names,
         more => format!("{names} and {more} more"),

@@ -13,6 +13,7 @@ use tracing::warn;
 
 use super::Node;
 use super::fleet::invited_leaves;
+use crate::error::first_names;
 
 /// Time between a change of the formation and the next check, which visits every leaf.
 const CHECK_AFTER: Duration = Duration::from_secs(10);
@@ -34,8 +35,8 @@ impl Node {
                 if !old.is_subset(&named) {
                     warn!(
                         "These nodes run version 0.6 or earlier, and cannot sync with this node: {}. Upgrade them through 0.7, as \
-                         docs/guides/upgrade.md describes",
-                        listed(&old)
+                         docs/guides/upgrade.md describes. The commands `fleet` and `topology` show each version",
+                        first_names(&old, NAMES_COUNT_MAX)
                     );
                 }
                 named = old;
@@ -54,13 +55,5 @@ impl Node {
             .filter(|node| is_too_old(node.version.as_str()) && !list.is_revoked(node.node));
         let leaves = invited_leaves(&list).filter(|leaf| known.needs_upgrade(leaf.key()));
         nodes.map(|node| &node.name).chain(leaves.map(|leaf| leaf.name())).cloned().collect()
-    }
-}
-
-fn listed(names: &BTreeSet<NodeName>) -> String {
-    let first = Vec::from_iter(names.iter().take(NAMES_COUNT_MAX).map(NodeName::as_str)).join(", ");
-    match names.len().saturating_sub(NAMES_COUNT_MAX) {
-        0 => first,
-        more => format!("{first} and {more} more, which the commands `fleet` and `topology` list"),
     }
 }

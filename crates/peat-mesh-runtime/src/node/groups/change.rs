@@ -11,6 +11,9 @@ use crate::error::first_names;
 use crate::node::sleep::ttl_warning;
 use crate::node::{MemberError, Node};
 
+/// Most devices that a message names.
+const NAMES_COUNT_MAX: usize = 10;
+
 /// A change to a group. Anything that you do not set remains as it is. Lists are comma-separated, and can be
 /// empty.
 #[derive(Debug, Clone, Default)]
@@ -393,7 +396,7 @@ impl Node {
             names => Err(MemberError::NeedsForce(format!(
                 "these devices have not been in sync under their current permissions, so the refusal can \
                  strand their writes: {}",
-                first_names(names)
+                first_names(names, NAMES_COUNT_MAX)
             ))),
         }
     }
