@@ -197,7 +197,7 @@ export async function start(settings: Settings, platform: Platform): Promise<Mes
     copy.listen([`row/${SEALED}`], ended, changed.ring);
     watchers.add(changed.ring);
     // A collection that is catching up would outdate its index with each page.
-    const dueOf = () => indexes.filter((index) => !connection.isStarting && !connection.syncing?.some(({ collection }) => collection === index.collection));
+    const dueOf = () => indexes.filter(({ collection }) => !connection.isStarting && !connection.loading?.includes(collection));
     const prefetching = prefetcher?.run(ended) ?? endPrefetching(shelf).catch(() => {});
     await Promise.all([sync.run(ended), prefetching, indexes.length && maintain(dueOf, changed, ended)]).finally(() => watchers.delete(changed.ring));
   }

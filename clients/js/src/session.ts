@@ -88,9 +88,14 @@ export class Session {
     return this.#outbox.needsOtherNode || uploads.some(([, { refusals }]) => refusals?.[this.link.api.url]);
   }
 
-  get progress(): Pick<Connection, 'syncing' | 'missing' | 'sentBytes'> {
+  get progress(): Pick<Connection, 'syncing' | 'loading' | 'missing' | 'sentBytes'> {
     const all = [...this.#subscriptions];
-    return { syncing: all.flatMap(([, { progress }]) => progress ?? []), missing: all.flatMap(([name, { isMissing }]) => (isMissing ? name : [])), sentBytes: sentBytesOf(this.link) };
+    return {
+      syncing: all.flatMap(([, { progress }]) => progress ?? []),
+      loading: all.flatMap(([name, { isLoading }]) => (isLoading ? name : [])),
+      missing: all.flatMap(([name, { isMissing }]) => (isMissing ? name : [])),
+      sentBytes: sentBytesOf(this.link),
+    };
   }
 
   get isCatchingUp() {

@@ -76,6 +76,11 @@ export class Subscription {
     return !!this.#steps;
   }
 
+  /** Whether the collection is catching up, or will as soon as its query is open. */
+  get isLoading(): boolean {
+    return !!this.progress || (!this.isLive && !this.error);
+  }
+
   /** Missing unless the collection is catching up. */
   get progress(): SyncProgress | undefined {
     const { collection, done, total } = this.#progress;

@@ -41,6 +41,8 @@ export interface Connection {
   error?: string | null;
   errorCode?: ErrorCode;
   syncing?: SyncProgress[];
+  /** The collections of `syncing`, and those whose progress is not known yet. */
+  loading?: string[];
   missing?: string[];
   /** By the hash of a file. */
   sentBytes?: Record<string, number>;

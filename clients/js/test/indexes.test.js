@@ -2,6 +2,7 @@
 
 import assert from 'node:assert/strict';
 import { after, test } from 'node:test';
+import { setTimeout as pause } from 'node:timers/promises';
 import { open } from 'peat-mesh';
 import { becomes, folder, phone, readsOf, startNode, until } from './rig.js';
 import { seeded } from './seed.js';
@@ -36,6 +37,16 @@ test('page of an index reads only its rows, and searches share one read', async 
   assert.ok((await readsOf(t, () => search('1'))) >= COUNT);
   await anna.docs.update('p0', { name: 'a 123' });
   assert.ok((await readsOf(t, async () => assert.deepEqual(idsOf(await search('123')), [2, 'p0', 'p477']))) < 20);
+});
+
+test('index is not built before the documents arrive, even if their query is slow to open', async (t) => {
+  await node.fill('slow', 3, (n) => ({ name: `part ${n}` }));
+  const { fetch } = globalThis;
+  // Longer than the first pause of the indexer.
+  t.mock.method(globalThis, 'fetch', (url, options) => pause(url.includes('/rights/') ? 1_500 : 0).then(() => fetch(url, options)));
+  const anna = await phone(t, [node], { keep: { slow: 'true' }, indexes: { slow: [BY_NAME] }, token: () => token });
+  await until(() => isIndexed(anna));
+  assert.deepEqual(indexesOf(anna), ['p0 p1 p2']);
 });
 
 test('list is not affected by an odd document, or by another list that modifies its documents or throws', async (t) => {
