@@ -50,7 +50,6 @@ fn each_omitted_rule_breaks_its_property() {
         (OmittedRule::Purge(PurgeRule::NewActor), "used sequence number"),
         (OmittedRule::Purge(PurgeRule::DeletesAreNoWrites), "keeps a purged change"),
         (OmittedRule::DroppedAcks, "its marker drops"),
-        (OmittedRule::ObsoleteHeads, "the traffic does not end"),
     ] {
         assert_noticed(Kind::Purges, 100, rule, violation);
     }
@@ -228,4 +227,14 @@ fn evicted_write_gets_no_ack_for_a_marker_that_comes_later() {
     world.run_for(2 * SETTLE_MS);
     assert_eq!(world.heads(writer, DOC), world.heads(other, DOC));
     assert_eq!(world.acks_count(writer, 1), 0);
+}
+
+#[test]
+fn one_way_sender_repeats_erased_changes_if_the_receiver_forgets_their_heads() {
+    let (mut world, [_, receiver]) = formation(|world, [sender, _]| world.set_scopes(sender, "*: receive="));
+    world.omit(OmittedRule::ObsoleteHeads);
+    world.purge(receiver, DOC, MarkerKind::Erase);
+    world.run_for(SETTLE_MS);
+    let violation = world.check_idle().unwrap_err();
+    assert!(violation.text.contains("the traffic does not end"), "{violation:?}");
 }
