@@ -92,7 +92,7 @@ export class Session {
     const all = [...this.#subscriptions];
     return {
       syncing: all.flatMap(([, { progress }]) => progress ?? []),
-      loading: all.flatMap(([name, { isLoading }]) => (isLoading ? name : [])),
+      loading: all.flatMap(([name, { isCatchingUp, progress }]) => (isCatchingUp || progress ? name : [])),
       missing: all.flatMap(([name, { isMissing }]) => (isMissing ? name : [])),
       sentBytes: sentBytesOf(this.link),
     };
@@ -178,7 +178,7 @@ export class Session {
       const hasSent = (this.#isSendingEdits = await this.#outbox.send(allowed));
       const error = this.#denial ?? all.find(({ error }) => error)?.error;
       report(!this.#denial && all.every(({ isLive }) => isLive), error ? [error, this.#denial ? 'denied' : 'collection'] : this.#outbox.trouble, allowed.length < waiting.length);
-      this.#isCatchingUp = !all.every(({ isLive, error }) => isLive || error);
+      this.#isCatchingUp = all.some(({ isCatchingUp }) => isCatchingUp);
       if (!this.#isCatchingUp) this.#caughtUp.ring();
       if (!hasSent && !all.some(({ isBusy }) => isBusy)) await this.#work.wait(Math.min(tickMs + TICK_MS, this.#outbox.dueMs) - Date.now(), signal);
     }

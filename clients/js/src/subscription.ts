@@ -76,9 +76,9 @@ export class Subscription {
     return !!this.#steps;
   }
 
-  /** Whether the collection is catching up, or will as soon as its query is open. */
-  get isLoading(): boolean {
-    return !!this.progress || (!this.isLive && !this.error);
+  /** Whether the query has neither become live nor failed. This is already true before it opens. */
+  get isCatchingUp(): boolean {
+    return !this.isLive && !this.error;
   }
 
   /** Missing unless the collection is catching up. */
