@@ -145,13 +145,14 @@ make_clusters() {
     done
 }
 
-# chart SIDE HELM-ARGUMENTS…: installs or upgrades one side, with two gateways and a pod that is not a gateway
+# chart SIDE HELM-ARGUMENTS…: installs or upgrades one side, with two gateways and a pod that is not a gateway.
+# The pods have no volumes, so that a side that was stopped must get every document from the other one.
 chart() {
     local side=$1 there
     there=$(other "$side")
     shift
     helm upgrade --install "$release" deploy/helm/peat-mesh ${context[$side]:+--kube-context "${context[$side]}"} \
-        -n "${namespace[$side]}" --set "formationSecret=$secret" --set replicaCount=3 \
+        -n "${namespace[$side]}" --set "formationSecret=$secret" --set replicaCount=3 --set persistence.enabled=false \
         --set "image.repository=${image%:*}" --set "image.tag=${image##*:}" \
         --set federation.enabled=true --set "federation.cluster=$side" --set federation.gateways=2 \
         --set "federation.nodePortBase=${port[$side]}" --set "federation.externalHosts={${host[$side]}}" \

@@ -374,7 +374,8 @@ kubectl label namespace "$namespace" pod-security.kubernetes.io/enforce=restrict
 secret=$(openssl rand -base64 32)
 
 note "install"
-chart install 3 >/dev/null
+# Without volumes, every restart must get the documents from the other pods. The upgrades have to keep this choice by themselves.
+chart install 3 --set persistence.enabled=false >/dev/null
 all_ready 3
 check_health
 check_logs_of_the_start

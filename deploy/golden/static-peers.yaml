@@ -284,6 +284,8 @@ spec:
       annotations:
         # A new secret replaces the pods, because it changes this annotation.
         checksum/secret: 262883cd1548202ea1803bfb980589f57a7ce037caa0d3c27bc623a322f613e8
+        # For `kubectl describe pod`, because Argo CD and a failed `helm install --wait` show no notes.
+        peat-mesh/if-pending: Without a default StorageClass, set persistence.storageClassName or persistence.enabled=false
     spec:
       serviceAccountName: peat-mesh
       automountServiceAccountToken: true
@@ -331,8 +333,6 @@ spec:
               value: "16"
             - name: PEAT_BLOB_POLICY
               value: "maps=eager,*=small"
-            - name: PEAT_EPHEMERAL
-              value: "true"
             - name: PEAT_HANDOVER_SECS
               value: "30"
             - name: PEAT_APPLY_FILE
@@ -413,8 +413,6 @@ spec:
         - name: peat-mesh-apply
           configMap:
             name: peat-mesh-apply
-        - name: data
-          emptyDir: {}
       topologySpreadConstraints:
         - maxSkew: 1
           topologyKey: kubernetes.io/hostname
@@ -424,6 +422,23 @@ spec:
               app: peat-mesh
               app.kubernetes.io/name: peat-mesh
               app.kubernetes.io/instance: peat-mesh
+  volumeClaimTemplates:
+    # The API server would add apiVersion and kind. Without them, some tools always report a difference.
+    - apiVersion: v1
+      kind: PersistentVolumeClaim
+      metadata:
+        name: data
+        # Only labels that never change: this part of a StatefulSet cannot be updated.
+        labels:
+          app: peat-mesh
+          app.kubernetes.io/name: peat-mesh
+          app.kubernetes.io/instance: peat-mesh
+      spec:
+        accessModes:
+          - ReadWriteOnce
+        resources:
+          requests:
+            storage: 1Gi
 ---
 # tests/write-and-read.yaml
 # `helm test`: a document that is written on the first pod is read on the last one.

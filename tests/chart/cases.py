@@ -74,6 +74,7 @@ REFUSED = {
     "file-beside-collections": ([GOOD, "apply.file=a,apply.collections.orders.history=full"], ["apply.file replaces"]),
     "port-too-high": ([GOOD, "irohBindPort=70000"], ["irohBindPort"]),
     "port-for-root": ([GOOD, "brokerPort=80"], ["brokerPort"]),
+    "persistence-in-words": ([GOOD, "persistence.enabled=always"], ["persistence", "enabled", "auto"]),
     "pull-policy": ([GOOD, "image.pullPolicy=never"], ["pullPolicy", "Never"]),
     "log-format": ([GOOD, "logFormat=xml"], ["logFormat", "json"]),
     "too-little-time-to-stop": (

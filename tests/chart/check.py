@@ -103,6 +103,8 @@ def upgrade(helm, installed, wanted, expected):
 
     # With this value, Helm computes no slow checksum of a secret.
     secret = ["existingSecret=same"]
+    # Most refusals protect pods without volumes. The upgrade doesn't repeat this value, so the chart has to notice.
+    installed = ["persistence.enabled=false", *installed]
     with cluster.Cluster(cases.IN_CLUSTER) as server:
         to = helm.connect(server.kubeconfig())
         if message := helm.apply(to.install, [*secret, *installed]):
@@ -271,9 +273,10 @@ def short_checks(helm, update, is_library):
         import additions
         import blobs
         import platforms
+        import volumes
 
         checks_of_objects(helm)
-        run_tests(helm, (*platforms.ALL, *additions.ALL, *blobs.ALL))
+        run_tests(helm, (*platforms.ALL, *additions.ALL, *blobs.ALL, *volumes.ALL))
         # Helm waits most of the time.
         with ThreadPoolExecutor(len(cases.UPGRADES)) as pool:
             found = pool.map(lambda case: list(upgrade(helm, *case)), cases.UPGRADES.values())

@@ -1,4 +1,7 @@
-"""An API server on loopback that only stores objects, so that Helm can install and upgrade the chart. No pod runs."""
+"""An API server on loopback that only stores objects, so that Helm can install and upgrade the chart. No pod runs.
+
+Its user has permissions in one namespace only, so an install fails if the chart looks at anything outside of it.
+"""
 
 import base64
 import json
@@ -7,15 +10,23 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
 import yaml
 
-# The kinds of the chart with default values and a relay.
+# The kinds of the chart with default values and a relay, and those that it could look up.
 KINDS = {
-    "api/v1": {"configmaps": "ConfigMap", "secrets": "Secret", "serviceaccounts": "ServiceAccount", "services": "Service"},
+    "api/v1": {
+        "configmaps": "ConfigMap",
+        "persistentvolumeclaims": "PersistentVolumeClaim",
+        "secrets": "Secret",
+        "serviceaccounts": "ServiceAccount",
+        "services": "Service",
+    },
     "apis/apps/v1": {"deployments": "Deployment", "statefulsets": "StatefulSet"},
     "apis/policy/v1": {"poddisruptionbudgets": "PodDisruptionBudget"},
     "apis/rbac.authorization.k8s.io/v1": {"rolebindings": "RoleBinding", "roles": "Role"},
+    "apis/storage.k8s.io/v1": {"storageclasses": "StorageClass"},
 }
-VERBS = ["create", "delete", "get", "patch"]
+VERBS = ["create", "delete", "get", "list", "patch"]
 NOT_FOUND = {"kind": "Status", "apiVersion": "v1", "status": "Failure", "reason": "NotFound", "code": 404}
+FORBIDDEN = {**NOT_FOUND, "reason": "Forbidden", "code": 403}
 # The media type of the schema, which has no types here, so that Helm accepts every object.
 SCHEMA_TYPE = "application/com.github.proto-openapi.spec.v2.v1.0+protobuf"
 
@@ -93,6 +104,11 @@ class Cluster:
         if path in self.kinds:
             kinds = [{"name": name, "kind": kind, "namespaced": True, "verbs": VERBS} for name, kind in self.kinds[path].items()]
             return {"kind": "APIResourceList", "groupVersion": path.split("/", 1)[1], "resources": kinds}
+        if path.rpartition("/")[0] in self.kinds:
+            return FORBIDDEN
+        if path.endswith("/persistentvolumeclaims"):
+            items = [found for key, found in self.objects.items() if key.startswith(path)]
+            return {"apiVersion": "v1", "kind": "PersistentVolumeClaimList", "items": items}
         return {"paths": {}} if path == "openapi/v3" else self.objects.get(path)
 
     def store(self, path, found):
@@ -111,7 +127,7 @@ class Cluster:
 
             def answer(self, found, kind="application/json"):
                 body = b"" if found == "" else json.dumps(found or NOT_FOUND).encode()
-                self.send_response(404 if found is None else 200)
+                self.send_response(404 if found is None else 403 if found is FORBIDDEN else 200)
                 self.send_header("content-type", kind)
                 self.send_header("content-length", str(len(body)))
                 self.end_headers()

@@ -208,10 +208,12 @@ ingress:
 ## Data
 
 persistence:
-  # If `true`, each pod gets a persistent volume. If `false`, the documents are stored inside the pods, and are lost
-  # when all pods are deleted. You can't change this after the install.
-  enabled: false
-  # Size of each volume.
+  # With `true`, each pod has a persistent volume. With `false`, the data is stored inside the pods, and is lost when all
+  # pods are deleted. `auto` means `true` for a new installation, and keeps what is installed during an upgrade. Argo CD
+  # and `helm template` can't see what is installed, so for them, `auto` always means `true`.
+  enabled: auto
+  # Size of each volume. If you leave this value or one of the next three at its default, an upgrade keeps the installed
+  # setting.
   size: 1Gi
   # Name of the StorageClass. If empty, the cluster's default is used.
   storageClassName: ""

@@ -8,4 +8,5 @@ discoveryMode: mdns
 networkPolicy:
   enabled: true
 persistence:
+  enabled: false
   ephemeralSizeLimit: 1Gi

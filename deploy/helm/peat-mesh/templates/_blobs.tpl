@@ -32,7 +32,7 @@ cannot see this limit, and Kubernetes deletes the data of a pod that exceeds it.
 {{- define "peat-mesh.ephemeralBytes" -}}
 {{- $root := index . 0 -}}
 {{- $part := index . 2 -}}
-{{- if not (or $root.Values.persistence.enabled (hasKey (include "peat-mesh.extraVariables" $root | fromYaml) (index . 1))) -}}
+{{- if not (or (include "peat-mesh.hasVolumes" $root) (hasKey (include "peat-mesh.extraVariables" $root | fromYaml) (index . 1))) -}}
 {{- $least := 0 -}}
 {{- range list $root.Values.persistence.ephemeralSizeLimit (dig "limits" "ephemeral-storage" "" ($root.Values.resources | default dict)) | compact -}}
 {{- $bytes := mulf (include "peat-mesh.quantity" .) $part | int64 -}}

@@ -6,6 +6,7 @@
   (include "peat-mesh.check.discovery" . | fromYamlArray)
   (include "peat-mesh.check.clients" . | fromYamlArray)
   (include "peat-mesh.check.pods" . | fromYamlArray)
+  (include "peat-mesh.check.volumes" . | fromYamlArray)
 -}}
 {{- with $problems }}{{ fail (join "\n" .) }}{{ end -}}
 {{- end -}}
@@ -52,7 +53,7 @@
 {{- /* Why new pods would share no secret with the running ones. Without a cluster, `lookup` finds nothing. */ -}}
 {{- define "peat-mesh.check.secretChange" -}}
 {{- $installed := lookup "apps/v1" "StatefulSet" .Release.Namespace (include "peat-mesh.fullname" .) | default dict -}}
-{{- $mayPart := or (and .Values.persistence.enabled .Values.startAlone) (not (dig "spec" "replicas" 0 $installed)) -}}
+{{- $mayPart := or (and .Values.startAlone (include "peat-mesh.hasVolumes" .)) (not (dig "spec" "replicas" 0 $installed)) -}}
 {{- range dig "spec" "template" "spec" "volumes" list $installed -}}
 {{- if and (eq .name "formation-secret") (not $mayPart) -}}
 {{- $key := (first .secret.items).key -}}

@@ -1,7 +1,7 @@
 {{- /* Makes no object. Refuses an upgrade that ends all pods at the same moment, because documents are then lost. This is a file
 of its own, because it renders statefulset.yaml to compare it with the installed one. Without a cluster, `lookup` finds nothing:
 `helm template` and `--dry-run=client` never refuse. */ -}}
-{{- if not (or .Values.persistence.enabled .Values.startAlone) -}}
+{{- if not (or (include "peat-mesh.hasVolumes" .) .Values.startAlone) -}}
 {{- $installed := lookup "apps/v1" "StatefulSet" .Release.Namespace (include "peat-mesh.fullname" .) | default dict -}}
 {{- $count := int .Values.replicaCount -}}
 {{- $anyway := "or set startAlone=true if you do not need the documents" -}}

@@ -1,4 +1,7 @@
 {{- include "peat-mesh.check" . }}
+{{- $hasVolumes := include "peat-mesh.hasVolumes" . }}
+{{- $claim := include "peat-mesh.claim" . | fromYaml }}
+{{- $needsDefaultClass := and $hasVolumes (not $claim.storageClassName) }}
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
@@ -28,11 +31,15 @@ spec:
         {{- with merge (dict) .Values.podLabels .Values.commonLabels }}
         {{- toYaml . | nindent 8 }}
         {{- end }}
-      {{- if or .Values.podAnnotations (not .Values.existingSecret) }}
+      {{- if or .Values.podAnnotations (not .Values.existingSecret) $needsDefaultClass }}
       annotations:
         {{- if not .Values.existingSecret }}
         # A new secret replaces the pods, because it changes this annotation.
         checksum/secret: {{ include "peat-mesh.secretChecksum" . }}
+        {{- end }}
+        {{- if $needsDefaultClass }}
+        # For `kubectl describe pod`, because Argo CD and a failed `helm install --wait` show no notes.
+        peat-mesh/if-pending: Without a default StorageClass, set persistence.storageClassName or persistence.enabled=false
         {{- end }}
         {{- with .Values.podAnnotations }}
         {{- toYaml . | nindent 8 }}
@@ -128,7 +135,7 @@ spec:
             - name: PEAT_COMPACTION_MAX_BYTES
               value: {{ . | quote }}
             {{- end }}
-            {{- if not .Values.persistence.enabled }}
+            {{- if not $hasVolumes }}
             - name: PEAT_EPHEMERAL
               value: "true"
             {{- end }}
@@ -273,7 +280,7 @@ spec:
             secretName: {{ . }}
             defaultMode: 0440
         {{- end }}
-        {{- if not .Values.persistence.enabled }}
+        {{- if not $hasVolumes }}
         - name: data
           emptyDir:
             {{- if .Values.persistence.ephemeralSizeLimit }}
@@ -312,7 +319,7 @@ spec:
       affinity:
         {{- toYaml . | nindent 8 }}
       {{- end }}
-  {{- if .Values.persistence.enabled }}
+  {{- if $hasVolumes }}
   {{- with .Values.persistence.retentionPolicy }}
   persistentVolumeClaimRetentionPolicy:
     {{- toYaml . | nindent 4 }}
@@ -326,17 +333,17 @@ spec:
         # Only labels that never change: this part of a StatefulSet cannot be updated.
         labels:
           {{- include "peat-mesh.selector" . | nindent 10 }}
-        {{- with .Values.persistence.annotations }}
+        {{- with $claim.annotations }}
         annotations:
           {{- toYaml . | nindent 10 }}
         {{- end }}
       spec:
         accessModes:
-          {{- toYaml .Values.persistence.accessModes | nindent 10 }}
-        {{- with .Values.persistence.storageClassName }}
+          {{- toYaml $claim.accessModes | nindent 10 }}
+        {{- with $claim.storageClassName }}
         storageClassName: {{ . }}
         {{- end }}
         resources:
           requests:
-            storage: {{ .Values.persistence.size }}
+            storage: {{ $claim.size }}
   {{- end }}
