@@ -35,7 +35,6 @@ spec:
       app.kubernetes.io/name: peat-mesh
       app.kubernetes.io/instance: peat-mesh
   policyTypes: [Ingress, Egress]
-  # The probes of the kubelet need no rule: traffic from the machine of a pod is always allowed.
   ingress:
     # QUIC from the other nodes
     - from:
@@ -52,6 +51,18 @@ spec:
     # HTTP
     - from:
         - podSelector: {}
+      ports:
+        - port: 8081
+          protocol: TCP
+        # Istio's ambient mode tunnels the same requests through this port. Without Istio, nothing listens on it.
+        - port: 15008
+          protocol: TCP
+    # Traffic from a pod's own machine is always allowed, but ambient mode gives the kubelet's probes these source addresses.
+    - from:
+        - ipBlock:
+            cidr: 169.254.7.127/32
+        - ipBlock:
+            cidr: fd16:9254:7127:1337:ffff:ffff:ffff:ffff/128
       ports:
         - port: 8081
           protocol: TCP

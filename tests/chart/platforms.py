@@ -2,6 +2,7 @@
 
 import re
 import subprocess
+import tempfile
 from pathlib import Path
 
 import yaml
@@ -62,6 +63,38 @@ def policy_allows_the_ports_of_identity_providers(helm):
     found = [[port["port"] for port in rule["ports"]] for rule in policy["spec"]["egress"]]
     if [443, 9443, 80, 5556] not in found:
         yield found
+
+
+def policy_admits_the_tunnel_and_the_probes_of_ambient_mode(helm):
+    made = objects(helm, "networkPolicy.enabled=true,networkPolicy.brokerFrom[0].podSelector.matchLabels.app=client,relay.enabled=true")
+    (policy,) = (found["spec"] for found in rules.of_kind(made, "NetworkPolicy") if rules.name(found) == "peat-mesh")
+
+    def peers(direction, key, port):
+        return [rule.get(key) for rule in policy[direction] if {"port": port, "protocol": "TCP"} in rule["ports"]]
+
+    clients, probes = peers("ingress", "from", 8081)
+    if peers("ingress", "from", 15008) != [clients]:
+        yield "the tunnel is not open to exactly the clients of the HTTP API"
+    if [peer["ipBlock"]["cidr"] for peer in probes] != ["169.254.7.127/32", "fd16:9254:7127:1337:ffff:ffff:ffff:ffff/128"]:
+        yield probes
+    if peers("egress", "to", 15008) != [[{"podSelector": rules.of_kind(made, "Deployment")[0]["spec"]["selector"]}]]:
+        yield "the tunnel does not lead to exactly the relay"
+
+
+def documented_values_for_istio_reach_all_pods_and_the_service(helm):
+    section = (ROOT / "docs/reference/kubernetes.md").read_text().partition("\n## Istio\n")[2].partition("\n## ")[0]
+    with tempfile.NamedTemporaryFile("w") as values:
+        values.write("".join(re.findall(r"```yaml\n(.*?)```", section, re.DOTALL)))
+        values.flush()
+        made = helm.render(values.name, [SECRET, "relay.enabled=true,backup.enabled=true,apply.prune=true"])
+    made = [found for path, text in made.items() if path != "NOTES.txt" for found in yaml.safe_load_all(text) if found]
+    for found in made:
+        pod = found.get("spec", {}).get("jobTemplate", found).get("spec", {}).get("template", found)
+        if any(pods(pod)) and not rules.selects({"istio.io/dataplane-mode": "none", "sidecar.istio.io/inject": "false"}, rules.labels(pod)):
+            yield f"the pods of {found['kind']} {rules.name(found)} stay in the mesh"
+    hosts = [found["spec"]["host"] for found in rules.of_kind(made, "DestinationRule")]
+    if hosts != ["peat-mesh-broker.default.svc.cluster.local"]:
+        yield hosts
 
 
 def documented_restore_fails_with_its_job(_helm):
@@ -126,6 +159,8 @@ ALL = (
     openshift_assigns_the_ids_of_all_pods,
     policy_allows_dns_and_api_servers_of_all_distributions,
     policy_allows_the_ports_of_identity_providers,
+    policy_admits_the_tunnel_and_the_probes_of_ambient_mode,
+    documented_values_for_istio_reach_all_pods_and_the_service,
     documented_restore_fails_with_its_job,
     long_release_names_make_valid_and_distinct_names,
     notes_repair_the_relay_when_its_ports_change,

@@ -17,7 +17,6 @@ spec:
     matchLabels:
       {{- include "peat-mesh.selector" . | nindent 6 }}
   policyTypes: [Ingress, Egress]
-  # The probes of the kubelet need no rule: traffic from the machine of a pod is always allowed.
   ingress:
     # QUIC from the other nodes
     - from:
@@ -55,6 +54,18 @@ spec:
         {{- else }}
         - podSelector: {}
         {{- end }}
+      ports:
+        - port: {{ .Values.brokerPort }}
+          protocol: TCP
+        # Istio's ambient mode tunnels the same requests through this port. Without Istio, nothing listens on it.
+        - port: 15008
+          protocol: TCP
+    # Traffic from a pod's own machine is always allowed, but ambient mode gives the kubelet's probes these source addresses.
+    - from:
+        - ipBlock:
+            cidr: 169.254.7.127/32
+        - ipBlock:
+            cidr: fd16:9254:7127:1337:ffff:ffff:ffff:ffff/128
       ports:
         - port: {{ .Values.brokerPort }}
           protocol: TCP
@@ -96,6 +107,16 @@ spec:
         - port: {{ $port }}
           protocol: UDP
         {{- end }}
+    {{- end }}
+    {{- if .Values.relay.enabled }}
+    # The chart's relay, through the tunnel of Istio's ambient mode
+    - to:
+        - podSelector:
+            matchLabels:
+              {{- include "peat-mesh.relaySelector" . | nindent 14 }}
+      ports:
+        - port: 15008
+          protocol: TCP
     {{- end }}
     {{- with regexFindAll "https?://[][A-Za-z0-9._:-]+" .Values.auth.issuers -1 }}
     {{- /* A provider can have its keys on another host. */}}
