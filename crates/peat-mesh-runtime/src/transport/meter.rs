@@ -85,6 +85,12 @@ impl TrafficMeter {
         self.with(|state| state.total += event.bytes(state.endpoints.uses_ipv6()));
     }
 
+    /// Counts such a connection by how its login has ended, which also tells how the failed dials of the endpoint end.
+    pub(super) fn tried_relay(&self, attempt: RelayEvent) {
+        self.relayed(attempt);
+        self.with(|state| state.total += state.endpoints.learn_from(attempt));
+    }
+
     /// Returns the bytes since the start. Call this every few seconds, because the estimates assume that the kind of traffic
     /// stays the same between two calls.
     #[must_use]

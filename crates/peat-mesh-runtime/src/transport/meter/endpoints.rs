@@ -20,6 +20,10 @@ const HANDSHAKE_DATAGRAM_BYTES: u64 = 1_200;
 /// Largest datagram that QUIC sends, in bytes.
 const DATAGRAM_BYTES_MAX: u64 = 1_452;
 
+/// Most earlier dials that count as rejected after an attempt was. iroh makes fewer between two tests of the relays, so any others
+/// belong to an outage in which this node made no attempt.
+const CORRECTED_DIALS_COUNT_MAX: u64 = 32;
+
 /// The payload in one direction, in bytes.
 #[derive(Debug, Clone, Copy)]
 struct PayloadBytes {
@@ -98,6 +102,10 @@ pub(super) struct EndpointCounters {
     /// Since when the connection to the relay has carried nothing; `None` without one.
     relay_idle_since: Option<Instant>,
     uses_ipv6: bool,
+    /// How this node's own last attempt at a relay was rejected. iroh only counts its failed dials, so they are taken to end alike.
+    rejection: Option<RelayEvent>,
+    /// The failed dials since that attempt that were counted as dials without an answer.
+    unanswered_count: u64,
 }
 
 impl EndpointCounters {
@@ -112,6 +120,18 @@ impl EndpointCounters {
     /// Returns whether the last direct datagrams came over IPv6, which iroh then also prefers for a relay.
     pub(super) fn uses_ipv6(&self) -> bool {
         self.uses_ipv6
+    }
+
+    /// Notes how an attempt of this node at a relay has ended. If it was rejected, returns what the dials before it were counted too low.
+    pub(super) fn learn_from(&mut self, attempt: RelayEvent) -> ByteCount {
+        let unanswered_count = std::mem::take(&mut self.unanswered_count).min(CORRECTED_DIALS_COUNT_MAX);
+        self.rejection = matches!(attempt, RelayEvent::RejectedDial { .. }).then_some(attempt);
+        let [counted, real] = [RelayEvent::FailedDial, self.rejection.unwrap_or(RelayEvent::FailedDial)]
+            .map(|event| event.bytes(self.uses_ipv6));
+        ByteCount {
+            sent: unanswered_count * (real.sent - counted.sent),
+            received: unanswered_count * (real.received - counted.received),
+        }
     }
 
     /// Returns how much the counters have grown, and the number of open connections to relays.
@@ -165,8 +185,12 @@ impl EndpointCounters {
 
         let pings_count = self.take_pings(relays_count, out_relayed + in_relayed > 0);
         bytes += RelayEvent::Datagrams { sent: relayed_out, received: relayed_in }.bytes(self.uses_ipv6);
+        // A login ends the rejections, so later failures can have any cause.
+        self.rejection.take_if(|_| logins > 0 && failures == 0);
+        self.unanswered_count += if self.rejection.is_none() { failures } else { 0 };
+        let failure = self.rejection.unwrap_or(RelayEvent::FailedDial);
         for (event, count) in
-            [(RelayEvent::Login, logins), (RelayEvent::FailedDial, failures), (RelayEvent::Ping, pings_count)]
+            [(RelayEvent::Login, logins), (failure, failures), (RelayEvent::Ping, pings_count)]
         {
             let one = event.bytes(self.uses_ipv6);
             bytes += ByteCount { sent: count * one.sent, received: count * one.received };

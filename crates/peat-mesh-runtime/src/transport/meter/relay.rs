@@ -25,6 +25,10 @@ const PING_BYTES: u64 = 33;
 const LOGIN_BYTES: [u64; 2] = [1_000, 1_400];
 /// The segments of these in each direction.
 const LOGIN_SEGMENTS_COUNT: u64 = 8;
+/// The request of a dial and an error page, without TLS, in bytes of TCP payload.
+const REJECTION_BYTES: [u64; 2] = [350, 250];
+/// The segments of such a connection in each direction.
+const REJECTION_SEGMENTS_COUNT: u64 = 5;
 /// A dial that gets no answer sends this many segments in the time that iroh gives it.
 const DIAL_SEGMENTS_COUNT: u64 = 2;
 /// What the first segment of a connection has in further TCP options, in bytes.
@@ -39,6 +43,8 @@ pub(in crate::transport) enum RelayEvent {
     Login,
     /// No TCP connection came about.
     FailedDial,
+    /// The relay, or a proxy on the way, has accepted the TCP connection, and then rejected the dial or left it without a response.
+    RejectedDial { is_tls: bool },
     /// A ping and its response.
     Ping,
     /// The relay has forwarded datagrams.
@@ -54,7 +60,12 @@ impl RelayEvent {
     pub(super) fn bytes(self, is_ipv6: bool) -> ByteCount {
         let header_bytes = TCP_V4_HEADER_BYTES + if is_ipv6 { V6_EXTRA_BYTES } else { 0 };
         let [sent, received] = match self {
-            Self::Login => LOGIN_BYTES.map(|bytes| bytes + LOGIN_SEGMENTS_COUNT * header_bytes),
+            Self::RejectedDial { is_tls: false } => {
+                REJECTION_BYTES.map(|bytes| bytes + REJECTION_SEGMENTS_COUNT * header_bytes)
+            }
+            Self::Login | Self::RejectedDial { is_tls: true } => {
+                LOGIN_BYTES.map(|bytes| bytes + LOGIN_SEGMENTS_COUNT * header_bytes)
+            }
             Self::FailedDial => [DIAL_SEGMENTS_COUNT * (header_bytes + DIAL_OPTIONS_BYTES), 0],
             Self::Ping => [PING_BYTES + MASK_BYTES + 2 * header_bytes, PING_BYTES + header_bytes],
             Self::Datagrams { sent, received } => {

@@ -212,9 +212,18 @@ impl RelayClient {
         if let Some(proxy) = proxy {
             builder = builder.proxy_url(proxy.clone());
         }
-        let connected = timeout(LOGIN_MAX, builder.connect()).await.map_err(|_| LoginFailure::timed_out())?;
+        let connected = timeout(LOGIN_MAX, builder.connect()).await;
+        self.meter.tried_relay(match &connected {
+            Ok(Ok(_)) => RelayEvent::Login,
+            Ok(Err(ConnectError::Dial { source: DialError::ProxyConnectInvalidStatus { .. }, .. })) => {
+                RelayEvent::RejectedDial { is_tls: proxy.is_some_and(|proxy| proxy.scheme() == "https") }
+            }
+            Ok(Err(ConnectError::Dial { .. })) => RelayEvent::FailedDial,
+            // The TCP connection has a shorter timeout of its own.
+            Ok(Err(_)) | Err(_) => RelayEvent::RejectedDial { is_tls: url.scheme() == "https" },
+        });
+        let connected = connected.map_err(|_| LoginFailure::timed_out())?;
         let is_unreachable = matches!(connected, Err(ConnectError::Dial { .. }));
-        self.meter.relayed(if is_unreachable { RelayEvent::FailedDial } else { RelayEvent::Login });
         connected.map_err(|error| LoginFailure {
             cause: match &error {
                 ConnectError::Dial { source: DialError::Timeout { .. }, .. } => {
