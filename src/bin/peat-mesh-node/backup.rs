@@ -23,8 +23,8 @@ use reqwest::StatusCode;
 use reqwest::header::CONTENT_LENGTH;
 use serde::{Deserialize, Serialize};
 
-use self::source::BackupSource;
 pub(crate) use self::source::RevokedDevice;
+use self::source::{BackupSource, Completeness};
 use crate::client::{
     self, Client, ClientError, LINES_TYPE, LinesDownload, NodeOption, PartialFile, ProgressLine, or_stopped,
     print,
@@ -56,10 +56,10 @@ const OTHER_NAMES: &str =
 pub(crate) struct BackupArguments {
     #[command(flatten)]
     node: NodeOption,
-    /// The tar archive to write, or `-` for standard output
+    /// The tar archive to write, or `-` for standard output. If the node knows that it is missing data, the
+    /// command appends `.incomplete-TIME` to this name, and fails
     file: PathBuf,
-    /// On a leaf, save only the data that its hub is missing. You can then restore that archive on a hub with
-    /// `restore --with-history`
+    /// On a leaf, save only the data that its hub is missing. You can then restore that archive on a hub
     #[arg(long)]
     ahead: bool,
 }
@@ -146,9 +146,10 @@ pub(crate) async fn run(
             blobs: BTreeSet::new(),
             conflict_blobs: BTreeSet::new(),
             only_ahead: ahead,
+            failure: None,
         };
         match or_stopped(archive.save(client), stop).await {
-            Ok(summary @ BackupSummary { documents, blobs, missing_blobs, .. }) => {
+            Ok(summary @ BackupSummary { documents, blobs, .. }) => {
                 archive.progress.done();
                 archive.part.tell_written();
                 summary.tell_gaps();
@@ -157,11 +158,7 @@ pub(crate) async fn run(
                 if !is_output {
                     print(summary.as_bytes())?;
                 }
-                let lacks = format!(
-                    "the backup is missing {}; everything else can be restored from it",
-                    counted(missing_blobs, "blob")
-                );
-                if missing_blobs == 0 { Ok(()) } else { Err(ClientError::file(&file, lacks)) }
+                archive.failure.map_or(Ok(()), |failure| Err(ClientError::file(&file, failure)))
             }
             Err(error) => {
                 archive.progress.clear();
@@ -190,11 +187,13 @@ struct Archive {
     /// Those that conflicts name. In old data, they can be missing.
     conflict_blobs: BTreeSet<String>,
     only_ahead: bool,
+    /// Why the command fails although the archive is written, for people.
+    failure: Option<String>,
 }
 
 impl Archive {
     async fn save(&mut self, client: &Client) -> Result<BackupSummary, ClientError> {
-        let BackupSource { name: node, revoked, members, member_notes, member_budgets, gaps } =
+        let BackupSource { name: node, revoked, members, member_notes, member_budgets, gaps, completeness } =
             BackupSource::read(client).await?;
         let marker_keys = Some(BackupKeys::of(NodeSecrets::read(client).await?));
         let documents = self.documents(client).await?;
@@ -218,8 +217,27 @@ impl Archive {
         self.file(SUMMARY, json.into()).await?;
         // Two empty blocks end an archive.
         self.append(vec![0; 2 * BLOCK_BYTES as usize].into()).await?;
+        self.set_aside(if self.only_ahead { Completeness::Complete } else { completeness }, missing_blobs);
         self.part.finish()?;
         Ok(summary)
+    }
+
+    /// Keeps an incomplete archive from passing for a good one: by replacing it, or by taking its place among the last ones that a job
+    /// keeps. A node that is merely offline may write a new file, because that can be its only backup for weeks.
+    fn set_aside(&mut self, completeness: Completeness, missing_blobs: u64) {
+        let cause = match completeness {
+            _ if missing_blobs > 0 => format!("the backup is missing {}", counted(missing_blobs, "blob")),
+            Completeness::Incomplete => "the backup is missing data that the node doesn't have".to_owned(),
+            Completeness::CutOff if self.part.replaces() => {
+                "the backup may be missing data of peers that are not connected".to_owned()
+            }
+            Completeness::CutOff | Completeness::Complete => return,
+        };
+        // With the time, it doesn't replace an earlier incomplete archive either, which can be the better one.
+        let place = self.part.divert(&format!(".incomplete-{}", self.created_secs));
+        let place = place.map(|place| format!(", so it was saved as {} instead", place.display()));
+        self.failure =
+            Some(format!("{cause}{}; everything else can be restored from it", place.unwrap_or_default()));
     }
 
     async fn append(&mut self, bytes: Bytes) -> Result<(), ClientError> {
@@ -355,7 +373,7 @@ struct SavedHistory {
 }
 
 /// Returns the hashes of the blobs that the conflicts of a document name.
-pub(crate) fn conflict_references(changes: &str) -> Vec<String> {
+fn conflict_references(changes: &str) -> Vec<String> {
     let chunks = base64::Engine::decode(&base64::prelude::BASE64_STANDARD, changes).unwrap_or_default();
     let hashes = peat_mesh::checks::conflict_files(&[chunks.into()]).unwrap_or_default();
     hashes.iter().map(|hash| BlobHash(*hash).to_string()).collect()

@@ -7,6 +7,8 @@ mod differences;
 mod erased;
 mod histories;
 mod input;
+mod later;
+mod lookup;
 mod markers;
 mod members;
 mod revocations;
@@ -27,10 +29,11 @@ use self::archive::{BackupFile, BackupLine};
 use self::differences::SettingsSnapshot;
 use self::erased::ErasedLines;
 use self::histories::HistoryMerger;
+use self::later::LaterEdits;
 use self::markers::MarkerTrust;
 use self::revocations::{BLOCKED, revoke_devices, revoke_names, take_own};
 use self::sender::{DocumentSender, EditPlan};
-use crate::backup::{BLOBS, conflict_references, references};
+use crate::backup::{BLOBS, references};
 use crate::blob::{self, ListedBlob};
 use crate::client::{
     self, ClientError, NodeOption, ProgressLine, UploadFile, UploadPieces, or_stopped, print, upload,
@@ -61,20 +64,24 @@ struct RestoreOptions {
     /// adds a rule, a schema or indexes that are missing [default: all collections]
     #[arg(long, value_name = "NAME")]
     collection: Option<String>,
+    /// Write the backup's documents and settings as new edits, which undoes later edits and deletes on all
+    /// nodes. Use this after a mistake
+    #[arg(long, group = "mode")]
+    overwrite: bool,
     /// Merge the documents with their history, which keeps later edits and deletes, and the current rules and
-    /// ttl. Use this to fill a new node. Without this option, the backup overwrites documents even if they
-    /// were changed or deleted later
-    #[arg(long)]
+    /// ttl. This is the default
+    #[arg(long, group = "mode")]
     with_history: bool,
     /// Don't revoke the devices and tokens that the backup lists as revoked
     #[arg(long)]
     without_revocations: bool,
-    /// Also restore the documents and files that were erased after the backup was made
-    #[arg(long)]
+    /// Also restore the documents and files that were erased after the backup was made. An erasure wins any
+    /// merge, so use this with --overwrite
+    #[arg(long, requires = "mode")]
     erased: bool,
     /// Also apply erasures that were signed with an unknown secret. They erase documents on all nodes, so
     /// only use this if the backup is from this formation
-    #[arg(long, requires = "with_history")]
+    #[arg(long, conflicts_with = "overwrite")]
     trust_markers: bool,
 }
 
@@ -90,8 +97,9 @@ pub(crate) async fn run(
         let (file, path) = or_stopped(input::open(&file, strings), &mut stop).await?;
         let backup = block_in_place(|| BackupFile::open(file, &path))?;
         // New edits would leave out deletes, and documents without history.
-        if backup.summary.only_ahead && !options.with_history {
-            return Err(ClientError::file(&backup.path, "a file from `backup --ahead` needs --with-history"));
+        if backup.summary.only_ahead && options.overwrite {
+            let problem = "a file from `backup --ahead` can only be merged, so leave out --overwrite";
+            return Err(ClientError::file(&backup.path, problem));
         }
         backup.summary.tell_gaps();
         let progress = ProgressLine::new(&path.display().to_string(), None);
@@ -100,6 +108,7 @@ pub(crate) async fn run(
             backup,
             sender: DocumentSender::new(client, progress),
             erased: ErasedLines::default(),
+            later: LaterEdits::default(),
             blobs_count: 0,
         };
         let ended = or_stopped(restore.run(), stop).await;
@@ -127,6 +136,7 @@ struct Restore<'a> {
     backup: BackupFile,
     sender: DocumentSender<'a>,
     erased: ErasedLines,
+    later: LaterEdits,
     /// Number of blobs that the node has received.
     blobs_count: u64,
 }
@@ -140,8 +150,8 @@ struct BackupSurvey {
     settings: Vec<BackupLine>,
     /// The blobs that the chosen documents reference.
     references: BTreeSet<String>,
-    /// Those that their conflicts name. Old backups can be missing them.
-    of_conflicts: BTreeSet<String>,
+    /// Those that their conflicts and earlier versions name. A backup can be missing them.
+    of_histories: BTreeSet<String>,
     /// The chosen collections with documents that can be restored.
     collections: BTreeSet<String>,
 }
@@ -157,7 +167,7 @@ impl Restore<'_> {
     async fn run(&mut self) -> Result<BTreeSet<String>, ClientError> {
         let (client, progress) = (self.sender.client, self.sender.progress.clone());
         let RestoreOptions { collection, without_revocations, .. } = &self.options;
-        let BackupSurvey { mut blocks, settings, references, of_conflicts, collections } = self.survey()?;
+        let BackupSurvey { mut blocks, settings, references, of_histories, collections } = self.survey()?;
         if let Some(name) = collection.as_ref().filter(|_| collections.is_empty()) {
             return Err(ClientError::file(
                 &self.backup.path,
@@ -177,16 +187,22 @@ impl Restore<'_> {
             MarkerTrust::settle(client, &progress, &self.backup.summary, self.options.trust_markers).await?;
         let mut merger = self.settings(&settings, &collections).await?;
         self.erased = ErasedLines::find(client, &self.backup, &self.options).await?;
-        let missing = &self.blobs(&references | &of_conflicts).await? & &references;
-        let plan = (!self.options.with_history).then(|| EditPlan::new(&settings));
+        let missing = &self.blobs(&references | &of_histories).await? & &references;
+        if !self.options.overwrite {
+            self.later = LaterEdits::before_merge(client, &collections).await?;
+        }
+        let plan = self.options.overwrite.then(|| EditPlan::new(&settings));
         for entry in &self.backup.documents {
             let lines = self.backup.lines(entry)?;
-            // Also with their history: no marker names it if a plain restore came before the erasure.
+            // Also with their history: no marker names it if a restore with --overwrite came before the erasure.
             let chosen: Vec<_> =
                 lines.iter().filter(|line| self.options.chooses(line) && !self.erased.has(line)).collect();
             match &plan {
                 Some(plan) => self.sender.edit(&chosen, plan).await?,
-                None => merger.merge(&mut self.sender, &chosen).await?,
+                None => {
+                    let merged = merger.merge(&mut self.sender, &chosen).await?;
+                    self.later.compare(client, &merged).await?;
+                }
             }
         }
         merger.tell_unfit(&progress);
@@ -202,7 +218,7 @@ impl Restore<'_> {
     ) -> Result<HistoryMerger, ClientError> {
         let only = self.options.collection.as_deref();
         let before = SettingsSnapshot::of_node(self.sender.client).await?;
-        settings::restore(&mut self.sender, lines, &before, only, self.options.with_history).await?;
+        settings::restore(&mut self.sender, lines, &before, only, !self.options.overwrite).await?;
         let after = SettingsSnapshot::of_node(self.sender.client).await?;
         let saved = SettingsSnapshot::of_backup(lines);
         let has_all = !self.backup.summary.only_ahead;
@@ -226,14 +242,14 @@ impl Restore<'_> {
                 } else if line.is_setting() {
                     survey.settings.push(line);
                 } else if self.options.chooses(&line) {
-                    if self.options.with_history || line.document.is_some() {
+                    if !self.options.overwrite || line.document.is_some() {
                         survey.collections.insert(line.collection.clone());
                     }
                     survey
                         .references
                         .extend(line.document.iter().flat_map(|json| references(json.get().as_bytes())));
-                    if self.options.with_history && line.document.is_some() {
-                        survey.of_conflicts.extend(conflict_references(&line.changes));
+                    if !self.options.overwrite {
+                        survey.of_histories.extend(line.files());
                     }
                 }
             }
@@ -245,7 +261,7 @@ impl Restore<'_> {
     fn report(&self, missing: &BTreeSet<String>) -> Result<(), ClientError> {
         let ImportReport { imported, failed, expired, unverified, .. } = self.sender.done;
         if imported + self.blobs_count > 0 {
-            let how = if self.options.with_history { "merged" } else { "wrote" };
+            let how = if self.options.overwrite { "wrote" } else { "merged" };
             changed!(
                 "{how} {} and stored {} from {}",
                 counted(imported, "document"),
@@ -259,6 +275,7 @@ impl Restore<'_> {
         self.sender.done.tell_expired();
         markers::tell(&self.sender.done);
         self.erased.tell();
+        self.later.tell();
         print(format!("{} restored, {failed} failed\n", counted(imported, "document")).as_bytes())?;
         for hash in missing {
             say!("blob {hash} is referenced, but neither the backup nor the node has it");

@@ -75,10 +75,11 @@ spec:
                   now=$(date -u +%Y-%m-%dT%H-%M-%S)
                   curl -s -f -m 30 -o /dev/null "$node/api/v1/ready" && doubt= || doubt="the node was not ready"
                   # Only a checked file gets a name that counts, also if this job is killed.
-                  rm -f unchecked
+                  rm -f unchecked unchecked.incomplete-*
                   is_much_smaller() { [ -e "$1" ] && [ $((2 * $(wc -c <unchecked))) -lt $(wc -c <"$1") ]; }
                   if ! peat-mesh-node backup unchecked --node "$node"; then
                     # While one blob is lost, such a file is the only recent backup.
+                    find . -maxdepth 1 -name 'unchecked.incomplete-*' -exec mv {} unchecked ';'
                     if [ -e unchecked ]; then
                       is_much_smaller newest.tar.incomplete && file=smaller || file=newest
                       mv unchecked $file.tar.incomplete

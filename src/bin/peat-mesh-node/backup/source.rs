@@ -37,6 +37,17 @@ pub(super) struct BackupSource {
     pub(super) member_budgets: Vec<String>,
     /// Why the node may lack documents, for people.
     pub(super) gaps: Vec<String>,
+    pub(super) completeness: Completeness,
+}
+
+/// How much a node has of what it should have. What its configuration leaves out doesn't count.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Completeness {
+    /// The node knows that it is missing something.
+    Incomplete,
+    /// The node has caught up before, but no peer is connected now.
+    CutOff,
+    Complete,
 }
 
 #[derive(Deserialize)]
@@ -162,7 +173,10 @@ impl BackupSource {
         if let Some(own) = members.limited(&node.endpoint_id).filter(|own| own.read != ["*"]) {
             gaps.push(format!("its invitation lets it receive {}", only(&own.read)));
         }
-        gaps.extend(lags.unwrap_or_else(|error| vec![format!("it may not have caught up: {error}")]));
+        let (lags, completeness) = lags.unwrap_or_else(|error| {
+            (vec![format!("it may not have caught up: {error}")], Completeness::Incomplete)
+        });
+        gaps.extend(lags);
         let revoked = members.members.into_iter().filter(|member| member.kind == "revoked");
         let revoked = revoked.map(|SourceMember { name, key, revocations, .. }| RevokedDevice {
             name,
@@ -173,6 +187,8 @@ impl BackupSource {
         let notes = fetch::<SourceRecords>(client, "/members/notes").await;
         let unsaved = saved.as_ref().and(notes.as_ref()).err().filter(|_| is_listed);
         gaps.extend(unsaved.map(|error| format!("it has not sent its member list: {error}")));
+        let completeness =
+            if is_listed && unsaved.is_none() { completeness } else { Completeness::Incomplete };
         let [saved, notes] = [saved, notes].map(Result::unwrap_or_default);
         Ok(Self {
             name: node.node_id,
@@ -181,6 +197,7 @@ impl BackupSource {
             member_notes: notes.records,
             member_budgets: notes.budgets,
             gaps,
+            completeness,
         })
     }
 }
@@ -209,7 +226,7 @@ async fn wait_for_start(client: &Client, deadline: Instant) -> Result<Option<Str
 }
 
 /// Gives the node time to catch up. Returns why it may still lack documents of its peers.
-async fn wait_for_peers(client: &Client) -> Result<Vec<String>, ClientError> {
+async fn wait_for_peers(client: &Client) -> Result<(Vec<String>, Completeness), ClientError> {
     let begun = Instant::now();
     // The start comes first: until its end, `/sync` can lack peers, and succeeds if the connected ones are in sync.
     let mut obstacle = wait_for_start(client, begun + CATCH_UP_MAX).await?;
@@ -225,10 +242,16 @@ async fn wait_for_peers(client: &Client) -> Result<Vec<String>, ClientError> {
     if obstacle.is_none() && (sync.is_behind(client, &members).await? || !sync.quarantined.is_empty()) {
         sync = SourceSync::read(client, &format!("?wait_ms={}", wait.as_millis())).await?;
     }
+    let is_only_cut_off = obstacle.is_none() && sync.connected == 0 && sync.quarantined.is_empty();
     let reason = obstacle.or(sync.is_behind(client, &members).await?.then_some(sync.summary));
     let mut lags = Vec::from_iter(reason.map(|reason| format!("it has not caught up: {reason}")));
     if let count @ 1.. = sync.quarantined.len() {
         lags.push(format!("it rejects {count} documents from its peers, which `GET /sync` lists"));
     }
-    Ok(lags)
+    let completeness = match lags.is_empty() {
+        true => Completeness::Complete,
+        false if is_only_cut_off => Completeness::CutOff,
+        false => Completeness::Incomplete,
+    };
+    Ok((lags, completeness))
 }

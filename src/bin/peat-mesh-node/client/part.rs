@@ -147,6 +147,18 @@ impl PartialFile {
         *self.hasher.finalize().as_bytes() == hash.0
     }
 
+    /// Returns whether [`finish`](Self::finish) would replace a file.
+    pub(crate) fn replaces(&self) -> bool {
+        matches!(&self.out, Out::File { target, .. } if target.metadata().is_ok_and(|found| found.len() > 0))
+    }
+
+    /// Appends a suffix to the final name, and returns that name; `None` for a stream.
+    pub(crate) fn divert(&mut self, suffix: &str) -> Option<PathBuf> {
+        let Out::File { target, .. } = &mut self.out else { return None };
+        target.as_mut_os_string().push(suffix);
+        Some(target.clone())
+    }
+
     /// Syncs the file to disk and gives it its final name.
     pub(crate) fn finish(&mut self) -> Result<(), ClientError> {
         block_in_place(|| match &mut self.out {

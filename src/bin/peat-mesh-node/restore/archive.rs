@@ -7,14 +7,14 @@ use std::path::{Path, PathBuf};
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use flate2::read::GzDecoder;
-use peat_mesh::checks::SettingKind;
-use peat_mesh::{DocId, SavedDocument};
+use peat_mesh::checks::{SettingKind, history_files};
+use peat_mesh::{BlobHash, DocId, SavedDocument};
 use serde::Deserialize;
 use serde_json::value::RawValue;
 use serde_json::{Value, json};
 use tokio::task::block_in_place;
 
-use crate::backup::{BLOBS, BackupSummary, DOCUMENTS, SUMMARY};
+use crate::backup::{BLOBS, BackupSummary, DOCUMENTS, SUMMARY, references};
 use crate::client::ClientError;
 
 /// Largest part of the documents after it is unpacked, in bytes. Only a very long history makes a part this large.
@@ -66,7 +66,7 @@ impl BackupLine {
         format!("{}/{}", self.collection, self.id).escape_debug().to_string()
     }
 
-    /// Returns the parsed content of a setting; null if it is deleted.
+    /// Returns the parsed content; null if it is deleted.
     pub(super) fn content(&self) -> Value {
         self.document.as_ref().and_then(|json| serde_json::from_str(json.get()).ok()).unwrap_or_default()
     }
@@ -79,6 +79,14 @@ impl BackupLine {
             line["verified"] = true.into();
         }
         line.to_string()
+    }
+
+    /// Returns the hashes of the blobs that any version of the document references.
+    pub(super) fn files(&self) -> Vec<String> {
+        let past = self.decode().map(|saved| history_files(&[saved.changes])).unwrap_or_default();
+        // A document without history has only this version.
+        let present = self.document.iter().flat_map(|json| references(json.get().as_bytes()));
+        past.iter().map(|hash| BlobHash(*hash).to_string()).chain(present).collect()
     }
 
     /// Returns the document without its content; `None` if the line is damaged.

@@ -25,11 +25,12 @@ impl HistoryMerger {
         Self { present, saved, unfit_counts: BTreeMap::new() }
     }
 
-    pub(super) async fn merge(
+    /// Returns the lines that the node can show.
+    pub(super) async fn merge<'a>(
         &mut self,
         sender: &mut DocumentSender<'_>,
-        lines: &[&BackupLine],
-    ) -> Result<(), ClientError> {
+        lines: &[&'a BackupLine],
+    ) -> Result<Vec<&'a BackupLine>, ClientError> {
         let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
         let mut shown = Vec::new();
         let mut unseen = Vec::new();
@@ -60,7 +61,7 @@ impl HistoryMerger {
         let imported = sender.done.imported;
         sender.merge(&unseen).await?;
         sender.done.imported = imported;
-        Ok(())
+        Ok(shown)
     }
 
     /// Prints the cause and the remedy for the documents that were left out.
@@ -68,15 +69,15 @@ impl HistoryMerger {
         for (name, count) in &self.unfit_counts {
             let history = if self.present.is_latest(name) { "latest" } else { "full" };
             let remedy = match self.saved {
-                // A plain restore refuses documents with deadlines here.
+                // A restore with --overwrite refuses documents with deadlines here.
                 Some(_) if history == "full" => format!(
                     "if the setting was lost, remove the counters and collaborative text from the \
                      collection's current documents, and restore again; or restore with `--collection \
-                     {name}` and without --with-history"
+                     {name} --overwrite`"
                 ),
-                Some(_) => format!(
-                    "to write them as new edits, restore with `--collection {name}` and without --with-history"
-                ),
+                Some(_) => {
+                    format!("to write them as new edits, restore with `--collection {name} --overwrite`")
+                }
                 None => format!("run `export --collection {name}` on the device, and `import` here"),
             };
             progress.tell(&format!(

@@ -72,7 +72,7 @@ impl<'a> DocumentSender<'a> {
         for line in lines {
             let text = line.for_merge(self.trust != MarkerTrust::Checked);
             if text.len() >= MERGE_BYTES_MAX {
-                let remedy = "restore the document without --with-history";
+                let remedy = "restore its collection with --overwrite";
                 self.fail(line, &format!("its history has more than {MERGE_BYTES_MAX} bytes; {remedy}"));
                 continue;
             }
