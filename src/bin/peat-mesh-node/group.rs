@@ -56,6 +56,10 @@ enum GroupCommand {
         /// group
         #[arg(long, value_name = "GROUP")]
         from: Option<String>,
+        /// Let the leaves keep the documents and files that their new group may not read, although no erasure
+        /// reaches them there
+        #[arg(long)]
+        keep_data: bool,
         /// List the leaves, but change nothing
         #[arg(long)]
         dry_run: bool,
@@ -111,14 +115,18 @@ struct GroupSetArguments {
     /// accepted while it still had the permission. '*' means all former permissions
     #[arg(long, value_name = "COLLECTIONS")]
     refuse: Vec<String>,
-    /// Order the leaves to remove the documents that they may no longer read, and their files. A leaf only
+    /// If the change takes a permission away, let the leaves keep those documents and files, although no
+    /// erasure reaches them there
+    #[arg(long, conflicts_with = "remove_data")]
+    keep_data: bool,
+    /// Order the leaves to remove the documents and files that earlier changes have left on them. A leaf only
     /// removes data that a hub has
     #[arg(long)]
     remove_data: bool,
     /// Print what would change, but change nothing
     #[arg(long)]
     dry_run: bool,
-    /// Don't ask for confirmation before adding permissions or removing data. Without a terminal, such a
+    /// Don't ask for confirmation before adding permissions, or for --remove-data. Without a terminal, such a
     /// change requires this option
     #[arg(long)]
     yes: bool,
@@ -161,6 +169,8 @@ pub(crate) struct PlacedRows {
     pub(crate) added: Vec<DeviceRow>,
     unchanged: Vec<DeviceRow>,
     pub(crate) skipped: Vec<DeviceRow>,
+    #[serde(default)]
+    removes_data: bool,
 }
 
 /// What a node answers to a change of a group.
@@ -253,9 +263,12 @@ pub(crate) async fn run(
     let GroupArguments { options: GroupOptions { node, output }, command } = arguments;
     let work = async |client: &Client| match command {
         GroupCommand::Set(arguments) => set(client, arguments).await,
-        GroupCommand::Add { group, devices, from, dry_run, force } => {
+        GroupCommand::Add { group, devices, from, keep_data, dry_run, force } => {
             let path = format!("/groups/{group}/devices?dry_run={dry_run}&force={force}");
-            let body = json!({"names": devices.names, "keys": devices.keys, "from": from});
+            let mut body = json!({"names": devices.names, "keys": devices.keys, "from": from});
+            if keep_data {
+                body["keep_data"] = true.into();
+            }
             tell_added(&group, &client.send_json(Method::POST, &path, &body).await?.json().await?, dry_run)
         }
         GroupCommand::Rm { group } => {
@@ -291,6 +304,7 @@ async fn set(client: &Client, arguments: GroupSetArguments) -> Result<(), Client
         data_budget,
         silence_limit,
         refuse,
+        keep_data,
         remove_data,
         dry_run,
         yes,
@@ -303,7 +317,7 @@ async fn set(client: &Client, arguments: GroupSetArguments) -> Result<(), Client
         .chain(sync_interval.map(|interval| ("sync_interval", interval.into())))
         .chain(data_budget.map(|budget| ("data_budget", budget.into())))
         .chain(silence_limit.map(|limit| ("silence_limit", limit.into())))
-        .chain(remove_data.then_some(("remove_data", true.into())));
+        .chain((remove_data || keep_data).then_some(("remove_data", remove_data.into())));
     let body = Value::Object(Map::from_iter(given.map(|(name, value)| (name.to_owned(), value))));
     let send = async |option: String| -> Result<GroupDifference, ClientError> {
         client
@@ -358,6 +372,12 @@ async fn set(client: &Client, arguments: GroupSetArguments) -> Result<(), Client
 /// Fails if devices match, and none of them is in the group afterwards.
 fn tell_added(group: &str, placed: &PlacedRows, is_dry_run: bool) -> Result<(), ClientError> {
     placed.skipped.iter().for_each(|device| say!("skipped {device}"));
+    if placed.removes_data {
+        say!(
+            "warning: the devices of {group} remove their copies of what they may no longer read, as far as a hub \
+             has them; `group add --keep-data` adds a device without that"
+        );
+    }
     if is_dry_run {
         client::print(
             String::from_iter(placed.added.iter().map(|it| format!("would add {it}\n"))).as_bytes(),

@@ -199,7 +199,8 @@ struct WantedGroup {
     /// How long a leaf may be silent before it needs attention, from `1m` to `365d`. `default` restores the default of 4 days.
     silence_limit: Option<String>,
     /// Whether the leaves remove the documents and files that they may no longer read, provided that a hub
-    /// has them. Requires `confirm`.
+    /// has them. By default, they do so if this change takes a permission away. `false` makes them keep the
+    /// data. `true` also works without such a change, and requires `confirm`.
     remove_data: Option<bool>,
 }
 
@@ -234,6 +235,9 @@ struct LeavesToAdd {
     keys: Vec<String>,
     /// The group to move the leaves from. If you omit it, only leaves without a group are added.
     from: Option<String>,
+    /// Whether the leaves keep the documents and files that the new group may not read. By default, they remove them.
+    #[serde(default)]
+    keep_data: bool,
 }
 
 #[derive(Serialize, ToSchema)]
@@ -244,13 +248,18 @@ pub(crate) struct PlacedDevices {
     unchanged: Vec<NotedDevice>,
     /// The devices that matched, but were not added. Each one's note gives the reason.
     skipped: Vec<NotedDevice>,
+    /// `true` if an added device loses a permission, so that the group's devices remove what they may no
+    /// longer read. Omitted otherwise.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    #[schema(required = false)]
+    removes_data: bool,
 }
 
 impl From<Placement> for PlacedDevices {
     fn from(placement: Placement) -> Self {
         let [added, unchanged, skipped] =
             [placement.added, placement.unchanged, placement.skipped].map(NotedDevice::all);
-        Self { added, unchanged, skipped }
+        Self { added, unchanged, skipped, removes_data: placement.removes_data }
     }
 }
 
@@ -331,7 +340,7 @@ pub(crate) async fn write(
         silence_limit,
         remove_data,
     } = read_json(&app, &headers, body, "a group").await?;
-    change = change.remove_data(remove_data.unwrap_or_default());
+    change = remove_data.into_iter().fold(change, GroupChange::remove_data);
     if let Some(text) = sync_interval {
         let invalid = |reason| MemberError::Group(GroupError::Interval(reason));
         change = change.sync_interval(duration::parse_interval(&text).map_err(invalid)?);
@@ -403,6 +412,8 @@ pub(crate) async fn add(
     let [force, dry_run] = params.only(["force", "dry_run"])?;
     flag("force", force)?;
     let choice = DeviceChoice::default().dry_run(flag("dry_run", dry_run)?);
-    let LeavesToAdd { names, keys, from } = read_json(&app, &headers, body, "names or keys").await?;
-    Ok(Json(app.node.add_to_group(&group, choice.names(names).keys(keys).from_group(from)).await?.into()))
+    let LeavesToAdd { names, keys, from, keep_data } =
+        read_json(&app, &headers, body, "names or keys").await?;
+    let choice = choice.names(names).keys(keys).from_group(from).keep_data(keep_data);
+    Ok(Json(app.node.add_to_group(&group, choice).await?.into()))
 }

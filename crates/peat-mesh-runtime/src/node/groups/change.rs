@@ -21,6 +21,8 @@ const NAMES_COUNT_MAX: usize = 10;
 pub struct GroupChange {
     edit: GroupEdit,
     peers: Option<String>,
+    /// `None` removes data only if this change takes a permission away.
+    removes_data: Option<bool>,
     is_confirmed: bool,
     is_forced: bool,
 }
@@ -78,17 +80,16 @@ impl GroupChange {
     }
 
     /// Sets whether the leaves remove the documents and files that they may no longer read, provided that a
-    /// hub proves that it has them.
+    /// hub proves that it has them. By default, they do so if this change takes a permission away.
     ///
-    /// This also applies to permissions that earlier changes took away, and requires
-    /// [confirmation](Self::confirm).
-    pub fn remove_data(mut self, removes_data: bool) -> Self {
-        self.edit.removes_data = removes_data;
-        self
+    /// With `false`, they keep that data, where no erasure reaches it. With `true`, they remove what earlier
+    /// changes have left even if this one takes nothing away, which requires [confirmation](Self::confirm).
+    pub fn remove_data(self, removes_data: bool) -> Self {
+        Self { removes_data: Some(removes_data), ..self }
     }
 
-    /// Sets whether the change may give devices [wider permissions](GroupPreview::wider), or remove their
-    /// data.
+    /// Sets whether the change may give devices [wider permissions](GroupPreview::wider), or order them to
+    /// [remove data](Self::remove_data).
     pub fn confirm(self, is_confirmed: bool) -> Self {
         Self { is_confirmed, ..self }
     }
@@ -98,7 +99,8 @@ impl GroupChange {
         Self { is_forced, ..self }
     }
 
-    fn to_edit(&self) -> Result<GroupEdit, GroupError> {
+    /// Returns the edit of the group `name` in this list.
+    fn to_edit(&self, list: &MemberList, name: &str) -> Result<GroupEdit, GroupError> {
         let address = |peer: StaticPeer| match peer.name() {
             Some(name) => Ok(HubAddress { name: name.clone(), address: peer.place.to_string() }),
             None => Err(GroupError::Peers("give names instead of endpoint ids".to_owned())),
@@ -107,7 +109,11 @@ impl GroupChange {
             let peers = StaticPeer::parse_list(text).map_err(|all| GroupError::Peers(all.join("; ")))?;
             peers.into_iter().map(address).collect()
         };
-        Ok(GroupEdit { hubs: self.peers.as_ref().map(parse).transpose()?, ..self.edit.clone() })
+        let edit = GroupEdit { hubs: self.peers.as_ref().map(parse).transpose()?, ..self.edit.clone() };
+        let after = GroupSettings::of(list, &list.edited_group(name, &edit)?);
+        let is_narrower =
+            list.listed_group(name).is_some_and(|it| !lost(&GroupSettings::of(list, it), &after).is_empty());
+        Ok(GroupEdit { removes_data: self.removes_data.unwrap_or(is_narrower), ..edit })
     }
 }
 
@@ -141,7 +147,7 @@ fn collection_in(right: &str) -> &str {
     right.split_once('/').map_or(right, |(collection, _)| collection)
 }
 
-fn covers(rights: &[String], right: &str) -> bool {
+pub(super) fn covers(rights: &[String], right: &str) -> bool {
     rights.iter().any(|it| it == "*" || it == right || it == collection_in(right))
 }
 
@@ -155,7 +161,15 @@ fn gained(before: &GroupSettings, after: &GroupSettings) -> Vec<String> {
     all.map(|(kind, right)| format!("{kind} {right}")).collect()
 }
 
-/// Returns what a change leaves undone, or puts at risk.
+/// Returns the permissions under which the leaves hold documents that they may no longer hold. A leaf keeps what it may still write.
+fn lost<'a>(before: &'a GroupSettings, after: &GroupSettings) -> BTreeSet<&'a str> {
+    let all = before.own.iter().filter(|it| !covers(&after.own, it)).chain(&before.read).chain(&before.write);
+    all.filter(|right| !covers(&after.read, right) && !covers(&after.write, right))
+        .map(String::as_str)
+        .collect()
+}
+
+/// Returns what a change removes, leaves undone, or puts at risk.
 fn warnings(list: &MemberList, group: &Group, preview: &GroupPreview, removes_data: bool) -> Vec<String> {
     let (name, after) = (&group.name, &preview.after);
     let mut all = Vec::from_iter(list.lines_losing_their_hubs(group).into_iter().map(|(key, is_certain)| {
@@ -170,15 +184,17 @@ fn warnings(list: &MemberList, group: &Group, preview: &GroupPreview, removes_da
     if !after.peers.is_empty() && before.peers.iter().any(|peer| !after.peers.contains(peer)) {
         all.push(format!("keep the dropped addresses working until `peat-mesh-node group list` counts no device of {name} as outdated"));
     }
-    let lost = before.own.iter().filter(|it| !covers(&after.own, it)).chain(&before.read);
-    let lost = BTreeSet::from_iter(lost.filter(|right| !covers(&after.read, right)));
-    if !lost.is_empty() && !removes_data {
-        all.push(format!(
-            "the devices keep their copies of {}, with the files, and no erasure reaches those copies. To \
-             remove them, run `peat-mesh-node group set {name} --remove-data`",
-            Vec::from_iter(lost.into_iter().map(String::as_str)).join(", ")
-        ));
-    }
+    let lost = Vec::from_iter(lost(before, after)).join(", ");
+    all.extend((!lost.is_empty()).then(|| match removes_data {
+        true => format!(
+            "the devices remove their copies of {lost}, and of anything else that they may no longer read, as far as \
+             a hub has them; `group set --keep-data` takes a permission away without that"
+        ),
+        false => format!(
+            "the devices keep their copies of {lost}, with the files, and no erasure reaches those copies. To \
+             remove them, run `peat-mesh-node group set {name} --remove-data`"
+        ),
+    }));
     all
 }
 
@@ -233,15 +249,16 @@ impl Node {
                 let GroupPreview { wider, devices_count, .. } = preview;
                 return Err(MemberError::Unconfirmed { wider, devices_count });
             }
-            if change.edit.removes_data && !change.is_confirmed {
+            let is_ordered = change.removes_data == Some(true);
+            if is_ordered && !change.is_confirmed {
                 return Err(MemberError::Refused(
                     "removing data from devices needs a confirmation".to_owned(),
                 ));
             }
-            if !preview.is_change() && !change.edit.removes_data && !node.can_invite() {
+            if !preview.is_change() && !is_ordered && !node.can_invite() {
                 return Ok((Vec::new(), preview));
             }
-            Ok((list.set_group(&name, &change.to_edit()?, node.now_ms().unsigned_abs())?, preview))
+            Ok((list.set_group(&name, &change.to_edit(list, &name)?, node.now_ms().unsigned_abs())?, preview))
         };
         let (records, preview) = self.with_list(sign).await?;
         self.add_many_records(records.into_iter().map(Into::into).collect()).await?;
@@ -277,7 +294,7 @@ impl Node {
         name: &str,
         change: &GroupChange,
     ) -> Result<GroupPreview, MemberError> {
-        let edit = change.to_edit()?;
+        let edit = change.to_edit(list, name)?;
         if edit.removes_data {
             known_group(list, name)?;
         }

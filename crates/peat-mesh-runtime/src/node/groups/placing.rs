@@ -2,9 +2,12 @@
 
 use std::collections::BTreeMap;
 
-use peat_mesh_core::membership::{GroupError, Invitation, ListRecord, MemberList};
+use peat_mesh_core::membership::{
+    Group, GroupEdit, GroupError, Invitation, ListRecord, MemberList, MemberRights,
+};
 use peat_mesh_core::{EndpointId, NodeName};
 
+use super::change::covers;
 use super::{GroupSettings, known_group};
 use crate::node::members::KEY_DIGITS_MIN;
 use crate::node::{MemberError, Node, invited_leaves};
@@ -16,6 +19,7 @@ pub struct DeviceChoice {
     names: Vec<String>,
     keys: Vec<String>,
     from: Option<String>,
+    keeps_data: bool,
     pub(super) is_dry_run: bool,
 }
 
@@ -35,6 +39,12 @@ impl DeviceChoice {
     /// Makes [`Node::add_to_group`] select leaves from this group, instead of leaves that have no group.
     pub fn from_group(self, group: Option<String>) -> Self {
         Self { from: group, ..self }
+    }
+
+    /// Sets whether the leaves that [`Node::add_to_group`] adds keep the documents and files that their new group may not read.
+    /// By default, they [remove them](crate::GroupChange::remove_data).
+    pub fn keep_data(self, keeps_data: bool) -> Self {
+        Self { keeps_data, ..self }
     }
 
     /// Sets whether the operation only reports what it would do.
@@ -113,6 +123,8 @@ pub struct Placement {
     pub unchanged: Vec<ChosenDevice>,
     /// The devices that matched, but were not added. Each one's note gives the reason.
     pub skipped: Vec<ChosenDevice>,
+    /// Whether an added device loses a permission, so that the group's devices remove what they may no longer read.
+    pub removes_data: bool,
 }
 
 impl Placement {
@@ -178,7 +190,7 @@ impl Node {
         group: &str,
         mut choice: DeviceChoice,
     ) -> Result<(Placement, Vec<ListRecord>), MemberError> {
-        known_group(list, group)?;
+        let target = known_group(list, group)?;
         choice.from.as_deref().map(|from| known_group(list, from)).transpose()?;
         let known = self.shared.fleet.borrow().known.clone();
         let whole_keys =
@@ -232,8 +244,31 @@ impl Node {
                 }
             }
         }
+        let loses_rights = |device: &ChosenDevice| loses_rights(list, device, target);
+        placement.removes_data = !choice.keeps_data && placement.added.iter().any(loses_rights);
+        if placement.removes_data {
+            // An order covers only the leaves that its signer has in the group.
+            let mut placed = list.clone();
+            records.iter().for_each(|record| _ = placed.add_any(record));
+            let order = GroupEdit { removes_data: true, ..GroupEdit::default() };
+            records.extend(placed.set_group(group, &order, now_ms)?.into_iter().map(Into::into));
+        }
         Ok((placement, records))
     }
+}
+
+/// Returns whether a leaf can hold documents that a group doesn't allow. That is assumed of one whose permissions are unknown.
+fn loses_rights(list: &MemberList, device: &ChosenDevice, group: &Group) -> bool {
+    let of_group = list.group_of(device.key).map(|(_, present)| present.rights(&device.name));
+    let before = of_group.or_else(|| Some(list.invitation(device.key)?.rights().clone()));
+    let held = |rights: MemberRights| {
+        let lists = [rights.read(), rights.write()];
+        Vec::from_iter(
+            lists.iter().flat_map(|list| list.split(',')).filter(|it| !it.is_empty()).map(str::to_owned),
+        )
+    };
+    let after = held(group.rights(&device.name));
+    before.is_none_or(|before| held(before).iter().any(|right| !covers(&after, right)))
 }
 
 #[cfg(test)]
