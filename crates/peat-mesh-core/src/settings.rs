@@ -59,7 +59,7 @@ setting_kinds! {
     FormerKey = "_former_keys",
     /// The order that a leaf drops what it is ahead by.
     Drop = "_drops",
-    /// The hash of a file that `apply` has carried out.
+    /// The hash of a file that `apply` has carried out, or the `ttl` and the retention that files have given a collection.
     Applied = "_applied",
 }
 

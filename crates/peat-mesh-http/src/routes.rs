@@ -81,6 +81,7 @@ pub(crate) fn all() -> OpenApiRouter<AppState> {
         .routes(routes!(retention::list))
         .routes(routes!(retention::read, retention::write, retention::delete))
         .routes(routes!(collections::adopt))
+        .routes(routes!(collections::applied))
         .routes(routes!(collections::sync))
         .routes(routes!(queries::list, documents::create, queries::delete))
         .routes(routes!(documents::read, documents::write, documents::patch, documents::delete))

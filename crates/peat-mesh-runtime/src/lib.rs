@@ -130,6 +130,7 @@ pub fn is_caught_panic() -> bool {
 #[doc(hidden)]
 pub mod checks {
     pub use crate::collection::schema::SchemaChoices;
+    pub use crate::node::FileSettings;
     pub use crate::node::enrollment_name;
     pub use crate::node::schemas::is_strict_schema;
     pub use peat_mesh_core::access::Rule;

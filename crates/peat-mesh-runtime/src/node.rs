@@ -60,6 +60,7 @@ use tokio_util::sync::CancellationToken;
 pub use absent_peers::ForgetError;
 pub(crate) use absent_peers::{AbsentPeers, ForgetOrder};
 pub(crate) use apply::ApplyGate;
+pub use apply::FileSettings;
 pub use blocking::EarlierRevocation;
 pub use clock::ClockStatus;
 pub(crate) use clock::NodeClock;

@@ -2,11 +2,13 @@
 //!
 //! - `file` reads and checks the file, with `yaml`, and `state` asks the node.
 //! - `plan` lists the steps from one to the other. No step runs before all are checked.
+//! - `expiry` knows which `ttl` and retention come from a file.
 //! - `watch` applies `PEAT_APPLY_FILE` inside a node, which `local` reads and changes without HTTP.
 //! - `exact` makes the settings of a development node exactly those of its file. `mistake` finds the line of a mistake, and
 //!   `typos` finds misspelled names in rules.
 
 mod exact;
+mod expiry;
 mod file;
 mod groups;
 mod local;
@@ -57,6 +59,10 @@ pub(crate) struct ApplyArguments {
     /// Apply changes to groups that would need --force in `group set`
     #[arg(long)]
     force: bool,
+    /// If a group loses a permission, let its devices keep those documents and files, although no erasure
+    /// reaches them there
+    #[arg(long)]
+    keep_data: bool,
     /// Don't ask for confirmation before a group's devices get more permissions. Without a terminal, such a
     /// change requires this option
     #[arg(long)]
@@ -72,11 +78,12 @@ pub(crate) async fn run(
     strings: &dyn Strings,
     stop: impl Future<Output = ()>,
 ) -> ExitCode {
-    let ApplyArguments { node, file, prune, dry_run, force, yes, wait } = arguments;
+    let ApplyArguments { node, file, prune, dry_run, force, keep_data, yes, wait } = arguments;
     let work = async |client: &Client| {
         let wanted = file::read(&file).await?;
         wanted.warnings.iter().for_each(|warning| say!("warning: {warning}"));
-        let plan = plan_when_caught_up(client, &wanted, ApplyOptions { prune, force }, wait).await?;
+        let options = ApplyOptions { prune, force, keep_data, is_return: false };
+        let plan = plan_when_caught_up(client, &wanted, options, wait).await?;
         plan.warnings.iter().for_each(|warning| say!("warning: {warning}"));
         if dry_run {
             let lines = plan.steps.iter().map(|step| format!("would {} {}", step.verb(), step.subject));
@@ -90,6 +97,7 @@ pub(crate) async fn run(
             for step in &plan.steps {
                 carry_out(client, step, force).await?;
             }
+            expiry::record(client, &wanted).await?;
         }
         if plan.steps.is_empty() {
             unchanged!("the node already has everything that the file describes");

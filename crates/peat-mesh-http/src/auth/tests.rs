@@ -89,6 +89,7 @@ const ROUTES: &[(&str, &str, &str, &str, Needs)] = &[
         Admin,
     ),
     ("get", "/api/v1/collections/{collection}/sync", "/api/v1/collections/airports/sync", "", Read),
+    ("put", "/api/v1/collections/{collection}/applied", "/api/v1/collections/notes/applied", "{}", Admin),
     ("post", "/api/v1/collections/{collection}/adopt", "/api/v1/collections/notes/adopt", "", Admin),
     ("get", "/api/v1/space", "", "", Admin),
     ("get", "/api/v1/compact", "", "", Admin),

@@ -4,6 +4,7 @@ use axum::Json;
 use axum::body::Body;
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
+use peat_mesh_runtime::checks::FileSettings;
 use peat_mesh_runtime::{CollectionGap, CollectionSettings, Error, History, Node};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -185,6 +186,36 @@ pub(crate) async fn adopt(
     })?;
     Ok(Json(AdoptionReport { adopted: done.adopted, skipped: done.skipped, refused: done.refused })
         .into_response())
+}
+
+/// The settings that a collection has from a file.
+#[derive(Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+#[schema(example = json!({"ttl": "1h"}))]
+struct AppliedSettings {
+    ttl: Option<String>,
+    retention: Option<String>,
+}
+
+/// Records which `ttl` and retention a collection has from a file, without changing them.
+///
+/// The command `apply` calls this, so that it can end these settings when a later file omits them.
+#[utoipa::path(
+    put, path = "/api/v1/collections/{collection}/applied", tag = "Documents", operation_id = "put_applied_settings",
+    params(CollectionInPath), request_body = AppliedSettings,
+    responses((status = 204, description = "The record is on disk"), Fails<408, 409, 413, 415, 507>),
+)]
+pub(crate) async fn applied(
+    app: AppState,
+    CollectionInPath(name): CollectionInPath,
+    params: Params,
+    headers: HeaderMap,
+    body: Body,
+) -> Result<StatusCode, ApiError> {
+    let [] = params.only([])?;
+    let AppliedSettings { ttl, retention } = read_json(&app, &headers, body, "a ttl and a retention").await?;
+    app.node.record_file_settings(&name, &FileSettings { ttl, retention }).await?;
+    Ok(StatusCode::NO_CONTENT)
 }
 
 /// Returns whether this node has all documents of a collection. Check this before you replace a local copy

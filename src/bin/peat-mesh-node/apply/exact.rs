@@ -55,7 +55,8 @@ impl ExactSettings {
         let Self(mut file) = self;
         let target = LocalTarget { node, is_gateway: true, starts_alone: true };
         let left_out = keep_used_histories(&target, &mut file).await?;
-        let plan = plan::make(&target, &file, ApplyOptions { prune: true, force: false }).await?;
+        let plan =
+            plan::make(&target, &file, ApplyOptions { prune: true, ..ApplyOptions::default() }).await?;
         let mut mistakes = Vec::new();
         for (setting, cause) in &plan.refusals {
             // The check of a retention has seen the old history, which an earlier step replaces.

@@ -1,6 +1,6 @@
 //! Reads the file of `apply`, and checks it with the parsers of the node. A member that is null counts as missing.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::fs::File;
 use std::io::{self, Read as _};
@@ -8,7 +8,7 @@ use std::marker::PhantomData;
 use std::os::fd::AsFd as _;
 use std::path::{Path, PathBuf};
 
-use peat_mesh::checks::{CompiledSchema, Definition, Rule, SchemaReview, repeated_key};
+use peat_mesh::checks::{CompiledSchema, Definition, FileSettings, Rule, SchemaReview, repeated_key};
 use peat_mesh::tasks::spawn_blocking;
 use peat_mesh::{RuleError, check_age, check_ttl, decode_text};
 use serde::de::{Deserializer, Error as _, MapAccess, Visitor};
@@ -33,6 +33,8 @@ pub(super) type Declarations = BTreeMap<String, Declared>;
 #[derive(Debug, Default)]
 pub(super) struct DeclaredFile {
     pub(super) collections: Declarations,
+    /// The collections that have a name in the file, and nothing below it. They are not part of its hash.
+    blank_collections: BTreeSet<String>,
     pub(super) groups: DeclaredGroups,
     /// A file that has only groups says nothing about collections, also with `--prune`.
     pub(super) names_collections: bool,
@@ -46,7 +48,12 @@ pub(super) struct DeclaredFile {
 
 impl DeclaredFile {
     pub(super) fn is_empty(&self) -> bool {
-        self.collections.is_empty() && self.groups.is_empty()
+        self.collections.is_empty() && self.blank_collections.is_empty() && self.groups.is_empty()
+    }
+
+    /// Returns whether the file names a collection. Deleting the last line of one in YAML leaves only its name.
+    pub(super) fn names(&self, collection: &str) -> bool {
+        self.collections.contains_key(collection) || self.blank_collections.contains(collection)
     }
 }
 
@@ -63,6 +70,8 @@ pub(super) struct Declared {
     pub(super) schema: Option<Value>,
     /// Only for a node: whether its schema has today's meaning, where version 0.4 has another.
     pub(super) has_strict_schema: bool,
+    /// Only for a node: what files have last given the collection. An admin can have changed that since.
+    pub(super) from_files: FileSettings,
 }
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Deserialize)]
@@ -127,7 +136,14 @@ fn condition<'de, D: Deserializer<'de>>(member: D) -> Result<Option<Value>, D::E
 }
 
 /// An object that refuses a repeated name, which a merge in git can leave. A map would drop the first one in silence.
-struct UniqueNames<T>(BTreeMap<String, T>);
+struct UniqueNames<T>(BTreeMap<String, Option<T>>);
+
+impl<T> UniqueNames<T> {
+    /// Returns the members that are not null.
+    fn present(self) -> impl Iterator<Item = (String, T)> {
+        self.0.into_iter().filter_map(|(name, value)| Some((name, value?)))
+    }
+}
 
 struct UniqueNamesVisitor<T>(PhantomData<T>);
 
@@ -152,7 +168,7 @@ impl<'de, T: Deserialize<'de>> Visitor<'de> for UniqueNamesVisitor<T> {
             }
             found.insert(name, members.next_value()?);
         }
-        Ok(UniqueNames(found.into_iter().filter_map(|(name, value)| Some((name, value?))).collect()))
+        Ok(UniqueNames(found))
     }
 }
 
@@ -224,7 +240,7 @@ fn parse_as(bytes: &[u8], syntax: FileSyntax) -> Result<DeclaredFile, Vec<FileMi
         return Err(vec!["missing field `collections`".to_owned().into()]);
     }
     let (mut all, mut mistakes) = (DeclaredFile { has_merges, ..DeclaredFile::default() }, Vec::new());
-    for (name, written) in file.groups.into_iter().flat_map(|groups| groups.0) {
+    for (name, written) in file.groups.into_iter().flat_map(UniqueNames::present) {
         if let Err(mistake) = group_name(&name) {
             mistakes.push(FileMistake::at(["groups", &name], format!("group {name:?}: {mistake}")));
         }
@@ -232,6 +248,10 @@ fn parse_as(bytes: &[u8], syntax: FileSyntax) -> Result<DeclaredFile, Vec<FileMi
     }
     all.names_collections = file.collections.is_some();
     for (name, written) in file.collections.into_iter().flat_map(|collections| collections.0) {
+        let Some(written) = written else {
+            all.blank_collections.insert(name);
+            continue;
+        };
         let declared = check(&name, written, |keys, mistake| {
             let keys = ["collections", &name].into_iter().chain(keys.iter().copied());
             mistakes.push(FileMistake::at(keys, format!("collection {name:?}: {mistake}")));
@@ -265,8 +285,10 @@ fn from_yaml(text: &str, syntax: FileSyntax) -> Result<(WrittenFile, bool), File
 /// computes another one for the same file, its first start undoes later changes.
 pub(super) fn hash(all: &DeclaredFile) -> String {
     let mut hasher = blake3::Hasher::new();
-    for (name, Declared { history, ttl, retention, indexes, rule, schema, has_strict_schema: _ }) in
-        &all.collections
+    for (
+        name,
+        Declared { history, ttl, retention, indexes, rule, schema, has_strict_schema: _, from_files: _ },
+    ) in &all.collections
     {
         let line = json!([name, history.map(DeclaredHistory::as_str), ttl, indexes, rule]);
         hasher.update(line.to_string().as_bytes());
@@ -316,7 +338,7 @@ fn check(name: &str, written: WrittenCollection, mut report: impl FnMut(&[&str],
         }
         retention[member] = check_age(member, &age).map_err(|mistake| report(&[member], mistake)).ok().into();
     }
-    for (index, definition) in written.indexes.into_iter().flat_map(|indexes| indexes.0) {
+    for (index, definition) in written.indexes.into_iter().flat_map(UniqueNames::present) {
         match Definition::new(name, &index, &without_nulls(&definition)) {
             Ok(definition) => _ = declared.indexes.insert(index, definition.to_json()),
             Err(error) => report(&["indexes", &index], format!("index {index:?}: {error}")),

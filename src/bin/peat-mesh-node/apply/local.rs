@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::error::Error;
 
-use peat_mesh::checks::{SettingKind, parse_duration};
+use peat_mesh::checks::{FileSettings, SettingKind, parse_duration};
 use peat_mesh::{CollectionGap, CollectionSettings, Node, ReadError, RetentionPolicy};
 use serde_json::Value;
 
@@ -114,6 +114,10 @@ impl ApplyTarget for LocalTarget<'_> {
 
     async fn settings(&self, collection: &'static str) -> Result<Vec<Value>, LocalError> {
         Ok(self.node.setting_documents(collection).await?)
+    }
+
+    async fn record_origin(&self, name: &str, settings: &FileSettings) -> Result<(), LocalError> {
+        Ok(self.node.record_file_settings(name, settings).await?)
     }
 
     async fn leeway(&self, name: &str, is_for_history: bool) -> Result<Leeway, LocalError> {

@@ -6,6 +6,7 @@ use std::fmt;
 use peat_mesh::checks::{INDEXES_COUNT_MAX, SchemaReview};
 use serde_json::{Value, json};
 
+use super::expiry;
 use super::file::{Declared, DeclaredFile, DeclaredHistory};
 use super::state::{self, ApplyTarget, Leeway};
 use crate::collection::describe;
@@ -16,6 +17,11 @@ use crate::collection::retention::NEVER;
 pub(super) struct ApplyOptions {
     pub(super) prune: bool,
     pub(super) force: bool,
+    /// Whether the devices of a group keep the data that they may no longer read.
+    pub(super) keep_data: bool,
+    /// Whether a start goes back to an earlier file. Nobody has reviewed that against today's data and devices, so it leaves the groups
+    /// alone, and shortens no `ttl` and no retention.
+    pub(super) is_return: bool,
 }
 
 /// What `apply` does.
@@ -152,15 +158,16 @@ impl ApplyStep {
 pub(super) async fn make<T: ApplyTarget>(
     node: &T,
     file: &DeclaredFile,
-    ApplyOptions { prune, force }: ApplyOptions,
+    ApplyOptions { prune, force, keep_data, is_return }: ApplyOptions,
 ) -> Result<ApplyPlan, T::Error> {
     let (present, nothing) = (state::read(node).await?, Declared::default());
-    let mut planner = ApplyPlanner { prune, plan: ApplyPlan::default(), kept: Vec::new() };
+    let mut planner = ApplyPlanner { prune, is_return, plan: ApplyPlan::default(), kept: Vec::new() };
     let wanted = &file.collections;
     for name in BTreeSet::from_iter(wanted.keys().chain(present.keys().filter(|_| file.names_collections))) {
         let [old, new] = [&present, wanted].map(|all| all.get(name).unwrap_or(&nothing));
-        planner.settings(node, name, old, new).await?;
-        planner.retention(node, name, old.retention.as_ref(), new.retention.as_ref()).await?;
+        let ending = if file.names(name) { expiry::set_by_file(old) } else { Default::default() };
+        planner.settings(node, name, [old, new], ending.ttl.is_some()).await?;
+        planner.retention(node, name, [old, new], ending.retention.is_some()).await?;
         let rule = (ChangedSetting::Rule(name.clone()), [ApplyStage::Rule, ApplyStage::DeleteRule]);
         let schema = (ChangedSetting::Schema(name.clone()), [ApplyStage::Schema; 2]);
         for ((setting, stages), old, new) in
@@ -179,14 +186,19 @@ pub(super) async fn make<T: ApplyTarget>(
             planner.compare(stages, setting, old.indexes.get(index), new.indexes.get(index));
         }
     }
-    for (name, declared) in &file.groups {
-        planner.group(node, name, declared, force).await?;
+    for (name, (blank_lists, body)) in file.groups.iter().filter(|_| !is_return) {
+        let mut body = body.clone();
+        if keep_data {
+            body["remove_data"] = false.into();
+        }
+        planner.group(node, name, (blank_lists, &body), force).await?;
     }
     Ok(planner.finish(present.values().map(|old| old.indexes.len()).sum()))
 }
 
 struct ApplyPlanner {
     prune: bool,
+    is_return: bool,
     plan: ApplyPlan,
     /// What only `--prune` would remove.
     kept: Vec<String>,
@@ -221,7 +233,7 @@ impl ApplyPlanner {
         &mut self,
         node: &T,
         name: &str,
-        (blank_lists, body): &(Vec<&str>, Value),
+        (blank_lists, body): (&[&str], &Value),
         force: bool,
     ) -> Result<(), T::Error> {
         let setting = ChangedSetting::Group(name.to_owned());
@@ -246,14 +258,26 @@ impl ApplyPlanner {
         Ok(())
     }
 
+    /// Warns if a return keeps a longer time than its file has.
+    fn note_longer(&mut self, setting: String, is_longer: bool) {
+        self.plan.warnings.extend(is_longer.then(|| {
+            format!("{setting} is not shortened by a return to an earlier file; to shorten it, run `peat-mesh-node apply`")
+        }));
+    }
+
+    /// `is_from_file`: whether the present retention ends if the file omits it.
     async fn retention<T: ApplyTarget>(
         &mut self,
         node: &T,
         name: &str,
-        old: Option<&Value>,
-        new: Option<&Value>,
+        [old, new]: [&Declared; 2],
+        is_from_file: bool,
     ) -> Result<(), T::Error> {
         let ended = json!({});
+        let (old, wanted) = (old.retention.as_ref(), new.retention.as_ref());
+        let longer = wanted.filter(|_| self.is_return).map(|wanted| expiry::longer_retention(old, wanted));
+        self.note_longer(format!("the retention of {name}"), longer.is_some() && longer.as_ref() != wanted);
+        let new = longer.as_ref().or(wanted).or((is_from_file && !self.prune).then_some(&ended));
         if old.is_none() && new == Some(&ended) {
             return Ok(());
         }
@@ -268,22 +292,21 @@ impl ApplyPlanner {
         Ok(())
     }
 
-    /// Plans the history and the ttl.
+    /// Plans the history and the ttl. `is_from_file`: whether the present ttl ends if the file omits it.
     async fn settings<T: ApplyTarget>(
         &mut self,
         node: &T,
         name: &str,
-        old: &Declared,
-        new: &Declared,
+        [old, new]: [&Declared; 2],
+        is_from_file: bool,
     ) -> Result<(), T::Error> {
         let before = (old.history.unwrap_or_default(), old.ttl.as_deref());
         let unnamed = if self.prune { Default::default() } else { before };
         let mut history = new.history.unwrap_or(unnamed.0);
-        let ttl = new
-            .ttl
-            .as_deref()
-            .or(unnamed.1)
-            .filter(|ttl| history == DeclaredHistory::Latest && *ttl != NEVER);
+        let wanted = new.ttl.as_deref().or(unnamed.1.filter(|_| !is_from_file));
+        let wanted = wanted.filter(|ttl| history == DeclaredHistory::Latest && *ttl != NEVER);
+        let ttl = if self.is_return { expiry::longer(before.1, wanted) } else { wanted };
+        self.note_longer(format!("the ttl of {name}"), ttl != wanted);
         if ttl.is_some() && new.ttl.is_none() {
             self.kept.push(format!("the ttl of {name}"));
         }

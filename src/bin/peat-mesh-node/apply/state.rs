@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 
 use peat_mesh::check_ttl;
-use peat_mesh::checks::{SettingKind, is_strict_schema};
-use reqwest::Method;
+use peat_mesh::checks::{FileSettings, SettingKind, is_strict_schema};
+use reqwest::{Method, StatusCode};
 use serde::Deserialize;
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use super::file::{Declarations, DeclaredHistory};
 use crate::client::{Client, ClientError};
@@ -68,6 +68,9 @@ pub(super) trait ApplyTarget {
 
     /// Returns whether the history of a collection can change, or else its `ttl`.
     async fn leeway(&self, name: &str, is_for_history: bool) -> Result<Leeway, Self::Error>;
+
+    /// Records which settings a collection has from a file.
+    async fn record_origin(&self, name: &str, settings: &FileSettings) -> Result<(), Self::Error>;
 }
 
 /// Returns the settings, indexes and rules of the node. It has them also for collections that it does not take.
@@ -100,7 +103,13 @@ pub(super) async fn read<T: ApplyTarget>(node: &T) -> Result<Declarations, T::Er
                     all.entry(collection.to_owned()).or_default().indexes.insert(name.to_owned(), definition);
                 }
             },
-            Rule | Block | Token | Login | Repair | FormerKey | Drop | Applied => continue,
+            Applied => |all, id, found| {
+                if let Some(name) = id.strip_prefix(FileSettings::ID_PREFIX) {
+                    all.entry(name.to_owned()).or_default().from_files =
+                        FileSettings::deserialize(found).unwrap_or_default();
+                }
+            },
+            Rule | Block | Token | Login | Repair | FormerKey | Drop => continue,
         };
         for found in node.settings(kind.collection()).await? {
             declare(&mut all, text(&found["id"]), &found["document"]);
@@ -143,6 +152,14 @@ impl ApplyTarget for Client {
 
     async fn settings(&self, collection: &'static str) -> Result<Vec<Value>, ClientError> {
         self.documents(collection).await
+    }
+
+    async fn record_origin(&self, name: &str, settings: &FileSettings) -> Result<(), ClientError> {
+        match self.send_json(Method::PUT, &format!("/collections/{name}/applied"), &json!(settings)).await {
+            // A node of 0.7 has no such route. The next plan then reports an omitted setting as kept.
+            Err(ClientError::Refused { status: StatusCode::NOT_FOUND, .. }) => Ok(()),
+            answer => answer.map(drop),
+        }
     }
 
     async fn leeway(&self, name: &str, is_for_history: bool) -> Result<Leeway, ClientError> {

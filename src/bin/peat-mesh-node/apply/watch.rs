@@ -1,4 +1,5 @@
-//! Applies `PEAT_APPLY_FILE` inside a node: at the start if the formation does not know the file, and then each change.
+//! Applies `PEAT_APPLY_FILE` inside a node: at the start if the formation does not know the file or the node returns to it, and then
+//! each change.
 
 use std::collections::BTreeSet;
 use std::convert::Infallible;
@@ -10,6 +11,7 @@ use peat_mesh::{CheckName, Node};
 use tokio::time::{Instant, sleep};
 use tracing::{info, warn};
 
+use super::expiry;
 use super::file::{self, DeclaredFile};
 use super::local::{LocalError, LocalTarget};
 use super::plan::{self, ApplyPlan, ChangedSetting};
@@ -45,6 +47,7 @@ pub(crate) async fn watch(node: &Node, settings: Option<ApplyFile>) -> Infallibl
         node,
         settings: &settings,
         applied: None,
+        returning: None,
         held: BTreeSet::new(),
         told: Vec::new(),
         waiting_since: None,
@@ -85,6 +88,8 @@ struct FileApplier<'a> {
     settings: &'a ApplyFile,
     /// The hash of the last valid file, and its blocked settings. Only these are tried again, so that later changes stay.
     applied: Option<(String, BTreeSet<ChangedSetting>)>,
+    /// The hash of the earlier file to which this start has gone back, until the file changes.
+    returning: Option<String>,
     /// The collections that have taken no writes since the start.
     held: BTreeSet<String>,
     /// The causes in the last warning.
@@ -178,13 +183,19 @@ impl FileApplier<'_> {
         if let Some(former_hash) = former_hash {
             is_known = node.is_applied(former_hash).await?;
         }
-        let plan = plan::make(&target, wanted, plan::ApplyOptions::default()).await?;
+        let is_return = match is_first {
+            true => is_known && node.returns_to(&hash).await?,
+            false => self.returning.as_ref() == Some(&hash),
+        };
+        self.returning = is_return.then(|| hash.clone());
+        let plan =
+            plan::make(&target, wanted, plan::ApplyOptions { is_return, ..Default::default() }).await?;
         // It can also be the first one, so a difference need not be a later change.
         let has_all = is_known && plan.steps.is_empty();
         if !has_caught_up && !has_all {
             return Ok(ApplyAttempt::Starting);
         }
-        if is_first && is_known {
+        if is_first && is_known && !is_return {
             // A node also counts as caught up when its link has broken halfway.
             if let Some(name) = target.lacking(&wanted.collections).await? {
                 return Ok(ApplyAttempt::Lacking(name));
@@ -200,6 +211,7 @@ impl FileApplier<'_> {
                 differences = plan.steps.len(),
                 "The formation has applied {file} before, so later changes to its settings are kept"
             );
+            self.record_origins(&target, wanted).await;
         } else if plan.leaves_unprotected() {
             // Like an invalid file, so that a starting node lets no client in.
             return Err(plan.refusal_texts().join("; ").into());
@@ -210,24 +222,36 @@ impl FileApplier<'_> {
             // A blocked history must not withhold a rule.
             for step in plan.steps.iter().filter(|step| !plan.blocked.contains(&step.setting)) {
                 if rest.as_ref().is_none_or(|rest| rest.contains(&step.setting)) {
+                    node.note_file(None).await?;
                     target.carry_out(step).await?;
                     self.applied.take_if(|(last, _)| *last != hash);
                     info!("Applying {file}: {}d {}", step.verb(), one_line(&step.subject));
                 }
             }
+            self.record_origins(&target, wanted).await;
             let blocked = rest.map_or_else(|| plan.blocked.clone(), |rest| &rest & &plan.blocked);
             if !blocked.is_empty() {
                 self.applied = Some((hash, blocked));
                 return Ok(ApplyAttempt::Partial(plan));
             }
             // Last, so that a node that crashes halfway applies the file again.
-            if !is_known {
-                node.record_applied(&hash).await?;
+            match node.record_applied(&hash).await {
+                // Without the record, other nodes that go back apply the file once more. That must not keep a full node from serving.
+                Err(error) if is_known => warn!("Cannot record that {file} was applied again: {error}"),
+                recorded => recorded?,
             }
             info!("Applied {file}");
         }
+        node.note_file(Some(&hash)).await?;
         self.applied = Some((hash, BTreeSet::new()));
         Ok(ApplyAttempt::Done)
+    }
+
+    /// Only warns of a failure, because a node whose disk is full must still serve its clients. The next start tries again.
+    async fn record_origins(&self, target: &LocalTarget<'_>, wanted: &DeclaredFile) {
+        if let Err(error) = expiry::record(target, wanted).await {
+            warn!("Cannot record which ttl and retention {} has set: {error}", self.settings.path.display());
+        }
     }
 }
 
