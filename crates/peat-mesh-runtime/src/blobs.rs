@@ -13,7 +13,7 @@
 //! - `health`: notices when the store fails.
 //! - `missing`: finds the devices whose files have not arrived yet.
 //! - `claiming`: finds the blobs that are fetched without a policy.
-//! - `safety`: gets the blobs of replicas, hands blobs over to them, delivers those of a leaf, and names those at risk.
+//! - `safety`: copies the blobs of peers, hands blobs over to replicas, delivers those of a leaf, and names those at risk.
 //! - `gc`: fetches blobs that documents reference, and deletes unreferenced ones.
 //! - `copies`: waits until enough nodes have the blobs of a write.
 //! - `serve`, `read`: send a blob to a peer, and to a client.
@@ -22,6 +22,7 @@
 //! - `find`, `providers`: ask peers whether they have a blob, and connect to them.
 //! - `claims`: the missing blobs that devices have brought, or that this node has lost.
 //! - `hidden`: the erased blobs that wait for their removal.
+//! - `mirror`: the missing blobs that peers have, where no policy is set.
 //! - `holders`: which other nodes are known to have which blobs.
 //! - `stored`: the blobs on this node.
 //! - `files`: the formats on disk and on the wire. Uses iroh-blobs.
@@ -43,6 +44,7 @@ mod health;
 mod hidden;
 mod holders;
 mod leaves;
+mod mirror;
 mod missing;
 mod open;
 mod proof;
@@ -67,6 +69,7 @@ use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use iroh::endpoint::Connection;
 use peat_mesh_core::NodeName;
+use peat_mesh_core::index::blob_refs::Policy;
 use peat_mesh_core::membership::{MemberList, MemberRights};
 use peat_mesh_core::sync::PeerView;
 use peat_mesh_core::wire::SpaceUse;
@@ -125,7 +128,12 @@ pub struct OpenedBlobs {
 }
 
 impl OpenedBlobs {
-    /// Fetches the blobs of the documents that the invited devices in this list bring, where no policy is set.
+    /// Keeps the disk of a pod without a volume as free as the kubelet demands.
+    pub(crate) fn set_ephemeral(&self, is_ephemeral: bool) {
+        self.stored.space.is_ephemeral.store(is_ephemeral, Ordering::Relaxed);
+    }
+
+    /// Where no policy is set, copies the blobs of peers, and fetches those of the documents that the invited devices in this list bring.
     pub fn fetch_from_devices(&self, members: watch::Receiver<Arc<MemberList>>) {
         self.references.claims.members.get_or_init(|| members);
     }
@@ -234,16 +242,18 @@ impl BlobStore {
     /// before the next one.
     pub fn record_references(&self, indexed: &Indexed) {
         self.references.record(indexed);
-        for (_, keys) in &indexed.changes {
+        for (doc, keys) in &indexed.changes {
             for hash in keys.removed.iter().filter_map(gc::references::hash) {
                 self.stored.space.release(hash);
                 self.stored.shares.end_wait(hash);
                 self.references.claims.forget_offer(hash);
             }
-            keys.added
-                .iter()
-                .filter_map(gc::references::hash)
-                .for_each(|hash| self.fetcher.holders.doubt(hash, None));
+            for hash in keys.added.iter().filter_map(gc::references::hash) {
+                self.fetcher.holders.doubt(hash, None);
+                if self.whole_size(hash).is_none() && self.references.policy_of(doc) == Policy::Mirrored {
+                    self.fetcher.mirror.arrived(hash);
+                }
+            }
             if let Some(deliveries) = self.references.deliveries.get() {
                 for (keys, is_added) in [(&keys.removed, false), (&keys.added, true)] {
                     for hash in keys.iter().filter_map(gc::references::hash) {
@@ -326,6 +336,7 @@ impl BlobStore {
         let fetcher = Arc::clone(&self.fetcher);
         tasks.spawn(async move { fetcher.resume().await });
         tasks.spawn(self.claimant().run());
+        tasks.spawn(Arc::clone(&self.sweeper).make_room_on_request());
         tasks.spawn(Arc::clone(&self.uploads).run(upload_jobs));
         tasks.spawn(health::watch(Arc::clone(&self.stored), Arc::clone(&self.references), health));
         loop {
@@ -387,6 +398,7 @@ impl Blobs for BlobStore {
         Box::pin(async move {
             // First, because the garbage collector checks this again after it has started a fetch.
             let was_wanted = self.references.unwant(hash);
+            self.fetcher.mirror.decline(hash);
             Ok(self.fetcher.end_fetch(hash).await? || was_wanted)
         })
     }

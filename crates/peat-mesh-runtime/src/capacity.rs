@@ -7,6 +7,14 @@ use peat_mesh_core::store::StoreError;
 
 use crate::blobs::api::BlobError;
 
+/// By default, the kubelet evicts pods without a volume when less than this much of the machine's disk is free, in percent.
+pub(crate) const EVICTION_BYTES_PERCENT: u64 = 10;
+/// The same for the disk's inodes.
+pub(crate) const EVICTION_INODES_PERCENT: u64 = 5;
+/// How much earlier such a pod is short of space, in percent of the disk. Other pods fill the disk at a rate that this node cannot
+/// forecast, and if it also holds the container images, evictions can begin at 15 %.
+pub(crate) const EVICTION_MARGIN_PERCENT: u64 = 5;
+
 /// Defines [`SpaceResource`] together with the list of its variants, so that the forecast cannot leave one out.
 macro_rules! resources {
     ($($(#[$doc:meta])* $variant:ident = $name:literal in $unit:ident,)*) => {

@@ -129,14 +129,16 @@ impl CopyNode {
                 // A hub replies like this to a leaf that has no access to the blob.
                 (Some(CopyOrder::Store), _) => "the node has declined to fetch it",
                 (_, CopyOrder::Store) => "the node was asked to fetch it",
-                (_, CopyOrder::Confirm | CopyOrder::Pin) => "the node was not asked to fetch it",
+                (_, CopyOrder::Confirm | CopyOrder::Pin | CopyOrder::Yield) => {
+                    "the node was not asked to fetch it"
+                }
             },
             Some(CopyState::NotFound) => "no peer of the node has sent it",
             Some(CopyState::NoSpace) => "the disk of the node is full, or its PEAT_BLOB_MAX_BYTES is reached",
             Some(CopyState::Busy) => "the node has too many other fetches",
             Some(CopyState::Failed) => "the blob store of the node has failed, or its copy is corrupt",
             Some(CopyState::Stopping) => "the node is shutting down",
-            Some(CopyState::OnDisk) | None => "the node has not replied",
+            Some(CopyState::OnDisk | CopyState::Copied) | None => "the node has not replied",
         };
         reason.to_owned()
     }

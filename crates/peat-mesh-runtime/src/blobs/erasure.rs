@@ -60,7 +60,7 @@ impl BlobStore {
             if !std::mem::replace(&mut removal.has_searched, true) {
                 self.hidden.shared.forget().await;
             }
-            unreferenced = self.hidden.shared.leave_out(unreferenced).await?;
+            unreferenced = self.hidden.without_shared(unreferenced).await?;
             here.retain(|hash| unreferenced.contains(hash));
             self.spare_undelivered(&here, removal).await;
             unreferenced.retain(|hash| !removal.undelivered.contains(hash));

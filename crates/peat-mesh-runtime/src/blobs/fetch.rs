@@ -44,6 +44,7 @@ use super::api::{BlobError, BlobHash, BlobState};
 use super::claims::Claims;
 use super::find::{CopyOrder, CopyState};
 use super::holders::Holders;
+use super::mirror::MirrorQueue;
 use super::providers::{ProviderConnections, Providers};
 use super::sending::RunningResponses;
 use super::stored::{PINNED, StoredBlobs, WANTED, tag};
@@ -67,6 +68,7 @@ pub(super) struct Fetcher {
     pub(super) sleep: SleepHandle,
     claims: Arc<Claims>,
     pub(super) holders: Holders,
+    pub(super) mirror: MirrorQueue,
     /// Whether this node hands over its blobs before it stops.
     pub(super) is_stopping: AtomicBool,
     throttle: Arc<Throttle>,
@@ -96,6 +98,7 @@ impl Fetcher {
             jobs,
             claims,
             holders: Holders::default(),
+            mirror: MirrorQueue::default(),
             is_stopping: AtomicBool::new(false),
             throttle: Arc::new(throttle),
             permits: FetchPermits::new(),
@@ -115,6 +118,13 @@ impl Fetcher {
     /// time, and a hub learns of new blobs from the offers of its leaves.
     pub(super) fn is_return_news(&self, peer: EndpointId) -> bool {
         self.sleep.view().is_none() && self.providers.all().iter().any(|provider| provider.peer == peer)
+    }
+
+    /// Notes that a peer has a blob, so that a node with the secret can copy it.
+    pub(super) fn note_offer(&self, hash: BlobHash, peer: EndpointId) {
+        if self.claims.members.get().is_some() && self.stored.space.whole_size(hash).is_none() {
+            self.mirror.offer(hash, peer);
+        }
     }
 
     /// Returns the size of a blob that is complete on this node, and not known to be corrupt.

@@ -90,7 +90,7 @@ impl ProviderQuery {
         let mut code = [0];
         // Fails if the query ends here.
         let _ = recv.read_exact(&mut code).await;
-        let order = [CopyOrder::Confirm, CopyOrder::Store, CopyOrder::Pin]
+        let order = [CopyOrder::Confirm, CopyOrder::Store, CopyOrder::Pin, CopyOrder::Yield]
             .into_iter()
             .find(|order| [*order as u8] == code);
         let purpose = match code {
@@ -176,7 +176,7 @@ impl ProviderReply {
     }
 }
 
-/// What a write that waits for replicas asks of a node.
+/// What a node that waits for copies of a blob asks of another one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum CopyOrder {
     /// Report whether the blob is on disk.
@@ -185,6 +185,9 @@ pub(super) enum CopyOrder {
     Store = 2,
     /// Like `Confirm`, and pin the blob. Only a replica can order this, when it hands over.
     Pin = 5,
+    /// Like `Confirm`, from a far peer that offers to make the second copy. [`CopyState::OnDisk`] lets it fetch the blob,
+    /// [`CopyState::Busy`] says that another peer does so, and [`CopyState::Copied`] that it is too late.
+    Yield = 8,
 }
 
 /// The reply to a [`CopyOrder`].
@@ -207,6 +210,8 @@ pub(super) enum CopyState {
     Failed,
     /// The node stops, and hands over its own blobs.
     Stopping,
+    /// Only in replies to [`CopyOrder::Yield`]: the blob has a second copy.
+    Copied,
 }
 
 impl CopyState {
@@ -221,6 +226,7 @@ impl CopyState {
             Self::Busy => (6, 0),
             Self::Failed => (7, 0),
             Self::Stopping => (8, 0),
+            Self::Copied => (9, 0),
         };
         let mut bytes = ProviderReply { has: Availability::Nothing, size: None, have_bytes, busy: 0 }.bytes();
         bytes[0] = code;
@@ -236,6 +242,7 @@ impl CopyState {
             (5, _) => Self::NoSpace,
             (6, _) => Self::Busy,
             (8, _) => Self::Stopping,
+            (9, _) => Self::Copied,
             _ => Self::Failed,
         }
     }
@@ -273,10 +280,10 @@ impl ProviderConnections {
             self.all().into_iter().filter(|provider| !tried.contains(&provider.peer)).collect();
         providers.sort_by_key(|provider| (provider.is_relayed, provider.rtt, provider.peer));
         providers.truncate(ASKED_COUNT_MAX);
-        let mut all = tried.clone();
+        let mut all = BTreeSet::new();
         if hops > 0 {
             // Peers that are queried in one round must not query each other.
-            all.extend(providers.iter().map(|provider| provider.peer));
+            all.extend(tried.iter().copied().chain(providers.iter().map(|provider| provider.peer)));
         }
         let question = ProviderQuery { hash, hops, tried: all, purpose: QueryPurpose::Find };
         // A leaf forwards nothing, and must not learn of other nodes.

@@ -32,11 +32,11 @@ pub(crate) struct BlobFootprint {
     pub(crate) bytes_max: Option<u64>,
     /// A blob is rejected if it would leave less than this free on the disk.
     pub(crate) reserve_bytes: u64,
-    /// The blobs that this leaf drops when it needs their space.
+    /// The blobs that this node drops when it needs their space: those of earlier versions, and on a leaf those that its hub has.
     pub(crate) droppable_bytes: u64,
     /// The blobs that this leaf still has to deliver, while it is unable to drop any others.
     pub(crate) stuck_bytes: u64,
-    /// The blobs that will never become droppable: the pinned ones on a leaf, and all of them on other nodes.
+    /// The blobs that will never become droppable: the pinned ones on a leaf, and all that documents reference on other nodes.
     pub(crate) lasting_count: u64,
     pub(crate) lasting_bytes: u64,
     /// The index of the blobs.
@@ -84,6 +84,10 @@ impl BlobStore {
         let space = &self.stored.space;
         let [folder, _] = files::folders(space.folder());
         let (counts, bytes) = (space.counts(), space.taken_bytes());
+        let (earlier_count, earlier_bytes) = {
+            let earlier = space.earlier();
+            (earlier.count(), earlier.bytes())
+        };
         let all = BlobFootprint {
             folder,
             count: counts.blobs,
@@ -91,8 +95,9 @@ impl BlobStore {
             upload_bytes: space.upload_bytes(),
             bytes_max: counts.bytes_max,
             reserve_bytes: RESERVE_BYTES,
-            lasting_count: counts.blobs,
-            lasting_bytes: bytes,
+            droppable_bytes: earlier_bytes,
+            lasting_count: counts.blobs.saturating_sub(earlier_count),
+            lasting_bytes: bytes.saturating_sub(earlier_bytes),
             ..BlobFootprint::default()
         };
         if self.stored.room.get().is_none() || all.count == 0 {

@@ -1,10 +1,11 @@
 //! Garbage collection: fetches the blobs that documents want, and deletes those that nothing has referenced for the grace
-//! period.
+//! period, and that no history names.
 //!
 //! In: the index of blob references in the document store, and what commits change in it. The collector keeps no copy of
 //! the references. Pins and the start of grace periods are tags in the store of blobs.
 //!
 //! - `references`: which documents reference which blobs.
+//! - `history`, `search`: the blobs that only earlier versions reference.
 //! - `marks`, `uptime`: pins and grace periods on disk, and their clock.
 //! - `earlier_pins`: pins of builds before the first release.
 //! - `fetches`, `queue`: which missing blobs are fetched, and in which order.
@@ -13,9 +14,11 @@
 pub(super) mod delete;
 pub(super) mod earlier_pins;
 mod fetches;
+mod history;
 pub(super) mod marks;
 mod queue;
 pub(super) mod references;
+pub(super) mod search;
 #[cfg(test)]
 mod tests;
 mod uptime;
@@ -182,7 +185,7 @@ impl CollectorTask {
 
     /// Starts and ends fetches, pins and grace periods after changes of references.
     async fn follow(&mut self) -> Result<(), BlobError> {
-        let changes = self.references.take_changes();
+        let mut changes = self.references.take_changes();
         let has_missed_changes = self.has_missed_changes || changes.is_truncated;
         // If anything below fails or is canceled, the rest of the changes is lost.
         self.has_missed_changes = has_missed_changes || !changes.blobs.is_empty();
@@ -203,6 +206,12 @@ impl CollectorTask {
             if self.stored.room.get().is_some() {
                 self.stored.unmark(DROPPED, hash).await?;
             }
+            if policy.is_some() {
+                self.stored.unmark_earlier(hash).await?;
+            }
+            if let Some(doc) = changes.left_by.remove(&hash) {
+                self.sweeper.note_left(hash, doc).await?;
+            }
             match policy {
                 Some(policy) if policy.is_fetched() => self.want(hash).await?,
                 Some(_) => {}
@@ -219,6 +228,11 @@ impl CollectorTask {
         let references = Arc::clone(&self.references);
         let pinned = blocking(move || references.review(&here)).await?;
         self.sweeper.pin(&pinned).await?;
+        // A crash can come between a new reference and the removal of the mark.
+        let marked = Vec::from_iter(self.stored.space.earlier().oldest().map(|(hash, _)| hash));
+        for blob in self.references.among(marked).await? {
+            self.stored.unmark_earlier(blob.hash).await?;
+        }
         let others =
             self.sweeper.marks(PINNED).await?.into_keys().filter(|hash| pinned.binary_search(hash).is_err());
         for hash in others {
@@ -238,6 +252,10 @@ impl CollectorTask {
         let mut some = self.due.split_off(self.due.len().saturating_sub(DELETIONS_COUNT_MAX));
         some.retain(|hash| self.fetcher.jobs.progress(*hash).is_none());
         self.spare_waiting(&mut some);
+        let Some(unnamed) = self.cancel.run_until_cancelled(self.sweeper.without_earlier(some)).await else {
+            return Ok(());
+        };
+        let some = unnamed.inspect_err(|_| self.due.clear())?;
         if some.is_empty() {
             return Ok(());
         }

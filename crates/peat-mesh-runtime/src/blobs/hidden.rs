@@ -3,30 +3,28 @@
 //! The removal must wait for peers. Hiding can be undone, so it begins with the commit of the erasure. Both spare the same blobs: those
 //! that a client has uploaded again, and those that any version of another document references.
 
-mod shared;
-
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use peat_mesh_core::store::{ErasedBlob, StoreError};
 use tracing::warn;
 
-use self::shared::SharedBlobs;
 use super::api::{BlobError, BlobHash};
 use super::gc::delete::blocking;
 use super::gc::references::References;
+use super::gc::search::HistoryFinder;
 
 #[derive(Debug, Clone)]
 pub(super) struct HiddenBlobs {
     references: Arc<References>,
-    pub(super) shared: Arc<SharedBlobs>,
+    pub(super) shared: Arc<HistoryFinder>,
 }
 
 impl HiddenBlobs {
     pub(super) fn new(references: &Arc<References>) -> Self {
         Self {
             references: Arc::clone(references),
-            shared: Arc::new(SharedBlobs::new(Arc::clone(references))),
+            shared: Arc::new(HistoryFinder::new(Arc::clone(references))),
         }
     }
 
@@ -47,10 +45,21 @@ impl HiddenBlobs {
 
     /// Returns those of these blobs that no history is known to name. A failed search hides them all, but removes none.
     async fn unshared(&self, unreferenced: BTreeSet<BlobHash>) -> BTreeSet<BlobHash> {
-        self.shared.leave_out(unreferenced.clone()).await.unwrap_or_else(|cause| {
+        self.without_shared(unreferenced.clone()).await.unwrap_or_else(|cause| {
             warn!("Erased blobs stay hidden, even if the history of another document has them: {cause}");
             unreferenced
         })
+    }
+
+    /// Returns those of these erased blobs that no history names. One search covers all erasures that wait.
+    pub(super) async fn without_shared(
+        &self,
+        hashes: BTreeSet<BlobHash>,
+    ) -> Result<BTreeSet<BlobHash>, BlobError> {
+        let waiting = |references: &References| {
+            Ok(erased(references, None)?.iter().map(|blob| BlobHash(blob.hash)).collect())
+        };
+        self.shared.leave_out(hashes, waiting).await
     }
 
     /// Durably exempts a blob from the erasures so far. A client uploads a file before it writes the document that references it.
@@ -101,7 +110,7 @@ mod tests {
         for (blob, is_hidden) in [(unused, true), (live, false), (other, false)] {
             assert_eq!(hidden.has(blob).await.unwrap(), is_hidden, "{blob}");
         }
-        let removable = hidden.shared.leave_out(BTreeSet::from([earlier])).await;
+        let removable = hidden.without_shared(BTreeSet::from([earlier])).await;
         assert!(removable.is_err());
 
         documents.store.set_scan_failing(false);

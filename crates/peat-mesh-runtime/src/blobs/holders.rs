@@ -1,7 +1,7 @@
 //! For each blob, one other node that is known to have it: its *holder*.
 //!
 //! In: what peers say about blobs, and what this node sends and receives. Out: the holder of a blob, and the blobs that
-//! `safety/survey.rs` must ask about. This knowledge serves reports. Nothing is deleted because of it.
+//! `safety/survey.rs` must ask about. This knowledge serves reports and second copies. Nothing is deleted because of it.
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -105,6 +105,12 @@ impl Holders {
     /// Has the survey ask about a blob: this peer at once, or with `None` all peers if the blob has no holder.
     pub(super) fn doubt(&self, hash: BlobHash, peer: Option<EndpointId>) {
         self.table().doubt(hash, peer);
+        self.changed.notify_one();
+    }
+
+    /// Has the survey read all references.
+    pub(super) fn doubt_all(&self) {
+        self.table().news.is_truncated = true;
         self.changed.notify_one();
     }
 

@@ -1,17 +1,26 @@
 //! Counts the blobs on this node, and limits their disk space: a reserve that stays free for documents, and an optional maximum
 //! for all blobs.
 
+mod earlier;
+
 use std::collections::{BTreeSet, HashMap};
 use std::io;
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use tokio::sync::Notify;
 
+use self::earlier::EarlierBlobs;
 use crate::blobs::api::{BlobCounts, BlobError, BlobHash};
+use crate::capacity::{EVICTION_BYTES_PERCENT, EVICTION_MARGIN_PERCENT};
 
 /// Disk space that blobs leave free, in bytes.
 pub(super) const RESERVE_BYTES: u64 = 32 * 1024 * 1024;
+/// The blobs that nobody has asked for leave this part of the disk and of the maximum free, for documents and uploads.
+const SPARE_PARTS: u64 = 10;
+/// On a large disk, they leave only this much, in bytes.
+const SPARE_BYTES_MAX: u64 = 2 * 1024 * 1024 * 1024;
 /// Free disk space is checked again after this many bytes of a transfer.
 pub(super) const LOOK_EVERY_BYTES: u64 = 1024 * 1024;
 /// Most changes that wait for [`Quota::take_changes`].
@@ -64,6 +73,9 @@ pub(super) struct Quota {
     folder: PathBuf,
     bytes_max: Option<u64>,
     taken: Mutex<UsedSpace>,
+    earlier: Mutex<EarlierBlobs>,
+    /// Whether the kubelet evicts this node long before the disk is full.
+    pub(super) is_ephemeral: AtomicBool,
     /// Notified when a blob has become complete, or a complete one was deleted.
     pub(super) changed: Notify,
 }
@@ -130,7 +142,14 @@ impl UsedSpace {
 impl Quota {
     /// Creates the quota of a folder. `bytes_max` limits all blobs together; `None` means no limit.
     pub(super) fn new(folder: PathBuf, bytes_max: Option<u64>) -> Self {
-        Self { folder, bytes_max, taken: Mutex::default(), changed: Notify::new() }
+        Self {
+            folder,
+            bytes_max,
+            taken: Mutex::default(),
+            earlier: Mutex::default(),
+            is_ephemeral: false.into(),
+            changed: Notify::new(),
+        }
     }
 
     pub(super) fn folder(&self) -> &Path {
@@ -139,6 +158,35 @@ impl Quota {
 
     fn taken(&self) -> MutexGuard<'_, UsedSpace> {
         self.taken.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(super) fn earlier(&self) -> MutexGuard<'_, EarlierBlobs> {
+        self.earlier.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Returns how much of the disk the copies that nobody has asked for, and the blobs of earlier versions, leave free.
+    pub(super) fn spare_need(&self) -> SpaceNeed {
+        let disk_bytes =
+            rustix::fs::statvfs(&self.folder).map_or(0, |disk| disk.f_blocks.saturating_mul(disk.f_frsize));
+        let on_disk = match self.is_ephemeral.load(Ordering::Relaxed) {
+            true => disk_bytes / 100 * (EVICTION_BYTES_PERCENT + EVICTION_MARGIN_PERCENT),
+            false => (disk_bytes / SPARE_PARTS).min(SPARE_BYTES_MAX),
+        };
+        SpaceNeed { on_disk, to_reserve: None }
+    }
+
+    /// Returns the size of the largest blob that this node copies although nobody has asked for it, in bytes.
+    pub(super) fn room_for_copies(&self) -> u64 {
+        let earlier_bytes = self.earlier().bytes();
+        let on_disk = self
+            .free_bytes()
+            .saturating_add(earlier_bytes)
+            .saturating_sub(RESERVE_BYTES + self.spare_need().on_disk);
+        let taken = self.taken();
+        let allowed = self
+            .bytes_max
+            .map(|max| (max - max / SPARE_PARTS).saturating_add(earlier_bytes).saturating_sub(taken.bytes));
+        on_disk.min(allowed.unwrap_or(u64::MAX)).saturating_sub(taken.reserved)
     }
 
     /// Checks that this many bytes fit on the disk and the reserve stays free.
@@ -182,14 +230,20 @@ impl Quota {
         self.taken().blobs.get(&hash).map(|(bytes, _)| *bytes)
     }
 
-    /// Returns whether the rest of a blob of this size fits beside the stored ones. Ignores running transfers and unfinished uploads.
+    /// Returns whether the rest of a blob of this size fits beside the stored ones. Ignores running transfers, unfinished uploads, and
+    /// the blobs of earlier versions.
     pub(super) fn fits(&self, hash: BlobHash, size: u64) -> bool {
+        let earlier_bytes = self.earlier().bytes();
         let taken = self.taken();
         let rest =
             in_blocks(size).saturating_sub(taken.blobs.get(&hash).map_or(0, |(bytes, _)| in_blocks(*bytes)));
-        let is_allowed = self.bytes_max.is_none_or(|max| taken.bytes.saturating_add(rest) <= max);
+        let is_allowed = self
+            .bytes_max
+            .is_none_or(|max| taken.bytes.saturating_sub(earlier_bytes).saturating_add(rest) <= max);
         drop(taken);
-        is_allowed && self.lacking_bytes(SpaceNeed { on_disk: rest, to_reserve: None }) <= self.upload_bytes()
+        is_allowed
+            && self.lacking_bytes(SpaceNeed { on_disk: rest, to_reserve: None })
+                <= self.upload_bytes() + earlier_bytes
     }
 
     /// Reserves space for a transfer, until the reservation is dropped.

@@ -4,6 +4,7 @@
 //!
 //! *Replicas* are nodes that replace each other, like the pods of a StatefulSet. Their names differ only in the number at the end.
 //!
+//! - `mirroring`, `second_copy`: a node with the secret copies the blobs of its peers where no policy is set.
 //! - `catch_up`: a new node gets the blobs of its replicas before it is ready.
 //! - `handover`: a node that stops gives its replicas the blobs that only it has.
 //! - `delivery`, `acceptance`: a leaf offers its blobs, and its hub fetches them.
@@ -17,9 +18,11 @@ mod catch_up;
 mod delivery;
 mod dropping;
 mod handover;
+mod mirroring;
 mod parting;
 mod report;
 mod saved;
+mod second_copy;
 mod survey;
 
 use std::collections::BTreeSet;
@@ -36,6 +39,7 @@ use tracing::warn;
 use self::catch_up::BlobReadiness;
 pub(crate) use self::catch_up::BlobStart;
 use self::report::KeptReport;
+use self::second_copy::CopyChoices;
 use super::fetch::Fetcher;
 use super::gc::references::References;
 use super::gc::references::pages::ReferencedBlob;
@@ -59,6 +63,7 @@ pub(crate) struct BlobSafety {
     run: u64,
     /// The leaves whose offers are being answered: one at a time for each.
     offering: Mutex<BTreeSet<EndpointId>>,
+    choices: CopyChoices,
 }
 
 /// Handle of the task that surveys the peers, delivers the blobs of a leaf, and gets the blobs of the replicas.
@@ -100,6 +105,7 @@ impl BlobSafety {
             report: tokio::sync::Mutex::default(),
             run: rand::random(),
             offering: Mutex::default(),
+            choices: CopyChoices::default(),
         }
     }
 
@@ -119,7 +125,13 @@ impl BlobSafety {
             };
             canceled
                 .run_until_cancelled(async {
-                    tokio::join!(this.survey(), this.deliver(), this.drop_for_space(), catching_up)
+                    tokio::join!(
+                        this.survey(),
+                        this.mirror(),
+                        this.deliver(),
+                        this.drop_for_space(),
+                        catching_up
+                    )
                 })
                 .await;
             this.save_holders().await;

@@ -80,6 +80,10 @@ impl RunningResponses {
         !self.running.borrow().is_empty()
     }
 
+    pub(super) fn is_running(&self, hash: BlobHash) -> bool {
+        self.running.borrow().contains(&hash)
+    }
+
     /// Waits for all responses, except for those of stalled blobs.
     pub(super) async fn until_none_runs(&self, is_stalled: impl Fn(BlobHash) -> bool) {
         let mut running = self.running.subscribe();

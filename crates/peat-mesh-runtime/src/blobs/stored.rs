@@ -4,10 +4,12 @@
 //!
 //! - `upload`: stores a blob that a client sends, within the limits of `memory`. `leftovers` removes the files of failed uploads.
 //! - `corruption`: the blobs that are known to be corrupt.
+//! - `earlier`: the blobs that only earlier versions of documents reference.
 //! - `reclaim`: frees the disk space of deleted blobs.
 //! - `room`: how a transfer asks for space.
 
 pub(super) mod corruption;
+mod earlier;
 pub(super) mod leftovers;
 mod memory;
 pub(super) mod reclaim;
@@ -38,6 +40,7 @@ use super::leaves::shares::{BlobShares, SHARE};
 use super::quota::{Quota, Reservation, io_failed};
 use crate::files::guard::FolderGuard;
 
+pub(super) use self::earlier::EARLIER;
 pub(super) use super::files::{PINNED, WHOLE};
 
 /// Prefix of the tags of blobs that are fetched in part.
@@ -61,6 +64,7 @@ pub(super) struct StoredBlobs {
     /// Set only on a leaf.
     pub(super) room: OnceLock<LeafRoom>,
     pub(super) part_room: RoomRequests<PartEviction>,
+    pub(super) earlier_room: RoomRequests<()>,
     pub(super) collector: Collector,
     /// Held for reading while the tag of a stored blob is set. Held for writing while tags are deleted, and during a run of
     /// the collector.
@@ -106,12 +110,13 @@ impl StoredBlobs {
         let [_, temporary] = files::folders(folder);
         let leftovers = Arc::new(Leftovers::new(temporary));
         let (starts, locks) = (Semaphore::new(STARTS_COUNT_MAX), Mutex::default());
-        Ok(Self {
+        let stored = Self {
             files,
             space,
             shares,
             room: OnceLock::new(),
             part_room: RoomRequests::new(),
+            earlier_room: RoomRequests::new(),
             collector,
             tagging,
             leftovers,
@@ -120,7 +125,9 @@ impl StoredBlobs {
             starts,
             locks,
             unsynced: Mutex::default(),
-        })
+        };
+        stored.load_earlier().await?;
+        Ok(stored)
     }
 
     fn unsynced(&self) -> MutexGuard<'_, HashSet<BlobHash>> {
@@ -183,6 +190,7 @@ impl StoredBlobs {
         let size = self.on_disk(hash).await?;
         // The grace period starts again.
         self.unmark(UNREFERENCED, hash).await?;
+        self.unmark_earlier(hash).await?;
         self.note_arrival(hash, reservation.is_some()).await?;
         let is_new = !self.has_tag(WHOLE, hash).await?;
         if is_new {
@@ -255,9 +263,10 @@ impl StoredBlobs {
         self.space.gone(hash);
         self.corruption.forget(hash);
         self.unsynced().remove(&hash);
+        // These tags mean nothing without their blob.
+        let _ = self.unmark_earlier(hash).await;
         self.shares.set_charge(hash, None);
         for kind in [SHARE, ARRIVED] {
-            // These tags mean nothing without their blob.
             let _ = self.unmark(kind, hash).await;
         }
     }

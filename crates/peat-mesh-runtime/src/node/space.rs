@@ -79,11 +79,12 @@ pub(crate) struct SpaceMeter {
     /// Weak, so that the folder can be opened again after a shutdown.
     database: Weak<RedbStore>,
     growth: Mutex<SpaceGrowth>,
+    is_ephemeral: bool,
 }
 
 impl SpaceMeter {
-    pub(crate) fn new(database: &Arc<RedbStore>) -> Self {
-        Self { database: Arc::downgrade(database), growth: Mutex::default() }
+    pub(crate) fn new(database: &Arc<RedbStore>, is_ephemeral: bool) -> Self {
+        Self { database: Arc::downgrade(database), growth: Mutex::default(), is_ephemeral }
     }
 }
 
@@ -131,6 +132,7 @@ impl Node {
         };
         let ttls_ms = self.shared.changes.ttls().into_iter().collect();
         let database = Weak::clone(&self.shared.space.database);
+        let is_ephemeral = self.shared.space.is_ephemeral;
         self.read(move |store| {
             let sizes = store.sizes(may_lag)?;
             let footprint = database.upgrade().map(|database| database.footprint(&blobs.folder));
@@ -145,6 +147,7 @@ impl Node {
                 store_volume,
                 blob_volume,
                 memory: MemoryUse::read(),
+                is_ephemeral,
             })
         })
         .await

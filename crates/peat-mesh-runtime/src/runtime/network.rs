@@ -45,6 +45,7 @@ pub(super) async fn connect(
     let blobs =
         blobs::open(&folder.join("blobs"), guard, documents, config.attachments.clone(), config.blob_limits)
             .await?;
+    blobs.set_ephemeral(config.is_ephemeral);
     if config.secret.can_sign() {
         blobs.fetch_from_devices(members.subscribe());
         blobs.limit_leaves(

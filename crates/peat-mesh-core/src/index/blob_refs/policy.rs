@@ -19,6 +19,10 @@ pub enum Policy {
     /// Fetch a blob when a client reads it.
     #[default]
     Lazy,
+    /// Copy a blob from a near peer that has it, and from a far one if it is new and has no second copy. This is the default on a
+    /// node with the secret, and operators cannot write it. A peer's word starts the fetch, so it doesn't count as
+    /// [fetched](Self::is_fetched).
+    Mirrored,
     /// Fetch blobs of up to [`SMALL_BYTES_MAX`] when their document arrives, and larger ones when a client reads them.
     Small,
     /// Fetch blobs when their document arrives.
@@ -33,6 +37,7 @@ impl Policy {
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Lazy => "lazy",
+            Self::Mirrored => "mirrored",
             Self::Small => "small",
             Self::Eager => "eager",
             Self::Pinned => "pinned",
@@ -49,7 +54,7 @@ impl Policy {
     #[must_use]
     pub fn fetched_bytes_max(self) -> Option<u64> {
         match self {
-            Self::Lazy => None,
+            Self::Lazy | Self::Mirrored => None,
             Self::Small => Some(SMALL_BYTES_MAX),
             Self::Eager | Self::Pinned => Some(u64::MAX),
         }
@@ -90,8 +95,7 @@ impl Policies {
         self.others.is_some()
     }
 
-    /// Parses entries `<collection>=<policy>`, separated by commas. `*` stands for all other collections, which are lazy by
-    /// default.
+    /// Parses entries `<collection>=<policy>`, separated by commas. `*` stands for all other collections.
     ///
     /// # Errors
     /// A sentence for each mistake.

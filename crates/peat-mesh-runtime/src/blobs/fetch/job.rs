@@ -1,11 +1,12 @@
 //! The running fetches, and why each one runs. Each task that wants a blob holds a [`FetchHandle`] of its [`BlobFetch`]. The fetch
 //! ends when the blob is complete, unwanted or not available.
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 use std::ops::Range;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use peat_mesh_core::EndpointId;
 use tokio::sync::{Notify, mpsc, watch};
 
 use super::turn::SiteRole;
@@ -20,7 +21,7 @@ pub(super) const READABLE_BYTES: u64 = 1024 * 1024;
 const STARTS_COUNT_MAX: usize = 256;
 
 /// Why a blob is fetched.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub(in crate::blobs) enum FetchReason {
     /// A client has requested a fetch in the background.
     Background,
@@ -28,6 +29,9 @@ pub(in crate::blobs) enum FetchReason {
     Document { bytes_max: u64 },
     /// A write, a replica or the readiness of this node waits for a copy here. The fetch outlasts the wait, but makes only one attempt.
     Replica,
+    /// This node makes a copy that nobody has asked for, if the blob has at most `bytes_max`. The fetch makes only one attempt, and asks
+    /// only the peers `from`, which forward nothing: the blob must not cross another link, and no other peer may learn its hash.
+    Mirror { from: BTreeSet<EndpointId>, bytes_max: u64 },
     /// A peer wants the blob and is not connected to a node that has it.
     Passing,
     /// A client reads the blob, see [`FetchHandle::read`].
@@ -106,6 +110,10 @@ struct FetchReasons {
     /// Whether the blob exceeds that limit.
     is_too_large: bool,
     replica: bool,
+    /// The limit of [`FetchReason::Mirror`], in bytes; `None` without that reason.
+    mirror_bytes_max: Option<u64>,
+    /// Its peers. They outlast the reason, because a near peer can still be following the transfer.
+    mirror_peers: BTreeSet<EndpointId>,
     is_set_aside: bool,
     passing: usize,
     /// The range in bytes that each reader waits for. `None` is a reader that still waits for the size.
@@ -119,7 +127,12 @@ struct FetchReasons {
 
 impl FetchReasons {
     fn any(&self) -> bool {
-        self.background || self.document || self.replica || self.passing > 0 || !self.readers.is_empty()
+        self.is_own() || self.mirror_bytes_max.is_some() || self.passing > 0
+    }
+
+    /// Returns whether a client, a policy or a write needs the blob, from wherever it is.
+    fn is_own(&self) -> bool {
+        self.background || self.document || self.replica || !self.readers.is_empty()
     }
 }
 
@@ -178,13 +191,17 @@ impl BlobFetch {
         }
         let reader = wants.demands_count;
         wants.demands_count += u64::from(!matches!(want, FetchReason::Document { .. }));
-        match want {
+        match &want {
             FetchReason::Background => wants.background = true,
             FetchReason::Document { bytes_max } => {
-                (wants.document, wants.document_bytes_max) = (true, bytes_max);
+                (wants.document, wants.document_bytes_max) = (true, *bytes_max);
                 (wants.is_set_aside, wants.is_too_large) = (false, false);
             }
             FetchReason::Replica => wants.replica = true,
+            FetchReason::Mirror { from, bytes_max } => {
+                wants.mirror_bytes_max = Some(*bytes_max);
+                wants.mirror_peers.extend(from);
+            }
             FetchReason::Passing => wants.passing += 1,
             FetchReason::BlobReader => _ = wants.readers.insert(reader, None),
         }
@@ -216,6 +233,18 @@ impl BlobFetch {
         self.wants().replica
     }
 
+    /// Returns the only peers that may be asked; `None` if the fetch has no such limit.
+    pub(super) fn allowed_peers(&self) -> Option<BTreeSet<EndpointId>> {
+        let wants = self.wants();
+        (!wants.mirror_peers.is_empty() && !wants.is_own()).then(|| wants.mirror_peers.clone())
+    }
+
+    /// Stops fetching for [`FetchReason::Mirror`].
+    pub(in crate::blobs) fn end_mirror(&self) {
+        self.wants().mirror_bytes_max = None;
+        self.changed.notify_one();
+    }
+
     /// Returns whether the fetch runs for a document, and was not set aside.
     pub(in crate::blobs) fn is_for_document(&self) -> bool {
         self.wants().document
@@ -244,6 +273,10 @@ impl BlobFetch {
         if wants.document && size.is_some_and(|size| size > wants.document_bytes_max) {
             (wants.document, wants.is_too_large) = (false, true);
             wants.ended = !wants.any();
+        }
+        if wants.mirror_bytes_max.take_if(|max| size > Some(*max)).is_some() && !wants.any() {
+            wants.ended = true;
+            return Err(FetchEnd::Full);
         }
         if wants.ended { Err(FetchEnd::NotWanted) } else { Ok(()) }
     }
@@ -304,6 +337,7 @@ impl BlobFetch {
         let is_all = wants.background
             || wants.document
             || wants.replica
+            || wants.mirror_bytes_max.is_some()
             || wants.passing > 0
             || size <= READABLE_BYTES;
         let of_reader = |range: &Option<Range<u64>>| range.clone().unwrap_or(size.saturating_sub(1)..size);
@@ -354,7 +388,10 @@ impl Drop for FetchHandle {
     fn drop(&mut self) {
         let mut wants = self.job.wants();
         match self.want {
-            FetchReason::Background | FetchReason::Document { .. } | FetchReason::Replica => {}
+            FetchReason::Background
+            | FetchReason::Document { .. }
+            | FetchReason::Replica
+            | FetchReason::Mirror { .. } => {}
             FetchReason::Passing => wants.passing -= 1,
             FetchReason::BlobReader => {
                 wants.readers.remove(&self.reader);
@@ -431,6 +468,7 @@ impl Jobs {
             std::mem::take(&mut wants.background)
                 | std::mem::take(&mut wants.document)
                 | std::mem::take(&mut wants.replica)
+                | wants.mirror_bytes_max.take().is_some()
         };
         job.changed.notify_one();
         was
@@ -467,7 +505,7 @@ impl Jobs {
         // Reserved first. A caller that is canceled here must not leave a fetch in the table that never starts.
         let start = self.starts.reserve().await.map_err(|_| stopping())?;
         let mut all = self.all();
-        if let Some(handle) = all.get(&hash).and_then(|job| job.add(want)) {
+        if let Some(handle) = all.get(&hash).and_then(|job| job.add(want.clone())) {
             return Ok(handle);
         }
         let job = Arc::new(BlobFetch::new(hash));

@@ -61,7 +61,9 @@ impl FetchPause<'_> {
     }
 
     fn has_space(&self, bytes: u64) -> bool {
-        self.fetcher.stored.space.lacking_bytes(SpaceNeed::of(bytes)) == 0
+        let space = &self.fetcher.stored.space;
+        let earlier_bytes = space.earlier().bytes();
+        space.lacking_bytes(SpaceNeed::of(bytes)) <= earlier_bytes
     }
 
     /// Returns whether the pause for one of the connected peers is over.

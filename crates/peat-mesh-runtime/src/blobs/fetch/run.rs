@@ -176,11 +176,15 @@ impl FetchTask {
         {
             skipped.extend(self.fetcher.providers.leaves_for(self.job.hash).iter().map(|leaf| leaf.peer));
         }
+        let hops = if self.job.allowed_peers().is_some() { 0 } else { hops };
         (self.fetcher.providers.ask_all(self.job.hash, hops, &skipped), Instant::now())
     }
 
     /// Returns the peers that must not learn the hash.
     fn outsiders(&self) -> BTreeSet<EndpointId> {
+        if let Some(allowed) = self.job.allowed_peers() {
+            return &self.fetcher.providers.peers_for(self.job.hash) - &allowed;
+        }
         let is_for_client = self.job.is_read() || self.job.is_background();
         if is_for_client { BTreeSet::new() } else { self.fetcher.claims.outsiders(self.job.hash) }
     }
@@ -195,6 +199,7 @@ impl FetchTask {
     fn awaits_peers(&self, begun: Instant) -> bool {
         let providers = &self.fetcher.providers;
         !self.job.is_lasting()
+            && self.job.allowed_peers().is_none()
             && begun.elapsed() < PEERS
             && providers.are_more_expected(&self.asked.unanswered)
     }
@@ -320,7 +325,8 @@ impl<'a> FetchAttempt<'a> {
                 // A peer that connects is no longer expected, so this check must come before the one for other peers.
                 let awaits_peers = self.task.awaits_peers(self.begun);
                 // If no connected peer has the blob, ask the peers of the peers.
-                let must_forward = hops == 0 && !self.task.asked.all.is_empty();
+                let must_forward =
+                    hops == 0 && !self.task.asked.all.is_empty() && self.task.job.allowed_peers().is_none();
                 if must_forward {
                     hops = HOPS_COUNT_MAX;
                 }

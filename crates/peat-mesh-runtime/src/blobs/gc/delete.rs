@@ -13,6 +13,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use tracing::{debug, info};
 
 use super::references::References;
+use super::search::HistoryFinder;
 use crate::blobs::api::{BlobError, BlobHash, BlobState, Retention};
 use crate::blobs::files;
 use crate::blobs::leaves::deliveries::Deliveries;
@@ -31,6 +32,7 @@ const SETTLE_MS_MAX: u64 = 600_000;
 pub(in crate::blobs) struct Sweeper {
     pub(super) stored: Arc<StoredBlobs>,
     pub(super) references: Arc<References>,
+    pub(super) histories: Arc<HistoryFinder>,
     /// Blobs that were deleted since the start.
     pub(in crate::blobs) deleted: AtomicU64,
     pub(in crate::blobs) deleted_bytes: AtomicU64,
@@ -38,7 +40,8 @@ pub(in crate::blobs) struct Sweeper {
 
 impl Sweeper {
     pub(in crate::blobs) fn new(stored: Arc<StoredBlobs>, references: Arc<References>) -> Self {
-        Self { stored, references, deleted: AtomicU64::new(0), deleted_bytes: AtomicU64::new(0) }
+        let histories = Arc::new(HistoryFinder::new(Arc::clone(&references)));
+        Self { stored, references, histories, deleted: AtomicU64::new(0), deleted_bytes: AtomicU64::new(0) }
     }
 
     pub(in crate::blobs) async fn retention(&self, hash: BlobHash) -> Result<Retention, BlobError> {
@@ -51,10 +54,8 @@ impl Sweeper {
         self.stored.files.sync_index().await?;
         let now = self.references.clock.now();
         let left_ms = |grace_ms| since.map_or(grace_ms, |since| now.left_ms(since, grace_ms));
-        let grace_ms = self
-            .references
-            .grace_ms()
-            .filter(|_| is_here && references == 0 && !pinned && !self.awaits_hub(hash));
+        let is_kept = pinned || self.stored.space.earlier().has(hash) || self.awaits_hub(hash);
+        let grace_ms = self.references.grace_ms().filter(|_| is_here && references == 0 && !is_kept);
         Ok(Retention { references, pinned, deleted_in_ms: grace_ms.map(left_ms) })
     }
 
@@ -119,6 +120,16 @@ impl Sweeper {
 
     /// Deletes those of up to [`DELETIONS_COUNT_MAX`] blobs that are still unreferenced.
     pub(super) async fn delete_unreferenced(&self, due: &[BlobHash]) -> Result<(), BlobError> {
+        let deleted = self.delete(due, UNREFERENCED).await?;
+        if !deleted.is_empty() {
+            let bytes: u64 = deleted.iter().sum();
+            info!(blobs = deleted.len(), bytes, "Deleted blobs that were unreferenced for the grace period");
+        }
+        Ok(())
+    }
+
+    /// Deletes those of these blobs that are unreferenced, and still have a mark of this kind. Returns the bytes of each.
+    pub(super) async fn delete(&self, due: &[BlobHash], mark: &str) -> Result<Vec<u64>, BlobError> {
         let mut locks = Vec::new();
         let mut free = Vec::new();
         for hash in due {
@@ -133,19 +144,17 @@ impl Sweeper {
                 free.push(*hash);
             }
         }
-        let deleted = self.delete_tags(free).await?;
+        let deleted = self.delete_tags(free, mark).await?;
         if !deleted.is_empty() {
             self.stored.collector.collect().await?;
-            let bytes: u64 = deleted.iter().sum();
             self.deleted.fetch_add(deleted.len() as u64, Ordering::Relaxed);
-            self.deleted_bytes.fetch_add(bytes, Ordering::Relaxed);
-            info!(blobs = deleted.len(), bytes, "Deleted blobs that were unreferenced for the grace period");
+            self.deleted_bytes.fetch_add(deleted.iter().sum(), Ordering::Relaxed);
         }
-        Ok(())
+        Ok(deleted)
     }
 
     /// Checks the references for the last time, and deletes the tags of blobs without any. Returns the bytes of each.
-    async fn delete_tags(&self, hashes: Vec<BlobHash>) -> Result<Vec<u64>, BlobError> {
+    async fn delete_tags(&self, hashes: Vec<BlobHash>, mark: &str) -> Result<Vec<u64>, BlobError> {
         let _tagging = self.stored.tagging.write().await;
         let references = Arc::clone(&self.references);
         let unreferenced = blocking(move || references.unreferenced(&hashes)).await?;
@@ -153,7 +162,7 @@ impl Sweeper {
         for hash in unreferenced {
             // Checked after the index: the writer reports a new reference before it can commit the removal.
             if self.references.may_be_new(hash)
-                || !self.stored.has_tag(UNREFERENCED, hash).await?
+                || !self.stored.has_tag(mark, hash).await?
                 || self.stored.has_tag(PINNED, hash).await?
                 || self.stored.has_tag(WANTED, hash).await?
             {

@@ -67,6 +67,8 @@ pub(super) struct ReferenceChanges {
     /// For each blob, the highest policy of the collections that have added a reference; `None` if references were only
     /// removed.
     pub(super) blobs: BTreeMap<BlobHash, Option<Policy>>,
+    /// For each blob whose reference a document with history has removed, that document.
+    pub(super) left_by: BTreeMap<BlobHash, DocId>,
     /// Whether there were too many changes, so that some are missing here.
     pub(super) is_truncated: bool,
 }
@@ -98,9 +100,13 @@ impl References {
     }
 
     /// Returns the policy for the blobs of a document.
-    fn policy_of(&self, doc: &DocId) -> Policy {
+    pub(in crate::blobs) fn policy_of(&self, doc: &DocId) -> Policy {
         let is_own = self.leaf_rights.get().is_some_and(|rights| rights.reads_by_prefix(doc));
-        self.settings.policies.of_document(doc, is_own)
+        let policies = &self.settings.policies;
+        match self.claims.members.get().is_some() && policies.chosen(doc.collection()).is_none() {
+            true => Policy::Mirrored,
+            false => policies.of_document(doc, is_own),
+        }
     }
 
     /// Returns the rest of a range after a row, without the documents of its collection if none can have a higher policy.
@@ -134,13 +140,14 @@ impl References {
             let policy = Some(self.policy_of(doc));
             for hash in keys.removed.iter().filter_map(hash) {
                 changes.blobs.entry(hash).or_default();
+                changes.left_by.extend((!doc.is_row()).then(|| (hash, doc.clone())));
             }
             for hash in keys.added.iter().filter_map(hash) {
                 let highest = changes.blobs.entry(hash).or_default();
                 *highest = policy.max(*highest);
             }
             if changes.blobs.len() > CHANGES_COUNT_MAX {
-                *changes = ReferenceChanges { blobs: BTreeMap::new(), is_truncated: true };
+                *changes = ReferenceChanges { is_truncated: true, ..ReferenceChanges::default() };
             }
         }
         if !changes.blobs.is_empty() || changes.is_truncated {

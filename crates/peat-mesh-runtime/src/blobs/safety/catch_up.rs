@@ -10,6 +10,7 @@ use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use futures_util::stream::{self, FuturesUnordered, StreamExt};
+use peat_mesh_core::index::blob_refs::Policy;
 use peat_mesh_core::sync::{PeerState, PeerView};
 use peat_mesh_core::{EndpointId, NodeName};
 use tokio::time::{Instant, sleep};
@@ -112,7 +113,7 @@ impl BlobSafety {
         self.set_readiness(BlobReadiness::Fetching { left, obstacle: None });
         let absences = &absences;
         let arrivals = stream::iter(wanted)
-            .map(|(hash, bytes_max)| async move { (hash, self.get(hash, bytes_max, absences).await) });
+            .map(|(hash, policy)| async move { (hash, self.get(hash, policy, absences).await) });
         let mut arrivals = pin!(arrivals.buffer_unordered(BLOBS_COUNT_MAX));
         while let Some((hash, arrival)) = arrivals.next().await {
             match arrival {
@@ -139,15 +140,17 @@ impl BlobSafety {
         self.set_readiness(BlobReadiness::Ready { detail });
     }
 
-    /// Returns the missing blobs that the policy wants, each with the size up to which it does.
-    async fn wanted_blobs(&self) -> Result<Vec<(BlobHash, u64)>, BlobError> {
+    /// Returns the missing blobs that the policy wants, each with that policy.
+    async fn wanted_blobs(&self) -> Result<Vec<(BlobHash, Policy)>, BlobError> {
         let (mut wanted, mut after) = (Vec::new(), None);
         loop {
             let page = self.references.page(after).await?;
             let Some(last) = page.last() else { return Ok(wanted) };
             after = Some(last.hash);
             let missing = page.iter().filter(|blob| !self.is_stored(blob.hash));
-            wanted.extend(missing.filter_map(|blob| Some((blob.hash, blob.policy.fetched_bytes_max()?))));
+            wanted.extend(
+                missing.filter(|blob| blob.policy != Policy::Lazy).map(|blob| (blob.hash, blob.policy)),
+            );
         }
     }
 
@@ -156,7 +159,8 @@ impl BlobSafety {
     }
 
     /// Fetches a blob if a replica has it. Tries until that succeeds.
-    async fn get(&self, hash: BlobHash, bytes_max: u64, absences: &AbsentReplicas) -> CatchUpEnd {
+    async fn get(&self, hash: BlobHash, policy: Policy, absences: &AbsentReplicas) -> CatchUpEnd {
+        let bytes_max = policy.fetched_bytes_max().unwrap_or(u64::MAX);
         let (mut failures, mut has_failed_fetch) = (0, false);
         while !self.is_stored(hash) {
             let absent = absences.awaited(self);
@@ -170,7 +174,14 @@ impl BlobSafety {
                 }
                 (ReplicaOffer::Whole { size }, _) if size > Some(bytes_max) => return CatchUpEnd::Skipped,
                 (ReplicaOffer::Whole { .. }, _) => {
-                    let end = match self.fetcher.jobs.join(hash, FetchReason::Replica).await {
+                    let reason = match policy {
+                        Policy::Mirrored => FetchReason::Mirror {
+                            from: self.known_replicas().into_iter().collect(),
+                            bytes_max: self.fetcher.stored.space.room_for_copies(),
+                        },
+                        _ => FetchReason::Replica,
+                    };
+                    let end = match self.fetcher.jobs.join(hash, reason).await {
                         Ok(handle) => handle.job.attempt_end().await,
                         Err(error) => FetchEnd::Store(error.to_string()),
                     };

@@ -139,6 +139,7 @@ impl BlobSafety {
         if let Some((room, (hub, _))) = self.fetcher.stored.room.get().zip(hub(&self.views())) {
             room.set_hub_round_trip(self.fetcher.providers.round_trip(hub));
         }
+        self.fetcher.stored.delete_earlier_for(need).await;
         let space = &self.fetcher.stored.space;
         let lacking = space.lacking_bytes(need);
         let Some((hub, conn)) = hub(&self.views()).filter(|_| lacking > 0) else { return lacking == 0 };

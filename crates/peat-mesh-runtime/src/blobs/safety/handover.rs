@@ -97,7 +97,9 @@ impl BlobSafety {
         let unreferenced = blocking(move || references.unreferenced(&hashes)).await.unwrap_or_default();
         // Each fetch restarts the grace period. Garbage that is handed over with each rollout would never be deleted.
         blobs.retain(|blob| {
-            !blob.is_released || !unreferenced.contains(&blob.hash) || pinned.contains(&blob.hash)
+            !blob.is_released && !stored.space.earlier().has(blob.hash)
+                || !unreferenced.contains(&blob.hash)
+                || pinned.contains(&blob.hash)
         });
         let holders = &self.fetcher.holders;
         blobs.sort_by_cached_key(|blob| {
@@ -211,9 +213,9 @@ impl Handover<'_> {
                 Some(CopyState::Stopping) => break,
                 Some(CopyState::NoSpace) => return Err(Some("the blob does not fit on the replicas")),
                 Some(CopyState::Fetching { .. } | CopyState::Busy) => None,
-                Some(CopyState::Idle { .. } | CopyState::NotFound | CopyState::Failed) => {
-                    Some("the replicas could not fetch the blob")
-                }
+                Some(
+                    CopyState::Idle { .. } | CopyState::NotFound | CopyState::Failed | CopyState::Copied,
+                ) => Some("the replicas could not fetch the blob"),
                 None => Some("the replicas have not replied"),
             };
             failures += u32::from(cause.is_some());

@@ -5,7 +5,8 @@
 //! - about a blob that has arrived here or was deleted, and about a new reference without a holder;
 //! - at its first connection, about all blobs without a holder;
 //! - at each connection, about a sample of its blobs, and about all of them if it has lost one. A far peer gets the sample only
-//!   once after each of its starts.
+//!   once after each of its starts;
+//! - after each start of a near peer, about the missing blobs that this node would copy from it.
 //!
 //! A leaf that sleeps asks nothing, because the connection for the questions would cost more than its whole sync. It learns what
 //! its hub has from its downloads, and from the answers to its offers.
@@ -17,6 +18,7 @@ use std::pin::pin;
 use std::time::Duration;
 
 use futures_util::stream::{self, FuturesUnordered, StreamExt};
+use peat_mesh_core::index::blob_refs::Policy;
 use peat_mesh_core::sync::io::Distance;
 use peat_mesh_core::{ConnId, EndpointId};
 use tokio::time::{Instant, sleep, sleep_until};
@@ -263,14 +265,17 @@ impl BlobSafety {
             if peer.conn.is_none() {
                 peer.conn = view.conn;
                 // On a far link that keeps breaking, each connection would otherwise repeat the questions.
-                if std::mem::replace(&mut peer.incarnation, view.incarnation) != view.incarnation
-                    || peer.is_near
-                {
+                let has_restarted =
+                    std::mem::replace(&mut peer.incarnation, view.incarnation) != view.incarnation;
+                if has_restarted || peer.is_near {
                     peer.failures = 0;
                     peer.next.has_sample = holders.has_peer(id);
                 }
                 if is_new {
                     peer.add_pass(if peer.is_near { PassKind::Recheck } else { PassKind::Unknown });
+                } else if has_restarted && peer.is_near {
+                    // The peer has forgotten which blobs it has not told this node about.
+                    peer.add_pass(PassKind::Unknown);
                 }
                 peer.schedule(false);
             }
@@ -356,6 +361,9 @@ impl BlobSafety {
     ) -> Option<(Availability, bool)> {
         let is_here = self.fetcher.size_here(hash).is_some();
         let has = self.fetcher.providers.compare(peer, hash, is_here, failures).await?.has;
+        if has == Availability::Whole {
+            self.fetcher.note_offer(hash, peer);
+        }
         Some((has, self.fetcher.holders.record(hash, peer, has == Availability::Whole)))
     }
 
@@ -366,7 +374,12 @@ impl BlobSafety {
         round: &SurveyRound,
     ) -> Result<(Vec<BlobHash>, Option<SurveyPass>), BlobError> {
         let is_holder = |hash| self.fetcher.holders.of(hash) == Some(asked.peer);
-        let is_open = |blob: &ReferencedBlob| asked.sees_all && self.needs_holder(blob);
+        let would_copy = |blob: &ReferencedBlob| {
+            asked.is_near
+                && blob.policy == Policy::Mirrored
+                && self.fetcher.stored.space.whole_size(blob.hash).is_none()
+        };
+        let is_open = |blob: &ReferencedBlob| asked.sees_all && (self.needs_holder(blob) || would_copy(blob));
         let referenced = self.references.among(round.due.keys().copied().collect()).await?;
         let mut hashes = Vec::new();
         for (&hash, cause) in &round.due {

@@ -110,12 +110,19 @@ impl ServedBlobs {
         }
         let state = self.fetcher.copy(hash, order).await;
         // The handover does not include a blob that has arrived after its start.
-        if is_stopping() { CopyState::Stopping } else { state }
+        match (is_stopping(), order, state, self.safety.get()) {
+            (true, ..) => CopyState::Stopping,
+            (_, CopyOrder::Yield, CopyState::OnDisk, Some(safety)) => safety.yield_copy(hash, from),
+            _ => state,
+        }
     }
 
     /// Records whether a peer has a blob, and returns whether this node has it.
     async fn compare(&self, hash: BlobHash, from: EndpointId, sender_has: bool) -> ProviderReply {
         self.fetcher.holders.record(hash, from, sender_has);
+        if sender_has {
+            self.fetcher.note_offer(hash, from);
+        }
         let size = self.fetcher.size_on_disk(hash).await;
         // The peer counts this copy as safe.
         let is_durable = self.stored.until_durable(hash).await.is_ok();

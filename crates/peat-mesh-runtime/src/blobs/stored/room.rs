@@ -1,5 +1,5 @@
-//! Lets uploads and fetches ask for space, and records the order of the blobs of a leaf. `uploads/eviction.rs` makes the space, and on a
-//! leaf also `safety/dropping.rs`.
+//! Lets uploads and fetches ask for space, and records the order of the blobs of a leaf. `gc/history.rs` and `uploads/eviction.rs`
+//! make the space, and on a leaf also `safety/dropping.rs`.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -17,7 +17,7 @@ pub(in crate::blobs) const ARRIVED: &str = "arrived:";
 pub(in crate::blobs) const DROPPED: &str = "dropped:";
 /// Most requests that wait for their turn.
 const REQUESTS_COUNT_MAX: usize = 64;
-/// Longest wait for the removal of abandoned uploads.
+/// Longest wait for the removal of abandoned uploads, or of the blobs of earlier versions.
 const EVICT_WITHIN: Duration = Duration::from_secs(20);
 /// Longest wait for a leaf to drop blobs, apart from round trips. It may have to dial a hub that is down, and then send a blob to
 /// another one. It responds earlier if no hub does.
@@ -130,8 +130,20 @@ impl StoredBlobs {
         }
     }
 
-    /// Removes abandoned uploads. A leaf drops blobs for what these cannot free. Returns whether that was enough.
+    /// Deletes blobs of earlier versions for a need, unless it could not be met anyway: a file that can never fit must cost nobody a
+    /// version.
+    pub(in crate::blobs) async fn delete_earlier_for(&self, need: SpaceNeed) {
+        let (earlier_bytes, lacking_bytes) = (self.space.earlier().bytes(), self.space.lacking_bytes(need));
+        let blob_bytes = if self.room.get().is_some() { self.space.taken_bytes() } else { earlier_bytes };
+        if earlier_bytes > 0 && (1..=blob_bytes + self.space.upload_bytes()).contains(&lacking_bytes) {
+            self.earlier_room.ask(need, EVICT_WITHIN, || Duration::ZERO).await;
+        }
+    }
+
+    /// Deletes blobs of earlier versions, and then abandoned uploads. A leaf drops blobs for what these cannot free. Returns whether that
+    /// was enough.
     pub(in crate::blobs) async fn make_room(&self, need: SpaceNeed, is_upload: bool) -> bool {
+        self.delete_earlier_for(need).await;
         while let Some(eviction) = self.part_room.ask(need, EVICT_WITHIN, || Duration::ZERO).await {
             let PartEviction::TooLittle { abandoned_bytes } = eviction else { return true };
             let Some(room) = self.room.get() else { break };

@@ -9,7 +9,9 @@ use peat_mesh_core::store::StoreSizes;
 use super::CollectionSpace;
 use super::volume::Volume;
 use crate::blobs::BlobFootprint;
-use crate::capacity::SpaceResource;
+use crate::capacity::{
+    EVICTION_BYTES_PERCENT, EVICTION_INODES_PERCENT, EVICTION_MARGIN_PERCENT, SpaceResource,
+};
 use crate::process_memory::MemoryUse;
 use crate::store::StoreFootprint;
 
@@ -38,6 +40,8 @@ pub(super) struct SpaceReading {
     pub(super) store_volume: Volume,
     pub(super) blob_volume: Volume,
     pub(super) memory: Option<MemoryUse>,
+    /// Whether the data folder belongs to a pod without a volume, which the kubelet evicts long before the disk is full.
+    pub(super) is_ephemeral: bool,
 }
 
 /// How full one resource is. All amounts are in its unit.
@@ -55,6 +59,8 @@ pub(super) struct ResourceGauge {
     pub(super) left_min: u64,
     /// Whether a compaction will soon have no room for its copy, or already has none.
     pub(super) lacks_copy: bool,
+    /// Whether `max` is the point at which the kubelet evicts the pod.
+    pub(super) ends_in_eviction: bool,
     pub(super) costs: DataCosts,
 }
 
@@ -171,11 +177,33 @@ impl SpaceReading {
 
     /// Limits a gauge by the free space of a disk.
     fn on_volume(&self, gauge: ResourceGauge, volume: Volume, free_bytes: u64) -> ResourceGauge {
-        ResourceGauge {
+        let whole_disk = ResourceGauge {
             max: gauge.used.saturating_add(free_bytes),
             // A device with a tiny disk is healthy as long as it stores no files.
             reserve: if self.blobs.count > 0 { self.blobs.reserve_bytes } else { 0 },
             left_min: LOW_BYTES.min(volume.bytes / LOW_PARTS),
+            ..gauge
+        };
+        self.until_eviction(whole_disk, volume, volume.bytes, EVICTION_BYTES_PERCENT)
+    }
+
+    /// Ends the gauge of a pod without a volume where only `percent` of the disk's `total` is free.
+    fn until_eviction(
+        &self,
+        gauge: ResourceGauge,
+        volume: Volume,
+        total: u64,
+        percent: u64,
+    ) -> ResourceGauge {
+        if !self.is_ephemeral || volume.is_in_memory {
+            return gauge;
+        }
+        let threshold = total / 100 * percent;
+        ResourceGauge {
+            max: gauge.max.saturating_sub(threshold).max(gauge.used),
+            reserve: gauge.reserve.saturating_sub(threshold),
+            left_min: gauge.left_min + total / 100 * EVICTION_MARGIN_PERCENT,
+            ends_in_eviction: true,
             ..gauge
         }
     }
@@ -204,13 +232,15 @@ impl SpaceReading {
     fn inodes_gauge(&self) -> Option<ResourceGauge> {
         let of_blobs = (self.blobs.count as f64 * self.blobs.inodes_each) as u64;
         let on = |volume: Volume, used: u64, per_blob: f64| {
-            (volume.inodes > 0).then(|| ResourceGauge {
+            let all = ResourceGauge {
                 used,
                 max: used.saturating_add(volume.free_inodes),
                 left_min: LOW_INODES.min(volume.inodes / LOW_PARTS),
                 costs: DataCosts { per_blob, ..DataCosts::default() },
                 ..ResourceGauge::default()
-            })
+            };
+            (volume.inodes > 0)
+                .then(|| self.until_eviction(all, volume, volume.inodes, EVICTION_INODES_PERCENT))
         };
         let blobs = on(self.blob_volume, OTHER_INODES + of_blobs, self.blobs.inodes_each);
         // The documents need only a few, so a disk of their own matters only when others have used it up.

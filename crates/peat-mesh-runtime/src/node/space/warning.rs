@@ -53,6 +53,9 @@ pub(super) fn of(
     if let Some(time) = soon {
         text += &format!(" for {} at the current rate of growth", rounded(time));
     }
+    if gauge.ends_in_eviction {
+        text += " before Kubernetes evicts its pod, which deletes the data folder";
+    }
     if gauge.lacks_copy {
         text += "; the rest is too small for a compaction, or soon will be, and without one, erased and expired content stays \
                  on the disk";

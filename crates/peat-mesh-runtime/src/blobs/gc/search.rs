@@ -1,6 +1,7 @@
-//! Finds the erased blobs that another history names. A client can restore that version, and the index has only present ones.
+//! Finds the blobs that a history names. A client can restore that version, and the index has only present ones.
 //!
-//! A search reads all histories. So it covers all erasures that wait, and later calls read only the histories that have changed.
+//! A search reads all histories. So it covers all blobs that its caller will ask about soon, and later calls read only the histories that
+//! have changed.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -11,18 +12,19 @@ use peat_mesh_core::index::blob_refs;
 use peat_mesh_core::store::{Store, StoreError};
 use tokio::sync::Semaphore;
 
-use super::{erased, failed};
+use super::delete::blocking;
+use super::references::References;
 use crate::blobs::api::{BlobError, BlobHash};
-use crate::blobs::gc::delete::blocking;
-use crate::blobs::gc::references::References;
 
 /// Size of the histories after which one step of a search ends, in bytes.
 const STEP_BYTES_TARGET: usize = 256 * 1024;
+/// Most histories that are remembered for one blob. Only if all of them go, the next call has to search again.
+const HISTORIES_COUNT_MAX: usize = 8;
 /// Most changed documents that one step reads.
 const STEP_CHANGES_COUNT_MAX: usize = 256;
 
 #[derive(Debug)]
-pub(in crate::blobs) struct SharedBlobs {
+pub(in crate::blobs) struct HistoryFinder {
     references: Arc<References>,
     /// Callers wait here during a search, so that they take no thread.
     turn: Arc<Semaphore>,
@@ -34,21 +36,22 @@ pub(in crate::blobs) struct SharedBlobs {
 struct HistorySearch {
     /// The blobs that it has looked for, sorted.
     covered: Vec<[u8; 32]>,
-    /// One history for each of them that has any.
-    found: BTreeMap<BlobHash, DocId>,
+    /// The histories of each of them that has any.
+    found: BTreeMap<BlobHash, BTreeSet<DocId>>,
     /// The last change that it includes.
     seq: u64,
 }
 
-impl SharedBlobs {
-    pub(super) fn new(references: Arc<References>) -> Self {
+impl HistoryFinder {
+    pub(in crate::blobs) fn new(references: Arc<References>) -> Self {
         Self { references, turn: Arc::new(Semaphore::new(1)), last: Mutex::default() }
     }
 
-    /// Returns those of these erased blobs that no history names.
+    /// Returns those of these blobs that no history names. If that needs a search, it also covers the blobs that `upcoming` returns.
     pub(in crate::blobs) async fn leave_out(
         self: &Arc<Self>,
         mut hashes: BTreeSet<BlobHash>,
+        upcoming: impl FnOnce(&References) -> Result<Vec<BlobHash>, BlobError> + Send + 'static,
     ) -> Result<BTreeSet<BlobHash>, BlobError> {
         if hashes.is_empty() {
             return Ok(hashes);
@@ -60,7 +63,10 @@ impl SharedBlobs {
             let _turn = turn;
             let mut last = this.last();
             if !last.holds_for(&*this.references.documents()?, &hashes).map_err(|error| failed(&error))? {
-                *last = this.search()?;
+                let covered = BTreeSet::from_iter(
+                    upcoming(&this.references)?.into_iter().chain(hashes.iter().copied()),
+                );
+                *last = this.search(covered.into_iter().map(|hash| hash.0).collect())?;
             }
             this.catch_up(&mut last)?;
             hashes.retain(|hash| !last.found.contains_key(hash));
@@ -97,8 +103,7 @@ impl SharedBlobs {
         Ok(())
     }
 
-    fn search(&self) -> Result<HistorySearch, BlobError> {
-        let covered = erased(&self.references, None)?.into_iter().map(|blob| blob.hash).collect();
+    fn search(&self, covered: Vec<[u8; 32]>) -> Result<HistorySearch, BlobError> {
         let mut search = HistorySearch { covered, found: BTreeMap::new(), seq: self.last_seq()? };
         let mut next = Some(String::new());
         while let Some(after) = next {
@@ -118,21 +123,32 @@ impl HistorySearch {
     fn add(&mut self, doc: &DocId, chunks: &[Bytes]) {
         for hash in blob_refs::in_history(chunks) {
             if self.covers(&hash) {
-                self.found.insert(BlobHash(hash), doc.clone());
+                let histories = self.found.entry(BlobHash(hash)).or_default();
+                histories.extend((histories.len() < HISTORIES_COUNT_MAX).then(|| doc.clone()));
             }
         }
     }
 
-    /// Returns `false` if one of these blobs, or the history that was found for it, has been erased since.
-    fn holds_for(&self, store: &dyn Store, hashes: &BTreeSet<BlobHash>) -> Result<bool, StoreError> {
+    /// Forgets the histories of these blobs that were purged or erased since. Returns `false` if the result doesn't tell about all of them.
+    fn holds_for(&mut self, store: &dyn Store, hashes: &BTreeSet<BlobHash>) -> Result<bool, StoreError> {
         if !hashes.iter().all(|hash| self.covers(&hash.0)) {
             return Ok(false);
         }
         let mut named = BTreeSet::new();
-        for doc in BTreeSet::from_iter(hashes.iter().filter_map(|hash| self.found.get(hash))) {
-            named.extend(blob_refs::in_history(&store.chunks(doc)?));
+        for hash in hashes {
+            let Some(histories) = self.found.get(hash) else { continue };
+            for doc in histories {
+                if !named.contains(&hash.0) {
+                    named.extend(blob_refs::in_history(&store.chunks(doc)?));
+                }
+            }
+            match (named.contains(&hash.0), histories.len() < HISTORIES_COUNT_MAX) {
+                (true, _) => {}
+                (false, true) => _ = self.found.remove(hash),
+                (false, false) => return Ok(false),
+            }
         }
-        Ok(hashes.iter().all(|hash| !self.found.contains_key(hash) || named.contains(&hash.0)))
+        Ok(true)
     }
 
     /// Reads the next histories. Returns where to continue; `None` at the end.
@@ -153,4 +169,8 @@ impl HistorySearch {
             if doc.is_row() { format!("{}0", doc.keyspace()) } else { doc.as_str().to_owned() }
         }))
     }
+}
+
+fn failed(error: &StoreError) -> BlobError {
+    BlobError::Store(error.to_string())
 }
