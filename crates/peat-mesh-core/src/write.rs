@@ -74,7 +74,7 @@ pub use expired::{ExpiredWrites, LostWrites};
 pub use expiry_sweep::has_had_deadlines;
 pub(crate) use forgeries::remove_forgeries;
 pub use forgeries::{CleanedHistory, without_forgeries};
-pub use former_keys::{AuthorityKey, FORMER_KEYS, FormerKeys, KeyStanding};
+pub use former_keys::{AuthorityKey, FORMER_KEYS, FormerKeys, KeyStanding, SecretEnd};
 pub use outcome::{Chunks, Committed, ContentChange, JsonSnapshot, WriteError, WriteFate, WriteOutcome};
 pub use parsed::{ParsedDocument, prepare, prepare_put};
 pub use purge::{MarkerAuthority, are_markers, marked_collections, marks};

@@ -34,6 +34,7 @@ const PEER_RULES_MS_MAX: u64 = 2_000;
 /// Whether this node has the rules of its peers.
 #[derive(Debug)]
 pub(crate) struct KnownRules {
+    pub(crate) started_empty: bool,
     /// Set when the node started with documents, or when its initial sync is complete.
     caught_up: OnceLock<()>,
     checked: Mutex<CheckedRules>,
@@ -50,7 +51,7 @@ struct CheckedRules {
 impl KnownRules {
     pub(crate) fn new(has_documents: bool) -> Self {
         let caught_up = if has_documents { OnceLock::from(()) } else { OnceLock::new() };
-        Self { caught_up, checked: Mutex::default() }
+        Self { started_empty: !has_documents, caught_up, checked: Mutex::default() }
     }
 
     fn checked(&self) -> MutexGuard<'_, CheckedRules> {

@@ -29,6 +29,8 @@ pub struct Config {
     pub mdns_interfaces: Option<Vec<String>>,
     /// Whether a node without documents becomes ready even if it cannot reach its peers.
     pub start_alone: bool,
+    /// The ids of the secrets that the node trusts even if they were removed or retired.
+    pub reinstated_secrets: Vec<String>,
     /// Whether HTTP clients and leaves wait until the program has applied a file with settings.
     pub awaits_apply: bool,
     /// The folder for all data.

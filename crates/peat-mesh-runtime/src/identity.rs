@@ -84,6 +84,11 @@ impl FormationSecret {
         Zeroizing::new(Vec::from_iter([keys.as_str()].into_iter().chain(names)).concat())
     }
 
+    /// Returns these lines with other keys.
+    pub(crate) fn with_keyring(&self, keyring: Keyring) -> Self {
+        Self(Arc::new(keyring), Arc::clone(&self.1))
+    }
+
     /// Returns the names of the tokens and logins that the lines revoke.
     pub(crate) fn revoked_names(&self) -> &[String] {
         &self.1

@@ -15,7 +15,9 @@ mod builder;
 mod clock_log;
 mod compaction;
 mod driver;
+mod ended_secrets;
 mod evictions;
+mod first_sync;
 mod fleet;
 mod fleet_files;
 mod folder;
@@ -80,6 +82,20 @@ pub enum StartError {
          restore it, or delete it to enroll as a new device"
     )]
     Membership(#[source] std::io::Error),
+    /// The data folder lists the node's newest secret as removed or retired. Whoever has that secret would
+    /// become a member again. [`NodeBuilder::reinstate_secret`] overrides this.
+    #[error(
+        "the secret {id} was {how}, so this node doesn't start with it: everyone who has that secret could \
+         join again. Give the node the formation's current secret. If you really want the old one back, set \
+         PEAT_REINSTATE_SECRET={id}"
+    )]
+    #[non_exhaustive]
+    EndedSecret {
+        /// The id of the secret, as [`FormationSecret::ids`](crate::FormationSecret::ids) returns it.
+        id: String,
+        /// How it has ended, for people.
+        how: &'static str,
+    },
     /// The sockets cannot be bound.
     #[error(transparent)]
     Bind(#[from] BindError),

@@ -282,7 +282,8 @@ pub struct AbsentPeer {
 #[derive(Debug, Clone)]
 #[non_exhaustive]
 pub struct SyncStatus {
-    /// Whether this node is in sync with every connected peer. `false` if it should have a peer, and none is connected.
+    /// Whether this node is in sync with every connected peer. `false` if it should have a peer, and none is connected,
+    /// or if it started empty and is not ready yet.
     pub is_in_sync: bool,
     /// Number of documents on this node, including tombstones.
     ///
@@ -293,6 +294,9 @@ pub struct SyncStatus {
     pub peers: Vec<PeerStatus>,
     /// The expected peers that are not connected, including those from before the last restart.
     pub absent_peers: Vec<AbsentPeer>,
+    /// What a node that started empty still waits for, if that is all that keeps it from being in sync. A new node is
+    /// only in sync once it is also ready.
+    pub unfinished_start: Option<ReadinessCheck>,
 }
 
 /// Which nodes have the current version of a document on disk.

@@ -377,6 +377,8 @@ pub(crate) fn read(strings: &dyn Strings) -> Result<ProgramSettings, Mistakes> {
     let node = reader.sizes(node);
     let start_alone = reader.flag("PEAT_START_ALONE", "PEAT_START_ALONE=true");
     let node = node.start_alone(start_alone.unwrap_or(false));
+    let reinstated = reader.list("PEAT_REINSTATE_SECRET").unwrap_or_default();
+    let node = reinstated.iter().fold(node, |node, id| node.reinstate_secret(id));
     let apply_file = reader.apply_file().map(|path| ApplyFile {
         path,
         is_limited: secret.as_ref().zip(name.as_ref()).is_some_and(|(secret, name)| secret.limits(name)),
@@ -391,7 +393,7 @@ pub(crate) fn read(strings: &dyn Strings) -> Result<ProgramSettings, Mistakes> {
         origins: reader.http_origins(),
         proxies: reader.http_proxies(),
         files: reader.http_files(),
-        access: reader.http_access(address.ip()),
+        access: reader.http_access(),
         certificate: reader.certificate(),
     };
     if let Err(mut log) = log(strings) {

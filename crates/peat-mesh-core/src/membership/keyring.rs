@@ -11,7 +11,7 @@ use super::signatures::is_signed;
 use super::succession::SuccessionSteps;
 use super::{
     EnrollmentLine, FirstPeer, HubAddress, Invitation, MemberKind, MemberRecord, MemberRights, PublicKeys,
-    RootSecret, Succession,
+    RootSecret, SecretId, Succession,
 };
 use crate::id::{EndpointId, NodeName};
 use crate::limits;
@@ -29,7 +29,7 @@ pub struct Keyring {
 }
 
 /// A formation secret or an invitation.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(super) struct KeyLine {
     pub(super) root: RootSecret,
     pub(super) invitation: Option<Invitation>,
@@ -70,6 +70,14 @@ impl Keyring {
     #[must_use]
     pub fn of_secret(random: &[u8; 32]) -> Self {
         Self::new(vec![KeyLine { root: RootSecret::new(random), invitation: None }], Vec::new())
+    }
+
+    /// Returns the keyring without the lines of these secrets; `None` if no line is left that fits the name. Invitations remain.
+    #[must_use]
+    pub fn without(&self, secrets: &[SecretId], name: &NodeName) -> Option<Self> {
+        let is_kept = |line: &&KeyLine| line.invitation.is_some() || !secrets.contains(&line.root.id());
+        let rest = Self::new(self.lines.iter().filter(is_kept).cloned().collect(), self.revoked.clone());
+        rest.fits(name).then(|| Self { successions: self.successions.clone(), ..rest })
     }
 
     /// Returns the formation secrets, newest first.

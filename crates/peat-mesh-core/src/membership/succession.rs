@@ -55,6 +55,11 @@ impl Succession {
         is_signed(&old, &[CONTEXT, &self.bytes[..64]].concat(), &fields.array()?).then_some((old, new))
     }
 
+    /// Returns the secrets that are retired at a node which trusts these authorities.
+    pub(crate) fn retired_by(all: &[Self], trusted: &[VerifyingKey]) -> Vec<SecretId> {
+        SuccessionSteps::new(all).before(trusted).iter().map(SecretId::of).collect()
+    }
+
     /// Returns the ids of the old and of the new secret.
     #[must_use]
     pub fn ids(&self) -> (SecretId, SecretId) {

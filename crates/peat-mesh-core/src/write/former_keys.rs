@@ -16,7 +16,7 @@ use serde_json::{Map, Value};
 use super::{WriteOp, WriteRequest};
 use crate::access::for_each_setting;
 use crate::id::DocId;
-use crate::membership::{Keyring, SecretId, is_signed};
+use crate::membership::{Keyring, SecretId, Succession, is_signed};
 use crate::settings::SettingKind;
 use crate::store::{Store, StoreError};
 
@@ -89,11 +89,22 @@ impl KeyStanding {
     }
 }
 
+/// Why a node must not trust a secret again.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum SecretEnd {
+    /// An admin has removed its key, because it was stolen.
+    Removed,
+    /// The node has last run with its successor, and without it.
+    Retired,
+}
+
 /// The keys that a node knows, with those of its present secrets.
 #[derive(Debug)]
 pub struct FormerKeys<'a> {
     keyring: &'a Keyring,
     entries: BTreeMap<AuthorityKey, KeyStanding>,
+    /// The secrets of the last start, until [`remember`](Self::remember) has replaced them.
+    last: Vec<AuthorityKey>,
 }
 
 impl<'a> FormerKeys<'a> {
@@ -102,15 +113,15 @@ impl<'a> FormerKeys<'a> {
     /// # Errors
     /// When the store fails.
     pub fn read(store: &dyn Store, keyring: &'a Keyring) -> Result<Self, StoreError> {
-        let mut keys = Self { keyring, entries: BTreeMap::new() };
-        // The secrets of the last start count once more, for what has arrived since the note was written.
-        let mut sealers = BTreeSet::from_iter(AuthorityKey::present(keyring));
+        let mut keys = Self { keyring, entries: BTreeMap::new(), last: Vec::new() };
         for line in store.note(NOTE)?.lines() {
             match line.split_once('-') {
-                Some((PRESENT, key)) => sealers.extend(AuthorityKey::parse(key)),
+                Some((PRESENT, key)) => keys.last.extend(AuthorityKey::parse(key)),
                 _ => parse_entry(line).into_iter().for_each(|(key, standing)| keys.add(key, standing)),
             }
         }
+        // The secrets of the last start count once more, for what has arrived since the note was written.
+        let sealers = BTreeSet::from_iter(AuthorityKey::present(keyring).chain(keys.last.iter().copied()));
         sealers.iter().for_each(|key| keys.add(*key, KeyStanding::Trusted));
         // A hub that has lost its disk has only these lines. A retired secret seals nothing.
         keyring.retired().iter().for_each(|key| keys.add(AuthorityKey::of(key), KeyStanding::Trusted));
@@ -163,6 +174,27 @@ impl<'a> FormerKeys<'a> {
             }
         }
         Ok(requests)
+    }
+
+    /// Returns why one of the node's secrets has ended; `None` if it has not. `successions` are those in the data folder. A start must
+    /// ask before it calls [`remember`](Self::remember).
+    #[must_use]
+    pub fn end_of(&self, secret: SecretId, successions: &[Succession]) -> Option<SecretEnd> {
+        let is_removed = self.entries.iter().any(|(key, it)| key.id == secret && *it == KeyStanding::Removed);
+        let last =
+            Vec::from_iter(self.last.iter().filter_map(|key| VerifyingKey::from_bytes(&key.bytes).ok()));
+        match is_removed {
+            true => Some(SecretEnd::Removed),
+            false => {
+                Succession::retired_by(successions, &last).contains(&secret).then_some(SecretEnd::Retired)
+            }
+        }
+    }
+
+    /// Returns whether the node has last run with this secret.
+    #[must_use]
+    pub fn was_present(&self, secret: SecretId) -> bool {
+        self.last.iter().any(|key| key.id == secret)
     }
 
     /// Returns the entries of the secrets that the node no longer has.

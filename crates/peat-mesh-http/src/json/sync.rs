@@ -387,6 +387,9 @@ fn summary(status: &SyncStatus, is_hub: bool) -> String {
              out of date"
                 .to_owned()
         }
+        _ if let Some(check) = &status.unfinished_start => {
+            format!("this new node is not ready yet: {}", check.detail)
+        }
         (true, 0) if status.peers.is_empty() && is_hub => "this node is the only hub of its fleet".to_owned(),
         (true, 0) if status.peers.is_empty() => "no peer is known".to_owned(),
         (true, 0) => "all other pods have left".to_owned(),

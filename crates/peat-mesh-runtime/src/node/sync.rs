@@ -17,13 +17,15 @@ use super::{Node, WriterCommand};
 use crate::blobs::api::{BlobHash, MissingBlob};
 use crate::error::{ReadError, SyncError, WriteError};
 use crate::status::lag::Lag;
-use crate::status::{CheckName, PeerStatus, Replicas, SyncStatus};
+use crate::status::{CheckName, PeerStatus, ReadinessCheck, Replicas, SyncStatus};
 
 /// How much longer than its timeout a caller waits for the engine, in milliseconds. The engine needs longer only if a commit
 /// does.
 const ENGINE_MS_MAX: u64 = 1_000;
 /// How often a wait for sync without a connected peer checks whether the node still expects one.
 const ALONE_CHECK_EVERY: Duration = Duration::from_millis(250);
+/// How often a wait for sync checks whether a new node has become ready.
+const START_CHECK_EVERY: Duration = Duration::from_millis(10);
 /// How often a write that waits for blobs asks again which peers have its document.
 const CONFIRM_AGAIN: Duration = Duration::from_secs(5);
 
@@ -167,6 +169,8 @@ impl Node {
     /// [forget](Node::forget_peer) them, but pods that Kubernetes has removed do not. A sleeping leaf
     /// connects to its hub for this call, unless `timeout` is zero.
     ///
+    /// A node that started empty also waits until it is ready, so you can take it off the network afterward.
+    ///
     /// # Errors
     /// Fails if the wait takes longer than `timeout`. The error contains each peer's status, including why it
     /// is not in sync.
@@ -190,7 +194,19 @@ impl Node {
                     && status.absent_peers.is_empty()
                     && !self.looks_for_peers()
             {
-                return Ok(status);
+                let is_ready = self.unfinished_start().is_none();
+                match self.until_started(until).await {
+                    None if is_ready || Instant::now() >= until => return Ok(status),
+                    // Further peers can have connected meanwhile.
+                    None => continue,
+                    unfinished_start => {
+                        return Err(SyncError::Late(SyncStatus {
+                            is_in_sync: false,
+                            unfinished_start,
+                            ..status
+                        }));
+                    }
+                }
             }
             if Instant::now() >= until {
                 return Err(SyncError::Late(SyncStatus { is_in_sync: false, ..status }));
@@ -200,6 +216,25 @@ impl Node {
             peers.mark_unchanged();
             // The next query finds out what has happened.
             let _ = tokio::time::timeout_at(next.into(), peers.changed()).await;
+        }
+    }
+
+    /// Returns what keeps a node that started empty from serving its clients. Unlike a node with documents, it would wait for that
+    /// forever if someone took it off the network now.
+    fn unfinished_start(&self) -> Option<ReadinessCheck> {
+        let is_of_start = |name| matches!(name, CheckName::Sync | CheckName::Attachments | CheckName::Apply);
+        let checks = if self.shared.known_rules.started_empty { self.checks() } else { Vec::new() };
+        checks.into_iter().find(|check| !check.ok && is_of_start(check.name))
+    }
+
+    /// Waits for the end of [`Node::unfinished_start`], and returns what is left of it at the deadline.
+    async fn until_started(&self, until: Instant) -> Option<ReadinessCheck> {
+        loop {
+            let unfinished = self.unfinished_start()?;
+            if Instant::now() >= until || self.shared.stopping.is_cancelled() {
+                return Some(unfinished);
+            }
+            tokio::time::sleep(START_CHECK_EVERY).await;
         }
     }
 
@@ -241,10 +276,17 @@ impl Node {
                 documents: Some(reply.documents),
                 peers: reply.peers.iter().map(|(view, it)| peer(view, *it == ReplicaState::Yes)).collect(),
                 absent_peers: self.absent_among(&Vec::from_iter(reply.peers.iter().map(|(view, _)| view))),
+                unfinished_start: None,
             },
             None => {
                 let peers = self.shared.peers.borrow().iter().map(|view| peer(view, false)).collect();
-                SyncStatus { is_in_sync: false, documents: None, peers, absent_peers: self.absent_peers() }
+                SyncStatus {
+                    is_in_sync: false,
+                    documents: None,
+                    peers,
+                    absent_peers: self.absent_peers(),
+                    unfinished_start: None,
+                }
             }
         };
         if status.is_in_sync { Ok(status) } else { Err(SyncError::Late(status)) }

@@ -3,6 +3,8 @@
 #[cfg(test)]
 mod tests;
 
+mod blobs;
+
 use std::fmt;
 use std::net::IpAddr;
 use std::ops::RangeInclusive;
@@ -13,7 +15,6 @@ use futures_util::future::BoxFuture;
 use peat_mesh_core::NodeName;
 use peat_mesh_core::duration::check_interval;
 use peat_mesh_core::id::NameError;
-use peat_mesh_core::index::blob_refs::Policies;
 use peat_mesh_core::limits::{LEAF_REPORTS_COUNT_MAX, LEAVES_COUNT_DEFAULT, PEER_ADDRESSES_COUNT_MAX};
 use peat_mesh_core::scope::{LinkScopes, PeerPattern};
 use peat_mesh_core::take::Take;
@@ -119,6 +120,7 @@ impl NodeBuilder {
             static_peers: Vec::new(),
             mdns_interfaces: None,
             start_alone: false,
+            reinstated_secrets: Vec::new(),
             awaits_apply: false,
             data_folder: DataFolder { path: DATA_FOLDER_DEFAULT.into(), fallback: None },
             bind: Vec::new(),
@@ -307,6 +309,13 @@ impl NodeBuilder {
         self
     }
 
+    /// Trusts the secret with this [id](FormationSecret::ids) even if the data folder lists it as removed or retired. Everyone who
+    /// has that secret can then join the formation again.
+    pub fn reinstate_secret(mut self, id: &str) -> Self {
+        self.config.reinstated_secrets.push(id.to_ascii_lowercase());
+        self
+    }
+
     /// Makes HTTP clients and leaves wait for [`Node::report_apply`]. For the program; it changes without notice.
     #[doc(hidden)]
     pub fn await_apply(mut self) -> Self {
@@ -427,56 +436,6 @@ impl NodeBuilder {
     /// Makes the node report its startup progress to `progress`.
     pub fn progress(mut self, progress: StartupProgress) -> Self {
         self.progress = Some(progress);
-        self
-    }
-
-    /// Sets when the node fetches the blobs that documents reference, by collection, such as `maps=eager,archive=pinned,*=lazy`. The
-    /// default is `lazy`.
-    ///
-    /// The policy `small` acts like `eager` for blobs of up to 16 MiB, and like `lazy` for larger ones.
-    pub fn blob_policies(mut self, policies: &str) -> Self {
-        match Policies::parse(policies) {
-            Ok(policies) => self.config.attachments.policies = policies,
-            Err(errors) => errors.into_iter().for_each(|error| self.wrong(Setting::BlobPolicies, error)),
-        }
-        self
-    }
-
-    /// Sets how long the node keeps a blob that no document references. Zero means forever. The default is 7 days.
-    pub fn blob_grace_period(mut self, time: Duration) -> Self {
-        // Rounded up, since 0 is forever.
-        self.config.attachments.grace_secs =
-            time.as_secs().saturating_add(u64::from(time.subsec_nanos() > 0));
-        self
-    }
-
-    /// Sets whether the data folder is lost when the node is replaced, as in a pod without a volume. The default is `false`.
-    ///
-    /// Such a node becomes ready only once it has fetched from its replicas the blobs that its policy calls for. Its replicas are the
-    /// peers whose names differ from its own only in the number at the end.
-    pub fn ephemeral(mut self, is_ephemeral: bool) -> Self {
-        self.config.is_ephemeral = is_ephemeral;
-        self
-    }
-
-    /// Sets how long a node that is shutting down may spend giving its [replicas](NodeBuilder::ephemeral) the blobs that only it has.
-    ///
-    /// The time counts from the beginning of the shutdown, and can be up to a day. The default is 20 seconds for an ephemeral node or
-    /// with Kubernetes discovery, and zero otherwise.
-    pub fn handover(mut self, time: Duration) -> Self {
-        self.config.handover = Some(time.min(HANDOVER_MAX));
-        self
-    }
-
-    /// Limits the disk space of all blobs, in bytes. Each blob is rounded up to whole blocks of 4 KiB. By default, there is no limit.
-    pub fn blob_bytes_max(mut self, bytes: u64) -> Self {
-        self.config.blob_limits.bytes_max = Some(bytes);
-        self
-    }
-
-    /// Limits the bandwidth for blobs in each direction, in bytes per second. By default, there is no limit.
-    pub fn blob_bandwidth(mut self, bytes_per_second: u64) -> Self {
-        self.config.blob_limits.bytes_per_second_max = Some(bytes_per_second);
         self
     }
 

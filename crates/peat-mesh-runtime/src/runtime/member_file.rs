@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use peat_mesh_core::membership::{GroupFact, GroupRecord, Keyring, ListRecord, MemberList};
+use peat_mesh_core::membership::{GroupFact, GroupRecord, Keyring, ListRecord, MemberList, Succession};
 use tokio::sync::{mpsc, watch};
 use tracing::warn;
 
@@ -54,12 +54,26 @@ pub(super) fn load(folder: &Path, keyring: &Arc<Keyring>) -> io::Result<Arc<Memb
     Ok(Arc::new(list))
 }
 
+/// Returns the successions of secrets in the files, whichever secret has stored them.
+pub(super) fn successions(folder: &Path) -> io::Result<Vec<Succession>> {
+    let succession = |line: &str| match &ListRecord::parse(line)? {
+        ListRecord::Group(record) if let GroupFact::Succession(found) = record.fact() => Some(found.clone()),
+        _ => None,
+    };
+    Ok(decode_lossy(&content(&folder.join(GROUPS))?).lines().filter_map(succession).collect())
+}
+
+/// Returns the bytes of a file, which need not exist.
+fn content(path: &Path) -> io::Result<Vec<u8>> {
+    match std::fs::read(path) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Vec::new()),
+        bytes => bytes,
+    }
+}
+
 /// Adds the records of a file to a list. Returns all of them, also those of other secrets.
 fn read(path: &Path, list: &mut MemberList) -> io::Result<Vec<ListRecord>> {
-    let bytes = match std::fs::read(path) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
-        bytes => bytes?,
-    };
+    let bytes = content(path)?;
     let text = decode_lossy(&bytes);
     let lines = (1_usize..).zip(text.lines()).filter(|(_, line)| !line.trim().is_empty());
     let lines: Vec<_> = lines.map(|(number, line)| (number, ListRecord::parse(line))).collect();

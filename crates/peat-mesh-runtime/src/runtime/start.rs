@@ -20,8 +20,8 @@ use super::stop::NodeTasks;
 use super::trials::HubTrials;
 use super::writer::{StoreShare, WriterThread};
 use super::{
-    StartError, driver, evictions, fleet, fleet_files, folder, health, member_file, providers, receipts,
-    renewing,
+    StartError, driver, ended_secrets, evictions, first_sync, fleet, fleet_files, folder, health,
+    member_file, providers, receipts, renewing,
 };
 use crate::config::Config;
 use crate::identity::Identity;
@@ -56,6 +56,9 @@ pub(super) async fn start(
     progress.begin(config.secret.enrolled_name(&folder).as_ref().unwrap_or(&name).as_str());
     // The identity of a device depends on its writes. The lock of the store also keeps a second process from changing it.
     let database = opening::open_store(&config, &guard, &progress)?;
+    ended_secrets::leave_out(&folder, &database, &name, &mut config)?;
+    let was_ready_empty = first_sync::is_noted(&database, &config)?;
+    config.start_alone |= was_ready_empty;
     let leaf = renewing::begin(&folder, &database, &mut name, &mut config).map_err(StartError::Membership)?;
     progress.set_name(name.as_str());
     let identity = Identity::new(config.secret.clone(), name);
@@ -148,7 +151,7 @@ pub(super) async fn start(
         changes,
         live: Arc::default(),
         turns: Default::default(),
-        space: SpaceMeter::new(&database),
+        space: SpaceMeter::new(&database, config.is_ephemeral),
         retention: Default::default(),
         has_met_hub: Default::default(),
         reads: Arc::default(),
@@ -173,6 +176,7 @@ pub(super) async fn start(
     );
     let safety_state = Arc::clone(&safety);
     let safety = safety.start(providers::blob_start(&config, engine.fingerprints().is_empty(), &probes));
+    let needs_note = engine.fingerprints().is_empty() && !was_ready_empty && first_sync::applies_to(&config);
     let parts_folder = folder.join("parts");
     let compactor = Compactor::new(
         Node::new(Arc::clone(&shared), None),
@@ -249,6 +253,9 @@ pub(super) async fn start(
     }
     if let Some(meter) = meter {
         node.add_server(meter.run());
+    }
+    if needs_note {
+        node.add_server(first_sync::note(node.clone()));
     }
     if node.can_invite() {
         let (stopping, publishing) = (stopping.clone(), blob_store.publish_missing_files(missing_files));
