@@ -39,9 +39,8 @@ pub(crate) async fn run() -> Result<(), Failed> {
         node = node.blob_bandwidth(rate.parse()?);
     }
     let node = node.start().await?;
-    let http = HttpServer::bind((loopback, 0))?.serve(&node);
-    let closed =
-        HttpServer::bind((loopback, 0))?.access(HttpAccess::with_tokens(Rights::default())).serve(&node);
+    let http = HttpServer::bind((loopback, 0))?.access(HttpAccess::open()).serve(&node);
+    let closed = HttpServer::bind((loopback, 0))?.serve(&node);
     let served_ms = uptime_ms(&node);
     let [http, closed_http] = [http.address(), closed.address()];
     answer(&json!({"http": http, "closed_http": closed_http, "token": token, "quic": node.addresses()}))?;

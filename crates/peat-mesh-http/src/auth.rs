@@ -160,12 +160,17 @@ impl Auth {
     }
 
     /// Returns whether the sender of a request is admin without a token.
-    pub(crate) fn is_open(&self, headers: &HeaderMap) -> bool {
+    fn is_open(&self, headers: &HeaderMap) -> bool {
         match self.settings.open_to {
             OpenTo::Nobody => false,
-            OpenTo::ThisMachine => !is_from_elsewhere(headers),
+            OpenTo::ThisMachine => !is_from_elsewhere(headers) && matches!(token(headers), Ok(None)),
             OpenTo::Everyone => true,
         }
+    }
+
+    /// Returns whether even a client with a token is an admin.
+    pub(crate) fn ignores_tokens(&self) -> bool {
+        self.settings.open_to == OpenTo::Everyone
     }
 
     /// Returns whether a permitted request for metrics can only be from an operator. By default, anyone gets them.
@@ -248,7 +253,7 @@ impl Auth {
 
     pub(crate) fn missing(&self) -> ApiError {
         let cause = match self.settings.open_to {
-            OpenTo::ThisMachine => ", because a proxy has forwarded it and PEAT_HTTP_ACCESS is not set",
+            OpenTo::ThisMachine => ", because a proxy has forwarded it",
             OpenTo::Nobody | OpenTo::Everyone => "",
         };
         ApiError::Unauthenticated(format!(
@@ -372,9 +377,8 @@ pub(super) async fn authenticate(
         peer.permit.count_for(caller.as_ref().and_then(Node::client).unwrap_or(&address));
     }
     request.extensions_mut().insert(Requester { caller: caller.clone(), address });
-    let is_token_ignored = auth.is_open(request.headers())
-        && need != Need::Metrics
-        && !matches!(token(request.headers()), Ok(None));
+    let is_token_ignored =
+        auth.ignores_tokens() && need != Need::Metrics && !matches!(token(request.headers()), Ok(None));
     let mut response = match caller.as_ref().filter(|caller| caller.principal().is_some()) {
         Some(caller) => Box::pin(expiry::while_valid(caller, need, request, route)).await,
         None => run(route, request).await,

@@ -150,8 +150,7 @@ pub(super) enum ApiError {
     #[error("this route needs a WebSocket: {0}; a proxy must pass on the headers Upgrade and Connection")]
     NotAWebSocket(String),
     #[error(
-        "the host {host:?} is not a name of this node; if clients use this name, add it to PEAT_HTTP_HOSTS, without port. \
-         Behind a proxy, also set PEAT_HTTP_ACCESS=token, or its clients can be admins"
+        "the host {host:?} is not a name of this node; if clients use this name, add it to PEAT_HTTP_HOSTS, without port"
     )]
     ForeignHost { host: String },
     #[error(

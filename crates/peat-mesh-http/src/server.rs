@@ -72,8 +72,8 @@ pub struct HttpServer {
 }
 
 impl HttpServer {
-    /// Binds a port. Every client on this machine can read and write all documents if the address is 127.0.0.1 or `::1`.
-    /// Other clients need a token; see [`HttpListener::access`]. Must be called in a Tokio runtime.
+    /// Binds a port. Clients need a [token](Node::create_token), unless you change that with [`HttpListener::access`].
+    /// Must be called in a Tokio runtime.
     ///
     /// # Errors
     /// Fails if the port cannot be bound.
@@ -95,13 +95,12 @@ impl HttpServer {
         address: SocketAddr,
         bound: io::Result<(SocketAddr, TcpListener)>,
     ) -> Result<HttpListener, HttpError> {
-        let access = HttpAccess::default_for(address.ip());
         let (address, listener) = bound.map_err(|cause| HttpError::Bind { address, cause })?;
         Ok(HttpListener {
             address,
             listener,
             sites: Sites::default(),
-            access,
+            access: HttpAccess::default(),
             certificate: None,
             proxies: Proxies::default(),
             about: About::default(),
@@ -232,7 +231,7 @@ impl HttpListener {
         Self { about: About { log, settings: settings.into() }, ..self }
     }
 
-    /// Sets who can use the API.
+    /// Sets who can use the API. By default, every client needs a token.
     #[must_use]
     pub fn access(self, access: HttpAccess) -> Self {
         Self { access, ..self }
@@ -269,9 +268,8 @@ impl HttpListener {
     #[must_use = "the returned value reports when the server fails"]
     pub fn serve(self, node: &Node) -> HttpServer {
         let Self { listener, address, sites, access, certificate, proxies, about, files } = self;
-        access.log_if_open(address.ip());
         let (fail, failed) = oneshot::channel();
-        let mut app = AppState::new(node.detached(), &sites, access);
+        let mut app = AppState::new(node.detached(), &sites, access.at(address.ip()));
         let shared = Arc::make_mut(&mut app.shared);
         (shared.about, shared.proxies, shared.files) = (about, Arc::new(proxies), files);
         let grace = Duration::from_secs(GRACE_SECS);

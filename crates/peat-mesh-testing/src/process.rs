@@ -17,6 +17,9 @@ const NEW_PORT: &str = "<new port>";
 /// How long a failed test waits for the last output of a killed process. Children of a wrapper can keep the pipes open.
 const LAST_OUTPUT_MAX: Duration = Duration::from_secs(2);
 
+/// The variables with which a test decides who may use the API of its node.
+const ACCESS_VARIABLES: [&str; 3] = ["PEAT_HTTP_ACCESS", "PEAT_HTTP_ANONYMOUS", "PEAT_JWT_ISSUERS"];
+
 /// Returns the program `peat-mesh-node` that Cargo has built for this test.
 pub fn program() -> PathBuf {
     let path = std::env::var_os("CARGO_BIN_EXE_peat-mesh-node");
@@ -80,6 +83,8 @@ pub struct Setup {
     pub arguments: Vec<String>,
     /// A command that starts the program, for example inside a network namespace. Empty for none.
     pub wrapper: Vec<String>,
+    /// Whether the API is open if no variable decides about it.
+    is_open: bool,
     /// The test that has created this setup, even if another thread starts the process.
     run: TestRun,
 }
@@ -92,6 +97,7 @@ impl Setup {
             variables: BTreeMap::new(),
             arguments: Vec::new(),
             wrapper: Vec::new(),
+            is_open: false,
             run: TestRun::current(),
         }
     }
@@ -100,8 +106,10 @@ impl Setup {
     ///
     /// The port stays reserved until the test ends. Otherwise, the peers of a stopped node could reach a node of another
     /// test there, which has the same secret.
+    ///
+    /// Its API is open, unless the test sets `PEAT_HTTP_ACCESS`, or gives permissions to anonymous clients or logins.
     pub fn node(name: &str, data: &Path) -> Self {
-        Self::empty()
+        Self { is_open: true, ..Self::empty() }
             .set("PEAT_FORMATION_SECRET", &secret_text(1))
             .set("HOSTNAME", name)
             .set("PEAT_DISCOVERY", "static")
@@ -109,6 +117,11 @@ impl Setup {
             .set("PEAT_DATA_DIR", data.to_str().unwrap())
             .set("PEAT_BROKER_PORT", NEW_PORT)
             .set("PEAT_IROH_BIND_PORT", NEW_PORT)
+    }
+
+    /// Gives a node the default access, so that its clients need a token.
+    pub fn default_access(self) -> Self {
+        Self { is_open: false, ..self }
     }
 
     /// Runs another version of the program.
@@ -148,6 +161,9 @@ impl Setup {
         words.extend(self.arguments.iter().cloned());
         let mut command = Command::new(&words[0]);
         command.args(&words[1..]).env_clear().envs(&self.variables);
+        if self.is_open && !ACCESS_VARIABLES.iter().any(|variable| self.variables.contains_key(*variable)) {
+            command.env("PEAT_HTTP_ACCESS", "open");
+        }
         let mut port = None;
         for (variable, _) in self.variables.iter().filter(|(_, value)| *value == NEW_PORT) {
             // A command with arguments does not listen.

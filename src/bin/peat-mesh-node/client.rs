@@ -52,9 +52,9 @@ Without --node, these environment variables select the node:
   PEAT_BROKER_BIND  address of its HTTP API, where 0.0.0.0 and :: mean this machine [default: 127.0.0.1]
   PEAT_BROKER_PORT  port of its HTTP API [default: 8081]
 
-If the node requires a token, put one into PEAT_TOKEN. On the node's own machine, you can set
-PEAT_FORMATION_SECRET instead. If the node's HTTPS certificate comes from a private certificate authority,
-set SSL_CERT_FILE to the file with that authority's certificate.
+To log in, put a token into PEAT_TOKEN. On the node's own machine, you can set PEAT_FORMATION_SECRET or
+PEAT_FORMATION_SECRET_FILE instead. If the node's HTTPS certificate comes from a private certificate
+authority, set SSL_CERT_FILE to the file with that authority's certificate.
 
 Exit status: 0 for success, 1 for a failure, 2 for an invalid command line.";
 

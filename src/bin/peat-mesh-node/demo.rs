@@ -20,11 +20,15 @@ use std::time::{Duration, Instant};
 
 use logs::NodeThreads;
 pub(crate) use logs::tail_of_thread;
-use peat_mesh::{Collection, FormationSecret, HttpServer, NameError, Node, Patch, ReadError, WriteError};
+use peat_mesh::{
+    Collection, FormationSecret, HttpServer, NameError, Node, Patch, ReadError, Rights, Token, WriteError,
+};
 use progress::DemoProgress;
 use serde_json::{Map, Value, json};
 use tempfile::TempDir;
 use tokio::task::JoinSet;
+
+use crate::token::link::login_link;
 
 type JsonObject = Map<String, Value>;
 
@@ -32,7 +36,16 @@ type JsonObject = Map<String, Value>;
 struct DemoNode {
     node: Node,
     http: HttpServer,
+    /// The token of an admin.
+    token: String,
     _threads: NodeThreads,
+}
+
+impl DemoNode {
+    /// Returns a link that logs in to the node's console.
+    fn console(&self) -> String {
+        login_link(format!("http://{}/console/", self.http.address()), &self.token)
+    }
 }
 
 const NAMES: [&str; 3] = ["alpha", "bravo", "charlie"];
@@ -113,7 +126,7 @@ pub(crate) async fn run(
         print_what_to_try(&members)?;
         if !exit {
             show!("\nPress Ctrl-C to end the demo and delete its data.")?;
-            open_browser(&format!("http://{}", members[0].http.address()));
+            open_browser(&members[0].console());
             vehicles::drive(&nodes).await.map_err(DemoError::new)?;
         }
         Ok(())
@@ -150,7 +163,8 @@ async fn start(
         Ok::<_, DemoError>((http.about(tail_of_thread(), Vec::new()).serve(&node), node))
     });
     let (http, node) = started.await.map_err(DemoError::new)??;
-    Ok(DemoNode { node, http, _threads: threads })
+    let token = secret.token_key().sign(&Token::new("demo", Rights::admin()).map_err(DemoError::new)?);
+    Ok(DemoNode { node, http, token, _threads: threads })
 }
 
 async fn show(nodes: &[Node]) -> Result<(), DemoError> {
@@ -254,13 +268,14 @@ fn open_browser(url: &str) {
 
 fn print_what_to_try(nodes: &[DemoNode]) -> Result<(), DemoError> {
     show!(
-        "\nOpen the console of each node. Cut its network there, edit on both sides, and connect it again:"
+        "\nThese links log you in to each node's console. Cut its network there, edit on both sides, and connect it again:"
     )?;
     for member in nodes {
-        show!("  {:<8} http://{}", member.node.name(), member.http.address())?;
+        show!("  {:<8} {}", member.node.name(), member.console())?;
     }
     let (first, last) = (nodes[0].http.address(), nodes[2].http.address());
-    show!("\n  curl -X PUT -H 'content-type: application/json' -d '{{\"hello\":\"mesh\"}}' \\")?;
+    show!("\n  AUTH='authorization: Bearer {}'", nodes[0].token)?;
+    show!("  curl -H \"$AUTH\" -X PUT -H 'content-type: application/json' -d '{{\"hello\":\"mesh\"}}' \\")?;
     show!("    http://{first}/api/v1/documents/notes/one")?;
-    show!("  curl http://{last}/api/v1/documents/notes/one")
+    show!("  curl -H \"$AUTH\" http://{last}/api/v1/documents/notes/one")
 }

@@ -5,7 +5,7 @@ use clap::Command;
 /// The headings of the help, each with its commands. A command that is missing here is not listed.
 const GROUPS: [(&str, &[&str]); 9] = [
     ("Set up and run", &["run", "dev", "demo", "secret", "identity", "relay", "relay-keys", "completion"]),
-    ("Monitor", &["status", "peers", "topology", "forget", "fleet", "device"]),
+    ("Monitor", &["status", "console", "peers", "topology", "forget", "fleet", "device"]),
     (
         "Read and write data",
         &["get", "put", "patch", "move", "rm", "ls", "find", "watch", "conflict", "blob"],

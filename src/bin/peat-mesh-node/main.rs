@@ -19,6 +19,7 @@ mod client;
 mod collection;
 mod compact;
 mod conflict;
+mod console;
 mod demo;
 mod dev;
 mod device;
@@ -107,6 +108,8 @@ enum Command {
     Relay,
     #[command(flatten)]
     Overview(overview::OverviewCommand),
+    /// Print a link that logs you in to a running node's web console
+    Console(console::ConsoleArguments),
     /// Make a node forget peers that are permanently gone, without revoking them
     Forget(forget::ForgetArguments),
     /// List a fleet's devices with their hub, their last contact, and whether they are in sync
@@ -129,7 +132,7 @@ enum Command {
     Export(export::ExportArguments),
     /// Save a running node's documents, with their history and blobs, to one archive
     Backup(backup::BackupArguments),
-    /// Restore a backup to a running node; this overwrites later edits unless you pass --with-history
+    /// Merge a backup into a running node, which keeps later edits and deletes unless you pass --overwrite
     Restore(restore::RestoreArguments),
     /// Show or change which collections a running node stores
     Take(take::TakeArguments),
@@ -182,6 +185,7 @@ const RUN_HELP: &str = "\
 Environment variables for `run` (defaults are in brackets, and lists are separated by commas):
   PEAT_FORMATION_SECRET  the formation secret in base64, or an invitation (required; see `secret`)
   PEAT_FORMATION_SECRET_FILE  file that contains the secret, instead of PEAT_FORMATION_SECRET
+  PEAT_REINSTATE_SECRET  id of a removed or retired secret that the node must trust again [none]
   HOSTNAME               name of this node [the name from its last run, or the machine's name]
   PEAT_CLUSTER           prefix for the name, needed if two clusters use the same host names [none]
   PEAT_DISCOVERY         how to find peers: any of kubernetes, mdns and static, or none for a node that
@@ -196,8 +200,8 @@ Environment variables for `run` (defaults are in brackets, and lists are separat
   PEAT_DATA_DIR          folder for all data [/data, or ~/.local/state/peat-mesh]
   PEAT_BROKER_BIND       address on which the HTTP API listens [127.0.0.1]
   PEAT_BROKER_PORT       TCP port of the HTTP API [8081]
-  PEAT_HTTP_ACCESS       with open, every client can do everything; with token, clients need a token
-                         [open for local clients if the API listens on loopback, otherwise token]
+  PEAT_HTTP_ACCESS       who is an admin without a token: nobody (token), programs on this machine if the API
+                         listens on loopback (local), or every client (open) [token]
   PEAT_HTTP_ANONYMOUS    permissions of clients without a token, such as 'read=maps,weather' [none]
   PEAT_JWT_ISSUERS       OpenID Connect providers whose logins the node accepts, such as
                          'corp: issuer=https://login.example.org audience=peat-mesh'.
@@ -237,7 +241,8 @@ Environment variables for `run` (defaults are in brackets, and lists are separat
                          the node uses the proxy if nothing else works at startup and NO_PROXY allows it
                          [auto]
   PEAT_BLOB_POLICY       when to fetch the blobs that documents reference, by collection, such as
-                         maps=eager,archive=pinned,*=small [*=lazy; on a leaf, small under its prefixes]
+                         maps=eager,archive=pinned,*=small [with the secret, the node copies them from near
+                         peers; on a leaf, small under its prefixes; otherwise lazy]
   PEAT_BLOB_GRACE_SECS   seconds until an unreferenced blob is deleted, or 0 for never [604800, 7 days]
   PEAT_BLOB_MAX_BYTES    maximum disk space for all blobs, such as 20GB [no limit]
   PEAT_BLOB_BANDWIDTH    maximum bytes per second for blobs, in each direction, such as 5MB [no limit]
@@ -312,6 +317,7 @@ fn main() -> ExitCode {
         Command::Import(arguments) => until_signal(|stop| import::run(arguments, &Environment, stop)),
         Command::Export(arguments) => until_signal(|stop| export::run(arguments, &Environment, stop)),
         Command::Overview(command) => until_signal(|stop| overview::run(command, &Environment, stop)),
+        Command::Console(arguments) => until_signal(|stop| console::run(arguments, &Environment, stop)),
         Command::Forget(arguments) => until_signal(|stop| forget::run(arguments, &Environment, stop)),
         Command::Device(arguments) => until_signal(|stop| device::run(arguments, &Environment, stop)),
         Command::Fleet(arguments) => until_signal(|stop| fleet::run(arguments, &Environment, stop)),

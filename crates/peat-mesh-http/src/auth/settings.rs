@@ -12,13 +12,12 @@ use super::{Issuers, RoleRights};
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum OpenTo {
     Nobody,
-    /// Only for a server on a loopback address: all but those that a proxy forwards from another machine.
+    /// Only for a server on a loopback address: all but those that have a token, or that a proxy forwards from another machine.
     ThisMachine,
     Everyone,
 }
 
-/// Who may use the HTTP API. By default, a server that only this machine can reach is open, and any other
-/// server requires tokens.
+/// Who may use the HTTP API. By default, every client needs a token, even on a loopback address.
 #[derive(Clone)]
 pub struct HttpAccess {
     pub(super) open_to: OpenTo,
@@ -28,11 +27,17 @@ pub struct HttpAccess {
     pub(super) logins: (Issuers, RoleRights),
 }
 
+impl Default for HttpAccess {
+    fn default() -> Self {
+        Self::with_tokens(Rights::default())
+    }
+}
+
 impl HttpAccess {
     /// Makes every client an admin, including clients that come through a reverse proxy.
     #[must_use]
     pub fn open() -> Self {
-        Self { open_to: OpenTo::Everyone, ..Self::with_tokens(Rights::default()) }
+        Self { open_to: OpenTo::Everyone, ..Self::default() }
     }
 
     /// Requires a token. Clients without one get the permissions in `anonymous`.
@@ -42,26 +47,36 @@ impl HttpAccess {
         Self { open_to: OpenTo::Nobody, anonymous, metrics_token: None, hint, logins: Default::default() }
     }
 
-    /// Returns the default for a server at this address. On a loopback address, a request needs a token only if its header
-    /// `Forwarded`, `X-Forwarded-For` or `X-Real-IP` names another machine.
+    /// Makes a client without a token an admin, if the server listens on a loopback address. A client with a token gets only
+    /// that token's permissions. On any other address, all clients need a token.
+    ///
+    /// The clients of a proxy or a tunnel on this machine count as local too, unless the header `Forwarded`,
+    /// `X-Forwarded-For` or `X-Real-IP` names another machine.
     #[must_use]
-    pub fn default_for(address: IpAddr) -> Self {
-        let open_to = if address.is_loopback() { OpenTo::ThisMachine } else { OpenTo::Nobody };
-        Self { open_to, ..Self::with_tokens(Rights::default()) }
+    pub fn local() -> Self {
+        Self { open_to: OpenTo::ThisMachine, ..Self::default() }
     }
 
-    /// Logs who is admin if a server at this address is open.
-    pub(crate) fn log_if_open(&self, address: IpAddr) {
-        let who = match self.open_to {
-            OpenTo::Nobody => return,
-            _ if address.is_loopback() => "on this machine",
-            _ => "who can reach its port",
+    /// Returns the access of a server at this address, and logs who is an admin without a token.
+    pub(crate) fn at(self, address: IpAddr) -> Self {
+        let (who, which) = match (self.open_to, address.is_loopback()) {
+            (OpenTo::Nobody, _) => return self,
+            (OpenTo::ThisMachine, false) => {
+                tracing::warn!(
+                    "All clients need a token, because PEAT_HTTP_ACCESS=local applies only to an API on a loopback \
+                     address, and this one listens on {address}"
+                );
+                return Self { open_to: OpenTo::Nobody, ..self };
+            }
+            (OpenTo::ThisMachine, true) => ("on this machine", " that sends no X-Forwarded-For"),
+            (OpenTo::Everyone, true) => ("on this machine", ""),
+            (OpenTo::Everyone, false) => ("who can reach its port", ""),
         };
-        let which = if self.open_to == OpenTo::ThisMachine { " that sends no X-Forwarded-For" } else { "" };
         tracing::info!(
             "The HTTP API is open: everyone {who} is admin, and so is every client of a reverse proxy{which}. To require \
              tokens, set PEAT_HTTP_ACCESS=token"
         );
+        self
     }
 
     /// Sets the token that clients need for the metrics. By default, they are open.

@@ -82,6 +82,6 @@ function Tester() {
 export function Access() {
   const who = useSession();
   return html`<h1>Access</h1>
-    ${who.open && html`<p class="notice">Every client of this node is an admin, so tokens and rules have no effect here. To try them, start the node with <code>PEAT_HTTP_ACCESS=token</code>.</p>`}
+    ${who.open && html`<p class="notice">Clients need no token to be an admin of this node, so tokens and rules protect nothing here. To require tokens, start the node with <code>PEAT_HTTP_ACCESS=token</code>.</p>`}
     <${Tokens} /><${Rules} /><${Tester} />`;
 }

@@ -7,10 +7,11 @@ import { startSignOn } from "./sso.js";
 
 const tokenIn = text => new URLSearchParams(text.split("#")[1]).get("token");
 
-/** Returns the token in the address of this page, and removes it from there. */
+/** Returns the token in the address of this page, and leaves only the view that the link names there. */
 export function takeLinkedToken() {
   const token = tokenIn(location.hash);
-  if (token !== null) history.replaceState(null, "", location.pathname);
+  const view = new URLSearchParams(location.hash.slice(1)).get("view");
+  if (token !== null) history.replaceState(null, "", location.pathname + (view ? `#/${view}` : ""));
   return token;
 }
 
@@ -46,7 +47,8 @@ export function Login({ error, hint, enter }) {
       <${Input} label="Login link or token" type="password" autocomplete="current-password" required value=${text} set=${setText} />
       ${!providers.length && stay}<//>
     <p>No link yet? Ask an admin on your team to create one in this console, under Access.</p>
-    ${hint && html`<details><summary>I am setting up this node, and there is no admin yet</summary><p>The node reports: <code>${hint}</code></p></details>`}</main>`;
+    ${hint && html`<details><summary>I am setting up this node, and there is no admin yet</summary>
+      <p>Run <code>peat-mesh-node console</code> on the node's machine, and open the link that it prints.</p><p>The node reports: <code>${hint}</code></p></details>`}</main>`;
 }
 
 export function LoginLink({ name, token }) {

@@ -13,8 +13,10 @@ const ID_PARAMETER: &str = "peat-request=";
 /// Longest id of a request, in bytes.
 const ID_BYTES_MAX: usize = 64;
 const JSON: &str = "application/json";
-/// The content of a blob never changes, and links to it have their own caching rule.
+/// The content of a blob never changes, so the client's own cache may keep it.
 const BLOB_ROUTE: &str = "/api/v1/blobs/{hash}";
+/// For a blob without the longer time of a link. Each use needs a request, which checks the login.
+const BLOB_CACHING: &str = "private, no-cache";
 
 /// What a read of the API decides about the headers of its response.
 #[derive(Debug)]
@@ -25,9 +27,10 @@ pub(crate) struct ApiRead {
 }
 
 impl ApiRead {
-    /// Returns `None` for writes, which no cache stores, and for paths outside the API.
+    /// Returns `None` for writes, which no cache stores, and for the static files, which never need a login.
     pub(crate) fn of(request: &Request) -> Option<Self> {
-        (request.method().is_safe() && request.uri().path().starts_with("/api/v1/")).then(|| Self {
+        let path = request.uri().path();
+        (request.method().is_safe() && (path.starts_with("/api/v1/") || path == "/metrics")).then(|| Self {
             is_blob: request.extensions().get::<MatchedPath>().is_some_and(|it| it.as_str() == BLOB_ROUTE),
             tagged_json: request.headers().get(header::ACCEPT).and_then(tagged_json),
         })
@@ -37,11 +40,16 @@ impl ApiRead {
     pub(crate) fn finish(self, response: &mut Response) {
         let status = response.status();
         let is_error = status.is_client_error() || status.is_server_error();
-        if status.is_informational() || (self.is_blob && !is_error) {
+        if status.is_informational() {
             return;
         }
         let headers = response.headers_mut();
-        headers.entry(header::CACHE_CONTROL).or_insert(HeaderValue::from_static("no-store"));
+        if self.is_blob && !is_error {
+            headers.entry(header::CACHE_CONTROL).or_insert(HeaderValue::from_static(BLOB_CACHING));
+            return;
+        }
+        // This replaces the `no-cache` of an event stream, which would let a shared cache store it.
+        headers.insert(header::CACHE_CONTROL, HeaderValue::from_static("no-store"));
         // Not `*`: that makes `Cache.put` throw, and many service workers would then fail the request.
         headers.append(header::VARY, HeaderValue::from_static("authorization, cookie"));
         if let Some(tagged) = self.tagged_json

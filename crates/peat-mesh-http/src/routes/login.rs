@@ -40,8 +40,8 @@ pub(crate) struct Who {
     /// What the client can do: `read=tracks,orders write=notes`, or `admin`.
     #[schema(example = "read=tracks")]
     rights: String,
-    /// Whether every client is an admin. If so, tokens and rules have no effect, and responses report that in
-    /// the `Peat-Warning` header.
+    /// Whether the client is an admin without a token, because `PEAT_HTTP_ACCESS` is `open` or `local`. With
+    /// `open`, tokens and rules have no effect, and responses report that in the `Peat-Warning` header.
     open: bool,
     /// When the token expires, in seconds since 1970. Null if it does not expire.
     expires: Option<i64>,
@@ -152,7 +152,7 @@ pub(crate) async fn extend(
     let old = token(&headers)?.ok_or_else(|| ApiError::Unauthenticated(missing.to_owned()))?;
     let (new, text) = app.node.renew_token(&old).map_err(|error| match error {
         // The request has passed with it, so it is the token of a provider.
-        TokenError::Malformed | TokenError::Signature if !app.auth.is_open(&headers) => {
+        TokenError::Malformed | TokenError::Signature if !app.auth.ignores_tokens() => {
             ApiError::NoRenewal(TokenError::NotRenewable)
         }
         error => ApiError::from(error),
@@ -194,7 +194,7 @@ pub(crate) async fn login(
     let app = AppState { node: app.node.for_client(&*sender.address), ..app };
     let Login { token, remember } = read_json(&app, &headers, body, "an object with a token").await?;
     let holder = app.auth.principal(&app.node, &token).await?;
-    let warning = app.auth.is_open(&headers).then_some([(WARNING, TOKEN_IGNORED)]);
+    let warning = app.auth.ignores_tokens().then_some([(WARNING, TOKEN_IGNORED)]);
     let cookies = cookies(&app.node, &headers, tls.is_some(), (&token, &*holder), remember)?;
     Ok((StatusCode::NO_CONTENT, warning, cookies, ()).into_response())
 }

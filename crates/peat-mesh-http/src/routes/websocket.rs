@@ -95,7 +95,7 @@ async fn serve(mut line: SocketLine, app: AppState, query: ChangesQuery, start: 
         };
         let (events, queries) = (formation_events(&node), Queries::default());
         let mut client = SocketClient { line, changes, has_documents, queries, events, node };
-        let token = match client.talk(&permit).await {
+        let token = match client.talk(&permit, !app.auth.ignores_tokens()).await {
             Ok(token) => token,
             Err(end) => return client.line.close(end).await,
         };
@@ -172,7 +172,7 @@ struct SocketClient {
 
 impl SocketClient {
     /// Serves the client until it logs in again. Returns the new token.
-    async fn talk(&mut self, permit: &Permit) -> Result<String, SocketEnd> {
+    async fn talk(&mut self, permit: &Permit, takes_logins: bool) -> Result<String, SocketEnd> {
         let stopping = self.node.stopping();
         let node = self.node.clone();
         let mut access_ends = pin!(node.until_access_ends());
@@ -192,7 +192,7 @@ impl SocketClient {
                 event = next_event(&mut self.events) => self.send_event(event).await?,
                 text = self.line.receive() => {
                     let text = text?;
-                    if self.node.principal().is_some() && let Ok(FirstMessage::Login { token }) = serde_json::from_str(&text) {
+                    if takes_logins && let Ok(FirstMessage::Login { token }) = serde_json::from_str(&text) {
                         return Ok(token);
                     }
                     if let Some(answer) = self.queries.handle(&self.node, &text).await {

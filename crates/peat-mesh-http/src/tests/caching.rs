@@ -25,9 +25,14 @@ async fn reads_and_their_errors_are_not_cacheable() {
 }
 
 #[tokio::test]
-async fn files_stay_cacheable() {
+async fn metrics_are_not_cacheable() {
+    assert_eq!(Rig::new().get("/metrics").await.header("cache-control"), "no-store");
+}
+
+#[tokio::test]
+async fn only_the_cache_of_the_client_may_keep_a_file() {
     let rig = Rig::new();
-    for (query, caching) in [("", ""), ("?type=image/png", "private, max-age=3600")] {
+    for (query, caching) in [("", "private, no-cache"), ("?type=image/png", "private, max-age=3600")] {
         *rig.blobs.reading.lock().unwrap() = Some((1, vec![Ok("a")]));
         let reply = rig.get(&format!("/api/v1/blobs/{}{query}", BlobHash([7; 32]))).await;
         assert_eq!((reply.status.as_u16(), reply.header("cache-control")), (200, caching));

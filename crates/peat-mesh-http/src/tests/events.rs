@@ -19,7 +19,7 @@ pub(super) async fn open(address: std::net::SocketAddr, query: &str, headers: &s
     let head = client.read_to("\r\n\r\n").await;
     assert!(head.starts_with("HTTP/1.1 200 OK\r\n"), "{head}");
     assert!(head.contains("content-type: text/event-stream\r\n"), "{head}");
-    assert!(head.contains("cache-control: no-cache\r\n"), "{head}");
+    assert!(head.contains("cache-control: no-store\r\n"), "{head}");
     client
 }
 

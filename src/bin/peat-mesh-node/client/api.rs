@@ -102,6 +102,10 @@ impl Client {
         }
     }
 
+    pub(crate) fn address(&self) -> impl std::fmt::Display {
+        &self.address
+    }
+
     /// Reads JSON. The response usually shows that the node is recent enough, which spares the request for its version.
     pub(crate) async fn get(&self, path: &str) -> Result<NodeResponse, ClientError> {
         let headers = [(ACCEPT, version::ACCEPT_WITH_ID.to_owned())];
@@ -134,6 +138,16 @@ impl Client {
         }
         self.is_version_checked.store(true, Ordering::Relaxed);
         Ok(())
+    }
+
+    /// Returns the given token, or signs `wanted` with the time of the node; `None` if the command has no credential. Fails if
+    /// the node rejects this command. It writes nothing, so it also works on a node whose disk is full.
+    pub(crate) async fn token_for_browser(&self, wanted: Token) -> Result<Option<String>, ClientError> {
+        self.get("/login").await?.good().await?;
+        Ok(self.credential.as_ref().map(|credential| match credential {
+            Credential::Given(token) => token.clone(),
+            Credential::Key(key) => key.sign(&wanted.shifted(self.offset_secs.load(Ordering::Relaxed))),
+        }))
     }
 
     /// Returns the JSON at a path; `None` if nothing is there.

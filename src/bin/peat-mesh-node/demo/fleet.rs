@@ -74,11 +74,17 @@ pub(super) async fn show(members: &[DemoNode], exit: bool) -> Result<(), DemoErr
     show!("  {name} has {}.", ids(first, "orders").await?)?;
     show!("  The hub has {name}:1 as {}.", done.map(peat_mesh::Document::into_value).unwrap_or_default())?;
 
-    let address = members[0].http.address();
-    let map = format!("http://{address}/#/documents/positions");
-    show!("\nThe hub's console shows the fleet, and the positions on a map: {map}")?;
-    show!("  peat-mesh-node fleet --node http://{address}")?;
-    show!("The console of {name} shows only its own documents: http://{}", members[1].http.address())?;
+    let map = format!("{}&view=documents/positions", members[0].console());
+    show!(
+        "\nThis link logs you in to the hub's console, which shows the fleet, and the positions on a map:\n  {map}"
+    )?;
+    show!("\nThe console of {name} shows only its own documents:\n  {}", members[1].console())?;
+    show!("\nYou can also list the fleet with a command:")?;
+    show!(
+        "  PEAT_TOKEN={} peat-mesh-node fleet --node http://{}",
+        members[0].token,
+        members[0].http.address()
+    )?;
     if exit {
         return Ok(());
     }

@@ -1,6 +1,5 @@
 //! Reads who can use the HTTP API, and the token for commands.
 
-use std::net::IpAddr;
 use std::path::Path;
 
 use peat_mesh::{HttpAccess, Issuers, Rights, RoleRights};
@@ -11,8 +10,8 @@ use super::spelling::unquoted;
 use super::{EnvReader, Mistakes, Strings};
 
 impl EnvReader<'_> {
-    /// Reads who can use the API at this address.
-    pub(super) fn http_access(&mut self, bind: IpAddr) -> HttpAccess {
+    /// Reads who can use the API.
+    pub(super) fn http_access(&mut self) -> HttpAccess {
         const ACCESS: &str = "PEAT_HTTP_ACCESS";
         const ANONYMOUS: &str = "PEAT_HTTP_ANONYMOUS";
         const METRICS: &str = "PEAT_METRICS_TOKEN_FILE";
@@ -27,18 +26,19 @@ impl EnvReader<'_> {
         let (issuers, roles) = self.logins();
         let gives_rights = !anonymous.is_empty() || issuers != Issuers::default();
         let access = match self.word(ACCESS).as_deref() {
-            None if !gives_rights => HttpAccess::default_for(bind),
             None | Some("token") => HttpAccess::with_tokens(anonymous).logins(issuers, roles),
             Some("open") if !gives_rights => HttpAccess::open(),
-            Some("open") => {
-                let reason = "with open, every client is an admin, so PEAT_HTTP_ANONYMOUS and PEAT_JWT_ISSUERS have \
-                     no effect";
-                self.wrong(ACCESS, reason, "PEAT_HTTP_ACCESS=token");
-                HttpAccess::open()
-            }
+            Some("local") if !gives_rights => HttpAccess::local(),
             Some(other) => {
-                self.wrong(ACCESS, format!("{other:?} is neither open nor token"), "PEAT_HTTP_ACCESS=token");
-                HttpAccess::open()
+                let reason = match other {
+                    "open" | "local" => format!(
+                        "with {other}, a client without a token is an admin, so PEAT_HTTP_ANONYMOUS and \
+                         PEAT_JWT_ISSUERS would protect nothing"
+                    ),
+                    _ => format!("{other:?} is not token, local or open"),
+                };
+                self.wrong(ACCESS, reason, "PEAT_HTTP_ACCESS=token");
+                HttpAccess::default()
             }
         };
         let access = match self.text("KUBERNETES_SERVICE_HOST").and(self.text("HOSTNAME")) {

@@ -145,7 +145,7 @@ async fn log_in(
     app: &AppState,
     mut caller: Option<Node>,
 ) -> Result<(Node, Permit, Vec<ClientText>), SocketEnd> {
-    let is_open = caller.as_ref().is_some_and(|node| node.principal().is_none());
+    let is_open = app.auth.ignores_tokens();
     let (mut early, mut bytes) = (Vec::new(), 0);
     while !is_open && early.len() < EARLY_CALLS_COUNT_MAX && bytes <= BASED_BODY_BYTES_MAX {
         early.push(line.receive_large().await?);
