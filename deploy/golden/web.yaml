@@ -175,16 +175,19 @@ spec:
                   now=$(date -u +%Y-%m-%dT%H-%M-%S)
                   curl -s -f -m 30 -o /dev/null "$node/api/v1/ready" && doubt= || doubt="the node was not ready"
                   # Only a checked file gets a name that counts, also if this job is killed.
-                  rm -f unchecked
+                  rm -f unchecked unchecked.incomplete-*
                   is_much_smaller() { [ -e "$1" ] && [ $((2 * $(wc -c <unchecked))) -lt $(wc -c <"$1") ]; }
                   if ! peat-mesh-node backup unchecked --node "$node"; then
+                    find . -maxdepth 1 -name 'unchecked.incomplete-*' -exec mv {} unchecked ';'
+                    [ -e unchecked ] || exit 1
                     # While one blob is lost, such a file is the only recent backup.
-                    if [ -e unchecked ]; then
+                    if ! tar -xOf unchecked backup.json | grep '"missing_blobs":0[,}]' >/dev/null; then
                       is_much_smaller newest.tar.incomplete && file=smaller || file=newest
                       mv unchecked $file.tar.incomplete
                       echo "Saved as $file.tar.incomplete"
+                      exit 1
                     fi
-                    exit 1
+                    doubt="the node is missing data that its peers may have"
                   fi
                   collections=$(peat-mesh-node ls --node "$node" -o ndjson)
                   # After a loss, the value `apply` brings back collections without their documents.

@@ -37,7 +37,7 @@ class Shell(ExitStack):
         log = Log("a")
         self.callback(setattr, log, "is_finished", True)
         alone = {"HOSTNAME": "a", "PEAT_DISCOVERY": "static", "PEAT_STATIC_PEERS": "a@127.0.0.1:1", "PEAT_IROH_BIND_PORT": "0"}
-        self.start(f"exec peat-mesh-node >>'{log.path}' 2>&1", PEAT_DATA_DIR=self.folder / "data", PEAT_HTTP_ACCESS="token", **alone, **more)
+        self.start(f"exec peat-mesh-node >>'{log.path}' 2>&1", PEAT_DATA_DIR=self.folder / "data", **alone | more)
 
 
 def output(process):
@@ -66,7 +66,7 @@ def jobs_wait_for_the_network_and_a_backup_is_restored(helm):
         shell.run(scripts["backup"])
         shell.run("peat-mesh-node rm orders/a")
         (file,) = re.findall(r"\S+\.tar", shell.run(scripts["backup"], RESTORE="list"))
-        shell.run(scripts["backup"], RESTORE=f"{file} --collection orders")
+        shell.run(scripts["backup"], RESTORE=f"{file} --collection orders --overwrite")
         if "saved" not in shell.run("peat-mesh-node get orders/a"):
             yield "the document is not restored"
 
@@ -123,6 +123,25 @@ def backup_that_lacks_a_blob_outlasts_the_loss_of_all_data(helm):
                 yield f"the backup is gone after {what}"
 
 
+def backup_of_a_node_that_has_not_caught_up_is_suspect(helm):
+    script = scripts_of_jobs(helm)["backup"]
+    with Shell() as shell:
+        older = shell.folder / "newest.tar.incomplete"
+        older.write_text("a backup that lacks a blob")
+        shell.start_node(PEAT_STATIC_PEERS=f"b@127.0.0.1:{reserve_port()}")
+        shell.run(script, RESTORE="list")
+        shell.run("peat-mesh-node put orders/a '{}'")
+        job = shell.start(script)
+        _, errors = job.communicate(timeout=120)
+        if job.returncode != 1 or "suspect, because the node is missing data" not in errors:
+            yield f"the job has ended with {job.returncode}: {errors}"
+        files = sorted(file.name for pattern in ("*.tar*", "unchecked*") for file in shell.folder.glob(pattern))
+        if not re.fullmatch(r"[\dT-]+\.tar\.suspect newest\.tar\.incomplete", " ".join(files)):
+            yield f"the volume has {files}"
+        if older.read_bytes() != b"a backup that lacks a blob":
+            yield "the earlier incomplete backup is replaced"
+
+
 def jobs_trust_a_secret_with_or_without_an_authority(helm):
     scripts = scripts_of_jobs(helm, "tlsSecret=cert", "apply.prune=true")
     new = "openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -days 2"
@@ -152,6 +171,7 @@ def runnable():
             jobs_wait_for_the_network_and_a_backup_is_restored,
             empty_and_much_smaller_backups_replace_no_good_one,
             backup_that_lacks_a_blob_outlasts_the_loss_of_all_data,
+            backup_of_a_node_that_has_not_caught_up_is_suspect,
             jobs_trust_a_secret_with_or_without_an_authority,
             notes_create_a_token_without_a_user_name,
         )

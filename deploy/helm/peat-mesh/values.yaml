@@ -232,7 +232,8 @@ backup:
   enabled: false
   # When to run the backup, in the schedule format of a CronJob.
   schedule: "0 3 * * *"
-  # Number of good backups to keep. A backup that is empty, or much smaller than the last good one, doesn't count.
+  # Number of good backups to keep. A backup that is incomplete, empty, or much smaller than the last good one doesn't
+  # count.
   keep: 7
   # `prometheusRule` alerts when the last good backup is this many hours old. Choose more than the interval of
   # `schedule`.

@@ -78,14 +78,16 @@ spec:
                   rm -f unchecked unchecked.incomplete-*
                   is_much_smaller() { [ -e "$1" ] && [ $((2 * $(wc -c <unchecked))) -lt $(wc -c <"$1") ]; }
                   if ! peat-mesh-node backup unchecked --node "$node"; then
-                    # While one blob is lost, such a file is the only recent backup.
                     find . -maxdepth 1 -name 'unchecked.incomplete-*' -exec mv {} unchecked ';'
-                    if [ -e unchecked ]; then
+                    [ -e unchecked ] || exit 1
+                    # While one blob is lost, such a file is the only recent backup.
+                    if ! tar -xOf unchecked backup.json | grep '"missing_blobs":0[,}]' >/dev/null; then
                       is_much_smaller newest.tar.incomplete && file=smaller || file=newest
                       mv unchecked $file.tar.incomplete
                       echo "Saved as $file.tar.incomplete"
+                      exit 1
                     fi
-                    exit 1
+                    doubt="the node is missing data that its peers may have"
                   fi
                   collections=$(peat-mesh-node ls --node "$node" -o ndjson)
                   # After a loss, the value `apply` brings back collections without their documents.
