@@ -63,6 +63,7 @@ class LeafCrowd(Crowd):
                 "PEAT_FORMATION_SECRET": done.stdout.decode().strip(),
                 "PEAT_DATA_DIR": str(device.folder / "data"),
                 "PEAT_DISCOVERY": "static",
+                "PEAT_HTTP_ACCESS": "open",
                 "PEAT_BROKER_PORT": str(device.port),
                 "PEAT_IROH_BIND_PORT": str(device.port),
                 "NO_COLOR": "1",

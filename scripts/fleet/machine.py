@@ -57,6 +57,7 @@ class Machine:
 
     def start_node(self, program: str) -> None:
         self.variables |= {"HOSTNAME": self.name, "PEAT_DATA_DIR": str(self.folder / "data"), "NO_COLOR": "1"}
+        self.variables.setdefault("PEAT_HTTP_ACCESS", "open")
         self.start(program)
         until(60, lambda: self.process.poll() is not None or self.call("GET", "/health")[0] == 200, 0.05)
         if self.call("GET", "/health")[0] != 200:

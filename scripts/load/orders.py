@@ -171,6 +171,7 @@ def start_node(program: Path, **settings: str) -> Iterator[Node]:
             "PEAT_FORMATION_SECRET": base64.b64encode(os.urandom(32)).decode(),
             "PEAT_DATA_DIR": folder,
             "PEAT_DISCOVERY": "none",
+            "PEAT_HTTP_ACCESS": "open",
             "PEAT_BROKER_PORT": str(port),
             "PEAT_IROH_BIND_PORT": str(port),
             "RUST_LOG": "error",

@@ -63,6 +63,7 @@ def measure_node(program: Path, history: str, seconds: int) -> Costs:
         "PEAT_DISCOVERY": "static",
         "PEAT_STATIC_PEERS": f"load@127.0.0.1:{port}",
         "PEAT_START_ALONE": "true",
+        "PEAT_HTTP_ACCESS": "open",
         "PEAT_BROKER_PORT": str(port),
         "PEAT_IROH_BIND_PORT": str(port),
     }

@@ -64,6 +64,7 @@ class Machine(Node):
             "PEAT_FORMATION_SECRET": secret,
             "PEAT_DATA_DIR": str(folder),
             "PEAT_DISCOVERY": "static",
+            "PEAT_HTTP_ACCESS": "open",
             "PEAT_BROKER_PORT": port,
             "PEAT_IROH_BIND_PORT": port,
             **settings,

@@ -30,6 +30,7 @@ pub(crate) async fn start(
             if peers.is_empty() { format!("{name}@{address}") } else { peers.join(",") },
         )
         .env("PEAT_START_ALONE", "true")
+        .env("PEAT_HTTP_ACCESS", "open")
         .env("PEAT_BROKER_PORT", address.port().to_string())
         .env("PEAT_IROH_BIND_PORT", address.port().to_string())
         .env("RUST_LOG", "off")

@@ -142,6 +142,7 @@ impl Leaves {
                 .env("PEAT_FORMATION_SECRET", invitation)
                 .env("PEAT_DATA_DIR", folder.join(&name))
                 .env("PEAT_SITE", LEAF_SITE)
+                .env("PEAT_HTTP_ACCESS", "open")
                 .env("PEAT_BROKER_PORT", port(index).to_string())
                 .env("PEAT_IROH_BIND_PORT", "0")
                 .envs(sleep.map(|sleep| ("PEAT_SYNC_INTERVAL", format!("{}s", sleep.as_secs()))))

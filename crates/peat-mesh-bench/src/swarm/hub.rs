@@ -102,6 +102,7 @@ impl Hub {
             .env("PEAT_STATIC_PEERS", format!("{HUB_NAME}@{HUB_QUIC}"))
             .env("PEAT_START_ALONE", "true")
             .env("PEAT_SITE", "center")
+            .env("PEAT_HTTP_ACCESS", "open")
             .env("PEAT_BROKER_PORT", HUB_HTTP_PORT.to_string())
             .env("PEAT_IROH_BIND_PORT", HUB_QUIC.port().to_string())
             .stdout(log.try_clone()?)
