@@ -1,7 +1,11 @@
 """Writes the messages of an MQTT broker to a node, one document for each topic. See docs/guides/sensor-data.md.
 
 A message is acknowledged to the broker only when the node has it on disk. So after a crash of this program or of the
-node, the broker sends it again, and the repeated PUT does no harm. PEAT_TOKEN has the token, if the node needs one.
+node, the broker sends it again, and the repeated PUT does no harm.
+
+The program logs in with the token in PEAT_TOKEN. To create one, run this where the node's PEAT_FORMATION_SECRET is set:
+
+    export PEAT_TOKEN=$(peat-mesh-node token create --name mqtt --write sensors)
 """
 
 import argparse
@@ -170,7 +174,7 @@ def name(text: str) -> str:
 
 
 def main() -> None:
-    parser = argparse.ArgumentParser(description=__doc__)
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("topics", nargs="+", metavar="TOPIC", help="topic filters, such as 'cabin/#'")
     parser.add_argument("--prefix", type=name, required=True, help="prefix of the ids; usually the name of the device")
     parser.add_argument("--collection", type=name, default="sensors", help="default: %(default)s")

@@ -1,6 +1,9 @@
 """Stores the readings of a van in buckets, one document for each ten minutes. See docs/guides/sensor-data.md.
 
-Its sensors are simulated. PEAT_TOKEN has the token, if the node needs one.
+Its sensors are simulated. The program logs in with the token in PEAT_TOKEN. To create one, run this where the node's
+PEAT_FORMATION_SECRET is set:
+
+    export PEAT_TOKEN=$(peat-mesh-node token create --name sensors --write van-readings,van-positions)
 """
 
 import argparse
@@ -141,7 +144,7 @@ def run(mesh: Client, spool: Spool, van: str, every_secs: float) -> None:
 
 
 def main() -> None:
-    parser = argparse.ArgumentParser(description=__doc__)
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("van", help="prefix of the ids; usually the name of the device")
     parser.add_argument("--node", default="http://127.0.0.1:8081", help="default: %(default)s")
     parser.add_argument("--spool", type=Path, default="spool.db", help="default: %(default)s")

@@ -62,11 +62,12 @@ class Orders:
 
     def __init__(self):
         self.port, self.expected, self.total = str(reserve_port()), {}, 0
+        secret = subprocess.check_output([NODE, "secret"], text=True)
         self.node = Program(
             "node",
             [NODE],
             "Broker listening",
-            PEAT_FORMATION_SECRET=subprocess.check_output([NODE, "secret"], text=True),
+            PEAT_FORMATION_SECRET=secret,
             HOSTNAME="a",
             PEAT_DISCOVERY="static",
             PEAT_STATIC_PEERS="a@127.0.0.1:1",
@@ -74,11 +75,16 @@ class Orders:
             PEAT_BROKER_PORT=self.port,
             PEAT_IROH_BIND_PORT="0",
         )
+        self.writer, self.reader = (
+            subprocess.check_output([NODE, "token", "create", *words.split()], env=self.node.variables, text=True).strip()
+            for words in ("--name shop --read orders --write orders", "--name follower --read orders")
+        )
 
     def write(self, key, document):
         url = f"http://127.0.0.1:{self.port}/api/v1/documents/orders/{key}"
         body, method = (json.dumps(document).encode(), "PUT") if document else (None, "DELETE")
-        urllib.request.urlopen(urllib.request.Request(url, body, {"content-type": "application/json"}, method=method)).close()
+        headers = {"authorization": f"Bearer {self.writer}", "content-type": "application/json"}
+        urllib.request.urlopen(urllib.request.Request(url, body, headers, method=method)).close()
         self.expected[key] = document
         if not document:
             del self.expected[key]
@@ -93,7 +99,7 @@ class Orders:
     def follow(self, example, server):
         receiver = Program(Path(example).stem, [sys.executable, "-B", ROOT / "examples/follow" / example, server], r"http://\S+", PORT=str(reserve_port()))
         command = [NODE, "follow", "orders", "--to", receiver.announced, "--batch", "500"]
-        return receiver, Program(f"follow-{Path(example).stem}", command, "sending orders", PEAT_BROKER_PORT=self.port)
+        return receiver, Program(f"follow-{Path(example).stem}", command, "sending orders", PEAT_BROKER_PORT=self.port, PEAT_TOKEN=self.reader)
 
 
 def rows(url, query):

@@ -51,6 +51,7 @@ def start_node() -> str:
         HOSTNAME="a",
         PEAT_DISCOVERY="none",
         PEAT_DATA_DIR=f"{folder}/node",
+        PEAT_HTTP_ACCESS="open",
         PEAT_BROKER_PORT="0",
         PEAT_IROH_BIND_PORT="0",
         NO_COLOR="1",

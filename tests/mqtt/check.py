@@ -98,12 +98,18 @@ class Truck:
             PEAT_IROH_BIND_PORT="0",
         )
         cleanup.callback(self.node.stop)
+        self.node.wait_for_line("Broker listening")
+        self.reader = self.create_token("--name", "test", "--read", "sensors")
+        writer = self.create_token("--name", "mqtt", "--write", "sensors")
 
         places = ["--node", f"http://127.0.0.1:{self.node_port}", "--broker-port", str(self.broker_port)]
         command = [sys.executable, str(EXAMPLE), "cabin/#", "--prefix", "truck-7", *places]
-        self.example = Program("example", command)
+        self.example = Program("example", command, PEAT_TOKEN=writer)
         cleanup.callback(self.example.stop)
         self.example.wait_for_line("Subscribed")
+
+    def create_token(self, *options: str) -> str:
+        return subprocess.check_output([NODE, "token", "create", *options], env=self.node.variables, text=True).strip()
 
     def publish(self, messages: list[tuple[str, bytes]]) -> None:
         """Returns when the broker has acknowledged all messages."""
@@ -122,8 +128,10 @@ class Truck:
             self.expected |= {f"truck-7:cabin:{group}:{n}": {"value": value} for n in sensors}
 
     def documents(self) -> dict[str, object]:
+        url = f"http://127.0.0.1:{self.node_port}/api/v1/documents/sensors?limit=1000"
+        request = urllib.request.Request(url, headers={"authorization": f"Bearer {self.reader}"})
         try:
-            with DIRECT.open(f"http://127.0.0.1:{self.node_port}/api/v1/documents/sensors?limit=1000") as answer:
+            with DIRECT.open(request) as answer:
                 return {it["id"]: it["document"] for it in json.load(answer)["documents"]}
         except OSError:
             return {}
