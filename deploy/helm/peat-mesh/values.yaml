@@ -249,8 +249,8 @@ backup:
 
 apply:
   # Settings of your collections, by name. Each can have `history`, `ttl`, `delete_after`, `purge_after`, `indexes`,
-  # `schema` and `rule`. A pod applies them before it serves documents, and again whenever they change. See
-  # docs/reference/apply.md.
+  # `schema` and `rule`. A pod applies them before it serves documents, and again whenever they change. If you
+  # remove a `ttl` or a retention from a collection here, it ends. See docs/reference/apply.md.
   collections: {}
   # Also remove the indexes, rules and settings that `collections` doesn't list. This affects the whole formation.
   prune: false
