@@ -33,6 +33,8 @@ struct MirrorState {
     has_skipped: bool,
     /// The blobs that a client has deleted here, or whose fetch it has canceled.
     declined: BTreeSet<BlobHash>,
+    /// The blobs that peers with a scope have asked about while they were missing here.
+    waiting: BTreeSet<(BlobHash, EndpointId)>,
 }
 
 impl MirrorState {
@@ -94,7 +96,21 @@ impl MirrorQueue {
         self.state().declined.contains(&hash)
     }
 
-    /// Notes that a peer has a missing blob.
+    /// Notes that a peer with a scope must be told when a blob arrives.
+    pub(super) fn note_waiting(&self, hash: BlobHash, peer: EndpointId) {
+        let mut state = self.state();
+        if state.waiting.len() >= BLOBS_COUNT_MAX {
+            state.waiting.pop_first();
+        }
+        state.waiting.insert((hash, peer));
+    }
+
+    pub(super) fn take_waiting(&self, hash: BlobHash) -> Vec<EndpointId> {
+        let peers = (hash, EndpointId([0; 32]))..=(hash, EndpointId([u8::MAX; 32]));
+        self.state().waiting.extract_if(peers, |_| true).map(|(_, peer)| peer).collect()
+    }
+
+    /// Notes that a peer has a missing blob, or is likely to have it.
     pub(super) fn offer(&self, hash: BlobHash, peer: EndpointId) {
         let mut state = self.state();
         if state.offers_count() >= BLOBS_COUNT_MAX {

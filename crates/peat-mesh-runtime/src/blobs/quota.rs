@@ -74,6 +74,7 @@ pub(super) struct Quota {
     bytes_max: Option<u64>,
     taken: Mutex<UsedSpace>,
     earlier: Mutex<EarlierBlobs>,
+    copying: Mutex<()>,
     /// Whether the kubelet evicts this node long before the disk is full.
     pub(super) is_ephemeral: AtomicBool,
     /// Notified when a blob has become complete, or a complete one was deleted.
@@ -147,6 +148,7 @@ impl Quota {
             bytes_max,
             taken: Mutex::default(),
             earlier: Mutex::default(),
+            copying: Mutex::default(),
             is_ephemeral: false.into(),
             changed: Notify::new(),
         }
@@ -173,6 +175,11 @@ impl Quota {
             false => (disk_bytes / SPARE_PARTS).min(SPARE_BYTES_MAX),
         };
         SpaceNeed { on_disk, to_reserve: None }
+    }
+
+    /// Returns the lock that a copy holds from [`Quota::room_for_copies`] until it has reserved its space, so that no two count on the same.
+    pub(super) fn copying(&self) -> MutexGuard<'_, ()> {
+        self.copying.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Returns the size of the largest blob that this node copies although nobody has asked for it, in bytes.

@@ -9,6 +9,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use peat_mesh_core::EndpointId;
 use tokio::sync::{Notify, mpsc, watch};
 
+use super::Fetcher;
 use super::turn::SiteRole;
 use crate::blobs::api::{BlobError, BlobHash, FetchStep, Fetching};
 use crate::blobs::files::ChunkRanges;
@@ -199,7 +200,8 @@ impl BlobFetch {
             }
             FetchReason::Replica => wants.replica = true,
             FetchReason::Mirror { from, bytes_max } => {
-                wants.mirror_bytes_max = Some(*bytes_max);
+                // The room of a later caller lacks what this fetch has reserved.
+                wants.mirror_bytes_max = wants.mirror_bytes_max.max(Some(*bytes_max));
                 wants.mirror_peers.extend(from);
             }
             FetchReason::Passing => wants.passing += 1,
@@ -237,6 +239,15 @@ impl BlobFetch {
     pub(super) fn allowed_peers(&self) -> Option<BTreeSet<EndpointId>> {
         let wants = self.wants();
         (!wants.mirror_peers.is_empty() && !wants.is_own()).then(|| wants.mirror_peers.clone())
+    }
+
+    /// Returns the peers that must not learn the hash. A peer can connect at any time, so the caller must not keep the result.
+    pub(super) fn outsiders(&self, fetcher: &Fetcher) -> BTreeSet<EndpointId> {
+        if let Some(allowed) = self.allowed_peers() {
+            return &fetcher.providers.peers_for(self.hash) - &allowed;
+        }
+        let is_for_client = self.is_read() || self.is_background();
+        if is_for_client { BTreeSet::new() } else { fetcher.claims.outsiders(self.hash) }
     }
 
     /// Stops fetching for [`FetchReason::Mirror`].
@@ -279,6 +290,14 @@ impl BlobFetch {
             return Err(FetchEnd::Full);
         }
         if wants.ended { Err(FetchEnd::NotWanted) } else { Ok(()) }
+    }
+
+    /// Stops fetching for [`FetchReason::Mirror`], because the blob doesn't fit. Returns an error if that ends the fetch.
+    pub(super) fn give_up_mirror(&self) -> Result<(), FetchEnd> {
+        let mut wants = self.wants();
+        wants.mirror_bytes_max = None;
+        wants.ended |= !wants.is_own();
+        if wants.ended { Err(FetchEnd::Full) } else { Ok(()) }
     }
 
     /// Returns whether the blob is larger than its documents want.

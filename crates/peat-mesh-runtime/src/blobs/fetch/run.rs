@@ -169,7 +169,7 @@ impl FetchTask {
         self.asked.connected = self.fetcher.providers.peers_for(self.job.hash);
         self.asked.in_attempt.extend(&self.asked.connected);
         self.asked.holder = self.fetcher.holders.of(self.job.hash);
-        let mut skipped = self.outsiders();
+        let mut skipped = self.job.outsiders(&self.fetcher);
         // The link of a leaf is often metered. It is asked in the second round if the holder does not have the blob.
         let holder = self.asked.holder.filter(|holder| hops == 0 && !skipped.contains(holder));
         if holder.is_some_and(|holder| self.fetcher.providers.all().iter().any(|other| other.peer == holder))
@@ -178,15 +178,6 @@ impl FetchTask {
         }
         let hops = if self.job.allowed_peers().is_some() { 0 } else { hops };
         (self.fetcher.providers.ask_all(self.job.hash, hops, &skipped), Instant::now())
-    }
-
-    /// Returns the peers that must not learn the hash.
-    fn outsiders(&self) -> BTreeSet<EndpointId> {
-        if let Some(allowed) = self.job.allowed_peers() {
-            return &self.fetcher.providers.peers_for(self.job.hash) - &allowed;
-        }
-        let is_for_client = self.job.is_read() || self.job.is_background();
-        if is_for_client { BTreeSet::new() } else { self.fetcher.claims.outsiders(self.job.hash) }
     }
 
     /// Returns whether peers have connected or disconnected since the last query.
@@ -421,13 +412,13 @@ impl<'a> FetchAttempt<'a> {
     /// Starts a round if only far peers have what is missing, and publishes the role of this node.
     fn seek_turn(&self, round: &mut Option<TurnRound>) {
         if round.is_none() && self.permit.is_some() && self.transfer.needs_turn(Instant::now()) {
-            let providers = Arc::clone(&self.task.fetcher.providers);
-            let (hash, outsiders, pause) = (self.task.job.hash, self.task.outsiders(), self.turn.pause());
+            let (fetcher, job, pause) =
+                (Arc::clone(&self.task.fetcher), Arc::clone(&self.task.job), self.turn.pause());
             *round = Some(Box::pin(async move {
                 if !pause.is_zero() {
                     tokio::time::sleep(pause).await;
                 }
-                providers.ask_site(hash, &outsiders).await
+                fetcher.providers.ask_site(job.hash, &job.outsiders(&fetcher)).await
             }));
         }
         self.task.job.set_site_role(match round {
@@ -456,7 +447,12 @@ impl<'a> FetchAttempt<'a> {
                 TransferOrder::Reserve(bytes) => {
                     self.charge.check(self.transfer.plan().map_or(bytes, FetchPlan::size))?;
                     self.reservation = None;
-                    let reserved = fetcher.stored.space.reserve(bytes);
+                    let space = &fetcher.stored.space;
+                    let copying = self.task.job.allowed_peers().map(|_| space.copying());
+                    if copying.is_some() && bytes > space.room_for_copies() {
+                        self.task.job.give_up_mirror()?;
+                    }
+                    let reserved = space.reserve(bytes);
                     self.task.lacked_bytes = reserved.is_err().then_some(bytes);
                     self.reservation = Some(reserved.map_err(FetchEnd::of)?);
                 }

@@ -86,6 +86,14 @@ impl BlobSafety {
         *self.readiness.lock().unwrap_or_else(PoisonError::into_inner) = Some(readiness);
     }
 
+    /// Returns whether this node waits for the blobs of its replicas, and has not finished its initial sync yet.
+    pub(super) fn awaits_documents(&self) -> bool {
+        matches!(
+            *self.readiness.lock().unwrap_or_else(PoisonError::into_inner),
+            Some(BlobReadiness::Documents)
+        )
+    }
+
     fn set_obstacle(&self, new: String) {
         if let Some(BlobReadiness::Fetching { obstacle, .. }) =
             &mut *self.readiness.lock().unwrap_or_else(PoisonError::into_inner)
@@ -97,6 +105,11 @@ impl BlobSafety {
     pub(super) async fn catch_up(&self, BlobStart { has_documents, needs_peers }: BlobStart) {
         while !has_documents() {
             sleep(DOCUMENTS_EVERY).await;
+        }
+        // These references are new only to this pod. Otherwise, an upgrade of pods without volumes would pull in the archives of far peers.
+        if needs_peers && !self.connected_replicas().is_empty() {
+            let queue = &self.fetcher.mirror;
+            queue.all_new().into_iter().for_each(|hash| queue.settle(hash));
         }
         let wanted = loop {
             match self.wanted_blobs().await {

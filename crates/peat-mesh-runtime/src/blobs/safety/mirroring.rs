@@ -3,6 +3,8 @@
 //! A copy begins when `survey` learns that a peer has a blob. The blobs of near peers are always copied. A far link may be metered, so
 //! a blob crosses it only if its reference is new, and if the far peer has [chosen](super::second_copy) this node for the second copy.
 
+mod retries;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,13 +17,14 @@ use peat_mesh_core::{ConnId, EndpointId};
 use tokio::time::{Instant, sleep, sleep_until};
 use tracing::debug;
 
+use self::retries::MirrorRetries;
 use super::BlobSafety;
 use super::second_copy::RENEW_EVERY;
 use crate::blobs::api::{BlobError, BlobHash};
 use crate::blobs::fetch::{FetchEnd, FetchReason};
 use crate::blobs::find::{Availability, CopyOrder, CopyState};
 use crate::blobs::gc::delete::blocking;
-use crate::blobs::mirror::BLOBS_COUNT_MAX;
+use crate::blobs::quota::SpaceNeed;
 use crate::blobs::sender;
 use crate::blobs::stored::tag;
 
@@ -31,9 +34,6 @@ const NEW: &str = "new:";
 const PEER_COPIES_COUNT_MAX: usize = 4;
 /// New references that are handled at a time.
 const NEWS_COUNT_MAX: usize = 256;
-/// Pause before the failed copies of a peer are tried again. It doubles each time, up to the maximum.
-const RETRY_MIN: Duration = Duration::from_secs(1);
-const RETRY_MAX: Duration = Duration::from_secs(30 * 60);
 /// How often a running copy checks that a document still references its blob.
 const CHECK_EVERY: Duration = Duration::from_secs(5);
 /// How often the new blobs are checked for those that have arrived in another way, or have lost their reference.
@@ -44,17 +44,14 @@ const REVIEW_EVERY: Duration = Duration::from_secs(60);
 struct MirrorSource {
     conn: Option<ConnId>,
     running_count: usize,
-    failed: BTreeSet<BlobHash>,
-    retry_at: Option<Instant>,
-    /// Retries since the last copy that has arrived.
-    retries_count: u32,
+    retries: MirrorRetries,
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum MirrorEnd {
-    Copied,
-    Needless,
-    Failed,
+/// A copy that must be tried again.
+#[derive(Debug, Clone, Copy, Default)]
+struct MirrorFailure {
+    /// The size of the blob in bytes, or 0 if it is unknown. The peer is not asked again until the blob fits.
+    size: u64,
 }
 
 impl BlobSafety {
@@ -71,7 +68,23 @@ impl BlobSafety {
         // The check `blobs` reports a store that fails.
         stored.files.tags(NEW).await.into_iter().flatten().for_each(|(hash, _)| queue.arrived(hash));
         let mut review_at = Instant::now() + REVIEW_EVERY;
+        let (mut views, mut has_views, mut incarnations) = (self.views.clone(), true, BTreeMap::new());
         loop {
+            // A peer with a scope announces only the blobs that this node has asked it about since its start.
+            let known = Arc::clone(&views.borrow_and_update());
+            let scoped = known
+                .iter()
+                .filter(|view| view.conn.is_some() && view.scope.is_some() && self.has_secret(view.peer));
+            let started = scoped
+                .filter(|view| incarnations.insert(view.peer, view.incarnation) != Some(view.incarnation));
+            let started = BTreeSet::from_iter(started.map(|view| view.peer));
+            for hash in if started.is_empty() { Vec::new() } else { queue.all_new() } {
+                if let Ok(Some(sender)) = self.sender_of(hash).await
+                    && started.contains(&sender.peer)
+                {
+                    queue.offer(hash, sender.peer);
+                }
+            }
             let news = queue.take_news(NEWS_COUNT_MAX);
             let is_idle = news.is_empty();
             for hash in news {
@@ -90,6 +103,7 @@ impl BlobSafety {
             if is_idle {
                 tokio::select! {
                     () = queue.has_news.notified() => {}
+                    changed = views.changed(), if has_views => has_views = changed.is_ok(),
                     () = sleep_until(review_at) => {}
                 }
             }
@@ -108,18 +122,33 @@ impl BlobSafety {
             queue.offer(hash, holder);
         }
         // The survey tells a peer with a scope no hash by itself. The sender of the document knows it already.
-        let Some(blob) = self.references.among(vec![hash]).await?.pop() else { return Ok(()) };
+        match self.sender_of(hash).await?.filter(|_| !self.references.is_wanted(hash)) {
+            // The survey drops its questions for such a peer when there are too many.
+            Some(sender) if sender.scope.is_some() => queue.offer(hash, sender.peer),
+            Some(sender) => holders.doubt(hash, Some(sender.peer)),
+            None => {}
+        }
+        Ok(())
+    }
+
+    /// Returns the peer that has sent a document with this blob, unless it is a leaf.
+    async fn sender_of(&self, hash: BlobHash) -> Result<Option<PeerView>, BlobError> {
+        let Some(blob) = self.references.among(vec![hash]).await?.pop() else { return Ok(None) };
         let references = Arc::clone(&self.references);
         let name = blocking(move || {
             sender(&*references.documents()?, &blob.doc).map_err(|error| BlobError::Store(error.to_string()))
         });
         let (name, views) = (name.await?, self.views());
-        let sender =
-            views.iter().find(|view| name.is_some() && view.name == name && !self.is_leaf(view.peer));
-        if let Some(sender) = sender.filter(|_| !self.references.is_wanted(hash)) {
-            holders.doubt(hash, Some(sender.peer));
+        Ok(views.iter().find(|view| name.is_some() && view.name == name && !self.is_leaf(view.peer)).cloned())
+    }
+
+    /// Notes that a peer asks about a blob. If the peer has a scope, only this lets the survey tell it when the blob has arrived here.
+    pub(in crate::blobs) fn note_question(&self, hash: BlobHash, peer: EndpointId) {
+        if self.fetcher.size_here(hash).is_none()
+            && self.views().iter().any(|view| view.peer == peer && view.scope.is_some())
+        {
+            self.fetcher.mirror.note_waiting(hash, peer);
         }
-        Ok(())
     }
 
     /// Starts the copies from each connected peer, and tries failed ones again.
@@ -134,9 +163,8 @@ impl BlobSafety {
             for (peer, source) in &mut sources {
                 let conn = conn_of(*peer).flatten();
                 let has_returned = std::mem::replace(&mut source.conn, conn) != conn && conn.is_some();
-                if source.retry_at.take_if(|at| has_returned || *at <= Instant::now()).is_some() {
-                    source.retries_count += 1;
-                    std::mem::take(&mut source.failed).into_iter().for_each(|hash| queue.offer(hash, *peer));
+                for hash in source.retries.take_due(Instant::now(), has_returned) {
+                    queue.offer(hash, *peer);
                 }
             }
             for peer in queue.offering_peers() {
@@ -147,7 +175,8 @@ impl BlobSafety {
                     && let Some(hash) = queue.take_offer(peer)
                 {
                     source.running_count += 1;
-                    copies.push(async move { (peer, hash, self.copy_from(peer, hash).await) });
+                    let size = source.retries.size(hash);
+                    copies.push(async move { (peer, hash, self.copy_from(peer, hash, size).await) });
                 }
                 // A peer that is away must not use up the room for the offers of the others.
                 if source.conn.is_none() && queue.is_crowded() {
@@ -157,7 +186,7 @@ impl BlobSafety {
             if queue.take_skipped() {
                 self.fetcher.holders.doubt_all();
             }
-            let retry_at = sources.values().filter_map(|source| source.retry_at).min();
+            let retry_at = sources.values().filter_map(|source| source.retries.next_at()).min();
             tokio::select! {
                 () = queue.has_offers.notified() => {}
                 changed = views.changed(), if has_views => has_views = changed.is_ok(),
@@ -165,6 +194,10 @@ impl BlobSafety {
                 Some((peer, hash, end)) = copies.next() => sources.entry(peer).or_default().finish(hash, end),
             }
         }
+    }
+
+    fn has_secret(&self, peer: EndpointId) -> bool {
+        self.references.claims.members.get().is_some_and(|list| list.borrow().invitation(peer).is_none())
     }
 
     fn is_leaf(&self, peer: EndpointId) -> bool {
@@ -185,34 +218,56 @@ impl BlobSafety {
                 .is_ok_and(|found| found.iter().any(|blob| blob.policy == Policy::Mirrored))
     }
 
-    async fn copy_from(&self, peer: EndpointId, hash: BlobHash) -> MirrorEnd {
-        let (queue, views) = (&self.fetcher.mirror, self.views());
+    /// Copies a blob from a peer, if that is needed and allowed. `known_size` comes from the last failure.
+    async fn copy_from(
+        &self,
+        peer: EndpointId,
+        hash: BlobHash,
+        known_size: u64,
+    ) -> Result<(), MirrorFailure> {
+        let (queue, stored, providers) =
+            (&self.fetcher.mirror, &self.fetcher.stored, &self.fetcher.providers);
+        let views = self.views();
         let is_near = |view: &PeerView| view.conn.is_some() && view.distance == Distance::Near;
         let is_far = !views.iter().any(|view| view.peer == peer && is_near(view));
         // A claim fetches the blob from anywhere, and a leaf delivers its own.
         if is_far && !queue.is_new(hash) || self.is_leaf(peer) || self.references.is_wanted(hash) {
-            return MirrorEnd::Needless;
+            return Ok(());
         }
         if !self.is_mirrored(hash).await {
             queue.settle(hash);
-            return MirrorEnd::Needless;
+            return Ok(());
         }
-        let bytes_max = self.fetcher.stored.space.room_for_copies();
-        if bytes_max == 0 {
-            return MirrorEnd::Failed;
+        let room =
+            || stored.space.room_for_copies().saturating_add(stored.space.stored_bytes(hash).unwrap_or(0));
+        let failure = MirrorFailure { size: known_size };
+        // Until a new pod has the documents of its replicas, it cannot tell which references are new.
+        if room() < known_size.max(1) || is_far && self.awaits_documents() {
+            return Err(failure);
+        }
+        // The size comes first, because a node without room must not be chosen for the second copy.
+        let reply =
+            providers.compare(peer, hash, self.fetcher.size_here(hash).is_some(), 0).await.ok_or(failure)?;
+        self.fetcher.holders.record(hash, peer, reply.has == Availability::Whole);
+        // The peer says so when it gets the blob, and the survey finds any other that has it.
+        let Some(size) = reply.size.filter(|_| reply.has == Availability::Whole) else { return Ok(()) };
+        let (failure, bytes_max) = (MirrorFailure { size }, room());
+        if size > bytes_max {
+            return Err(failure);
         }
         if is_far {
-            match self.fetcher.providers.order(peer, hash, CopyOrder::Yield, 0).await {
+            match providers.order(peer, hash, CopyOrder::Yield, 0).await {
                 Some(CopyState::OnDisk) => {}
                 Some(CopyState::Copied) => {
                     queue.settle(hash);
-                    return MirrorEnd::Needless;
+                    return Ok(());
                 }
-                // The peer has lost the blob, and the survey finds any other that has it.
-                Some(CopyState::Idle { .. }) => return MirrorEnd::Needless,
-                _ => return MirrorEnd::Failed,
+                Some(CopyState::Idle { .. }) => return Ok(()),
+                _ => return Err(failure),
             }
         }
+        let spare = stored.space.spare_need();
+        stored.delete_earlier_for(SpaceNeed { on_disk: spare.on_disk.saturating_add(size), ..spare }).await;
         // The near peers take part, so that the blob enters this site only once, even from a peer that lets everyone fetch it.
         let site =
             views.iter().filter(|view| is_near(view) && view.scope.is_none() && !self.is_leaf(view.peer));
@@ -220,14 +275,9 @@ impl BlobSafety {
         match self.fetch_copy(hash, FetchReason::Mirror { from, bytes_max }, is_far.then_some(peer)).await {
             FetchEnd::Whole => {
                 queue.settle(hash);
-                MirrorEnd::Copied
+                Ok(())
             }
-            FetchEnd::NotFound { .. }
-                if self.ask(peer, hash, 0).await.is_some_and(|(has, _)| has != Availability::Whole) =>
-            {
-                MirrorEnd::Needless
-            }
-            _ => MirrorEnd::Failed,
+            _ => Err(failure),
         }
     }
 
@@ -266,16 +316,11 @@ impl BlobSafety {
 }
 
 impl MirrorSource {
-    fn finish(&mut self, hash: BlobHash, end: MirrorEnd) {
+    fn finish(&mut self, hash: BlobHash, end: Result<(), MirrorFailure>) {
         self.running_count -= 1;
         match end {
-            MirrorEnd::Copied if self.failed.is_empty() => self.retries_count = 0,
-            MirrorEnd::Copied | MirrorEnd::Needless => {}
-            MirrorEnd::Failed => {
-                self.failed.extend((self.failed.len() < BLOBS_COUNT_MAX).then_some(hash));
-                let pause = RETRY_MIN.saturating_mul(2_u32.saturating_pow(self.retries_count)).min(RETRY_MAX);
-                self.retry_at.get_or_insert(Instant::now() + pause);
-            }
+            Ok(()) => self.retries.forget(hash),
+            Err(MirrorFailure { size }) => self.retries.failed(hash, size, Instant::now()),
         }
     }
 }

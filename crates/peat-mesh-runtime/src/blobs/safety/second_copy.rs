@@ -24,21 +24,23 @@ const WAITED_FOR: Duration = Duration::from_secs(3_600);
 /// Most blobs with a chosen peer.
 const CHOICES_COUNT_MAX: usize = 65_536;
 
-/// For each blob: the far peer that makes its second copy, or `None` for the near peers, and since when.
+/// For each blob: the far peer that makes its second copy, or `None` while other peers have their turn, and since when.
 #[derive(Debug, Default)]
 pub(super) struct CopyChoices(Mutex<HashMap<BlobHash, (Option<EndpointId>, Instant)>>);
 
-/// What the peers of this site do about a blob.
+/// Whether another peer may be making the second copy without having been chosen.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum NearPeers {
+enum OtherPeers {
     Absent,
-    Connected,
+    /// A near peer is connected.
+    Near,
+    /// A peer is fetching the blob. A far one can do so for its policy, or because this node is an invited device.
     Fetching,
 }
 
 impl CopyChoices {
     /// Returns whether a far peer may fetch a blob now.
-    fn choose(&self, hash: BlobHash, peer: EndpointId, near: NearPeers, now: Instant) -> bool {
+    fn choose(&self, hash: BlobHash, peer: EndpointId, others: OtherPeers, now: Instant) -> bool {
         let mut choices = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         if choices.len() >= choices.capacity().min(CHOICES_COUNT_MAX) {
             choices.retain(|_, (chosen, since)| {
@@ -47,12 +49,10 @@ impl CopyChoices {
         }
         let chosen = match choices.get(&hash) {
             Some((Some(chosen), since)) if *chosen != peer && now < *since + CHOSEN_FOR => return false,
-            Some((None, since)) if near != NearPeers::Absent && now < *since + NEAR_FIRST_FOR => {
-                return false;
-            }
+            Some((None, since)) if now < *since + NEAR_FIRST_FOR => return false,
             None if choices.len() >= CHOICES_COUNT_MAX => return false,
-            None | Some((None, _)) if near == NearPeers::Fetching => None,
-            None if near == NearPeers::Connected => None,
+            None | Some((None, _)) if others == OtherPeers::Fetching => None,
+            None if others == OtherPeers::Near => None,
             _ => Some(peer),
         };
         choices.insert(hash, (chosen, now));
@@ -68,12 +68,12 @@ impl BlobSafety {
         }
         let is_near =
             |view: &PeerView| view.conn.is_some() && view.distance == Distance::Near && view.scope.is_none();
-        let near = match (self.views().iter().any(is_near), self.fetcher.responses.is_running(hash)) {
-            (false, _) => NearPeers::Absent,
-            (true, false) => NearPeers::Connected,
-            (true, true) => NearPeers::Fetching,
+        let others = match (self.fetcher.responses.is_running(hash), self.views().iter().any(is_near)) {
+            (true, _) => OtherPeers::Fetching,
+            (false, true) => OtherPeers::Near,
+            (false, false) => OtherPeers::Absent,
         };
-        if self.choices.choose(hash, peer, near, Instant::now()) {
+        if self.choices.choose(hash, peer, others, Instant::now()) {
             CopyState::OnDisk
         } else {
             CopyState::Busy
@@ -91,7 +91,7 @@ mod tests {
     #[test]
     fn another_far_peer_is_chosen_only_after_the_first_one_has_stopped_asking() {
         let (choices, start) = (CopyChoices::default(), Instant::now());
-        let ask = |peer: usize, after| choices.choose(BLOB, PEERS[peer], NearPeers::Absent, start + after);
+        let ask = |peer: usize, after| choices.choose(BLOB, PEERS[peer], OtherPeers::Absent, start + after);
         assert!(ask(0, Duration::ZERO) && !ask(1, Duration::ZERO));
         assert!(ask(0, RENEW_EVERY) && !ask(1, CHOSEN_FOR));
         assert!(ask(1, RENEW_EVERY + CHOSEN_FOR) && !ask(0, RENEW_EVERY + CHOSEN_FOR));
@@ -100,10 +100,8 @@ mod tests {
     #[test]
     fn far_peer_waits_until_the_near_peers_have_had_their_chance() {
         let (choices, start) = (CopyChoices::default(), Instant::now());
-        let ask = |near, turns: u32| choices.choose(BLOB, PEERS[0], near, start + NEAR_FIRST_FOR * turns);
-        assert!(
-            !ask(NearPeers::Connected, 0) && !ask(NearPeers::Fetching, 1) && !ask(NearPeers::Connected, 1)
-        );
-        assert!(ask(NearPeers::Connected, 2));
+        let ask = |others, turns: u32| choices.choose(BLOB, PEERS[0], others, start + NEAR_FIRST_FOR * turns);
+        assert!(!ask(OtherPeers::Near, 0) && !ask(OtherPeers::Fetching, 1) && !ask(OtherPeers::Near, 1));
+        assert!(ask(OtherPeers::Near, 2));
     }
 }

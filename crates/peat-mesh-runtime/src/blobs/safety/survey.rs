@@ -6,12 +6,12 @@
 //! - at its first connection, about all blobs without a holder;
 //! - at each connection, about a sample of its blobs, and about all of them if it has lost one. A far peer gets the sample only
 //!   once after each of its starts;
-//! - after each start of a near peer, about the missing blobs that this node would copy from it.
+//! - after each start of a near peer, and when a far peer has become near, about the missing blobs that this node would copy from it.
 //!
 //! A leaf that sleeps asks nothing, because the connection for the questions would cost more than its whole sync. It learns what
 //! its hub has from its downloads, and from the answers to its offers.
 //!
-//! A hash is enough to fetch a blob. So a peer with a scope is asked only about blobs that it has sent or received.
+//! A hash is enough to fetch a blob. So a peer with a scope is asked only about blobs that it has sent, received or asked about.
 
 use std::collections::BTreeMap;
 use std::pin::pin;
@@ -58,7 +58,7 @@ enum QuestionCause {
     Doubt,
     /// The blob has arrived here, or was deleted.
     Change,
-    /// The peer has sent or received the blob.
+    /// The peer has sent or received the blob, or waits for it.
     Transfer,
 }
 
@@ -261,6 +261,7 @@ impl BlobSafety {
         for (id, view) in connected {
             let is_new = !peers.contains_key(&id);
             let peer = peers.entry(id).or_default();
+            let was_near = peer.is_near;
             (peer.is_near, peer.is_replica) = (view.distance == Distance::Near, self.is_replica(view));
             if peer.conn.is_none() {
                 peer.conn = view.conn;
@@ -279,6 +280,10 @@ impl BlobSafety {
                 }
                 peer.schedule(false);
             }
+            if peer.is_near && !was_near {
+                // This node has passed over its older blobs while the link was far.
+                peer.add_pass(PassKind::Unknown);
+            }
             if has_abandoned && peer.is_near {
                 peer.add_pass(PassKind::Abandoned);
             }
@@ -296,6 +301,11 @@ impl BlobSafety {
         let (changes, are_truncated) = self.fetcher.stored.space.take_changes();
         if let Some(deliveries) = self.references.deliveries.get().filter(|_| !changes.is_empty()) {
             deliveries.changed.notify_one();
+        }
+        for hash in &changes {
+            for waiting in self.fetcher.mirror.take_waiting(*hash) {
+                peers.entry(waiting).and_modify(|peer| peer.add(*hash, QuestionCause::Transfer));
+            }
         }
         let news = self.fetcher.holders.take_news();
         for (id, peer) in peers {

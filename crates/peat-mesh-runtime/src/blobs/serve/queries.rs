@@ -64,6 +64,9 @@ impl ServedBlobs {
                 return Ok(());
             }
             QueryPurpose::Survey { sender_has } => {
+                if let Some(safety) = self.safety.get().filter(|_| access.is_none() && !sender_has) {
+                    safety.note_question(question.hash, from);
+                }
                 // The copy of a leaf does not count.
                 (self.compare(question.hash, from, sender_has && access.is_none()).await.bytes(), None)
             }
