@@ -7,7 +7,7 @@ source tests/suite.sh
 
 folders=(clients/js/test/office.py clients/python examples/field-service/truck.py examples/mqtt examples/sensors scripts/fleet scripts/load scripts/lost-facts.py scripts/notices.py scripts/released-clients-test.py scripts/site scripts/zip-wheel.py tests/follow/signatures.py tests/mqtt tests/released/data/make_cases.py)
 # These get no check of types.
-tests=(tests/console/{erasure,groups,hub,moves,schemas}.py)
+tests=(tests/console/{erasure,groups,hub,logins,moves,schemas}.py)
 [ $# = 0 ] || folders=("$@")
 
 venv=$target/python-lint-venv

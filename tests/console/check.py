@@ -15,6 +15,7 @@ from fleet import fleet
 from groups import enrollment, groups, large_group, sleep
 from hub import crowd, large_fleet, overview, unready_hub
 from links import lost_phone
+from logins import console_command, demo_links, fleet_demo_links
 from moves import moves
 from node_logs import logs_kept_on_failure, report_logs
 from space import space
@@ -29,8 +30,9 @@ LONG = {"partition", "large", "formations", "people", "fleet", "large_fleet", "g
 
 def partition(browser):
     """Cuts the network of a node, edits on both sides, and connects the node again."""
-    with program(r"  (?:alpha|bravo|charlie) +(http://\S+)", 3, "demo") as urls:
-        alpha, bravo = browser.open(urls[0]), browser.open(urls[1])
+    with program(r"  (?:alpha|bravo|charlie) +(http://\S+)", 3, "demo") as links:
+        urls = [text.split("/#")[0] for text in links]
+        alpha, bravo = browser.open(links[0]), browser.open(links[1])
         expect(alpha.get_by_role("heading", name="3 nodes", exact=True)).to_be_visible()
         browser.check(alpha, "mesh")
         alpha.get_by_role("button", name="Cut the network").click()
@@ -47,7 +49,7 @@ def partition(browser):
             page.get_by_role("button", name=f"Save {field}").click()
             expect(page.get_by_role("button", name=f"Save {field}")).to_have_count(0)
         browser.check(alpha, "document")
-        mesh = browser.open(urls[0])
+        mesh = browser.open(links[0])
         mesh.get_by_role("button", name="Connect this node again").click()
         expect(mesh.get_by_role("heading", name="3 nodes", exact=True)).to_be_visible()
         for page, *_ in edits:
@@ -64,7 +66,7 @@ def partition(browser):
         is_land = alpha.locator(".land").evaluate("(land, places) => places.map(place => land.isPointInFill(new DOMPoint(...place)))", places)
         assert is_land == [True, True, True, True, False], is_land
         browser.check(alpha, "map")
-        phone = browser.open(f"{urls[2]}/#/documents/airports", color_scheme="dark", **PHONE)
+        phone = browser.open(f"{links[2]}&view=documents/airports", color_scheme="dark", **PHONE)
         phone.get_by_label("Filter").fill("doc.country == 'DE'")
         phone.get_by_role("button", name="Search").click()
         expect(phone.get_by_role("link", name="EDDF").first).to_be_visible()
@@ -161,8 +163,8 @@ def formation(browser, count):
         }
 
     topology = {"as_of": "2026-01-01T00:00:00Z", "formation": {"known": count, "reachable": count, "unreachable": 0, "left": 0}, "nodes": [entry(n) for n in range(count)]}
-    with program(r"  alpha +(http://\S+)", 1, "demo") as [url]:
-        page = browser.open(f"{url}/#/files")
+    with program(r"  alpha +(http://\S+)", 1, "demo") as [login]:
+        page = browser.open(f"{login}&view=files")
         page.route("**/api/v1/topology", lambda route: route.fulfill(json=topology))
         page.get_by_role("link", name="Mesh", exact=True).click()
         expect(page.get_by_role("heading", name=f"{count} nodes")).to_be_visible()
@@ -186,6 +188,7 @@ def formations(browser):
 def main():
     tests = {test.__name__: test for test in (partition, cut, collections, large, formations, lost_phone, people, provider, tables, expiry, members, proxy, fleet, large_fleet)}
     tests.update(schema=schema, schema_form=schema_form, prefix=prefix, erasure=erasure, moves=moves, space=space, groups=groups, enrollment=enrollment, large_group=large_group, sleep=sleep, overview=overview, unready_hub=unready_hub)
+    tests.update(console_command=console_command, demo_links=demo_links, fleet_demo_links=fleet_demo_links)
     usual = list(tests)
     tests.update(crowd=crowd)
     options = argparse.ArgumentParser()
