@@ -17,7 +17,7 @@ def new_secret() -> str:
 
 
 class Node:
-    """A node that keeps its data and its port across a restart. By default, it has no peers."""
+    """A node that keeps its data and its port across a restart. By default, it has no peers, and needs no token."""
 
     def __init__(self, folder: Path, name: str, **variables: str) -> None:
         self._log = Log(name)
@@ -29,6 +29,7 @@ class Node:
             "PEAT_DATA_DIR": str(folder / name),
             "PEAT_FORMATION_SECRET": new_secret(),
             "PEAT_DISCOVERY": "none",
+            "PEAT_HTTP_ACCESS": "open",
             "PEAT_BROKER_PORT": port,
             "PEAT_IROH_BIND_PORT": port,
             **variables,

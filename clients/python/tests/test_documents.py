@@ -135,7 +135,7 @@ def test_token_comes_from_an_option_a_function_or_the_environment(
 ) -> None:
     with Node(tmp_path, "locked", PEAT_HTTP_ACCESS="token") as node:
         token = node.command("token", "create", "--name", "anna", "--read", "ships", "--write", "ships")
-        with pytest.raises(Refused) as refused:
+        with pytest.raises(Refused, match=r"set PEAT_TOKEN.*peat-mesh-node token create") as refused:
             next(connect(node.url).watch("ships"))
         assert refused.value.status == 401
         connect(node.url, token=token).put("ships", "ada", {})

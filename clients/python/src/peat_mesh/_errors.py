@@ -101,7 +101,7 @@ class ForeignAnswer(httpx.RemoteProtocolError):
         self.status = status
 
 
-def error_of(url: str, status: int, content: bytes) -> Refused | AcksTimeout | ForeignAnswer:
+def error_of(url: str, status: int, content: bytes, *, has_token: bool) -> Refused | AcksTimeout | ForeignAnswer:
     """Returns the exception for an error response, which can also be the page of a proxy."""
     try:
         body = json.loads(content)
@@ -116,6 +116,8 @@ def error_of(url: str, status: int, content: bytes) -> Refused | AcksTimeout | F
             return ForeignAnswer(status)
         remedy = "raise its limit, such as client_max_body_size of nginx"
         return Refused(f"a proxy in front of {url} refused the request as too large; {remedy}", status, {})
+    if status == 401 and not has_token:
+        message = f"the client has no token, so pass it the option `token` or set PEAT_TOKEN; the node says: {message}"
     if status == 504 and body.keys() & {"version", "results", "deleted"}:
         return AcksTimeout(message, body)
     return {404: NotFound, 410: Erased, 412: PreconditionFailed}.get(status, Refused)(message, status, body)

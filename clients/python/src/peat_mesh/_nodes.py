@@ -169,12 +169,12 @@ class Nodes:
             if "authorization, cookie" in response.headers.get("Vary", ""):
                 self._supported_urls.add(url)
             if not response.is_success:
-                raise error_of(url, response.status_code, (yield from receive_all()))
+                raise error_of(url, response.status_code, (yield from receive_all()), has_token=bool(token))
         except ForeignAnswer:
             raise
         except (httpx.ReadError, httpx.WriteError, httpx.RemoteProtocolError) as failure:
             if isinstance(request.body, Upload) and (answer := (yield Block(partial(early_answer, send, self._tls)))):
-                raise error_of(url, *answer) from failure
+                raise error_of(url, *answer, has_token=bool(token)) from failure
             raise
         media_type = response.headers.get("Content-Type", "").partition(";")[0].strip().lower()
         if response.status_code != 204 and media_type != request.media_type:
