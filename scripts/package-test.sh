@@ -84,6 +84,8 @@ check_native_packages() {
     cmp "$root/created/vendor/${tarball##*/}" "$tarball"
 }
 
+call() { curl -fs -H "authorization: Bearer $token" "$@"; }
+
 python3 -m venv "$work/venv"
 # A node ignores an entry with its own name.
 peer=$1@127.0.0.1:1
@@ -119,14 +121,16 @@ for architecture; do
     env "${variables[@]}" HOSTNAME="$architecture" PEAT_DATA_DIR="$root/data" PEAT_FORMATION_SECRET_FILE="$root/etc/peat-mesh/secret" \
         "${run[@]}" >"$root.log" 2>&1 &
     process[$architecture]=$!
-    api[$architecture]=$(logged 'Broker listening on \Khttp://\S+')/api/v1
-    peer=$architecture@127.0.0.1:$(curl -fsS "${api[$architecture]}/node" | grep -oP '0\.0\.0\.0:\K\d+')
-    curl -fsS -o /dev/null -X PUT -H 'content-type: application/json' -d "{\"$architecture\":1.5}" "${api[$architecture]}/documents/c/$architecture"
+    url=$(logged 'Broker listening on \Khttp://\S+')
+    api[$architecture]=$url/api/v1
+    token=$(PEAT_FORMATION_SECRET_FILE="$root/etc/peat-mesh/secret" "${run[@]}" token create --node "$url" --name test --admin)
+    peer=$architecture@127.0.0.1:$(call -S "${api[$architecture]}/node" | grep -oP '0\.0\.0\.0:\K\d+')
+    call -S -o /dev/null -X PUT -H 'content-type: application/json' -d "{\"$architecture\":1.5}" "${api[$architecture]}/documents/c/$architecture"
 done
 
 for reader; do
     for writer; do
-        curl -fs --retry 60 --retry-delay 1 --retry-all-errors "${api[$reader]}/documents/c/$writer" | grep -F "\"$writer\":1.5"
+        call --retry 60 --retry-delay 1 --retry-all-errors "${api[$reader]}/documents/c/$writer" | grep -F "\"$writer\":1.5"
     done
 done
 for architecture; do

@@ -34,6 +34,10 @@ DIFFERENCES = "tests/released/clients.txt"
 USERS = {"js": {"test", "sample", "README.md"}, "python": {"tests"}}
 # It lies among the tests, but reads the package's source, and so belongs to the package.
 TYPE_GENERATOR = "test/generate-types.js"
+# The changelog's upgrade steps that a release's rigs need: the file, its text, and the text after the step.
+UPGRADE_STEPS = {
+    "0.7": [("clients/python/tests/processes.py", '"NO_COLOR": "1",', '"NO_COLOR": "1", "PEAT_HTTP_ACCESS": "local",')],
+}
 
 
 @dataclass(frozen=True)
@@ -87,6 +91,11 @@ def prepare(tree: Path, runs: list[Run]) -> None:
     tree.mkdir()
     call("git", "archive", "--output", tree / "source.tar", RELEASES[runs[0].version])
     call("tar", "-xf", "source.tar", cwd=tree)
+    for file, before, after in UPGRADE_STEPS.get(runs[0].version, []):
+        text = (tree / file).read_text()
+        if before not in text:
+            sys.exit(f"cannot apply an upgrade step, because {file} of {runs[0].version} doesn't contain {before}")
+        (tree / file).write_text(text.replace(before, after))
     for client in (tree / "clients" / name for name in USERS if runs[0].package == NEW):
         for old in (path for path in client.iterdir() if path.name not in USERS[client.name]):
             shutil.rmtree(old) if old.is_dir() else old.unlink()
