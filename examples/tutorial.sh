@@ -1,7 +1,7 @@
 # shellcheck shell=bash
 # Starts the nodes that the examples of the manual use. In bash, from the root of a clone:
 #
-#   source examples/tutorial.sh          the nodes `one` and `two`, with the APIs $N and $M
+#   source examples/tutorial.sh          the nodes `one` and `two`, with the APIs $N and $M, and a token in $AUTH
 #   source examples/tutorial.sh fleet    also the trucks of the fleet tutorial, with $T7 and $T8
 #
 # It pastes the commands of the tutorials for you, so it moves to a temporary folder. Nodes that already run in this shell stay as they
@@ -47,6 +47,7 @@ tutorial_start() {
         fi
         trap tutorial_stop EXIT
         eval "$(tutorial_commands two-nodes 1)" || return
+        tutorial_runs "$ONE" "$TWO" || return
     fi
     if [ "$1" = fleet ] && [ -z "${TRUCK7:-}" ]; then
         if ! { eval "$(tutorial_commands fleet)" &>fleet.log && tutorial_runs "$TRUCK7" "$TRUCK8"; }; then
