@@ -5,7 +5,7 @@ use std::process::Command;
 
 use peat_mesh_testing::{Process, Setup, is_root, skip, until, within};
 
-use crate::rig::{Resumable, add, ask, content, files, get, hash, send};
+use crate::rig::{Resumable, add, ask, content, files, get, hash, send, state};
 
 /// Runs the node with a small disk at the place of its data folder. Other processes do not see this disk.
 const DISK: &str = "mount -t tmpfs -o size=64m tmpfs \"$0\" && exec \"$@\"";
@@ -62,6 +62,27 @@ fn upload_stops_with_its_part_when_others_fill_the_disk_and_continues_later() {
     until("the space is free", || upload.append(&node, offset, b"").status == 204);
     assert_eq!(upload.append(&node, offset, &video[offset..]).status, 204);
     assert!(get(&node, &hash(&video)).body == video);
+}
+
+#[test]
+#[ignore = "extended: needs root"]
+fn file_of_an_earlier_version_is_deleted_when_the_disk_runs_short() {
+    let folder = tempfile::tempdir().unwrap();
+    let script = format!("export PEAT_BLOB_GRACE_SECS=2 && {DISK}");
+    let Some(node) = serve_after(&script, folder.path()) else { return };
+    let [earlier, present] = [1, 2].map(|seed| {
+        let bytes = content(seed, 5_000_000);
+        let report = serde_json::json!({"photo": {"$blob": hash(&bytes)}});
+        assert!(node.put("reports/1", &report).0 < 300);
+        add(&node, &bytes)
+    });
+    let stray = add(&node, b"stray");
+    until("a grace period is over", || state(&node, &stray) == "absent");
+    assert_eq!(state(&node, &earlier), "complete");
+
+    std::fs::write(within(&node, &folder.path().join("other")), vec![1; 22_000_000]).unwrap();
+    node.line_with("Deleted blobs that only earlier versions reference");
+    assert_eq!([state(&node, &earlier), state(&node, &present)], ["absent", "complete"]);
 }
 
 /// Starts a node in a mount namespace of its own, after a script that gets the data folder as `$0`.

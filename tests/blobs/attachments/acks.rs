@@ -20,7 +20,8 @@ fn late(node: &Process, hashes: &[&str], reason: &str) -> Value {
 #[test]
 #[ignore = "extended: a long run of real processes"]
 fn acknowledged_blobs_survive_the_loss_of_the_writer() {
-    let pair = Pair::new();
+    let mut pair = Pair::new();
+    pair.bob = pair.bob.set("PEAT_BLOB_POLICY", "*=lazy");
     let (alice, bob) = pair.serve();
     let sizes = [0, 17 * 1024 * 1024].into_iter().chain(100..140);
     let contents: Vec<_> = sizes.map(|size| content(size as u64, size)).collect();
@@ -72,7 +73,7 @@ fn writer_counts_only_with_the_blob() {
 #[ignore = "extended: a long run of real processes"]
 fn fetch_continues_after_the_timeout() {
     let mut pair = Pair::new();
-    pair.bob = pair.bob.set("PEAT_BLOB_BANDWIDTH", "1MB");
+    pair.bob = pair.bob.set("PEAT_BLOB_BANDWIDTH", "1MB").set("PEAT_BLOB_POLICY", "*=lazy");
     let (alice, bob) = pair.serve();
     let photo = add(&alice, &content(1, 6_000_000));
     late(&alice, &[&photo], "is fetching it");

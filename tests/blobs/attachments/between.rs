@@ -47,7 +47,7 @@ fn blob_is_kept_if_its_document_arrives_after_a_restart() {
 #[test]
 fn eager_blob_is_fetched_at_once_and_lazy_one_on_read() {
     let mut pair = Pair::new();
-    pair.bob = pair.bob.set("PEAT_BLOB_POLICY", "maps=eager,archive=pinned");
+    pair.bob = pair.bob.set("PEAT_BLOB_POLICY", "maps=eager,archive=pinned,notes=lazy");
     let (alice, bob) = pair.serve();
     let bytes = content(1, 5_000_000);
     let map = add(&alice, &bytes);
@@ -73,6 +73,7 @@ fn eager_blob_is_fetched_at_once_and_lazy_one_on_read() {
 #[ignore = "extended: a long run of real processes"]
 fn a_start_with_an_eager_policy_fetches_missing_blobs() {
     let mut pair = Pair::new();
+    pair.bob = pair.bob.set("PEAT_BLOB_POLICY", "*=lazy");
     let (alice, bob) = pair.serve();
     let hash = add(&alice, &content(1, 1_000_000));
     assert_eq!(alice.put("maps/1", &naming(&[&hash])).0, 201);

@@ -5,7 +5,7 @@ use std::path::Path;
 use peat_mesh_testing::{Process, Setup, reserve_port, secret_text, until};
 use serde_json::json;
 
-use super::{naming, references};
+use super::{naming, references, without_history};
 use crate::rig::{add, ask, content, get, hash, state, status};
 
 pub(super) fn depot(data: &Path) -> Setup {
@@ -38,10 +38,10 @@ fn check_not_fetched(node: &Process, hash: &str) {
 #[test]
 fn depot_fetches_the_photos_of_a_device_unless_a_policy_is_set() {
     let folder = tempfile::tempdir().unwrap();
-    let depot = depot(folder.path()).set("PEAT_BLOB_POLICY", "videos=lazy").serve();
-    let settings = json!({"history": "latest"});
-    assert!(depot.http().request("PUT", "/api/v1/collections/scans", Some(&settings)).unwrap().0 < 300);
-    let office = Setup::node("office", &folder.path().join("office")).peers(&[depot.entry()]).serve();
+    let depot = depot(folder.path()).set("PEAT_BLOB_POLICY", "videos=lazy,maps=lazy").serve();
+    without_history(&depot, "scans");
+    let office = Setup::node("office", &folder.path().join("office")).peers(&[depot.entry()]);
+    let office = office.set("PEAT_BLOB_POLICY", "*=lazy").serve();
     office.until_ready();
     let map = attach(&office, "maps/1", b"from a node with the secret");
     let rights = ["--read", "maps", "--write", "photos,scans,videos"];

@@ -3,7 +3,7 @@
 use peat_mesh_testing::{Process, Setup, until};
 use serde_json::Value;
 
-use super::{delete, forgetful, naming, references};
+use super::{delete, forgetful, naming, references, without_history};
 use crate::rig::{add, ask, content, files, get, hash, send, state, status};
 
 /// Writes a document, and then uploads its blob. In the other order, a short grace period could end in between.
@@ -17,6 +17,7 @@ fn attach(node: &Process, doc: &str, bytes: &[u8]) -> String {
 fn blob_is_deleted_after_its_last_reference_is_gone() {
     let folder = tempfile::tempdir().unwrap();
     let node = forgetful(&Setup::node("n", folder.path())).serve();
+    without_history(&node, "maps");
     let bytes = content(1, 3_000_000);
     let named = attach(&node, "maps/1", &bytes);
     let stray = add(&node, &content(2, 50_000));
@@ -111,6 +112,7 @@ fn only_referenced_blobs_remain_after_several_crashes() {
     let mut gone = Vec::new();
     for round in 0..6 {
         let node = setup.serve();
+        without_history(&node, "left");
         let named = attach(&node, &format!("maps/{round}"), &bytes(round));
         let stray = add(&node, &bytes(100 + round));
         let left = attach(&node, &format!("left/{round}"), &bytes(200 + round));

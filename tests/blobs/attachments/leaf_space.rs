@@ -5,21 +5,13 @@ use serde_json::json;
 
 use super::devices::{attach, depot, device};
 use super::leaves::delivered;
-use super::{delete, forgetful, naming};
+use super::{delete, forgetful, has, naming, until_here, without_history};
 use crate::rig::{Resumable, add, ask, content, get, send, state, status};
 
 const PHOTO_BYTES: usize = 100_000;
 
 fn photo(node: &Process, doc: &str, seed: u64) -> String {
     attach(node, doc, &content(seed, PHOTO_BYTES))
-}
-
-fn has(node: &Process, hash: &str) -> bool {
-    state(node, hash) == "complete"
-}
-
-fn until_here(node: &Process, hash: &str) {
-    until("the blob is here", || has(node, hash));
 }
 
 fn until_named(hub: &Process, count: u64) {
@@ -139,9 +131,11 @@ fn hub_keeps_a_dropped_blob_until_the_waiting_documents_of_its_leaf_have_arrived
     let hub_setup = forgetful(&depot(folder.path()));
     let limited = hub_setup.clone().set("PEAT_LEAF_STORE_MAX_BYTES", "10KB");
     let hub = limited.serve();
+    without_history(&hub, "orders");
     let setup = device(folder.path(), &hub, "truck", &["--write", "orders/truck"])
         .set("PEAT_BLOB_MAX_BYTES", "150KB");
     let truck = setup.serve();
+    truck.until_answer("/api/v1/collections/orders", |settings| settings["history"] == "latest");
     let [dropped, unused] = [1, 2].map(|seed| {
         let hash = photo(&truck, &format!("orders/truck:{seed}"), seed);
         delivered(&truck);

@@ -6,7 +6,7 @@ use peat_mesh_testing::{Process, Setup, until};
 use serde_json::{Value, json};
 
 use super::devices::{attach, depot, device};
-use super::{delete, forgetful, naming, references};
+use super::{delete, forgetful, naming, references, without_history};
 use crate::rig::{add, content, get, hash, state, status};
 
 const OWN: &[&str] = &["--own", "orders"];
@@ -27,8 +27,10 @@ fn leaf_keeps_a_photo_whose_reference_has_moved_until_the_hub_has_it() {
     let folder = tempfile::tempdir().unwrap();
     let hub_setup = depot(folder.path());
     let hub = hub_setup.serve();
+    without_history(&hub, "orders");
     let setup = forgetful(&device(folder.path(), &hub, "truck", OWN));
     let truck = setup.serve();
+    truck.until_answer("/api/v1/collections/orders", |settings| settings["history"] == "latest");
     let earlier = attach(&truck, "orders/truck:1", b"delivered");
     assert_eq!(delivered(&truck), [0; 3]);
     assert_eq!(hub.put("archive/2", &naming(&[&hash(b"moved")])).0, 201);
@@ -76,7 +78,7 @@ fn photos_are_sent_again_after_a_new_disk_but_not_after_a_failover() {
     let first_setup = depot(folder.path());
     let first = first_setup.serve();
     let second_setup = Setup::node("second", &folder.path().join("second")).peers(&[first.entry()]);
-    let second = second_setup.serve();
+    let second = second_setup.set("PEAT_BLOB_POLICY", "*=lazy").serve();
     let truck = device(folder.path(), &first, "truck", OWN).serve();
     let photos = Vec::from_iter((0..20).map(|n| attach(&truck, &format!("orders/truck:{n}"), &[n])));
     let all_are = |hub: &Process, wanted: &str| photos.iter().all(|hash| state(hub, hash) == wanted);

@@ -21,7 +21,10 @@ fn until_named(node: &Process, expected: &Value) {
 #[test]
 #[ignore = "extended: a long run of real processes"]
 fn sync_metrics_and_status_name_blobs_at_risk() {
-    let pair = Pair::new();
+    let mut pair = Pair::new();
+    for setup in [&mut pair.alice, &mut pair.bob] {
+        *setup = setup.clone().set("PEAT_BLOB_POLICY", "*=lazy");
+    }
     let (alice, bob) = pair.serve();
     let (photo, lost) = (add(&alice, b"a photo"), hash(b"on no node"));
     add(&alice, b"without a document");

@@ -1,22 +1,20 @@
 //! What a leaf does with files when the hub that it has used so far is down.
 
-use peat_mesh_testing::{Process, Setup, until};
+use peat_mesh_testing::{Setup, until};
 
 use super::devices::{attach, depot, device};
 use super::leaves::delivered;
-use super::references;
-use crate::rig::{content, get, state};
+use super::{has, references};
+use crate::rig::{content, get};
 
 const PHOTO_BYTES: usize = 100_000;
 
-fn has(node: &Process, hash: &str) -> bool {
-    state(node, hash) == "complete"
-}
-
 fn check_files_with_second_hub(sync_interval: &str) {
     let folder = tempfile::tempdir().unwrap();
-    let one = depot(folder.path()).serve();
-    let two = Setup::node("second", &folder.path().join("second")).peers(&[one.entry()]).serve();
+    // Without a policy, each hub would copy the photos of the other.
+    let lazy = |setup: Setup| setup.set("PEAT_BLOB_POLICY", "*=lazy");
+    let one = lazy(depot(folder.path())).serve();
+    let two = lazy(Setup::node("second", &folder.path().join("second"))).peers(&[one.entry()]).serve();
     two.until_ready();
     let truck = device(folder.path(), &one, "truck", &["--own", "orders", "--peer", &two.entry()])
         .set("PEAT_BLOB_MAX_BYTES", "390KB")
