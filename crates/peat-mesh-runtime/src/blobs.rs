@@ -85,7 +85,7 @@ pub(crate) use copies::BlobCopies;
 pub use files::ALPN;
 pub use find::{FIND_ALPN, QUESTIONS_COUNT_MAX};
 pub(crate) use footprint::BlobFootprint;
-pub use gc::{GarbageCollector, MissingDocuments, WaitingLeaves};
+pub use gc::{GarbageCollector, HasAbsentPeers, MissingDocuments, WaitingLeaves};
 pub use health::BlobHealth;
 pub use open::BlobOpenError;
 pub(crate) use open::open;
@@ -318,8 +318,19 @@ impl BlobStore {
 
     /// Starts the garbage collector.
     #[must_use]
-    pub fn collect_garbage(&self, missing: MissingDocuments, waiting: WaitingLeaves) -> GarbageCollector {
-        GarbageCollector::start(Arc::clone(&self.sweeper), Arc::clone(&self.fetcher), missing, waiting)
+    pub fn collect_garbage(
+        &self,
+        missing: MissingDocuments,
+        waiting: WaitingLeaves,
+        absent: HasAbsentPeers,
+    ) -> GarbageCollector {
+        GarbageCollector::start(
+            Arc::clone(&self.sweeper),
+            Arc::clone(&self.fetcher),
+            missing,
+            waiting,
+            absent,
+        )
     }
 
     /// Runs the tasks of the blob store until `cancel`: serving peers, fetches, repairs, uploads, and removing leftover files.

@@ -42,7 +42,7 @@ use super::api::{BlobError, BlobHash};
 use super::fetch::Fetcher;
 use super::leaves::shares::account;
 use super::stored::room::DROPPED;
-use super::stored::{PINNED, StoredBlobs, UNREFERENCED, WHOLE};
+use super::stored::{PINNED, StoredBlobs, UNCLAIMED, UNREFERENCED, WHOLE};
 
 /// Changed references are gathered for this long.
 const FOLLOW_EVERY: Duration = Duration::from_millis(100);
@@ -58,6 +58,9 @@ pub type MissingDocuments = Box<dyn Fn() -> BoxFuture<'static, Option<String>> +
 
 /// Returns the leaves with documents that the hubs have made wait.
 pub type WaitingLeaves = Box<dyn Fn() -> Vec<NodeName> + Send + Sync>;
+
+/// Returns whether a peer that this node expects is not connected.
+pub type HasAbsentPeers = Box<dyn Fn() -> bool + Send + Sync>;
 
 /// The task of the garbage collector.
 #[derive(Debug)]
@@ -82,6 +85,7 @@ impl GarbageCollector {
         fetcher: Arc<Fetcher>,
         missing_documents: MissingDocuments,
         waiting_leaves: WaitingLeaves,
+        has_absent_peers: HasAbsentPeers,
     ) -> Self {
         let cancel = CancellationToken::new();
         let state = CollectorTask {
@@ -91,6 +95,7 @@ impl GarbageCollector {
             fetcher,
             missing_documents,
             waiting_leaves,
+            has_absent_peers,
             cancel: cancel.clone(),
             fetches: Fetches::new(),
             due: Vec::new(),
@@ -111,6 +116,7 @@ struct CollectorTask {
     fetcher: Arc<Fetcher>,
     missing_documents: MissingDocuments,
     waiting_leaves: WaitingLeaves,
+    has_absent_peers: HasAbsentPeers,
     cancel: CancellationToken,
     fetches: Fetches,
     /// Blobs whose grace period was over at the last search, and that are not deleted yet.
@@ -203,6 +209,7 @@ impl CollectorTask {
         for (hash, policy) in changes.blobs {
             // Also after a removal: the blob was referenced until now, so its grace period starts again.
             self.stored.unmark(UNREFERENCED, hash).await?;
+            self.stored.unmark(UNCLAIMED, hash).await?;
             if self.stored.room.get().is_some() {
                 self.stored.unmark(DROPPED, hash).await?;
             }
@@ -229,9 +236,14 @@ impl CollectorTask {
         let pinned = blocking(move || references.review(&here)).await?;
         self.sweeper.pin(&pinned).await?;
         // A crash can come between a new reference and the removal of the mark.
-        let marked = Vec::from_iter(self.stored.space.earlier().oldest().map(|(hash, _)| hash));
-        for blob in self.references.among(marked).await? {
-            self.stored.unmark_earlier(blob.hash).await?;
+        let marked = Vec::from_iter(self.stored.space.earlier().oldest(Duration::ZERO).map(|(hash, _)| hash));
+        let outdated = match self.references.grace_ms() {
+            Some(_) => self.references.among(marked).await?.into_iter().map(|blob| blob.hash).collect(),
+            // The operator has since asked that no blob is ever deleted.
+            None => marked,
+        };
+        for hash in outdated {
+            self.stored.unmark_earlier(hash).await?;
         }
         let others =
             self.sweeper.marks(PINNED).await?.into_keys().filter(|hash| pinned.binary_search(hash).is_err());
@@ -252,6 +264,7 @@ impl CollectorTask {
         let mut some = self.due.split_off(self.due.len().saturating_sub(DELETIONS_COUNT_MAX));
         some.retain(|hash| self.fetcher.jobs.progress(*hash).is_none());
         self.spare_waiting(&mut some);
+        let some = self.without_unclaimed(some).await?;
         let Some(unnamed) = self.cancel.run_until_cancelled(self.sweeper.without_earlier(some)).await else {
             return Ok(());
         };
@@ -269,6 +282,8 @@ impl CollectorTask {
             return Ok(());
         }
         self.waits_for = None;
+        // A peer can have left again before its documents arrived.
+        let some = self.without_unclaimed(some).await?;
         let deleted = self.sweeper.delete_unreferenced(&some).await;
         if deleted.is_err() {
             self.due.clear();
@@ -283,6 +298,22 @@ impl CollectorTask {
         due.retain(|hash| {
             self.stored.shares.charge(*hash).is_none_or(|(payer, _)| !waiting.contains(&payer))
         });
+    }
+
+    /// Leaves out the uploads whose document can be on an absent peer. That peer may never return, so they stay only until space runs
+    /// short, like the blobs of earlier versions.
+    async fn without_unclaimed(&self, due: Vec<BlobHash>) -> Result<Vec<BlobHash>, BlobError> {
+        if due.is_empty() || !(self.has_absent_peers)() {
+            return Ok(due);
+        }
+        let mut others = Vec::new();
+        for hash in due {
+            match self.stored.has_tag(UNCLAIMED, hash).await? {
+                true => self.stored.mark_earlier(hash).await?,
+                false => others.push(hash),
+            }
+        }
+        Ok(others)
     }
 
     /// Returns why a document that references a blob may still be on its way to this node.

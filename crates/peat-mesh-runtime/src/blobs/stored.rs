@@ -49,6 +49,8 @@ pub(super) const PARTIAL: &str = "partial:";
 pub(super) const WANTED: &str = "wanted:";
 /// Prefix of the marks of blobs whose grace period has started.
 pub(super) const UNREFERENCED: &str = "unreferenced:";
+/// Prefix of the marks of uploads whose document this node has not seen yet.
+pub(super) const UNCLAIMED: &str = "unclaimed:";
 
 /// Reads of the store that start at the same time; further ones wait. The store rejects reads of a blob while 32 wait.
 const STARTS_COUNT_MAX: usize = 8;
@@ -192,6 +194,9 @@ impl StoredBlobs {
         self.unmark(UNREFERENCED, hash).await?;
         self.unmark_earlier(hash).await?;
         self.note_arrival(hash, reservation.is_some()).await?;
+        if reservation.is_some() {
+            self.mark_unclaimed(hash).await?;
+        }
         let is_new = !self.has_tag(WHOLE, hash).await?;
         if is_new {
             self.unsynced().insert(hash);
@@ -266,9 +271,14 @@ impl StoredBlobs {
         // These tags mean nothing without their blob.
         let _ = self.unmark_earlier(hash).await;
         self.shares.set_charge(hash, None);
-        for kind in [SHARE, ARRIVED] {
+        for kind in [SHARE, ARRIVED, UNCLAIMED] {
             let _ = self.unmark(kind, hash).await;
         }
+    }
+
+    /// Notes that a client has uploaded a blob, and may write its document on any node.
+    pub(super) async fn mark_unclaimed(&self, hash: BlobHash) -> Result<(), BlobError> {
+        self.files.set_tag(&tag(UNCLAIMED, hash), [0; 32]).await
     }
 
     /// Removes a mark. Writes nothing if the blob does not have the mark.

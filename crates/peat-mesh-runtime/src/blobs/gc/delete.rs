@@ -89,6 +89,11 @@ impl Sweeper {
         }
     }
 
+    /// Returns how long the node waits for documents that may be on their way, in milliseconds.
+    pub(super) fn settle_ms(&self) -> u64 {
+        self.references.grace_ms().map_or(SETTLE_MS_MAX, |grace_ms| (grace_ms / 2).min(SETTLE_MS_MAX))
+    }
+
     /// Starts the grace period of blobs that are newly unreferenced, and returns those whose grace period is over.
     pub(super) async fn find_due(&self) -> Result<Vec<BlobHash>, BlobError> {
         let Some(grace_ms) = self.references.grace_ms() else { return Ok(Vec::new()) };
@@ -114,7 +119,7 @@ impl Sweeper {
         if !unreferenced.is_empty() {
             self.write_clock().await?;
         }
-        let has_settled = self.references.clock.ran_ms() >= (grace_ms / 2).min(SETTLE_MS_MAX);
+        let has_settled = self.references.clock.ran_ms() >= self.settle_ms();
         Ok(if has_settled { due } else { Vec::new() })
     }
 

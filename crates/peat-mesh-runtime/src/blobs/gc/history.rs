@@ -64,9 +64,13 @@ impl Sweeper {
                 () = sleep(LOOK_EVERY) => None,
             };
             if self.stored.space.earlier().count() > 0 {
-                let need = request.as_ref().map_or_else(|| self.stored.space.spare_need(), |(need, _)| *need);
+                let (need, age) = match &request {
+                    Some((need, _)) => (*need, Duration::ZERO),
+                    // A client that moves a file can remove the old reference before it writes the new one.
+                    None => (self.stored.space.spare_need(), Duration::from_millis(self.settle_ms())),
+                };
                 // The check `blobs` reports a store that fails.
-                if let Err(cause) = self.delete_oldest(need).await {
+                if let Err(cause) = self.delete_oldest(need, age).await {
                     debug!(%cause, "Cannot delete the blobs of earlier versions");
                 }
             }
@@ -77,13 +81,13 @@ impl Sweeper {
         }
     }
 
-    /// Deletes the blobs that have lost their reference first, until a need can be met.
-    async fn delete_oldest(&self, need: SpaceNeed) -> Result<(), BlobError> {
+    /// Deletes the blobs that have lost their reference first, and at least `age` ago, until a need can be met.
+    async fn delete_oldest(&self, need: SpaceNeed, age: Duration) -> Result<(), BlobError> {
         let (space, mut spared) = (&self.stored.space, BTreeSet::new());
         loop {
             let mut lacking_bytes = space.lacking_bytes(need);
             let mut chosen = Vec::new();
-            for (hash, bytes) in space.earlier().oldest().filter(|(hash, _)| !spared.contains(hash)) {
+            for (hash, bytes) in space.earlier().oldest(age).filter(|(hash, _)| !spared.contains(hash)) {
                 if lacking_bytes == 0 || chosen.len() == DELETIONS_COUNT_MAX {
                     break;
                 }

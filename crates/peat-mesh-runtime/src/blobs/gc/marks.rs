@@ -6,6 +6,7 @@
 //! ```text
 //! pinned:<hash>        zeros                  the blob stays until a client deletes it
 //! unreferenced:<hash>  uptime                 nothing references the blob since then
+//! unclaimed:<hash>     zeros                  no reference has come or gone since the blob was uploaded
 //! clock                uptime, wall clock     when marks were last written
 //! ```
 

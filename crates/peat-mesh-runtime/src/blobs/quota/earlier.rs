@@ -1,6 +1,9 @@
 //! The blobs that only earlier versions of documents reference, in the order in which they make room for others.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{BTreeMap, HashMap};
+use std::time::Duration;
+
+use tokio::time::Instant;
 
 use super::in_blocks;
 use crate::blobs::api::BlobHash;
@@ -9,7 +12,8 @@ use crate::blobs::api::BlobHash;
 pub(in crate::blobs) struct EarlierBlobs {
     /// The number of each blob, and its size in whole blocks. A blob that has lost its reference later has a greater number.
     blobs: HashMap<BlobHash, (u64, u64)>,
-    by_age: BTreeSet<(u64, BlobHash)>,
+    /// When each blob was marked, or when this run has found its mark.
+    by_age: BTreeMap<(u64, BlobHash), Instant>,
     bytes: u64,
 }
 
@@ -17,7 +21,7 @@ impl EarlierBlobs {
     pub(in crate::blobs) fn insert(&mut self, hash: BlobHash, number: u64, size: u64) {
         self.remove(hash);
         self.blobs.insert(hash, (number, in_blocks(size)));
-        self.by_age.insert((number, hash));
+        self.by_age.insert((number, hash), Instant::now());
         self.bytes += in_blocks(size);
     }
 
@@ -34,7 +38,7 @@ impl EarlierBlobs {
     }
 
     pub(in crate::blobs) fn next_number(&self) -> u64 {
-        self.by_age.last().map_or(0, |(number, _)| number + 1)
+        self.by_age.last_key_value().map_or(0, |((number, _), _)| number + 1)
     }
 
     pub(in crate::blobs) fn count(&self) -> u64 {
@@ -46,8 +50,9 @@ impl EarlierBlobs {
         self.bytes
     }
 
-    /// Returns the blobs with their space in bytes, the oldest first.
-    pub(in crate::blobs) fn oldest(&self) -> impl Iterator<Item = (BlobHash, u64)> {
-        self.by_age.iter().filter_map(|(_, hash)| Some((*hash, self.blobs.get(hash)?.1)))
+    /// Returns the blobs that have been marked for at least `age`, with their space in bytes, the oldest first.
+    pub(in crate::blobs) fn oldest(&self, age: Duration) -> impl Iterator<Item = (BlobHash, u64)> {
+        let old = self.by_age.iter().take_while(move |(_, since)| since.elapsed() >= age);
+        old.filter_map(|((_, hash), _)| Some((*hash, self.blobs.get(hash)?.1)))
     }
 }

@@ -104,6 +104,7 @@ impl UploadTurn {
             return Ok(false);
         }
         stored.unmark(UNREFERENCED, hash).await?;
+        stored.mark_unclaimed(hash).await?;
         stored.files.sync_index().await.map(|()| true)
     }
 
