@@ -13,6 +13,7 @@ mod delivery;
 mod device;
 pub(crate) mod dispatcher;
 pub(crate) mod erasures;
+pub(crate) mod first_sync;
 mod fleet;
 mod former_keys;
 mod groups;
@@ -185,6 +186,7 @@ pub(crate) struct Shared {
     pub(crate) faults: watch::Receiver<Arc<Violations>>,
     pub(crate) diagnostics: Arc<dyn Diagnostics>,
     pub(crate) known_rules: KnownRules,
+    pub(crate) first_sync: first_sync::FirstSyncNote,
     pub(crate) apply: Arc<ApplyGate>,
     pub(crate) stopping: CancellationToken,
     /// HTTP servers of this node. They stop before everything else.

@@ -244,6 +244,7 @@ impl Rig {
             faults: watch::channel(Arc::new(engine.faults())).1,
             diagnostics: Arc::new(Fixed { ready }),
             known_rules: KnownRules::new(true),
+            first_sync: crate::node::first_sync::FirstSyncNote::default(),
             apply: Arc::default(),
             stopping: stopping.clone(),
             servers: Mutex::default(),

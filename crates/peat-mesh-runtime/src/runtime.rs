@@ -17,7 +17,6 @@ mod compaction;
 mod driver;
 mod ended_secrets;
 mod evictions;
-mod first_sync;
 mod fleet;
 mod fleet_files;
 mod folder;

@@ -196,7 +196,13 @@ impl Node {
             {
                 let is_ready = self.unfinished_start().is_none();
                 match self.until_started(until).await {
-                    None if is_ready || Instant::now() >= until => return Ok(status),
+                    None if is_ready || Instant::now() >= until => {
+                        if status.peers.iter().any(PeerStatus::is_connected) {
+                            // The caller may switch the node off right away.
+                            self.note_first_sync().await;
+                        }
+                        return Ok(status);
+                    }
                     // Further peers can have connected meanwhile.
                     None => continue,
                     unfinished_start => {

@@ -20,9 +20,10 @@ use super::stop::NodeTasks;
 use super::trials::HubTrials;
 use super::writer::{StoreShare, WriterThread};
 use super::{
-    StartError, driver, ended_secrets, evictions, first_sync, fleet, fleet_files, folder, health,
+    StartError, driver, ended_secrets, evictions, fleet, fleet_files, folder, health,
     member_file, providers, receipts, renewing,
 };
+use crate::node::first_sync::FirstSyncNote;
 use crate::config::Config;
 use crate::identity::Identity;
 use crate::node::compaction::CompactionHandle;
@@ -57,7 +58,7 @@ pub(super) async fn start(
     // The identity of a device depends on its writes. The lock of the store also keeps a second process from changing it.
     let database = opening::open_store(&config, &guard, &progress)?;
     ended_secrets::leave_out(&folder, &database, &name, &mut config)?;
-    let was_ready_empty = first_sync::is_noted(&database, &config)?;
+    let was_ready_empty = FirstSyncNote::exists(&database, &config)?;
     config.start_alone |= was_ready_empty;
     let leaf = renewing::begin(&folder, &database, &mut name, &mut config).map_err(StartError::Membership)?;
     progress.set_name(name.as_str());
@@ -165,18 +166,20 @@ pub(super) async fn start(
         faults: faults_seen,
         diagnostics: Arc::clone(&probes) as Arc<_>,
         known_rules: KnownRules::new(!engine.fingerprints().is_empty()),
+        first_sync: FirstSyncNote::new(&config, engine.fingerprints().is_empty() && !was_ready_empty),
         apply: Arc::new(ApplyGate::new(config.awaits_apply)),
         stopping: stopping.clone(),
         servers: Mutex::default(),
     });
     let collecting = Node::new(Arc::clone(&shared), None);
+    let expecting = collecting.clone();
     let collector = blob_store.collect_garbage(
         providers::missing_documents(collecting.clone()),
         Box::new(move || collecting.waiting_leaves()),
+        Box::new(move || !expecting.absent_peers().is_empty()),
     );
     let safety_state = Arc::clone(&safety);
     let safety = safety.start(providers::blob_start(&config, engine.fingerprints().is_empty(), &probes));
-    let needs_note = engine.fingerprints().is_empty() && !was_ready_empty && first_sync::applies_to(&config);
     let parts_folder = folder.join("parts");
     let compactor = Compactor::new(
         Node::new(Arc::clone(&shared), None),
@@ -254,8 +257,8 @@ pub(super) async fn start(
     if let Some(meter) = meter {
         node.add_server(meter.run());
     }
-    if needs_note {
-        node.add_server(first_sync::note(node.clone()));
+    if node.shared().first_sync.is_due() {
+        node.add_server(node.clone().note_first_sync_when_met());
     }
     if node.can_invite() {
         let (stopping, publishing) = (stopping.clone(), blob_store.publish_missing_files(missing_files));

@@ -202,3 +202,23 @@ fn collection_with_only_deleted_documents_is_listed_and_settings_are_not() {
         hub(100).collections().into_iter().map(|it| format!("{} {} {}", it.name, it.documents, it.bytes));
     assert_eq!(Vec::from_iter(listed), ["readings 100 39000", "orders 0 5000"]);
 }
+
+#[test]
+fn pod_without_a_volume_is_warned_before_the_kubelet_evicts_it() {
+    let warned = |is_ephemeral, free_percent: u64, free_inodes_percent: u64| {
+        let mut reading = SpaceReading { is_ephemeral, ..hub(1_000) };
+        let (bytes, inodes) = (100 * GIB, 1_000_000);
+        let (free_bytes, free_inodes) = (free_percent * GIB, free_inodes_percent * inodes / 100);
+        let volume = Volume { bytes, free_bytes, inodes, free_inodes, ..Volume::default() };
+        (reading.store_volume, reading.blob_volume, reading.sizes.free_bytes) =
+            (volume, volume, Some(free_bytes));
+        let status = SpaceStatus::new(&reading, &SpaceGrowth::default());
+        let disk = status.resources.iter().find(|it| it.resource == SpaceResource::Disk).unwrap();
+        let warned = status.resources.iter().filter(|it| it.warning.is_some()).map(|it| it.resource);
+        ((disk.bytes_max - disk.bytes) / GIB, Vec::from_iter(warned))
+    };
+    assert_eq!(warned(false, 8, 4), (8, vec![]));
+    assert_eq!(warned(true, 30, 30), (20, vec![]));
+    assert_eq!(warned(true, 14, 30), (4, vec![SpaceResource::Disk]));
+    assert_eq!(warned(true, 30, 8), (20, vec![SpaceResource::Inodes]));
+}

@@ -207,3 +207,30 @@ impl EndpointCounters {
         u64::from(count) * relays_count
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn failed_dials_cost_as_much_as_the_last_own_attempt() {
+        let (metrics, mut counters) = (EndpointMetrics::default(), EndpointCounters::default());
+        counters.add_endpoint(&metrics);
+        let fail_twice = |counters: &mut EndpointCounters| {
+            metrics.socket.relay_conns_failed.inc_by(2);
+            counters.take_new([0; 2], &mut Bounces::default())
+        };
+        let twice = |event: RelayEvent| {
+            let mut bytes = event.bytes(false);
+            bytes += event.bytes(false);
+            bytes
+        };
+        let rejection = RelayEvent::RejectedDial { is_tls: false };
+        let mut first = fail_twice(&mut counters);
+        assert_eq!(first, twice(RelayEvent::FailedDial));
+        first += counters.learn_from(rejection);
+        assert_eq!([first, fail_twice(&mut counters)], [twice(rejection); 2]);
+        assert_eq!(counters.learn_from(RelayEvent::FailedDial), ByteCount::default());
+        assert_eq!(fail_twice(&mut counters), twice(RelayEvent::FailedDial));
+    }
+}
