@@ -54,11 +54,11 @@ impl RequiredSetting {
     pub fn remedy(&self) -> String {
         match self {
             Self::Rule(name) => format!(
-                "on a hub, restore a backup with --with-history, set the rule with `peat-mesh-node rule set \
+                "on a hub, restore a backup, set the rule with `peat-mesh-node rule set \
                  {name}`, or delete it with `peat-mesh-node rule rm {name}`"
             ),
             Self::Latest(name) => format!(
-                "on a hub, restore a backup with --with-history, or run `peat-mesh-node collection set \
+                "on a hub, restore a backup, or run `peat-mesh-node collection set \
                  {name} --history latest`, with --ttl if it had one"
             ),
         }

@@ -97,7 +97,12 @@ pub(crate) async fn run(
             for step in &plan.steps {
                 carry_out(client, step, force).await?;
             }
-            expiry::record(client, &wanted).await?;
+            match expiry::record(client, &wanted).await {
+                Err(error) if error.is_refusal() => {
+                    say!("warning: cannot record which ttl and retention the file has set: {error}")
+                }
+                recorded => recorded?,
+            }
         }
         if plan.steps.is_empty() {
             unchanged!("the node already has everything that the file describes");

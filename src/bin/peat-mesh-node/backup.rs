@@ -146,6 +146,7 @@ pub(crate) async fn run(
             blobs: BTreeSet::new(),
             conflict_blobs: BTreeSet::new(),
             only_ahead: ahead,
+            has_documents: false,
             failure: None,
         };
         match or_stopped(archive.save(client), stop).await {
@@ -187,6 +188,8 @@ struct Archive {
     /// Those that conflicts name. In old data, they can be missing.
     conflict_blobs: BTreeSet<String>,
     only_ahead: bool,
+    /// Whether it has more than settings.
+    has_documents: bool,
     /// Why the command fails although the archive is written, for people.
     failure: Option<String>,
 }
@@ -225,13 +228,22 @@ impl Archive {
     /// Keeps an incomplete archive from passing for a good one: by replacing it, or by taking its place among the last ones that a job
     /// keeps. A node that is merely offline may write a new file, because that can be its only backup for weeks.
     fn set_aside(&mut self, completeness: Completeness, missing_blobs: u64) {
+        let (bytes, replaced_bytes) = (self.part.bytes(), self.part.replaced_bytes());
         let cause = match completeness {
             _ if missing_blobs > 0 => format!("the backup is missing {}", counted(missing_blobs, "blob")),
             Completeness::Incomplete => "the backup is missing data that the node doesn't have".to_owned(),
-            Completeness::CutOff if self.part.replaces() => {
+            Completeness::CutOff if replaced_bytes > 0 => {
                 "the backup may be missing data of peers that are not connected".to_owned()
             }
-            Completeness::CutOff | Completeness::Complete => return,
+            // The only hub of a fleet has no peer that could tell it what it has lost with its disk.
+            _ if !self.has_documents && !self.only_ahead && replaced_bytes > bytes => {
+                "the node has no documents, unlike the archive that this backup would replace".to_owned()
+            }
+            Completeness::AwaitsDevices if replaced_bytes / 2 > bytes => {
+                "devices have not delivered all their data, and the backup is much smaller than the last one"
+                    .to_owned()
+            }
+            Completeness::CutOff | Completeness::AwaitsDevices | Completeness::Complete => return,
         };
         // With the time, it doesn't replace an earlier incomplete archive either, which can be the better one.
         let place = self.part.divert(&format!(".incomplete-{}", self.created_secs));
@@ -287,11 +299,12 @@ impl Archive {
                 let saved = serde_json::Deserializer::from_slice(&lines)
                     .into_iter::<SavedHistory>()
                     .map_while(Result::ok);
-                self.conflict_blobs.extend(
-                    saved
-                        .filter(|line| line.document.is_some())
-                        .flat_map(|line| conflict_references(&line.changes)),
-                );
+                for line in saved {
+                    self.has_documents |= !line.collection.starts_with('_');
+                    if line.document.is_some() {
+                        self.conflict_blobs.extend(conflict_references(&line.changes));
+                    }
+                }
                 count += lines.iter().filter(|byte| **byte == b'\n').count() as u64;
                 number += 1;
                 let name = format!("{DOCUMENTS}{number:06}.ndjson.gz");
@@ -367,6 +380,7 @@ pub(crate) fn references(lines: &[u8]) -> Vec<String> {
 /// A line, with its history in base64.
 #[derive(serde::Deserialize)]
 struct SavedHistory {
+    collection: String,
     changes: String,
     /// `None` if the document is deleted.
     document: Option<serde::de::IgnoredAny>,

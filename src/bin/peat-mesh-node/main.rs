@@ -132,7 +132,7 @@ enum Command {
     Export(export::ExportArguments),
     /// Save a running node's documents, with their history and blobs, to one archive
     Backup(backup::BackupArguments),
-    /// Merge a backup into a running node, which keeps later edits and deletes unless you pass --overwrite
+    /// Merge a backup into a running node, which keeps later edits unless you pass --overwrite
     Restore(restore::RestoreArguments),
     /// Show or change which collections a running node stores
     Take(take::TakeArguments),

@@ -9,7 +9,7 @@ import { groupPath } from "./rights.js";
 
 /**
  * @typedef {{ name: string, key: string, note: string | null }} Noted
- * @typedef {{ added: Noted[], unchanged: Noted[], skipped: Noted[] }} Placement
+ * @typedef {{ added: Noted[], unchanged: Noted[], skipped: Noted[], removes_data?: boolean }} Placement
  * @typedef {{ name: string, invitation: string }} Invited
  */
 
@@ -47,6 +47,7 @@ function describe(placement) {
   const devices = count(added.length, "device");
   const effect = added.length > 0 ? `This gives ${devices} this group's permissions, even where that grants more access than before.` : "No device would join.";
   const content = html`<p>${effect}${others(placement)}</p>
+    ${placement.removes_data && html`<p class="notice">The group's devices will remove the documents and files that they may no longer read.</p>`}
     <${PagedDevices} label="Matching devices" search="Find a matching device" heads=${["name", "key", "result"]} devices=${[...skipped, ...added]} row=${notedRow} />`;
   return { content, button: added.length > 0 ? `Add ${devices}` : undefined };
 }
@@ -62,7 +63,7 @@ export function AddDevices({ group, groups, again }) {
     clear();
     again();
   };
-  return html`<section><h2>Add or move devices</h2><p>Each device keeps its key and its data, and nobody has to visit it.</p>
+  return html`<section><h2>Add or move devices</h2><p>Each device keeps its key, and nobody has to visit it.</p>
     <${PreviewForm} submit="Preview the devices" order=${order} describe=${describe} done=${done}>
       <${Input} label="Names (* is any text)" required=${!draft.keys.trim()} placeholder="truck-*" ...${field("names")} />
       <${Input} label="Keys" placeholder="optional: at least 10 digits of each" ...${field("keys")} /><${Select} label="From" options=${sources} ...${field("from")} /><//>

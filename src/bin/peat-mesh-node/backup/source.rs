@@ -47,6 +47,8 @@ pub(super) enum Completeness {
     Incomplete,
     /// The node has caught up before, but no peer is connected now.
     CutOff,
+    /// Only devices with limited permissions are away or have more. In a fleet, there is always such a device.
+    AwaitsDevices,
     Complete,
 }
 
@@ -148,13 +150,23 @@ impl SourceSync {
         client.get(&format!("/sync{query}")).await?.json().await
     }
 
-    async fn is_behind(&self, client: &Client, members: &SourceMembers) -> Result<bool, ClientError> {
+    /// Returns how much the node has of what its peers have.
+    async fn completeness(
+        &self,
+        client: &Client,
+        members: &SourceMembers,
+    ) -> Result<Completeness, ClientError> {
+        let mut least = Completeness::Complete;
         for peer in &self.peers {
-            if peer.may_be_ahead(client, members).await? {
-                return Ok(true);
-            }
+            let gap = match peer.may_be_ahead(client, members).await? {
+                true => Completeness::Incomplete,
+                false if self.connected == 0 => Completeness::CutOff,
+                false => continue,
+            };
+            least =
+                least.min(members.limited(&peer.endpoint_id).map_or(gap, |_| Completeness::AwaitsDevices));
         }
-        Ok(self.connected == 0 && !self.peers.is_empty())
+        Ok(least)
     }
 }
 
@@ -239,19 +251,19 @@ async fn wait_for_peers(client: &Client) -> Result<(Vec<String>, Completeness), 
     let members: SourceMembers = fetch(client, "/members").await.unwrap_or_default();
     // A node that is cut off does not get its time twice.
     let wait = if sync.connected > 0 { CATCH_UP_MAX } else { CATCH_UP_MAX.saturating_sub(begun.elapsed()) };
-    if obstacle.is_none() && (sync.is_behind(client, &members).await? || !sync.quarantined.is_empty()) {
+    if obstacle.is_none()
+        && (sync.completeness(client, &members).await? != Completeness::Complete
+            || !sync.quarantined.is_empty())
+    {
         sync = SourceSync::read(client, &format!("?wait_ms={}", wait.as_millis())).await?;
     }
-    let is_only_cut_off = obstacle.is_none() && sync.connected == 0 && sync.quarantined.is_empty();
-    let reason = obstacle.or(sync.is_behind(client, &members).await?.then_some(sync.summary));
+    let of_peers = sync.completeness(client, &members).await?;
+    let completeness = if obstacle.is_some() { Completeness::Incomplete } else { of_peers };
+    let reason = obstacle.or((of_peers != Completeness::Complete).then_some(sync.summary));
     let mut lags = Vec::from_iter(reason.map(|reason| format!("it has not caught up: {reason}")));
     if let count @ 1.. = sync.quarantined.len() {
+        // These never arrive, so one device could otherwise make every backup fail.
         lags.push(format!("it rejects {count} documents from its peers, which `GET /sync` lists"));
     }
-    let completeness = match lags.is_empty() {
-        true => Completeness::Complete,
-        false if is_only_cut_off => Completeness::CutOff,
-        false => Completeness::Incomplete,
-    };
     Ok((lags, completeness))
 }

@@ -147,9 +147,10 @@ impl PartialFile {
         *self.hasher.finalize().as_bytes() == hash.0
     }
 
-    /// Returns whether [`finish`](Self::finish) would replace a file.
-    pub(crate) fn replaces(&self) -> bool {
-        matches!(&self.out, Out::File { target, .. } if target.metadata().is_ok_and(|found| found.len() > 0))
+    /// Returns the size of the file that [`finish`](Self::finish) would replace, in bytes; 0 if there is none.
+    pub(crate) fn replaced_bytes(&self) -> u64 {
+        let Out::File { target, .. } = &self.out else { return 0 };
+        target.metadata().map_or(0, |found| found.len())
     }
 
     /// Appends a suffix to the final name, and returns that name; `None` for a stream.

@@ -17,6 +17,8 @@ use super::error::{ClientError, first_cause};
 pub(super) const SILENCE_SECS_MAX: u64 = 120;
 /// Largest JSON response, in bytes.
 const JSON_BYTES_MAX: usize = 4 * 1024 * 1024;
+/// Largest JSON response with the content of documents, in bytes. A merge can make a document larger than any write.
+const DOCUMENTS_BYTES_MAX: usize = 256 * 1024 * 1024;
 pub(crate) const LINES_TYPE: &str = "application/x-ndjson";
 pub(crate) const CSV_TYPE: &str = "text/csv";
 /// The media types of all routes that commands use.
@@ -83,11 +85,12 @@ impl NodeResponse {
         }
     }
 
-    /// Reads and parses JSON content of up to `bytes_max` that is still unread, as that of a successful response is.
-    pub(crate) async fn read_json<T: DeserializeOwned>(
-        &mut self,
-        bytes_max: usize,
-    ) -> Result<T, ClientError> {
+    /// Reads and parses a successful response that has documents, or values from them.
+    pub(crate) async fn documents<T: DeserializeOwned>(mut self) -> Result<T, ClientError> {
+        self.read_json(DOCUMENTS_BYTES_MAX).await
+    }
+
+    async fn read_json<T: DeserializeOwned>(&mut self, bytes_max: usize) -> Result<T, ClientError> {
         let text = self.read_all(bytes_max).await?;
         serde_json::from_slice(&text)
             .map_err(|error| if error.is_eof() { self.cut_off() } else { self.strange() })

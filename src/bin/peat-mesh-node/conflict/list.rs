@@ -9,8 +9,6 @@ use crate::client::{Client, ClientError, Format, PrintedTable, print, query};
 use crate::collection::collection_name;
 use crate::documents;
 
-/// Largest response with conflicts, in bytes. Each lost value can be as large as a document.
-const RESPONSE_BYTES_MAX: usize = 256 * 1024 * 1024;
 const COLUMNS: [&str; 10] =
     ["document", "id", "kind", "field", "value", "previous", "from", "by", "node", "at"];
 
@@ -113,7 +111,7 @@ impl ConflictReport {
 }
 
 async fn read<T: DeserializeOwned>(client: &Client, path: &str) -> Result<T, ClientError> {
-    client.get(path).await?.good().await?.read_json(RESPONSE_BYTES_MAX).await
+    client.get(path).await?.good().await?.documents().await
 }
 
 pub(super) async fn of_document(

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use serde::Deserialize;
 use serde_json::Value;
+use serde_json::value::RawValue;
 
 use super::archive::BackupLine;
 use super::lookup;
@@ -20,7 +21,16 @@ pub(super) struct LaterEdits {
 
 #[derive(Deserialize)]
 struct PresentContent {
-    document: Value,
+    /// Stays text, because the documents of a lookup can be nested deeper than the parser allows for the whole response.
+    document: Option<Box<RawValue>>,
+}
+
+impl PresentContent {
+    fn is_that_of(&self, line: &BackupLine) -> bool {
+        let (Some(present), Some(saved)) = (&self.document, &line.document) else { return false };
+        present.get() == saved.get()
+            || serde_json::from_str::<Value>(present.get()).is_ok_and(|present| present == line.content())
+    }
 }
 
 impl LaterEdits {
@@ -47,7 +57,7 @@ impl LaterEdits {
             |line: &&BackupLine| line.document.is_some() && self.used.contains(&line.collection);
         let lines = Vec::from_iter(lines.iter().copied().filter(is_compared));
         lookup::for_each(client, &lines, "true", |line, present: PresentContent| {
-            if present.document != line.content() {
+            if !present.is_that_of(line) {
                 self.count += 1;
                 self.first.get_or_insert_with(|| line.address());
             }

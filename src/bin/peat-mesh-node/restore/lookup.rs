@@ -34,7 +34,7 @@ pub(super) async fn for_each<T: DeserializeOwned>(
                 response => response?,
             };
             let strange = response.strange();
-            let found = response.json::<LookupAnswer<T>>().await?.documents;
+            let found = response.documents::<LookupAnswer<T>>().await?.documents;
             let (asked, rest) =
                 lines.split_at_checked(found.len()).filter(|_| !found.is_empty()).ok_or(strange)?;
             asked.iter().zip(found).for_each(|(line, found)| visit(line, found));

@@ -197,7 +197,7 @@ impl Lines {
 
     fn too_large(&self) -> ApiError {
         let remedy = match self.is_admin {
-            true => "only `restore --with-history` can copy it".to_owned(),
+            true => "only `restore` can copy it".to_owned(),
             false => format!("an admin can import up to {} bytes", limits::OVERSIZED_JSON_BYTES_MAX),
         };
         ApiError::Refused(format!(
