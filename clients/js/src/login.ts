@@ -183,7 +183,7 @@ export class Login {
     const [offered, accepted] = await copy.read('login', ['offered', 'accepted']);
     const [next, name, hasCookie] = await copy.read('user', ['offered', 'name', 'cookie']);
     const isCookieLeft = hasCookie && new URL(url).hostname === globalThis.location?.hostname && !(await dropCookie(copy, new Api(url, undefined, signal)));
-    let refusal: Refused = new NoToken(401, 'the app has not provided a token');
+    let refusal: Refused = new NoToken(401, 'the app has not provided a token; an admin can create one with `peat-mesh-node token create`');
     let isRevoked = false;
     const attempt = async (login: Partial<StoredLogin> | undefined) => {
       // That cookie would log the person before in again.
