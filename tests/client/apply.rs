@@ -1,6 +1,8 @@
 //! The command `apply`.
 
 mod by_node;
+mod expiry;
+mod returns;
 mod syntax;
 
 use std::fs;

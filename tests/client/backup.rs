@@ -1,9 +1,11 @@
 //! `backup` and `restore`.
 
+mod incomplete;
 mod starting;
 
 use std::fs;
 use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
 
 use peat_mesh_testing::Process;
 use serde_json::{Value, json};
@@ -13,6 +15,12 @@ use crate::rig::{Done, node, program};
 fn documents(node: &Process) -> Value {
     let (_, list) = node.http().request("GET", "/api/v1/documents/orders?fields=doc", None).unwrap();
     list["documents"].clone()
+}
+
+/// Returns the archives that `backup all.tar` has saved under another name, because they are incomplete.
+fn set_aside(folder: &Path) -> Vec<PathBuf> {
+    let paths = fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path());
+    paths.filter(|path| path.to_str().unwrap().contains("/all.tar.incomplete-")).collect()
 }
 
 #[test]
@@ -54,7 +62,7 @@ fn everything_can_be_deleted_and_restored() {
     assert_eq!(documents(&first), json!([]));
 
     // New edits win over the deletes.
-    let restored = run(&first, &["restore", "all.tar", "--collection", "orders"]);
+    let restored = run(&first, &["restore", "all.tar", "--overwrite", "--collection", "orders"]);
     assert_eq!(restored.well(), "5000 documents restored, 0 failed\n");
     let content = |list: &Value| -> Vec<Value> {
         list.as_array().unwrap().iter().map(|one| one["document"].clone()).collect()
@@ -64,7 +72,7 @@ fn everything_can_be_deleted_and_restored() {
 
     // A new node gets the same versions, and the blob.
     let there = format!("http://{}", second.broker());
-    run(&first, &["restore", "all.tar", "--with-history", "--into", &there]).well();
+    run(&first, &["restore", "all.tar", "--into", &there]).well();
     assert_eq!(documents(&second), before);
     assert_eq!(second.http().request("GET", "/api/v1/rules/orders", None).unwrap().0, 200);
     assert!(run(&second, &["blob", "ls"]).well().starts_with(hash));
@@ -91,14 +99,16 @@ fn incomplete_backups_and_empty_restores_fail() {
     node.put("notes/a", &json!({"$blob": format!("{hash}0"), "a\"$blob": hash}));
     run(&["backup", "notes.tar"]).well();
     fails(&["restore", "notes.tar", "--collection", "note"], "no documents of collection \"note\"");
-    fails(&["restore", "notes.tar", "--collection", "note", "--with-history"], "no documents of");
+    fails(&["restore", "notes.tar", "--collection", "note", "--overwrite"], "no documents of");
 
     let map = json!({"file": {"$blob": hash.to_uppercase()}});
     node.put("maps/a", &map);
     fails(&["backup", "all.tar"], "is missing 1 blob");
     fails(&["backup", "-"], &hash);
+    let [incomplete] = &set_aside(folder.path())[..] else { panic!("no single incomplete archive") };
+    fs::rename(incomplete, folder.path().join("all.tar")).unwrap();
     node.put("maps/a", &json!({}));
-    fails(&["restore", "all.tar"], &hash);
+    fails(&["restore", "all.tar", "--overwrite"], &hash);
     assert_eq!(node.document("maps/a"), Some(map));
     run(&["restore", "all.tar", "--collection", "notes"]).well();
     fs::write(folder.path().join("map"), "map").unwrap();

@@ -72,7 +72,8 @@ fn transfers_report_their_effect() {
             ("import /dev/null", "nothing changed: no document"),
             ("backup all.tar", "changed: wrote all.tar ("),
             (&format!("blob rm {hash}"), &format!("changed: deleted blob {hash} on this node\n")),
-            ("restore all.tar", "changed: wrote 1 document and stored 1 blob from all.tar\n"),
+            ("restore all.tar", "changed: merged 1 document and stored 1 blob from all.tar\n"),
+            ("restore all.tar --overwrite", "changed: wrote 1 document and stored 0 blobs from all.tar\n"),
             ("relay-keys keys", "changed: wrote keys\n"),
         ],
     );

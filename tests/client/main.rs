@@ -3,6 +3,7 @@
 #![cfg(feature = "node")]
 #![allow(unreachable_pub, clippy::unwrap_used)]
 
+mod access;
 mod apply;
 mod backup;
 mod broken;

@@ -41,8 +41,8 @@ fn admin_status(node: &Process, lines: &str) -> u16 {
 }
 
 #[test]
-fn client_from_another_machine_is_no_admin_by_default() {
-    let shell = Shell::new();
+fn client_from_another_machine_is_no_admin_of_a_local_api() {
+    let shell = Shell::with_access("local");
     for (line, status) in [
         ("x-forwarded-for: 203.0.113.9", 401),
         ("x-forwarded-for: 127.0.0.1, 203.0.113.9, 127.0.0.1", 401),
@@ -76,10 +76,10 @@ fn api_that_was_opened_on_purpose_stays_open() {
 
 #[test]
 fn node_names_what_a_proxy_gets_wrong() {
-    let (_data, node) = node();
+    let Shell { node, folder: _data, .. } = Shell::with_access("local");
     assert!(node.line_with("reverse proxy").contains("PEAT_HTTP_ACCESS=token"));
     for (path, line, status, remedy) in [
-        ("/api/v1/node", "host: mesh.example.org", "421", "PEAT_HTTP_ACCESS=token"),
+        ("/api/v1/node", "host: mesh.example.org", "421", "add it to PEAT_HTTP_HOSTS"),
         ("/api/v1/tokens", "host: localhost", "401", "a proxy has forwarded it"),
         ("/mesh/api/v1/documents/a/b", "host: localhost", "421", "remove the prefix"),
         ("/api/v1/ws", "sec-websocket-key: a", "426", "the headers Upgrade and Connection"),

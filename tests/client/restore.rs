@@ -1,5 +1,7 @@
 //! What backups, exports and copies keep besides the content: revocations, rules, deadlines, hidden and oversized documents.
 
+mod later;
+
 use std::fs;
 use std::path::Path;
 
@@ -71,7 +73,7 @@ fn after_theft() -> (TempDir, Process) {
 #[ignore = "extended: a long run of real processes"]
 fn restore_applies_and_prints_revocations_unless_it_is_given_the_option() {
     let (folder, _first) = after_theft();
-    for options in ["", " --with-history", " --collection orders"] {
+    for options in ["", " --overwrite", " --collection orders"] {
         let (_data, new) = node();
         let without = run(&new, &folder, &format!("restore all.tar --without-revocations{options}"));
         assert_eq!((without.well(), revoked(&new)), ("1 document restored, 0 failed\n", [false; 2]));
@@ -142,8 +144,7 @@ fn restore_of_one_collection_keeps_its_settings_and_brings_missing_ones() {
         let index = get(node, "indexes/orders/by")["definition"]["fields"].take();
         json!([get(node, "rules/orders")["rule"], get(node, "collections/orders")["ttl"], index])
     };
-    for words in ["restore all.tar --collection orders", "restore all.tar --collection orders --with-history"]
-    {
+    for words in ["restore all.tar --collection orders", "restore all.tar --collection orders --overwrite"] {
         let (_data, new) = node();
         run(&new, &folder, words).well();
         assert_eq!(settings(&new), json!([open, "1h", ["doc.a"]]), "{words}");
@@ -179,7 +180,7 @@ fn hidden_documents_stay_hidden_in_events_and_after_a_restore() {
     get(&alice, "sync?wait_ms=25000");
 
     run(&alice, &folder, "backup all.tar").well();
-    run(&alice, &folder, "restore all.tar").well();
+    run(&alice, &folder, "restore all.tar --overwrite").well();
     assert_eq!(json!(alice.collection("orders")), json!({"1": {"state": "new"}}));
     alice.put("orders/last", &json!({}));
     let mut events = alice.http();
@@ -189,12 +190,12 @@ fn hidden_documents_stay_hidden_in_events_and_after_a_restore() {
     assert_eq!(lines.filter(|line| line.contains("\"action\"")).count(), 1);
 
     // The setting in this backup would hide today's documents.
-    warns(&run(&alice, &folder, "restore rows.tar"), "\"orders\" keeps its history");
+    warns(&run(&alice, &folder, "restore rows.tar --overwrite"), "\"orders\" keeps its history");
     assert_eq!(alice.document("orders/last"), Some(json!({})));
 }
 
 #[test]
-fn restore_with_history_keeps_rule_and_ttl_and_both_forms_print_the_differences() {
+fn merge_keeps_rule_and_ttl_and_both_forms_print_the_differences() {
     let (folder, first) = node();
     // The longer history would win a merge.
     for (read, ttl) in [("doc.a", "3h"), ("true", "1h")] {
@@ -209,13 +210,13 @@ fn restore_with_history_keeps_rule_and_ttl_and_both_forms_print_the_differences(
     let settings =
         || json!([get(&new, "rules/orders")["rule"]["read"], get(&new, "collections/orders")["ttl"]]);
 
-    let done = run(&new, &folder, "restore all.tar --with-history");
+    let done = run(&new, &folder, "restore all.tar");
     assert_eq!(settings(), json!(["false", "2h"]));
     assert_eq!(new.document("orders/1"), Some(json!({})));
     warns(&done, r#"orders keeps the rule {"read":"false"} (the backup has the rule {"read":"true"})"#);
     warns(&done, "orders keeps history latest and ttl 2h (the backup has history latest and ttl 1h)");
 
-    let done = run(&new, &folder, "restore all.tar");
+    let done = run(&new, &folder, "restore all.tar --overwrite");
     assert_eq!(settings(), json!(["true", "1h"]));
     warns(&done, r#"orders has the rule {"read":"true"} (before: the rule {"read":"false"})"#);
     warns(&done, "orders has history latest and ttl 1h (before: history latest and ttl 2h)");
@@ -232,7 +233,7 @@ fn restored_documents_and_writes_since_the_loss_are_both_readable() {
         let (_data, new) = node();
         new.put("p/both", &json!({"n": 2}));
         new.put("p/new", &json!({"n": 2}));
-        run(&new, &folder, &format!("restore all.tar --with-history{options}")).well();
+        run(&new, &folder, &format!("restore all.tar{options}")).well();
         assert_eq!(json!(new.collection("p")), json!({"both": {"n": 2}, "new": {"n": 2}, "saved": {"n": 1}}));
         assert_eq!(get(&new, "collections/p")["history"], "latest");
     }
@@ -254,18 +255,17 @@ fn restore_that_would_hide_documents_fails_with_a_remedy_that_works() {
     new.put("counted/new", &json!({"n": {"$counter": 1}}));
     run(&first, &folder, "backup all.tar").well();
 
-    let done = run(&new, &folder, "restore all.tar --with-history");
+    let done = run(&new, &folder, "restore all.tar");
     assert_eq!(
         (done.code, &*String::from_utf8_lossy(&done.out)),
         (Some(1), "0 documents restored, 3 failed\n")
     );
     for name in names {
-        assert!(
-            done.err.contains(&format!("`--collection {name}` and without --with-history")),
-            "{}",
-            done.err
+        assert!(done.err.contains(&format!("`--collection {name} --overwrite`")), "{}", done.err);
+        assert_eq!(
+            run(&new, &folder, &format!("restore all.tar --collection {name} --overwrite")).code,
+            Some(0)
         );
-        assert_eq!(run(&new, &folder, &format!("restore all.tar --collection {name}")).code, Some(0));
         assert_eq!(new.collection(name).len(), 2, "{name}");
     }
 }
@@ -291,7 +291,7 @@ fn deadlines_survive_export_import_copy_and_restore() {
     fill_codes(&first);
     let wanted = deadlines(&first, "codes");
     assert!(wanted[0].is_null() && wanted[1].as_str() > wanted[2].as_str());
-    for words in ["export lines", "backup all.tar", "import lines", "restore all.tar"] {
+    for words in ["export lines", "backup all.tar", "import lines", "restore all.tar --overwrite"] {
         run(&first, &folder, words).well();
         assert_eq!(deadlines(&first, "codes"), wanted, "{words}");
     }
@@ -303,7 +303,7 @@ fn deadlines_survive_export_import_copy_and_restore() {
         assert_eq!(get(&first, &format!("collections/{to}"))["ttl"], ttl);
     }
     let (_data, new) = node();
-    run(&new, &folder, "restore all.tar").well();
+    run(&new, &folder, "restore all.tar --overwrite").well();
     assert_eq!(deadlines(&new, "codes"), wanted);
 }
 
@@ -337,7 +337,7 @@ fn expired_documents_do_not_come_back_and_remove_no_newer_ones() {
     run(&node, &folder, "backup all.tar").well();
     node.until("both expire", |node| node.collection("codes").is_empty());
     node.put("codes/renewed?ttl=1h", &json!({"n": 2}));
-    for words in ["import lines", "restore all.tar", "restore all.tar --with-history"] {
+    for words in ["import lines", "restore all.tar", "restore all.tar --overwrite"] {
         warns(&run(&node, &folder, words), "2 documents have expired");
         assert_eq!(json!(node.collection("codes")), json!({"renewed": {"n": 2}}), "{words}");
     }
@@ -365,7 +365,9 @@ fn check_oversized(history: &str, half: &Value) {
     refused("PATCH documents/logs/trip", json!({"wednesday": vec![1_000; 1_000]}));
     run(&alice, &folder, "export lines").well();
     assert_eq!(run(&alice, &folder, "backup all.tar").code, Some(0));
-    for words in ["import lines", "restore all.tar", "restore all.tar --with-history"] {
+    let merged = run(&alice, &folder, "restore all.tar");
+    assert!(merged.code == Some(0) && !merged.err.contains("alone"), "{}", merged.err);
+    for words in ["import lines", "restore all.tar", "restore all.tar --overwrite"] {
         let (_data, new) = node();
         call(&new, "PUT collections/logs", json!({"history": history}));
         let done = run(&new, &folder, words);
@@ -418,10 +420,6 @@ fn partial_backup_says_so_when_it_is_made_and_restored() {
             setup("van").set(SECRET, invited["invitation"].as_str().unwrap()),
             "its invitation lets it receive only maps",
         ),
-        (
-            Pair::new().alice.set("PEAT_DATA_DIR", folder.path().join("alone").to_str().unwrap()),
-            "it has not caught up",
-        ),
     ];
     for (setup, gap) in cases {
         let node = setup.serve();
@@ -448,8 +446,8 @@ fn erasures_of_a_backup_outlast_a_change_of_the_secret() {
     old.put("p/cut", &edited);
     run(&old, &folder, "backup marked.tar").well();
     let new = Setup::node("new", &folder.path().join("new")).set(SECRET, &secret_text(2)).serve();
-    run(&new, &folder, "restore before.tar --with-history").well();
-    run(&new, &folder, "restore marked.tar --with-history").well();
+    run(&new, &folder, "restore before.tar").well();
+    run(&new, &folder, "restore marked.tar").well();
     assert_eq!(json!(new.collection("p")), json!({"cut": edited}));
 }
 
@@ -482,22 +480,22 @@ fn backup_of_another_formation_erases_only_with_the_option() {
     production.put("patients/1", &json!({"note": "allergy"}));
     run(&production, &folder, "backup production.tar").well();
     let staging = Setup::node("staging", &folder.path().join("staging")).set(SECRET, &secret_text(2)).serve();
-    warns(&run(&staging, &folder, "restore production.tar --with-history"), "now obeys erasures");
+    warns(&run(&staging, &folder, "restore production.tar"), "now obeys erasures");
     run(&staging, &folder, "collection drop patients --yes").well();
     staging.put("forms/1", &json!({}));
     run(&staging, &folder, "backup staging.tar").well();
 
-    let skipped = run(&production, &folder, "restore staging.tar --with-history");
+    let skipped = run(&production, &folder, "restore staging.tar");
     warns(&skipped, "purge marker of patients/1");
     warns(&skipped, "skipped the erasures of 1 document");
     assert!(production.document("patients/1").is_some() && production.document("forms/1").is_some());
 
-    let trusted = run(&production, &folder, "restore staging.tar --with-history --trust-markers");
+    let trusted = run(&production, &folder, "restore staging.tar --trust-markers");
     warns(&trusted, "has erased 1 document");
     assert_eq!(production.document("patients/1"), None);
     assert_eq!(get(&production, "former-keys")["former"], json!([]));
     // The node has these markers now, so its own backups need no option.
     run(&production, &folder, "backup own.tar").well();
-    let own = run(&production, &folder, "restore own.tar --with-history");
+    let own = run(&production, &folder, "restore own.tar");
     assert!(own.code == Some(0) && !own.err.contains("warning"), "{}", own.err);
 }

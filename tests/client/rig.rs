@@ -38,7 +38,7 @@ pub fn command(node: SocketAddr, folder: &Path, words: &[&str]) -> Command {
 
 /// Prepares `peat-mesh-node` with these arguments, in this folder, for the node at this address.
 pub fn program(node: SocketAddr, folder: &Path, words: &[&str]) -> Command {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_peat-mesh-node"));
+    let mut command = Command::new(peat_mesh_testing::program());
     command.args(words).current_dir(folder).env_clear();
     command.env("PEAT_BROKER_PORT", node.port().to_string());
     command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
@@ -77,17 +77,24 @@ impl Shell {
         Self { node, folder, variables: Vec::new() }
     }
 
-    /// The node needs tokens, and the shell has the formation secret.
+    /// The node has this value of `PEAT_HTTP_ACCESS`, and the shell has no credential.
+    pub fn with_access(access: &str) -> Self {
+        let folder = tempfile::tempdir().unwrap();
+        let node = Setup::node("n", folder.path()).set("PEAT_HTTP_ACCESS", access).serve();
+        Self { node, folder, variables: Vec::new() }
+    }
+
+    /// The node needs tokens, as it does by default, and the shell has the formation secret.
     pub fn with_tokens() -> Self {
         let folder = tempfile::tempdir().unwrap();
-        let node = Setup::node("n", folder.path()).set("PEAT_HTTP_ACCESS", "token").serve();
+        let node = Setup::node("n", folder.path()).default_access().serve();
         Self { node, folder, variables: vec![("PEAT_FORMATION_SECRET", secret_text(1))] }
     }
 
     /// Prepares `peat-mesh-node` with arguments as a user types them.
     pub fn command(&self, words: &str) -> Command {
         let mut command = Command::new("/bin/sh");
-        command.args(["-c", &format!("exec \"$0\" {words}"), env!("CARGO_BIN_EXE_peat-mesh-node")]);
+        command.args(["-c", &format!("exec \"$0\" {words}")]).arg(peat_mesh_testing::program());
         command.current_dir(self.folder.path()).env_clear().envs(self.variables.clone());
         command.env("PEAT_BROKER_PORT", self.node.broker().port().to_string());
         command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());

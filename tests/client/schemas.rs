@@ -204,7 +204,7 @@ fn restore_and_copy_bring_the_schema_and_unfit_documents() {
         assert_eq!(shell.node.document(&format!("{name}/old")), Some(json!({"qty": 0})), "{words}");
         assert_eq!(refused(&shell.node, &format!("POST documents/{name}"), json!({})), ["/to"]);
     };
-    for options in ["", "--with-history", "--collection c"] {
+    for options in ["", "--overwrite", "--overwrite --collection c"] {
         check(&Shell::new(), &format!("restore {}/b.tar {options}", source.folder.path().display()), "c");
     }
     check(&source, "collection copy c d --once", "d");
@@ -271,7 +271,7 @@ fn lenient_schema_outlasts_apply_copy_and_restore_until_it_is_set() {
     shell.run("collection copy old copy --once").well();
     shell.run("backup b.tar").well();
     let restored = Shell::new();
-    restored.run(&format!("restore {}/b.tar", shell.folder.path().display())).well();
+    restored.run(&format!("restore {}/b.tar --overwrite", shell.folder.path().display())).well();
     assert_eq!(["old", "copy", "new"].map(|name| status(&restored, name)), [201, 201, 422]);
     write(schema);
     shell.run("schema set old f").well();

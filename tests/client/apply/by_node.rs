@@ -9,13 +9,13 @@ use tempfile::TempDir;
 use super::{apply, example, settings};
 use crate::rig::{Done, program};
 
-const OWN: &str = "doc.driver == auth.name";
+pub(super) const OWN: &str = "doc.driver == auth.name";
 
 /// A folder with the file, and with the data of nodes.
-struct Site(TempDir);
+pub(super) struct Site(TempDir);
 
 impl Site {
-    fn new(text: &str) -> Self {
+    pub(super) fn new(text: &str) -> Self {
         let site = Self(tempfile::tempdir().unwrap());
         site.write(text);
         site
@@ -25,16 +25,16 @@ impl Site {
         Self::new(&json!({"collections": example()}).to_string())
     }
 
-    fn write(&self, text: &str) {
+    pub(super) fn write(&self, text: &str) {
         fs::write(self.0.path().join("mesh.yaml"), text).unwrap();
     }
 
-    fn node(&self, name: &str) -> Setup {
+    pub(super) fn node(&self, name: &str) -> Setup {
         let file = self.0.path().join("mesh.yaml");
         Setup::node(name, &self.0.path().join(name)).set("PEAT_APPLY_FILE", file.to_str().unwrap())
     }
 
-    fn run(&self, node: &Process, words: &str) -> String {
+    pub(super) fn run(&self, node: &Process, words: &str) -> String {
         let mut command = program(node.broker(), self.0.path(), &Vec::from_iter(words.split(' ')));
         let done = Done::new(command.env("PEAT_FORMATION_SECRET", secret_text(1)).output().unwrap());
         assert_eq!(done.code, Some(0), "{words}: {}", done.err);
@@ -42,15 +42,15 @@ impl Site {
     }
 }
 
-fn with_rule(read: &str) -> String {
+pub(super) fn with_rule(read: &str) -> String {
     format!("collections:\n  orders:\n    rule:\n      read: {read}\n")
 }
 
-fn rule(node: &Process) -> Value {
+pub(super) fn rule(node: &Process) -> Value {
     node.get("/api/v1/rules/orders").1["rule"]["read"].clone()
 }
 
-fn set_rule(node: &Process, read: &str) {
+pub(super) fn set_rule(node: &Process, read: &str) {
     assert_eq!(apply(node, &[], &json!({"orders": {"rule": {"read": read}}})).code, Some(0));
 }
 
@@ -64,7 +64,7 @@ fn ready_node_has_the_settings_of_its_file() {
         r#"["orders",null,null,{"by-state":{"fields":["doc.state"]}},{"read":"doc.driver == auth.name"}]"#,
         r#"["positions","latest","1h",{"where":{"geo":"doc.position"}},null]"#
     );
-    let hashes = Vec::from_iter(node.collection("_applied").into_keys());
+    let hashes = Vec::from_iter(node.collection("_applied").into_keys().filter(|id| !id.contains(':')));
     assert_eq!(hashes, [blake3::hash(meaning.as_bytes()).to_string()]);
 }
 

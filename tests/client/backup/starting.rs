@@ -8,15 +8,18 @@ use std::thread;
 use peat_mesh_testing::{Setup, reserve_port};
 use serde_json::{Value, json};
 
+use super::set_aside;
 use crate::rig::{head, node};
 
-/// Returns the messages of a backup, and its archive as text.
-fn backup(node: SocketAddr) -> (String, String) {
+/// Returns the messages of a backup, and its archive as text. An incomplete backup must fail, and have another name.
+#[track_caller]
+fn backup(node: SocketAddr, is_incomplete: bool) -> (String, String) {
     let folder = tempfile::tempdir().unwrap();
     let file = folder.path().join("all.tar");
     let command = Setup::empty().set("PEAT_BROKER_PORT", &node.port().to_string());
     let ended = command.arguments(&["backup", file.to_str().unwrap()]).run();
-    assert!(ended.status.success(), "{}", ended.all());
+    assert_eq!([ended.status.success(), file.exists()], [!is_incomplete; 2], "{}", ended.all());
+    let file = if is_incomplete { set_aside(folder.path()).remove(0) } else { file };
     (ended.err, String::from_utf8_lossy(&fs::read(file).unwrap()).into_owned())
 }
 
@@ -68,7 +71,7 @@ fn starting_node(ready_at: usize, peers: Value) -> SocketAddr {
 
 #[test]
 fn backup_waits_for_the_start_and_has_the_revocations_that_it_brings() {
-    let (messages, archive) = backup(starting_node(4, json!([])));
+    let (messages, archive) = backup(starting_node(4, json!([])), false);
     assert!(!messages.contains("warning"), "{messages}");
     assert!(archive.contains(r#""gaps":[],"revoked":[{"name":"stolen""#), "{archive}");
 }
@@ -78,7 +81,7 @@ fn backup_is_partial_if_the_start_ends_without_a_reachable_peer() {
     let peers = json!([{
         "endpoint_id": "3", "state": "waiting", "in_sync": false, "documents_to_send": 0, "documents_to_receive": 0,
     }]);
-    let (messages, _) = backup(starting_node(1, peers));
+    let (messages, _) = backup(starting_node(1, peers), false);
     assert!(messages.contains("is partial: it has not caught up: cut off"), "{messages}");
 }
 
@@ -88,9 +91,19 @@ fn backup_is_partial_if_the_node_is_behind_a_device_with_limits() {
         let peers = json!([{
             "endpoint_id": key, "state": "connected", "in_sync": false, "documents_to_send": 0, "documents_to_receive": 0,
         }]);
-        let (messages, _) = backup(starting_node(1, peers));
+        let (messages, _) = backup(starting_node(1, peers), false);
         assert_eq!(messages.contains("is partial"), is_partial, "{messages}");
     }
+}
+
+#[test]
+fn backup_fails_if_the_node_is_behind_a_connected_peer() {
+    let peers = json!([{
+        "endpoint_id": "3", "state": "connected", "in_sync": false, "documents_to_send": 0, "documents_to_receive": 7,
+    }]);
+    let (messages, archive) = backup(starting_node(1, peers), true);
+    assert!(messages.contains("missing data that the node doesn't have"), "{messages}");
+    assert!(archive.contains("it has not caught up"), "{archive}");
 }
 
 #[test]
@@ -100,7 +113,7 @@ fn backup_of_a_new_node_is_whole_although_one_of_its_peers_is_off() {
     first.put("orders/1", &json!({}));
     let peers = [first.entry(), format!("off@127.0.0.1:{}", reserve_port())];
     let new = Setup::node("new", &folder.path().join("new")).peers(&peers).listen();
-    let (messages, archive) = backup(new.broker());
+    let (messages, archive) = backup(new.broker(), false);
     assert!(!messages.contains("warning"), "{messages}");
     assert!(archive.contains(r#""documents":1,"#), "{archive}");
 }
