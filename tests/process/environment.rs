@@ -88,7 +88,7 @@ const WRONG: &[Wrong] = &[
     Wrong {
         variable: "PEAT_HTTP_ACCESS",
         value: "closed",
-        problem: "\"closed\" is neither open nor token",
+        problem: "\"closed\" is not token, local or open",
         example: "PEAT_HTTP_ACCESS=token",
     },
     Wrong {
@@ -403,7 +403,7 @@ fn each_way_to_ask_for_help_groups_the_commands_by_task() {
         let help = Setup::empty().arguments(&[argument]).run().out;
         let group = help.lines().skip_while(|line| *line != "Monitor:").skip(1);
         let names = Vec::from_iter(group.map_while(|line| line.strip_prefix("  ")?.split(' ').next()));
-        assert_eq!(names, ["status", "peers", "topology", "forget", "fleet", "device"], "{help}");
+        assert_eq!(names, ["status", "console", "peers", "topology", "forget", "fleet", "device"], "{help}");
         assert!(help.contains("\nOptions:\n  -h, --help ") && !help.contains("Commands:"), "{help}");
     }
     let help = Setup::empty().arguments(&["help", "blob"]).run().out;

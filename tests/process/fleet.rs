@@ -4,9 +4,11 @@ mod ahead;
 mod attention;
 mod cuts;
 mod delivery;
+mod ended_secrets;
 mod erasure;
 mod files;
 mod finding;
+mod first_sync;
 mod health;
 mod holdings;
 mod identities;
@@ -219,7 +221,7 @@ fn demo_shows_a_vehicle_that_catches_up() {
     let ended = Setup::empty().arguments(&["demo", "fleet", "--exit"]).run();
     assert!(ended.status.success(), "{}", ended.all());
     for line in [
-        "/#/documents/positions",
+        "&view=documents/positions",
         "truck-1 has only its own: truck-1:1.",
         "truck-1 has truck-1:1, truck-1:2.",
         r#"{"state":"done"}"#,

@@ -145,7 +145,7 @@ fn patches_conditions_bases_keys_and_batches_work() {
 #[ignore = "extended: a long run of real processes"]
 fn imports_queries_indexes_and_backups_work() {
     let (pair, other) = (Pair::new(), Pair::new());
-    let node = start(&pair.alice);
+    let node = start(&Setup::node("alice", pair.folders[0].path()));
     let line =
         |n| format!("{}\n", json!({"collection": "p", "id": format!("d{n:03}"), "document": {"n": n}}));
     let lines: String = (0..600).map(line).collect();
@@ -172,16 +172,16 @@ fn imports_queries_indexes_and_backups_work() {
     let file = file.to_str().unwrap();
     command(&node, &["backup", file]);
     let copy = other.alice.serve();
-    command(&copy, &["restore", "--with-history", "--collection", "p", file]);
+    command(&copy, &["restore", "--collection", "p", file]);
     assert!(command(&copy, &["export", "-"]) == command(&node, &["export", "-"]));
     assert_eq!(check(&copy, "GET documents/p?limit=1", "", 200)["count"], 600);
     assert!(check(&copy, "GET documents/p/large", "", 200)["expires_at"].is_string());
     check(&copy, "DELETE documents/p/d001", "", 204);
-    command(&copy, &["restore", "--with-history", file]);
+    command(&copy, &["restore", file]);
     assert_eq!(copy.document("p/d001"), None);
 
     let plain = Setup::node("plain", pair.folders[1].path()).serve();
-    command(&plain, &["restore", file]);
+    command(&plain, &["restore", "--overwrite", file]);
     let listed = json!([{"collection": "p", "count": 600, "history": "latest"}]);
     assert_eq!(check(&plain, "GET documents", "", 200)["collections"], listed);
 }
@@ -343,7 +343,7 @@ fn rows_that_an_undone_setting_hides_are_counted_and_come_back() {
     check(&alice, "PUT collections/p", r#"{"history":"latest"}"#, 201);
     let file = pair.folders[1].path().join("backup");
     command(&alice, &["backup", file.to_str().unwrap()]);
-    command(&alice, &["restore", file.to_str().unwrap()]);
+    command(&alice, &["restore", "--overwrite", file.to_str().unwrap()]);
     assert_eq!(ids(&check(&alice, "GET documents/p", "", 200)), ["row"]);
     assert_eq!(check(&alice, "GET attachments", "", 200)["attachments"].as_array().unwrap().len(), 1);
 

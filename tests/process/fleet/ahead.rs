@@ -35,7 +35,7 @@ fn restored(
 
     fs::remove_dir_all(fleet.0.path().join("hub")).unwrap();
     let hub = setup.serve();
-    command(&hub, &format!("restore --with-history {}", backup.display()));
+    command(&hub, &format!("restore {}", backup.display()));
     (hub, device.listen())
 }
 
@@ -88,8 +88,8 @@ fn backup_of_a_leaf_gives_a_restored_hub_what_it_has_lost() {
     let file = fleet.0.path().join("ahead.tar").display().to_string();
     check_refused(&hub, &format!("backup --ahead {file}"), "not a leaf");
     assert_eq!(command(&truck, &format!("backup --ahead {file}")), "4 documents and 1 blob saved");
-    check_refused(&hub, &format!("restore {file}"), "needs --with-history");
-    command(&hub, &format!("restore --with-history {file}"));
+    check_refused(&hub, &format!("restore --overwrite {file}"), "leave out --overwrite");
+    command(&hub, &format!("restore {file}"));
     until_ahead(&hub, &truck, 0);
     assert_eq!(json!(hub.collection("p")), json!({"limit": {"speed": 110}, "new": {}}));
     assert_eq!(photo(&hub), b"a photo");

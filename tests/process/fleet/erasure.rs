@@ -159,13 +159,12 @@ fn erase_asks_first_and_reaches_readers_and_the_log() {
 #[test]
 fn erasure_reaches_a_filter_that_the_document_has_left_within_prefix_and_rule() {
     let fleet = Fleet::new();
-    let hub = fleet.hub("hub").serve();
+    let hub = fleet.hub("hub").set("PEAT_HTTP_ACCESS", "local").serve();
     let rule = r#"{"read":"prefix == auth.name || doc.driver == auth.name"}"#;
     assert!(send(&hub, "PUT rules/p", "content-type: application/json\r\n", rule).status < 300);
     let setup = fleet.hub("hub").set("PEAT_BROKER_PORT", &hub.broker().port().to_string());
     let token = setup.arguments(&["token", "create", "--name", "anna", "--read", "p"]).run().out;
-    // A client on this machine would be an admin.
-    let anna = format!("authorization: Bearer {}\r\nx-forwarded-for: 192.0.2.1\r\n", token.trim());
+    let anna = format!("authorization: Bearer {}\r\n", token.trim());
     // The first two are deleted before their erasure.
     let all = ["anna:deleted", "ben:deleted", "anna:closed", "ben:hers", "ben:his"];
     for id in all {
@@ -334,7 +333,7 @@ fn restore_leaves_out_what_was_erased_after_the_backup() {
     for words in ["rm p/reused", "erase p/erased --yes", "erase p/cut --keep-current --yes", "compact"] {
         command(&hub, words);
     }
-    for option in [" --with-history", ""] {
+    for option in ["", " --overwrite"] {
         assert_eq!(
             command(&hub, &format!("restore {backup}{option}")).trim(),
             "1 document restored, 0 failed"
@@ -344,7 +343,7 @@ fn restore_leaves_out_what_was_erased_after_the_backup() {
         assert!(blobs.contains(&logo) && !blobs.contains(&photo), "{blobs}");
     }
     assert_eq!(ids(&hub, "p"), json!(["cut", "reused"]));
-    command(&hub, &format!("restore {backup} --erased"));
+    command(&hub, &format!("restore {backup} --overwrite --erased"));
     assert_eq!(hub.document("p/erased"), Some(json!({"text": "SECRET-"})));
 }
 
@@ -428,7 +427,7 @@ fn erasure_and_restore_keep_a_file_that_another_history_names() {
     command(&hub, "compact");
     assert_eq!(statuses(), [200, 200]);
     command(&hub, &format!("blob rm {}", hashes[0]));
-    command(&hub, &format!("restore {backup} --with-history"));
+    command(&hub, &format!("restore {backup}"));
     assert_eq!(statuses(), [200, 200]);
     // The node finds the other history, which is erased next.
     put(&hub, "p/second", &files[0]);
@@ -460,7 +459,7 @@ fn cut_leaves_the_files_of_a_leaf_that_only_writes() {
 }
 
 #[test]
-fn history_of_a_backup_does_not_undo_the_erasure_of_its_plain_restore() {
+fn history_of_a_backup_does_not_undo_the_erasure_of_what_it_has_overwritten() {
     let lost = Fleet::new();
     let hub = lost.hub("hub").serve();
     put(&hub, "p/1", &json!({"text": "SECRET-"}));
@@ -469,8 +468,8 @@ fn history_of_a_backup_does_not_undo_the_erasure_of_its_plain_restore() {
     drop(hub);
     let fleet = Fleet::new();
     let hub = fleet.hub("hub").serve();
-    command(&hub, &format!("restore {backup}"));
+    command(&hub, &format!("restore {backup} --overwrite"));
     command(&hub, "erase p/1 --yes");
-    command(&hub, &format!("restore {backup} --with-history"));
+    command(&hub, &format!("restore {backup}"));
     assert_eq!(hub.document("p/1"), None);
 }

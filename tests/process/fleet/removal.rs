@@ -7,6 +7,7 @@ use peat_mesh_testing::{Process, Setup, until};
 use serde_json::{Value, json};
 
 use super::erasure::files_with;
+use super::managing::{refused, run};
 use super::{Fleet, command, in_sync, put};
 use crate::latest::{check, send, start};
 
@@ -69,7 +70,7 @@ fn order_removes_documents_and_their_files_from_the_disk_of_a_van() {
     put(&hub, "wages/1", &json!({}));
     van.until_document("wages/1", &json!({}));
 
-    set_group(&hub, "--own other --read p/south --remove-data");
+    set_group(&hub, "--own other --read p/south");
     hub.until_answer(PAGE, |page| page["withdrawn"].is_null());
     let statuses = files.each_ref().map(|file| send(&van, file, "", "").status);
     assert_eq!(statuses, [404, 404, 404, 200, 200, 200]);
@@ -90,7 +91,7 @@ fn van_keeps_a_document_until_the_hub_has_its_file() {
     let files = [attach(&hub, "wages/1", "the last copy")];
     put(&hub, "wages/2", &json!({}));
     let van = with_files(&van(&fleet, &hub, "--read wages"), &hub, &files);
-    set_group(&hub, "--read depots");
+    set_group(&hub, "--read depots --keep-data");
     hub.stop();
     fs::remove_dir_all(fleet.0.path().join("hub/blobs")).unwrap();
 
@@ -117,7 +118,7 @@ fn erasure_names_a_van_that_was_moved_while_it_was_off() {
     van.until_document("wages/1", &json!({}));
     van.kill();
     command(&hub, &format!("group set others --read depots --peer {}", hub.entry()));
-    command(&hub, "group add others van --from vans");
+    command(&hub, "group add others van --from vans --keep-data");
 
     let unreached = |doc: &str| {
         check(&hub, &format!("POST documents/{doc}/erase"), "", 200)["unreached"]["devices"].take()
@@ -142,7 +143,7 @@ fn force_removes_hidden_documents_with_their_files_and_names_what_stays() {
     let files = ["wages/1", "p/north", "p/south", "orders/van:1"].map(|doc| attach(&hub, doc, doc));
     let van = with_files(&van(&fleet, &hub, "--own orders --read wages,p"), &hub, &files);
     let statuses = || files.each_ref().map(|file| send(&van, file, "", "").status);
-    set_group(&hub, "--own other --read p/south");
+    set_group(&hub, "--own other --read p/south --keep-data");
 
     let said = command(&van, "take --all --force");
     until_removed(&van);
@@ -154,4 +155,71 @@ fn force_removes_hidden_documents_with_their_files_and_names_what_stays() {
     assert_eq!(until_removed(&van)["staying"], Value::Null);
     in_sync(&van);
     assert_eq!(statuses(), [404, 404, 200, 404]);
+}
+
+/// Checks that a command takes `wages` away from the van, and that the van keeps its copy only with `--keep-data`.
+fn check_narrowing(words: &str) {
+    for keeps_data in [false, true] {
+        let fleet = Fleet::new();
+        let hub = fleet.hub("hub").serve();
+        let files = ["wages/1", "depots/1"].map(|doc| attach(&hub, doc, doc));
+        let van = with_files(&van(&fleet, &hub, "--read wages,depots"), &hub, &files);
+        command(&hub, &format!("group set others --read depots --peer {}", hub.entry()));
+        let file = fleet.0.path().join("mesh.yaml");
+        fs::write(&file, "groups: {vans: {read: [depots]}}").unwrap();
+
+        let words = words.replace("FILE", file.to_str().unwrap());
+        let ended = run(&hub, &if keeps_data { words + " --keep-data" } else { words });
+        assert!(ended.status.success(), "{}", ended.all());
+        assert_eq!(ended.err.contains("remove their copies"), !keeps_data, "{}", ended.err);
+        until_current(&hub);
+        if keeps_data {
+            hub.until_answer(PAGE, |page| page["withdrawn"]["collections"] == json!(["wages"]));
+            in_sync(&van);
+            assert_eq!(van.get("/api/v1/take").1["evicting"][0]["documents"], 1);
+            let erased = check(&hub, "POST documents/wages/1/erase", "", 200);
+            assert_eq!(erased["unreached"]["devices"], json!(["van"]));
+        } else {
+            hub.until_answer(PAGE, |page| page["withdrawn"].is_null());
+            until_removed(&van);
+            assert_eq!(files.each_ref().map(|file| send(&van, file, "", "").status), [404, 200]);
+            assert_eq!(hub.collection("wages").len(), 1);
+        }
+        assert_eq!(van.collection("depots").len(), 1);
+    }
+}
+
+#[test]
+fn group_set_removes_the_data_of_a_lost_permission_by_default() {
+    check_narrowing("group set vans --read depots");
+}
+
+#[test]
+fn group_add_removes_the_data_of_a_lost_permission_by_default() {
+    check_narrowing("group add others van --from vans");
+}
+
+#[test]
+fn apply_removes_the_data_of_a_lost_permission_by_default() {
+    check_narrowing("apply FILE");
+}
+
+#[test]
+fn kept_data_remains_until_a_change_takes_another_permission_away() {
+    let fleet = Fleet::new();
+    let hub = fleet.hub("hub").serve();
+    for doc in ["wages/1", "depots/1"] {
+        put(&hub, doc, &json!({}));
+    }
+    let van = with_files(&van(&fleet, &hub, "--read wages,depots"), &hub, &[]);
+    set_group(&hub, "--read depots --keep-data");
+    set_group(&hub, "--read depots,maps");
+    refused(&hub, "group set vans --remove-data", "--yes");
+    in_sync(&van);
+    assert_eq!(van.get("/api/v1/take").1["evicting"][0]["documents"], 1);
+
+    set_group(&hub, "--read depots");
+    hub.until_answer(PAGE, |page| page["withdrawn"].is_null());
+    until_removed(&van);
+    assert_eq!(van.collection("depots").len(), 1);
 }

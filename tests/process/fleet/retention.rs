@@ -63,14 +63,14 @@ fn retention_comes_from_commands_and_files_and_no_restore_undoes_its_change() {
     command(&hub, &format!("backup {backup}"));
     let applied = fleet.hub("applied").set("PEAT_APPLY_FILE", &file).serve();
     let restored = fleet.hub("restored").serve();
-    command(&restored, &format!("restore {backup}"));
+    command(&restored, &format!("restore {backup} --overwrite"));
     for node in [&hub, &applied, &restored] {
         assert_eq!(ages(node), json!([null, "7d"]));
     }
 
     fs::write(&file, r#"{"collections":{}}"#).unwrap();
     command(&hub, &format!("apply {file} --prune"));
-    for option in ["", " --with-history", " --collection p"] {
+    for option in ["", " --overwrite", " --overwrite --collection p"] {
         command(&hub, &format!("restore {backup}{option}"));
         assert_eq!(ages(&hub), json!([null, null]));
     }

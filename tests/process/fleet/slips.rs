@@ -95,14 +95,15 @@ fn edit_of_addresses_at_a_rebuilt_hub_changes_no_right() {
     command(&hub, "group rm unused");
     command(&hub, &format!("backup {backup}"));
     let late = with_line(&fleet, "late", "late", &command(&hub, "invite late --group trucks"));
-    assert!(run(&hub, "group set trucks --read depots").err.contains("keep their copies of wages"));
+    let narrowed = run(&hub, "group set trucks --read depots --keep-data");
+    assert!(narrowed.err.contains("keep their copies of wages"), "{}", narrowed.err);
     visit(&truck, &hub);
 
     let hub = rebuilt(&fleet, hub, &setup);
     let peers = [hub.entry(), hub.entry().replace("127.0.0.1", "localhost")];
     let lists = || ["read", "peers"].map(|list| group(&hub, "trucks")[list].take());
     command(&hub, &format!("group set trucks --peer {}", peers.join(",")));
-    command(&hub, &format!("restore {backup} --with-history"));
+    command(&hub, &format!("restore {backup}"));
     assert_eq!(lists(), [json!(["depots", "wages"]), json!(peers)]);
     assert_eq!(hub.get("/api/v1/groups/unused").0, 404);
     visit(&truck, &hub);
@@ -131,13 +132,17 @@ fn truck_that_has_banned_the_new_secret_is_cut_off_until_the_hubs_have_a_third()
     let setup = fleet.hub("hub");
     let mut hub = setup.serve();
     let (truck, retire) = (first_truck(&fleet, &hub, &hub.entry()), retire_command(&hub));
+    let mut second_id = None;
     for numbers in [&[1, 2][..], &[1]] {
         hub = restarted(hub, &setup, &secrets(numbers));
+        second_id.get_or_insert_with(|| hub.get("/api/v1/members").1["secrets"][1].take());
         let running = truck.listen();
         running.line_with("A hub has renewed this device");
         running.stop();
     }
-    let hub = restarted(hub, &setup, &secrets(&[2, 1]));
+    // The hub has retired that secret too.
+    let reinstated = setup.clone().set("PEAT_REINSTATE_SECRET", second_id.unwrap().as_str().unwrap());
+    let hub = restarted(hub, &reinstated, &secrets(&[2, 1]));
     refused(&hub, &retire, "may have banned the new one");
     let hub = restarted(hub, &setup, &secrets(&[3, 1]));
     let lines = format!("{}\n{}", secret_text(3), command(&hub, &retire));

@@ -13,7 +13,7 @@ fn metrics(hub: &Process, lines: &str) -> String {
 #[test]
 fn hub_warns_before_its_store_refuses_a_write_and_names_the_collection() {
     let fleet = Fleet::new();
-    let hub = fleet.hub("hub").set("PEAT_STORE_MAX_BYTES", "16MB").serve();
+    let hub = fleet.hub("hub").set("PEAT_STORE_MAX_BYTES", "16MB").set("PEAT_HTTP_ACCESS", "local").serve();
     check(&hub, "PUT collections/logs", r#"{"history":"latest"}"#, 201);
     put(&hub, "orders/1", &json!({}));
     let mut count = 0;
