@@ -9,7 +9,7 @@ use std::alloc::System;
 use std::io::{Read, Write};
 use std::net::{Ipv4Addr, TcpStream};
 
-use peat_mesh::{HttpServer, Node};
+use peat_mesh::{HttpAccess, HttpServer, Node};
 use peat_mesh_testing::{Http, PATIENCE};
 use serde_json::json;
 use stats_alloc::{INSTRUMENTED_SYSTEM, Region, StatsAlloc};
@@ -84,7 +84,7 @@ async fn requests_stay_within_their_allocations() {
     let secret = "AQEBAQEBAQEBAQEBAQEBAQEBAQEBAQEBAQEBAQEBAQE=".parse().unwrap();
     let builder = Node::builder("alice", secret).data_dir(folder.path()).bind(Ipv4Addr::LOCALHOST.into());
     let node = builder.discovery([]).start_alone(true).start().await.unwrap();
-    let server = HttpServer::bind((Ipv4Addr::LOCALHOST, 0)).unwrap().serve(&node);
+    let server = HttpServer::bind((Ipv4Addr::LOCALHOST, 0)).unwrap().access(HttpAccess::local()).serve(&node);
     // This thread is no worker of the runtime, so it can block.
     let latest = json!({"history": "latest"});
     let set =

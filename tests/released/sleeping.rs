@@ -68,7 +68,8 @@ fn deliver_sleep_and_follow_group(release: &str, hub_program: &Path, leaf_progra
     check_documents(&leaf, &at_leaf);
 
     // The stored order does not cover permissions that are taken away later, so `parts` needs a new one.
-    command(&hub_setup, &hub, "group set meters --read orders --yes");
+    let keep = if hub_program == program() { " --keep-data" } else { "" };
+    command(&hub_setup, &hub, &format!("group set meters --read orders --yes{keep}"));
     wake_until_leftovers(&leaf, &json!([{"collection": "parts", "documents": 6}]));
     command(&hub_setup, &hub, "group set meters --remove-data --yes");
     wake_until_leftovers(&leaf, &json!([]));

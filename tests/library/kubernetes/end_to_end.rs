@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use peat_mesh::{CheckName, Discovery, HttpServer, ReadinessCheck};
+use peat_mesh::{CheckName, Discovery, HttpAccess, HttpServer, ReadinessCheck};
 use peat_mesh_testing::cluster::{Cluster, slice};
 use peat_mesh_testing::until_async;
 use serde_json::json;
@@ -104,7 +104,7 @@ async fn slice_annotations_appear_in_the_list_of_peers() {
         json!({"peat.site": "harbor", "peat.relay_url": "https://relay.example", "other": "x"});
     cluster.put(annotated.clone());
     let alice = start(&cluster, "alice").await;
-    let http = HttpServer::bind(([127, 0, 0, 1], 0)).unwrap().serve(&alice.node);
+    let http = HttpServer::bind(([127, 0, 0, 1], 0)).unwrap().access(HttpAccess::local()).serve(&alice.node);
     let mut peers = alice.watch_peers();
     timeout(PATIENCE, peers.wait_for(|peers| !peers.is_empty())).await.unwrap().unwrap();
     let peer = alice.node.peers().swap_remove(0);
@@ -162,7 +162,7 @@ async fn last_pod_is_in_sync_when_kubernetes_has_removed_the_others() {
     assert!(alice.node.wait_in_sync(Duration::ZERO).await.is_err(), "bob is still listed");
     cluster.delete("slice-of-bob");
     alice.node.wait_in_sync(PATIENCE).await.unwrap();
-    let http = HttpServer::bind(([127, 0, 0, 1], 0)).unwrap().serve(&alice.node);
+    let http = HttpServer::bind(([127, 0, 0, 1], 0)).unwrap().access(HttpAccess::local()).serve(&alice.node);
     let answer = get(http.address(), "/api/v1/sync").await;
     assert_eq!((&answer["in_sync"], &answer["summary"]), (&json!(true), &json!("all other pods have left")));
 }
