@@ -24,12 +24,29 @@ struct Change {
 }
 
 /// Every other example of the last release must work as it is printed.
-const CHANGES: &[Change] = &[Change {
-    page: "docs/guides/fleet.md",
-    released: "VERSION  CLOCK\n",
-    today: "VERSION  CLOCK  DATA TODAY  DATA THIS MONTH\n",
-    upgrade_step: "read `--output json` instead of the table",
-}];
+const CHANGES: &[Change] = &[
+    Change {
+        page: "docs/guides/fleet.md",
+        released: "VERSION  CLOCK\n",
+        today: "VERSION  CLOCK  DATA TODAY  DATA THIS MONTH\n",
+        upgrade_step: "read `--output json` instead of the table",
+    },
+    Change {
+        page: "docs/guides/backup.md",
+        released: "restore monday.tar --collection contracts",
+        today: "restore monday.tar --collection contracts --overwrite",
+        upgrade_step: "Add `--overwrite` to a `restore` that must undo later edits",
+    },
+    Change {
+        page: TUTORIAL,
+        released: r#""by":null"#,
+        today: r#""by":"command-line""#,
+        upgrade_step: "expect the author `command-line` where its writes had none",
+    },
+];
+
+/// The variables that all examples of the last release need today. An upgrade step must name each of them with its value.
+const VARIABLES: &[(&str, &str)] = &[("PEAT_HTTP_ACCESS", "local")];
 
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub enum Manual {
@@ -50,6 +67,14 @@ impl Manual {
                     text.replace(change.released, change.today)
                 })
             }
+        }
+    }
+
+    /// Returns the variables that a reader has exported before the first example.
+    pub fn variables(self) -> &'static [(&'static str, &'static str)] {
+        match self {
+            Self::Present => &[],
+            Self::Released => VARIABLES,
         }
     }
 
@@ -116,6 +141,9 @@ fn each_changed_example_has_its_upgrade_step_in_the_changelog() {
             !upgrade_step.is_empty() && steps.contains(upgrade_step),
             "{page}: no upgrade step says `{upgrade_step}`"
         );
+    }
+    for (name, value) in VARIABLES {
+        assert!(steps.contains(&format!("`{name}={value}`")), "no upgrade step sets {name} to {value}");
     }
 }
 

@@ -5,6 +5,7 @@ use std::time::Instant;
 
 use peat_mesh_testing::PATIENCE;
 use serde_json::{Value, json};
+use tokio_tungstenite::tungstenite::client::ClientRequestBuilder;
 use tokio_tungstenite::tungstenite::{self, Message, WebSocket};
 
 use crate::expected::Versions;
@@ -18,6 +19,9 @@ pub struct Session {
     /// The last stream, if it is a WebSocket. The test plays the part of `wscat`.
     socket: Option<WebSocket<TcpStream>>,
 }
+
+/// The option with which today's examples send the tutorial's token.
+const WITH_TOKEN: &str = r#" -H "$AUTH""#;
 
 type Done = Result<(), String>;
 
@@ -53,13 +57,19 @@ impl Session {
     /// Starts a command that stays open.
     fn follow(&mut self, command: &str) -> Done {
         self.socket = None;
-        let Some(url) = command.strip_prefix("wscat -c ") else {
+        let Some(arguments) = command.strip_prefix("wscat -c ") else {
             return self.shell.start_stream(&self.versions.fill(command));
         };
+        let url = self.shell.with_ports(arguments.trim_end_matches(WITH_TOKEN).trim_matches('"'));
+        let mut request = ClientRequestBuilder::new(url.parse().unwrap());
+        if arguments.ends_with(WITH_TOKEN) {
+            let header = self.shell.run("echo \"$AUTH\"")?;
+            let (name, value) = header.trim().split_once(": ").ok_or("$AUTH is not a header")?;
+            request = request.with_header(name, value);
+        }
         let socket = TcpStream::connect(self.shell.with_ports("127.0.0.1:8081")).unwrap();
         socket.set_read_timeout(Some(PATIENCE)).unwrap();
-        self.socket =
-            Some(tungstenite::client(self.shell.with_ports(url.trim_matches('"')), socket).unwrap().0);
+        self.socket = Some(tungstenite::client(request, socket).unwrap().0);
         Ok(())
     }
 
@@ -103,7 +113,10 @@ impl Session {
     /// Checks which documents match a filter.
     fn find(&mut self, filter: &str, ids: &str) -> Done {
         let query = json!({ "collection": FILTERED, "filter": filter });
-        let found = self.shell.run(&format!("curl $N/query --json @- <<'END'\n{query}\nEND"))?;
+        // The released tutorial has no token.
+        let found = self
+            .shell
+            .run(&format!("curl ${{AUTH:+{WITH_TOKEN}}} $N/query --json @- <<'END'\n{query}\nEND"))?;
         let found: Value = serde_json::from_str(&found).unwrap();
         let documents = found["documents"].as_array().ok_or_else(|| format!("{filter}: {found}"))?;
         let found: Vec<_> = documents.iter().map(|document| document["id"].as_str().unwrap()).collect();

@@ -45,6 +45,7 @@ impl Shell {
             .envs([("HOME", &home), ("TMPDIR", &home)])
             // The examples use these two ports without naming them.
             .envs([("PEAT_BROKER_PORT", port("8081")), ("PEAT_IROH_BIND_PORT", port("11204"))])
+            .envs(manual.variables().iter().copied())
             .current_dir(&home)
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
