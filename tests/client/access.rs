@@ -119,7 +119,10 @@ fn local_access_with_anonymous_permissions_stops_the_start() {
 #[track_caller]
 fn console(shell: &Shell, options: &str) -> (String, Value) {
     let done = shell.run(&format!("console {options}"));
-    let (page, token) = done.well().trim().split_once("#token=").unwrap();
+    let has_token = shell.variables.iter().any(|(name, _)| *name == "PEAT_TOKEN");
+    assert_eq!((done.code, done.err.contains("your own token")), (Some(0), has_token), "{}", done.err);
+    let link = String::from_utf8(done.out).unwrap();
+    let (page, token) = link.trim().split_once("#token=").unwrap();
     assert_eq!(page, format!("http://{}/console/", shell.node.broker()));
     let who = shell.node.http().exchange("GET", "/api/v1/login", &cookie(&shell.node, token), b"").unwrap();
     (token.to_owned(), who.json())

@@ -5,7 +5,7 @@
 use std::time::{Duration, Instant};
 
 use peat_mesh::internals::peer_views;
-use peat_mesh::{BlobState, FetchStep, FormationSecret, HttpAccess, HttpServer, Node, Rights, Token};
+use peat_mesh::{BlobState, FetchStep, FormationSecret, HttpAccess, HttpServer, Node, Token};
 use peat_mesh_core::sync::{PeerState, PeerView};
 use serde_json::{Value, json};
 

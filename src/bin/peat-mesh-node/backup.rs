@@ -235,21 +235,22 @@ impl Archive {
             Completeness::CutOff if replaced_bytes > 0 => {
                 "the backup may be missing data of peers that are not connected".to_owned()
             }
-            // The only hub of a fleet has no peer that could tell it what it has lost with its disk.
             _ if !self.has_documents && !self.only_ahead && replaced_bytes > bytes => {
                 "the node has no documents, unlike the archive that this backup would replace".to_owned()
             }
-            Completeness::AwaitsDevices if replaced_bytes / 2 > bytes => {
-                "devices have not delivered all their data, and the backup is much smaller than the last one"
-                    .to_owned()
+            Completeness::Unconfirmed if replaced_bytes / 2 > bytes => {
+                "the backup has less than half the size of the archive that it would replace".to_owned()
             }
-            Completeness::CutOff | Completeness::AwaitsDevices | Completeness::Complete => return,
+            Completeness::CutOff | Completeness::Unconfirmed | Completeness::Complete => return,
         };
         // With the time, it doesn't replace an earlier incomplete archive either, which can be the better one.
         let place = self.part.divert(&format!(".incomplete-{}", self.created_secs));
         let place = place.map(|place| format!(", so it was saved as {} instead", place.display()));
-        self.failure =
-            Some(format!("{cause}{}; everything else can be restored from it", place.unwrap_or_default()));
+        let advice = match missing_blobs > 0 || completeness == Completeness::Incomplete {
+            true => "everything else can be restored from it",
+            false => "if you no longer need the old archive, delete it",
+        };
+        self.failure = Some(format!("{cause}{}; {advice}", place.unwrap_or_default()));
     }
 
     async fn append(&mut self, bytes: Bytes) -> Result<(), ClientError> {

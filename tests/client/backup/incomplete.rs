@@ -89,5 +89,7 @@ fn only_hub_that_has_lost_its_disk_does_not_replace_its_backup() {
     let (_data, empty) = node();
     let new = Shell { node: empty, ..lost };
     check(&new.run("backup all.tar"), 1, "the node has no documents");
+    new.node.put("heartbeats/1", &json!({}));
+    check(&new.run("backup all.tar"), 1, "less than half the size");
     assert!(archive(&new) == good);
 }

@@ -20,13 +20,13 @@ use super::stop::NodeTasks;
 use super::trials::HubTrials;
 use super::writer::{StoreShare, WriterThread};
 use super::{
-    StartError, driver, ended_secrets, evictions, fleet, fleet_files, folder, health,
-    member_file, providers, receipts, renewing,
+    StartError, driver, ended_secrets, evictions, fleet, fleet_files, folder, health, member_file, providers,
+    receipts, renewing,
 };
-use crate::node::first_sync::FirstSyncNote;
 use crate::config::Config;
 use crate::identity::Identity;
 use crate::node::compaction::CompactionHandle;
+use crate::node::first_sync::FirstSyncNote;
 use crate::node::names::KnownNames;
 use crate::node::publisher::Publisher;
 use crate::node::space::SpaceMeter;

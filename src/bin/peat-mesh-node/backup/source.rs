@@ -47,8 +47,9 @@ pub(super) enum Completeness {
     Incomplete,
     /// The node has caught up before, but no peer is connected now.
     CutOff,
-    /// Only devices with limited permissions are away or have more. In a fleet, there is always such a device.
-    AwaitsDevices,
+    /// No peer can tell the node what it has lost with a disk, or devices with limited permissions are away or have more. In a fleet,
+    /// there is always such a device.
+    Unconfirmed,
     Complete,
 }
 
@@ -163,8 +164,7 @@ impl SourceSync {
                 false if self.connected == 0 => Completeness::CutOff,
                 false => continue,
             };
-            least =
-                least.min(members.limited(&peer.endpoint_id).map_or(gap, |_| Completeness::AwaitsDevices));
+            least = least.min(members.limited(&peer.endpoint_id).map_or(gap, |_| Completeness::Unconfirmed));
         }
         Ok(least)
     }
@@ -258,7 +258,13 @@ async fn wait_for_peers(client: &Client) -> Result<(Vec<String>, Completeness), 
         sync = SourceSync::read(client, &format!("?wait_ms={}", wait.as_millis())).await?;
     }
     let of_peers = sync.completeness(client, &members).await?;
-    let completeness = if obstacle.is_some() { Completeness::Incomplete } else { of_peers };
+    let completeness = match obstacle {
+        Some(_) => Completeness::Incomplete,
+        None if sync.peers.iter().all(|peer| members.limited(&peer.endpoint_id).is_some()) => {
+            Completeness::Unconfirmed
+        }
+        None => of_peers,
+    };
     let reason = obstacle.or((of_peers != Completeness::Complete).then_some(sync.summary));
     let mut lags = Vec::from_iter(reason.map(|reason| format!("it has not caught up: {reason}")));
     if let count @ 1.. = sync.quarantined.len() {

@@ -145,7 +145,10 @@ impl Client {
     pub(crate) async fn token_for_browser(&self, wanted: Token) -> Result<Option<String>, ClientError> {
         self.get("/login").await?.good().await?;
         Ok(self.credential.as_ref().map(|credential| match credential {
-            Credential::Given(token) => token.clone(),
+            Credential::Given(token) => {
+                say!("the link contains your own token, with its name, permissions and expiry, so don't pass it on");
+                token.clone()
+            }
             Credential::Key(key) => key.sign(&wanted.shifted(self.offset_secs.load(Ordering::Relaxed))),
         }))
     }
