@@ -233,7 +233,7 @@ fn restored_documents_and_writes_since_the_loss_are_both_readable() {
         let (_data, new) = node();
         new.put("p/both", &json!({"n": 2}));
         new.put("p/new", &json!({"n": 2}));
-        run(&new, &folder, &format!("restore all.tar{options}")).well();
+        warns(&run(&new, &folder, &format!("restore all.tar{options}")), "left 1 document alone");
         assert_eq!(json!(new.collection("p")), json!({"both": {"n": 2}, "new": {"n": 2}, "saved": {"n": 1}}));
         assert_eq!(get(&new, "collections/p")["history"], "latest");
     }
@@ -364,7 +364,10 @@ fn check_oversized(history: &str, half: &Value) {
     call(&alice, "PUT documents/logs/trip", whole.clone());
     refused("PATCH documents/logs/trip", json!({"wednesday": vec![1_000; 1_000]}));
     run(&alice, &folder, "export lines").well();
-    assert_eq!(run(&alice, &folder, "backup all.tar").code, Some(0));
+    // While the killed peer counts as connected, it may seem to be ahead, which fails a backup.
+    alice.until_answer("/api/v1/sync", |sync| sync["connected"] == 0);
+    let saved = run(&alice, &folder, "backup all.tar");
+    assert_eq!(saved.code, Some(0), "{}", saved.err);
     let merged = run(&alice, &folder, "restore all.tar");
     assert!(merged.code == Some(0) && !merged.err.contains("alone"), "{}", merged.err);
     for words in ["import lines", "restore all.tar", "restore all.tar --overwrite"] {

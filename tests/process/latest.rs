@@ -340,6 +340,7 @@ fn rows_that_an_undone_setting_hides_are_counted_and_come_back() {
 
     // It would adopt its document.
     bob.kill();
+    alice.until_answer("/api/v1/sync", |sync| sync["connected"] == 0);
     check(&alice, "PUT collections/p", r#"{"history":"latest"}"#, 201);
     let file = pair.folders[1].path().join("backup");
     command(&alice, &["backup", file.to_str().unwrap()]);

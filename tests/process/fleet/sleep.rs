@@ -31,7 +31,9 @@ fn sleeping_leaf_explains_itself_and_connects_for_whatever_needs_the_hub() {
         // The van wakes up on a different port each time, and nobody dials it.
         .set("PEAT_IROH_BIND_PORT", "0")
         .listen();
-    let sync = until_asleep(&van);
+    until_asleep(&van);
+    // The van can fall asleep during a request that has just found it in sync.
+    let sync = van.get("/api/v1/sync").1;
     let schedule = &sync["schedule"];
     assert_eq!(
         [&sync["in_sync"], &schedule["interval"], &schedule["source"]],
