@@ -195,7 +195,7 @@ test('link gives a file its name, and only a type that runs no script', async ()
     return ['content-type', 'content-disposition', 'cache-control', 'x-content-type-options'].map((name) => headers.get(name));
   };
   const [bytes, cached] = ['application/octet-stream', 'private, max-age=3600'];
-  assert.deepEqual(await headersOf({ v: 2 }), [bytes, null, null, 'nosniff']);
+  assert.deepEqual(await headersOf({ v: 2 }), [bytes, null, 'private, no-cache', 'nosniff']);
   const link = { name: 'Tür "1"\r\n.pdf', type: 'application/PDF' };
   const shown = ['application/pdf', "inline; filename*=UTF-8''T%C3%BCr%20%221%22%0D%0A.pdf", cached, 'nosniff'];
   assert.deepEqual([await headersOf(link), await headersOf(link, { range: 'bytes=1-' })], [shown, shown]);
