@@ -4,7 +4,7 @@ use peat_mesh_testing::{Process, Setup, until};
 
 use super::devices::{attach, depot, device};
 use super::{delete, forgetful, has, naming, references, until_here, without_history};
-use crate::rig::{add, content, get, hash, send, state, status};
+use crate::rig::{Resumable, add, content, get, hash, send, state, status};
 
 const PHOTO_BYTES: usize = 100_000;
 
@@ -121,4 +121,20 @@ fn files_of_earlier_versions_make_room_for_an_upload_oldest_first() {
     assert_eq!(kept(), [true; 3], "an upload that cannot fit has cost a version");
     add(&node, &content(4, PHOTO_BYTES));
     assert_eq!(kept(), [true, true, false]);
+}
+
+#[test]
+fn file_of_an_earlier_version_makes_no_room_after_a_client_has_resumed_its_upload() {
+    let folder = tempfile::tempdir().unwrap();
+    let node = Setup::node("n", folder.path()).set("PEAT_BLOB_MAX_BYTES", "150KB").serve();
+    let bytes = content(1, PHOTO_BYTES);
+    let (upload, photo) = (Resumable::start(&node, bytes.len(), &bytes), hash(&bytes));
+    assert_eq!(node.put("reports/1", &naming(&[&photo])).0, 201);
+    delete(&node, "reports/1");
+    until_kept_for_history(&node, &photo);
+
+    // The client learns that it has nothing to send, and is about to write the next document.
+    assert_eq!(upload.offset(&node), Some(PHOTO_BYTES as u64));
+    assert_eq!(send(&node, &content(2, PHOTO_BYTES)).status, 507);
+    assert!(has(&node, &photo));
 }

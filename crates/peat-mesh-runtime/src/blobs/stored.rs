@@ -190,13 +190,8 @@ impl StoredBlobs {
         // A run of the collector may have deleted the files because they had no tag, although the store lists the blob as
         // complete again. With the lock held, no run is under way.
         let size = self.on_disk(hash).await?;
-        // The grace period starts again.
-        self.unmark(UNREFERENCED, hash).await?;
-        self.unmark_earlier(hash).await?;
+        self.renew(hash, reservation.is_some()).await?;
         self.note_arrival(hash, reservation.is_some()).await?;
-        if reservation.is_some() {
-            self.mark_unclaimed(hash).await?;
-        }
         let is_new = !self.has_tag(WHOLE, hash).await?;
         if is_new {
             self.unsynced().insert(hash);
@@ -276,9 +271,15 @@ impl StoredBlobs {
         }
     }
 
-    /// Notes that a client has uploaded a blob, and may write its document on any node.
-    pub(super) async fn mark_unclaimed(&self, hash: BlobHash) -> Result<(), BlobError> {
-        self.files.set_tag(&tag(UNCLAIMED, hash), [0; 32]).await
+    /// Gives a blob that has arrived again a whole grace period, in which it makes room for no other. After an upload, the client may
+    /// write its document on any node. The caller must hold `tagging` for reading.
+    pub(super) async fn renew(&self, hash: BlobHash, is_upload: bool) -> Result<(), BlobError> {
+        self.unmark(UNREFERENCED, hash).await?;
+        self.unmark_earlier(hash).await?;
+        if is_upload {
+            self.files.set_tag(&tag(UNCLAIMED, hash), [0; 32]).await?;
+        }
+        Ok(())
     }
 
     /// Removes a mark. Writes nothing if the blob does not have the mark.

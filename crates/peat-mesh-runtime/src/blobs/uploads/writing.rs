@@ -15,7 +15,7 @@ use super::part::{PartFile, on_thread};
 use super::{LIFETIME, UploadError, UploadStatus, UploadTurn};
 use crate::blobs::api::{BlobError, BlobHash};
 use crate::blobs::quota::{SpaceNeed, in_blocks};
-use crate::blobs::stored::{UNREFERENCED, WHOLE};
+use crate::blobs::stored::WHOLE;
 use crate::files::private;
 
 /// A crash loses at most this many bytes of a running request.
@@ -103,8 +103,7 @@ impl UploadTurn {
         {
             return Ok(false);
         }
-        stored.unmark(UNREFERENCED, hash).await?;
-        stored.mark_unclaimed(hash).await?;
+        stored.renew(hash, true).await?;
         stored.files.sync_index().await.map(|()| true)
     }
 
