@@ -144,9 +144,10 @@ impl BlobSafety {
 
     /// Notes that a peer asks about a blob. If the peer has a scope, only this lets the survey tell it when the blob has arrived here.
     pub(in crate::blobs) fn note_question(&self, hash: BlobHash, peer: EndpointId) {
-        if self.fetcher.size_here(hash).is_none()
-            && self.views().iter().any(|view| view.peer == peer && view.scope.is_some())
-        {
+        // The first question of a connection can arrive before the views show the peer's scope.
+        let sees_all =
+            |view: &PeerView| view.peer == peer && view.in_step_at_ms.is_some() && view.scope.is_none();
+        if self.fetcher.size_here(hash).is_none() && !self.views().iter().any(sees_all) {
             self.fetcher.mirror.note_waiting(hash, peer);
         }
     }
